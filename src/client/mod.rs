@@ -25,6 +25,7 @@
 //!   [`Producer`] and each [`Fetcher`] opens its own, one a broker.
 
 mod admin;
+mod admin_balance;
 mod admin_cluster;
 mod admin_features;
 mod admin_metrics;

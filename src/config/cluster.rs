@@ -2,6 +2,7 @@
 //!
 //! Reading never fails: entries that cannot be parsed are skipped. `cluster_check` reports them.
 
+pub(super) mod balance;
 pub(super) mod check;
 pub(super) mod host_share;
 pub(super) mod initial_voters;

@@ -63,6 +63,7 @@ pub use broker::{BrokerConfig, MetricsListener};
 pub(crate) use cluster::ClusterConfig;
 #[cfg(test)]
 pub(crate) use cluster::QuorumVoter;
+pub(crate) use cluster::balance::{BalanceMode, BalanceSettings};
 pub(crate) use cluster::initial_voters::{InitialVoter, InitialVoters, VOTER_COUNT_MAX};
 pub(crate) use cluster::replication::{ReplicationRates, Throttled, allows_unclean_election};
 pub(crate) use coordinators::group_overrides;

@@ -16,6 +16,7 @@
 //! - A name that stands twice in a CreateTopics request is not created at all, not even once.
 
 mod alter_configs;
+mod balance;
 mod brokers;
 mod catch_up;
 mod cluster;
@@ -35,6 +36,7 @@ mod tiering;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use balance::{DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad, counts};
 pub use brokers::bootstrap_records;
 pub(crate) use brokers::bootstrap_records_at;
 pub(crate) use cluster::{

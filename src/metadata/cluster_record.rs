@@ -1,7 +1,9 @@
 //! The metadata records that only a cluster writes.
 
 use super::record::RegisterBroker;
-use crate::types::{DirectoryId, LeaderEpoch, NodeId, TopicId, TopicIdPartition};
+use crate::types::{
+    DirectoryId, LeaderEpoch, MoveReason, NodeId, TopicId, TopicIdPartition, Withdrawal,
+};
 
 /// The feature that enables [`ClusterRecord`]s. It is internal: ApiVersions does not list it.
 pub(crate) const CLUSTER_FEATURE: &str = "ringlog.cluster.version";
@@ -21,6 +23,8 @@ pub(crate) enum ClusterRecord {
     Unregister(NodeId),
     /// Replaces the list of a broker's log directories that get no new partitions.
     Cordon(NodeId, Vec<DirectoryId>),
+    /// Starts a broker's drain or maintenance, or ends it. Needs release 0.4.0 to be finalized.
+    Withdrawal(NodeId, Option<Withdrawal>),
     /// Replaces a partition's [`PartitionExtra`].
     PartitionExtra(TopicIdPartition, PartitionExtra),
     /// In snapshots only: a topic that was deleted. The oldest comes first.
@@ -68,6 +72,8 @@ pub(crate) struct PartitionExtra {
     /// The leader epoch of the latest such election, once release 0.4.0 is finalized. It stays,
     /// because a former replica may return at any time.
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
+    /// Set while the reassignment in progress is the balancer's.
+    pub(crate) move_reason: Option<MoveReason>,
 }
 
 impl PartitionExtra {

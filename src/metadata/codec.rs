@@ -133,20 +133,26 @@ impl AnyRecord {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<AnyRecord, RecordError> {
-        decode(bytes, cluster::CORDON, |input, kind, version| match kind {
-            security::FIRST_KIND..=security::LAST_KIND => {
-                input.security_record(kind).map(AnyRecord::Security)
-            }
-            cluster::FIRST_KIND..=cluster::LAST_KIND | cluster::CORDON => {
-                input.cluster_record(kind, version).map(AnyRecord::Cluster)
-            }
-            GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
-                group_id: input.string()?,
-                key: input.string()?.to_string(),
-                value: input.optional_string()?.map(|value| value.to_string()),
-            })),
-            _ => input.record(kind, version).map(AnyRecord::Base),
-        })
+        decode(
+            bytes,
+            cluster::WITHDRAWAL,
+            |input, kind, version| match kind {
+                security::FIRST_KIND..=security::LAST_KIND => {
+                    input.security_record(kind).map(AnyRecord::Security)
+                }
+                cluster::FIRST_KIND..=cluster::LAST_KIND
+                | cluster::CORDON
+                | cluster::WITHDRAWAL => {
+                    input.cluster_record(kind, version).map(AnyRecord::Cluster)
+                }
+                GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
+                    group_id: input.string()?,
+                    key: input.string()?.to_string(),
+                    value: input.optional_string()?.map(|value| value.to_string()),
+                })),
+                _ => input.record(kind, version).map(AnyRecord::Base),
+            },
+        )
     }
 }
 
@@ -169,7 +175,7 @@ fn decode<'a, T>(
     let version = input.unsigned()?;
     let known = match kind {
         PARTITION => PARTITION_VERSION_DIRECTORIES,
-        cluster::PARTITION_EXTRA => cluster::EXTRA_VERSION_UNCLEAN,
+        cluster::PARTITION_EXTRA => cluster::EXTRA_VERSION_MOVE,
         FEATURE => feature_version(Release::CURRENT),
         _ => RECORD_VERSION,
     };

@@ -19,6 +19,7 @@ use crate::security::acl::Acls;
 use crate::security::scram::{ScramCredential, ScramMechanism};
 use crate::types::{
     DirectoryId, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicIdPartition,
+    Withdrawal,
 };
 
 /// The state after replaying a log of [`MetadataRecord`]s. A clone shares it all; an
@@ -35,6 +36,7 @@ pub struct MetadataImage {
     statuses: Arc<BTreeMap<NodeId, BrokerStatus>>,
     /// The cordoned log directories of the brokers that have any.
     cordoned: Arc<BTreeMap<NodeId, Vec<DirectoryId>>>,
+    withdrawals: Arc<BTreeMap<NodeId, Withdrawal>>,
     extras: Arc<BTreeMap<TopicId, Arc<TopicExtras>>>,
     deleted: DeletedTopics,
     security: SecurityState,

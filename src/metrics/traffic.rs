@@ -36,6 +36,8 @@ impl Traffic {
 pub(crate) struct TrafficCounter {
     bytes_in: Cell<u64>,
     bytes_out: Cell<u64>,
+    /// Sent to followers, and not part of `bytes_out`.
+    bytes_replicated: Cell<u64>,
     count: Cell<u64>,
 }
 
@@ -49,10 +51,18 @@ impl TrafficCounter {
         self.bytes_out.update(|sum| sum + size as u64);
     }
 
+    pub(crate) fn add_replicated(&self, size: usize) {
+        self.bytes_replicated.update(|sum| sum + size as u64);
+    }
+
+    pub(crate) fn written_and_consumed(&self) -> (u64, u64) {
+        (self.bytes_in.get(), self.bytes_out.get())
+    }
+
     fn get(&self) -> Traffic {
         Traffic {
             bytes_in: self.bytes_in.get(),
-            bytes_out: self.bytes_out.get(),
+            bytes_out: self.bytes_out.get() + self.bytes_replicated.get(),
             count: self.count.get(),
         }
     }

@@ -24,6 +24,7 @@ mod api;
 mod api_key;
 mod api_versions;
 mod authorized_operations;
+pub(crate) mod balance;
 mod codec;
 pub(crate) mod consumer_protocol;
 mod coordinator_key;
@@ -57,6 +58,7 @@ pub use api_versions::{
 };
 pub(crate) use api_versions::{METADATA_VERSION, RINGLOG_VERSION, api_versions_response_at};
 pub use authorized_operations::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS};
+pub use balance::{BalanceView, BrokerLoadView, MoveView};
 pub use codec::{Unencodable, decode_response, encode_request_frame};
 pub use coordinator_key::{coordinator_partition, java_hash};
 pub use describe_configs_response::encode_described_configs;

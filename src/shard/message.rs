@@ -28,7 +28,7 @@ use super::replication::status::ReplicaStatus;
 use super::share::message::{ShareNotice, ShareReply, ShareRequest};
 use super::startup::lifecycle::ServerStart;
 use crate::batch::{TransactionMarker, ValidatedBatch};
-use crate::controller::{ClusterReply, ControllerResponse, LogEndReport};
+use crate::controller::{ClusterReply, ControllerResponse, LogEndReport, ReplicaLoad};
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{GroupRequest, GroupResponse};
 use crate::coordinator::share::{ShareStateRequest, ShareStateResponse};
@@ -176,6 +176,7 @@ pub(super) enum Command {
     /// Replied to once the controller knows the faults that recovery found.
     AwaitFaultReports,
     ReplicaStates,
+    ReplicaLoads,
     CheckHealth(NodeCondition),
     StopLogs,
     /// Replied to after one interval.
@@ -207,6 +208,7 @@ pub(super) enum Reply {
     LogEnds(Vec<Option<LogEndReport>>),
     FaultsReported,
     ReplicaStates(Vec<ReplicaStatus>),
+    ReplicaLoads(Vec<(TopicIdPartition, ReplicaLoad)>),
     Health(ShardReport),
     Opened(Result<OpenedLogs, ShardError>),
     Applied(Result<(), ShardError>),

@@ -1,6 +1,7 @@
 //! Basic types of the domain, and their text forms. No IO.
 
 mod acl;
+mod balance;
 mod ids;
 mod kafka_error_code;
 mod prefetch;
@@ -11,6 +12,7 @@ mod time;
 mod time_text;
 
 pub(crate) use acl::{AclOperation, PatternType, Permission, ResourceType};
+pub(crate) use balance::{MoveReason, Withdrawal};
 pub use ids::{
     DirectoryId, FILE_NAME_SIZE_MAX, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, ShardId, TOPIC_NAME_SIZE_MAX, TopicId, TopicIdPartition, TopicPartition,

@@ -5,6 +5,7 @@ use std::io::Write;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
+use super::balance::{self, BalanceArgs, WithdrawArgs};
 use super::decommission::{self, DecommissionArgs};
 use super::features::{self, FeaturesArgs, FinalizeArgs};
 use super::local::{self, LocalArgs};
@@ -12,6 +13,7 @@ use super::rebalance::{self, RebalanceArgs};
 use super::recover::{self, RecoverArgs};
 use super::status::{self, StatusArgs};
 use crate::cli::format::random_cluster_id;
+use crate::types::Withdrawal;
 
 #[derive(Args, Debug)]
 pub(in crate::cli) struct ClusterArgs {
@@ -23,6 +25,12 @@ pub(in crate::cli) struct ClusterArgs {
 enum ClusterCommand {
     /// Show the quorum, the brokers, and the partitions that lack replicas or a leader
     Status(StatusArgs),
+    /// Show each broker's load and the controller's plan, or set the balancer's mode
+    Balance(BalanceArgs),
+    /// Have the controller move all replicas off a broker
+    Drain(WithdrawArgs),
+    /// Have the controller move a broker's leaders away, and not replace it while it is down
+    Maintenance(WithdrawArgs),
     /// Spread replicas and leaders evenly over the brokers and racks
     Rebalance(RebalanceArgs),
     /// Move a node's replicas to other brokers and remove it from the cluster
@@ -42,6 +50,9 @@ enum ClusterCommand {
 pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
     match &args.command {
         ClusterCommand::Status(args) => status::run(args),
+        ClusterCommand::Balance(args) => balance::show(args),
+        ClusterCommand::Drain(args) => balance::withdraw(args, Withdrawal::Drain),
+        ClusterCommand::Maintenance(args) => balance::withdraw(args, Withdrawal::Maintenance),
         ClusterCommand::Rebalance(args) => rebalance::run(args),
         ClusterCommand::Decommission(args) => decommission::run(args),
         ClusterCommand::Features(args) => features::show(args),

@@ -8,11 +8,11 @@ use clap::Args;
 use super::confirm::ConfirmArgs;
 use super::layout::{Layout, Scope};
 use super::mover::{Mover, POLL_INTERVAL, tell, until_stopped};
-use super::planner::Goal;
 use super::throttles::parse_rate;
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::client::{Admin, BrokerView, ClientRole};
+use crate::controller::counts::Goal;
 use crate::types::NodeId;
 
 #[derive(Args, Clone, Debug)]

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
-use super::planner::{self, Goal};
 use crate::client::{Admin, BrokerView, ClientError, PartitionView, Reassignment};
-use crate::types::{NodeId, TopicPartition};
+use crate::controller::counts::{self, Goal};
+use crate::types::{NodeId, TopicPartition, Withdrawal};
 
 pub(super) struct Layout {
     pub(super) brokers: Vec<BrokerView>,
@@ -86,9 +86,13 @@ impl Layout {
         self.brokers.iter().find(|broker| broker.node_id == id)
     }
 
-    /// Returns the live brokers that accept no replicas, because their directories are cordoned.
+    /// Returns the brokers that accept no replicas, because they are draining or cordoned.
     pub(super) async fn cordoned(&self, admin: &Admin) -> Result<Vec<NodeId>> {
-        let mut cordoned = Vec::new();
+        let loads = admin.describe_balance().await?.unwrap_or_default().brokers;
+        let draining = loads
+            .iter()
+            .filter(|it| it.withdrawal.as_deref() == Some(Withdrawal::Drain.name()));
+        let mut cordoned: Vec<NodeId> = draining.map(|it| it.node_id).collect();
         for broker in self.brokers.iter().filter(|broker| !broker.is_fenced) {
             match admin.is_cordoned(broker.node_id).await {
                 Ok(true) => cordoned.push(broker.node_id),
@@ -145,20 +149,20 @@ impl Layout {
         for key in self.partitions.keys() {
             let (key, replicas) = (key.clone(), self.target(key));
             if scope.includes(&key.topic) {
-                partitions.push(planner::Partition { key, replicas });
+                partitions.push(counts::Partition { key, replicas });
                 continue;
             }
             for id in replicas {
                 *other_counts.entry(id).or_default() += 1;
             }
         }
-        let brokers = self.brokers.iter().map(|broker| planner::Broker {
+        let brokers = self.brokers.iter().map(|broker| counts::Broker {
             id: broker.node_id,
             rack: broker.rack.clone(),
             is_destination: !broker.is_fenced && !cordoned.contains(&broker.node_id),
             other_count: other_counts.get(&broker.node_id).copied().unwrap_or(0),
         });
-        let planned = planner::plan(&brokers.collect::<Vec<_>>(), &partitions, goal)?;
+        let planned = counts::plan(&brokers.collect::<Vec<_>>(), &partitions, goal)?;
         let moves = partitions
             .into_iter()
             .zip(planned)

@@ -1,5 +1,6 @@
 //! `ringlog cluster`: runs and administers a cluster.
 
+mod balance;
 mod command;
 mod confirm;
 mod decommission;
@@ -10,7 +11,6 @@ mod local_files;
 mod local_nodes;
 mod local_security;
 mod mover;
-mod planner;
 mod rebalance;
 mod recover;
 mod status;

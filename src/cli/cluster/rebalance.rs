@@ -8,12 +8,12 @@ use clap::Args;
 use super::confirm::{ConfirmArgs, Plan, counted};
 use super::layout::{Layout, Move, Scope};
 use super::mover::{BATCH_SIZE_MAX, Mover, all_changed, tell, until_stopped};
-use super::planner::Goal;
 use super::throttles::{Unused, parse_rate};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::topic::sizes::Sizes;
 use crate::client::{Admin, ClientRole};
+use crate::controller::counts::Goal;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct RebalanceArgs {

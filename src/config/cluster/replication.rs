@@ -10,6 +10,7 @@ pub(crate) struct ReplicationRates {
     pub(crate) leader: Option<u64>,
     pub(crate) follower: Option<u64>,
     pub(crate) log_dirs: Option<u64>,
+    pub(crate) balancer: Option<u64>,
 }
 
 impl DynamicBrokerConfig {
@@ -22,6 +23,7 @@ impl DynamicBrokerConfig {
             leader: rate("leader.replication.throttled.rate"),
             follower: rate("follower.replication.throttled.rate"),
             log_dirs: rate("replica.alter.log.dirs.io.max.bytes.per.second"),
+            balancer: rate("cluster.balance.max.bytes.per.second"),
         }
     }
 }

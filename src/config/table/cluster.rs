@@ -14,6 +14,10 @@ const fn rate(name: &'static str) -> Key {
     at_least(name, Kind::Long, UNLIMITED, 0).dynamic()
 }
 
+const fn balance(name: &'static str, kind: Kind, default: &'static str) -> Key {
+    at_least(name, kind, default, 1).own().dynamic()
+}
+
 const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 pub(in crate::config) const KEYS: &[Key] = &[
@@ -141,6 +145,47 @@ pub(in crate::config) const KEYS: &[Key] = &[
     ),
     rate("replica.alter.log.dirs.io.max.bytes.per.second")
         .doc("The bytes per second that a broker copies between its log directories."),
+    balance("cluster.balance.mode", Kind::String, "advise")
+        .valid(Valid::OneOf(&["off", "advise", "auto"]))
+        .doc(
+            "Whether the controller plans moves between brokers (`advise`), and also makes them \
+             (`auto`). Drains and maintenance work in every mode.",
+        ),
+    balance("cluster.balance.interval.ms", Kind::Long, "30000")
+        .doc("How often brokers report their load, and the controller plans."),
+    balance("cluster.balance.window.ms", Kind::Long, "600000").doc(
+        "The time over which traffic is averaged, and for which the load must be uneven before \
+         partitions move.",
+    ),
+    balance(
+        "cluster.balance.dead.broker.timeout.ms",
+        Kind::Long,
+        "1800000",
+    )
+    .doc("The time after which a broker that is down has its replicas rebuilt on others."),
+    balance("cluster.balance.tolerance.percent", Kind::Int, "10")
+        .doc("How far a broker's bytes or traffic may be from the mean."),
+    balance("cluster.balance.tolerance.bytes", Kind::Long, "1073741824").doc(
+        "The distance from the mean that is always tolerated, in stored bytes and in bytes of \
+         traffic per window.",
+    ),
+    balance("cluster.balance.disk.max.percent", Kind::Int, "85")
+        .valid(Valid::Between(10, 100))
+        .doc("The disk usage that no move may exceed, and above which replicas move away."),
+    balance("cluster.balance.max.moves.per.broker", Kind::Int, "8")
+        .doc("The number of copies to and from a broker at which no further move starts."),
+    balance(
+        "cluster.balance.max.bytes.per.second",
+        Kind::Long,
+        "33554432",
+    )
+    .doc(
+        "The rate at which a broker copies replicas for the balancer, in addition to the rate at \
+         which they are written.",
+    ),
+    balance("cluster.balance.excluded.topics", Kind::List, "")
+        .valid(Valid::Any)
+        .doc("Topics whose replicas move only off brokers that are draining or dead."),
 ];
 
 /// Returns whether `name` is one of the keys in this file.

@@ -37,8 +37,9 @@ fn a_combined_node_has_kafkas_defaults() {
 fn every_cluster_key_reaches_a_field() {
     let shown = |config: BrokerConfig| {
         let cluster = config.cluster();
+        let balance = crate::config::BalanceSettings::of(&config.settings);
         let rates = DynamicBrokerConfig::new(Arc::new(config)).replication_rates();
-        format!("{cluster:?} {rates:?}")
+        format!("{cluster:?} {rates:?} {balance:?}")
     };
     for key in table::CLUSTER_KEYS {
         let value = match key.name {

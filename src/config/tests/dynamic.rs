@@ -129,6 +129,14 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
             assert_eq!(changed.warnings_since(&config).len(), 1, "{}", key.name);
             continue;
         }
+        if key.name.starts_with("cluster.balance.") {
+            let [old, new] = [&config, &changed].map(|it| {
+                let settings = crate::config::BalanceSettings::of(it.settings());
+                (settings, it.replication_rates())
+            });
+            assert_ne!(old, new, "{}", key.name);
+            continue;
+        }
         let of_topics = table::keys().any(|topic| match topic.scope {
             Scope::Topic(names) => names.iter().any(|synonym| synonym.name == key.name),
             Scope::Broker => false,

@@ -121,6 +121,8 @@ impl Controller {
                 allows_factor_change,
                 partitions,
             } => return Ok(self.alter_reassignments(draft, allows_factor_change, partitions)),
+            ClusterRequest::DescribeBalance => return self.describe_balance(draft),
+            ClusterRequest::Withdraw(change) => self.withdraw(draft, change)?,
             ClusterRequest::UnregisterBroker { node_id } => self.unregister(draft, node_id)?,
             ClusterRequest::AlterListenerStores { node_id, request } => {
                 let decision = self.alter_configs(request, true, Some(node_id));

@@ -15,7 +15,7 @@ use crate::types::{
 };
 
 /// The most automatic preferred elections in one entry, as in Kafka. The next tick continues.
-const REBALANCE_ELECTIONS_MAX: usize = 1000;
+pub(super) const REBALANCE_ELECTIONS_MAX: usize = 1000;
 
 /// The most bytes of topic names in an ElectLeaders response, which repeats them per partition.
 const RESULT_NAMES_SIZE_MAX: usize = 16 << 20;
@@ -141,14 +141,11 @@ impl Controller {
     pub(super) fn rebalance_leaders(&self, draft: &mut Draft) -> bool {
         let mut imbalanced = all_partitions(&self.image).filter(|(_, state)| {
             let preferred = state.replicas.first();
-            preferred.is_some_and(|id| {
-                *id != state.leader
-                    && state.isr.contains(id)
-                    && !state.isr.iter().any(|from| self.cannot_reach(*from, *id))
-            })
+            preferred
+                .is_some_and(|id| *id != state.leader && self.can_lead(&self.image, state, *id))
         });
         for (of, _) in imbalanced.by_ref().take(REBALANCE_ELECTIONS_MAX) {
-            draft.change(of, |change, _| elect_preferred(change));
+            draft.change(of, |change, image| change.elect_preferred(image));
         }
         imbalanced.next().is_none()
     }
@@ -215,7 +212,7 @@ impl Controller {
             let message = "Eligible topic partition leaders are not available.";
             (KafkaErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, message)
         } else {
-            if draft.change(of, |change, _| elect_preferred(change)) == Some(true) {
+            if draft.change(of, |change, image| change.elect_preferred(image)) == Some(true) {
                 return Ok(());
             }
             let message = "The preferred leader was not available.";
@@ -232,11 +229,15 @@ fn needs_election(state: &PartitionImage, is_unclean: bool) -> bool {
     }
 }
 
-fn elect_preferred(change: &mut PartitionChange) -> bool {
-    let preferred = change.state.replicas.first().copied();
-    let preferred = preferred.filter(|id| change.state.isr.contains(id));
-    change.state.leader = preferred.unwrap_or(change.state.leader);
-    preferred.is_some()
+impl PartitionChange {
+    /// Makes the first replica the leader, if it is in sync and not in maintenance.
+    pub(super) fn elect_preferred(&mut self, image: &MetadataImage) -> bool {
+        let preferred = self.state.replicas.first().copied();
+        let preferred =
+            preferred.filter(|id| self.state.isr.contains(id) && !image.is_in_maintenance(*id));
+        self.state.leader = preferred.unwrap_or(self.state.leader);
+        preferred.is_some()
+    }
 }
 
 /// Returns whether waiting longer cannot bring back a better log than those in `ends`.

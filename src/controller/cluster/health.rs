@@ -14,7 +14,7 @@ use crate::types::{DirectoryId, Monotonic, NodeId};
 const CUT_OFF_FOLLOWERS_MIN: usize = 2;
 
 impl Controller {
-    fn health(&self, node_id: NodeId) -> Option<&BrokerHealth> {
+    pub(super) fn health(&self, node_id: NodeId) -> Option<&BrokerHealth> {
         Some(&self.soft.sessions.get(&node_id)?.health)
     }
 

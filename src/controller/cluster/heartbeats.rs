@@ -43,7 +43,7 @@ impl Controller {
         {
             self.soft.last_rebalance = now;
         }
-        Ok(())
+        self.balance(draft)
     }
 
     pub(super) fn fence_unreachable(
@@ -130,6 +130,11 @@ impl Controller {
                 Some(index) => self.have_active_brokers_applied(draft, index),
                 None => heartbeat.wants_shutdown || heartbeat.is_stopping,
             },
+            load_request: self
+                .soft
+                .balancer
+                .exchange(draft.now, node_id, heartbeat.load),
+            inflow: self.soft.balancer.inflow(node_id),
         })
     }
 

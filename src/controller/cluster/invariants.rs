@@ -13,6 +13,34 @@ fn min_isr(image: &MetadataImage, of: TopicIdPartition) -> usize {
         .min(original)
 }
 
+/// Asserts that a move of the balancer does no harm.
+fn check_move(before: &MetadataImage, image: &MetadataImage, of: TopicIdPartition) {
+    let (old, extra) = (before.partition_extra(of), image.partition_extra(of));
+    if extra.move_reason.is_none() {
+        return;
+    }
+    assert!(
+        extra.is_reassigning() && extra.adding.len() == extra.removing.len(),
+        "{extra:?}"
+    );
+    if old.move_reason.is_none() {
+        let [earlier, state] = [before, image].map(|it| it.partition(of).expect("exists"));
+        assert!(!old.is_reassigning(), "{extra:?} replaced {old:?}");
+        assert_eq!(state.isr, earlier.isr);
+        for &id in &extra.adding {
+            assert!(
+                image.is_active(id) && image.withdrawal(id).is_none(),
+                "{extra:?}"
+            );
+            assert!(
+                !image
+                    .cordoned_directories(id)
+                    .contains(&state.directory_of(id))
+            );
+        }
+    }
+}
+
 impl Controller {
     /// Asserts what must hold after an entry has changed the metadata from `before`. It includes
     /// `ValidControllerIsrAndElr` of the specification of KIP-966.
@@ -26,6 +54,7 @@ impl Controller {
         }
         for (of, state) in all_partitions(image) {
             let extra = image.partition_extra(of);
+            check_move(before, image, of);
             let context = (state, extra);
             let members = [&state.isr[..], &extra.elr[..], &extra.last_known_elr[..]].concat();
             for list in [&state.replicas, &members, &extra.adding, &extra.removing] {

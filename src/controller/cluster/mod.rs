@@ -13,6 +13,7 @@
 //! - Sessions and log end reports are soft state. Losing them delays a decision but never makes one
 //!   unsafe.
 
+mod balancing;
 mod decide;
 mod draft;
 mod elections;
@@ -30,6 +31,7 @@ mod replay;
 mod request;
 mod soft_state;
 mod upgrade;
+mod withdrawals;
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,8 @@
 //!
 //! In order of priority, a partition's replicas are spread over racks, avoid fenced brokers, and
 //! even out the topic's replicas per broker. Brokers that are cordoned or in controlled shutdown
-//! get none. The topic ID breaks ties, so the result is deterministic and small topics spread too.
+//! get none, and draining ones only if the others are too few. The topic ID breaks ties, so the
+//! result is deterministic and small topics spread too.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,7 +12,7 @@ use crate::controller::directories::DirectoryPlacer;
 use crate::controller::placement::{NO_USABLE_BROKER, Placement, replica_count};
 use crate::controller::{Controller, DirectorySpace};
 use crate::metadata::BrokerState;
-use crate::types::{NodeId, TopicId};
+use crate::types::{NodeId, TopicId, Withdrawal};
 
 /// Lower is better.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +47,11 @@ impl Controller {
         partitions: Range<usize>,
         replication_factor: i16,
     ) -> Result<Placement, String> {
-        let brokers = self.placement_candidates();
+        let mut brokers = self.placement_candidates(false);
+        let usable = brokers.iter().filter(|b| b.fitness != Fitness::Fenced);
+        if usable.count() < usize::try_from(replication_factor).unwrap_or(0) {
+            brokers = self.placement_candidates(true);
+        }
         if brokers.iter().all(|b| b.fitness == Fitness::Fenced) {
             return Err(NO_USABLE_BROKER.to_owned());
         }
@@ -71,14 +76,16 @@ impl Controller {
     }
 
     /// Returns the brokers that can get replicas, in the order of their IDs.
-    fn placement_candidates(&self) -> Vec<Candidate> {
+    fn placement_candidates(&self, with_draining: bool) -> Vec<Candidate> {
         let mut racks = BTreeMap::new();
         let mut candidates = Vec::new();
         for broker in self.image.brokers() {
             let session = self.soft.sessions.get(&broker.node_id);
             let spaces = session.and_then(|session| session.directories.as_ref());
+            let is_draining = self.image.withdrawal(broker.node_id) == Some(Withdrawal::Drain);
             let fitness = match self.image.broker_state(broker.node_id) {
                 _ if self.is_cordoned(broker.node_id) => continue,
+                _ if is_draining && !with_draining => continue,
                 BrokerState::ShuttingDown => continue,
                 BrokerState::Fenced => Fitness::Fenced,
                 BrokerState::Active if spaces.is_some_and(Vec::is_empty) => Fitness::NoSpace,

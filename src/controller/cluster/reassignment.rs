@@ -7,18 +7,18 @@ use super::draft::Draft;
 use super::partition_change::PartitionChange;
 use super::request::{ClusterReply, PartitionResult, Rejection};
 use crate::controller::Controller;
-use crate::controller::directories::DirectoryPlacer;
 use crate::controller::placement::Refusal;
 use crate::metadata::MetadataImage;
-use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
+use crate::types::{DirectoryId, KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
 
 impl Controller {
     pub(super) fn alter_reassignments(
-        &self,
+        &mut self,
         draft: &mut Draft,
         allows_factor_change: bool,
         partitions: Vec<(String, PartitionIndex, Option<Vec<NodeId>>)>,
     ) -> ClusterReply {
+        self.soft.balancer.yield_to_operator(draft.now);
         let mut placer = self.cluster_directory_placer();
         let unknown =
             |message: String| Rejection::of(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message);
@@ -33,7 +33,7 @@ impl Controller {
             let outcome = draft.change(of, |change, image| match target {
                 Some(target) => {
                     self.check_target(change, &target, allows_factor_change)?;
-                    change.start_reassignment(target, &mut placer);
+                    change.start_reassignment(target, |id| placer.next(id));
                     Ok(())
                 }
                 None => change.cancel_reassignment(image, name, self.allows_unclean(of.topic_id)),
@@ -70,7 +70,12 @@ impl Controller {
 
 impl PartitionChange {
     /// Starts a reassignment, or replaces the one in progress.
-    fn start_reassignment(&mut self, target: Vec<NodeId>, placer: &mut DirectoryPlacer) {
+    pub(super) fn start_reassignment(
+        &mut self,
+        target: Vec<NodeId>,
+        mut directory_of: impl FnMut(NodeId) -> DirectoryId,
+    ) {
+        self.extra.move_reason = None;
         let original = without(&self.state.replicas, &self.extra.adding);
         let new = without(&target, &self.state.replicas);
         // A replica that the replaced reassignment added goes at once, unless it is in sync. Then
@@ -80,7 +85,7 @@ impl PartitionChange {
         removing.sort_unstable();
         self.set_replicas([&target[..], &removing[..]].concat());
         for id in new {
-            self.set_directory(id, placer.next(id));
+            self.set_directory(id, directory_of(id));
         }
         self.extra.adding = without(&self.state.replicas, &original);
         self.extra.adding.sort_unstable();
@@ -104,7 +109,11 @@ impl PartitionChange {
         {
             return;
         }
+        let is_move = self.extra.move_reason.is_some();
         self.end_reassignment(target);
+        if is_move {
+            self.elect_preferred(image);
+        }
     }
 
     fn cancel_reassignment(
@@ -154,14 +163,15 @@ impl PartitionChange {
         is_too_small.then_some("leave fewer in-sync replicas than min.insync.replicas")
     }
 
-    fn end_reassignment(&mut self, replicas: Vec<NodeId>) {
+    pub(super) fn end_reassignment(&mut self, replicas: Vec<NodeId>) {
         self.set_replicas(replicas);
         self.extra.adding.clear();
         self.extra.removing.clear();
+        self.extra.move_reason = None;
     }
 }
 
-fn without(list: &[NodeId], excluded: &[NodeId]) -> Vec<NodeId> {
+pub(super) fn without(list: &[NodeId], excluded: &[NodeId]) -> Vec<NodeId> {
     let kept = list.iter().filter(|id| !excluded.contains(id));
     kept.copied().collect()
 }

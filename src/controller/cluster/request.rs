@@ -4,10 +4,11 @@
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{
-    AlterConfigs, ControllerRequest, ControllerResponse, DirectorySpace, SecurityRequest,
-    SecurityResult,
+    AlterConfigs, ControllerRequest, ControllerResponse, DirectorySpace, LoadReport,
+    SecurityRequest, SecurityResult,
 };
 use crate::metadata::{AnyRecord, RegisterBroker};
+use crate::protocol::balance::{BalanceView, WithdrawalChange};
 use crate::types::{
     DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Release,
     TopicIdPartition,
@@ -20,7 +21,7 @@ pub(crate) enum ClusterRequest {
     /// rejected.
     Base(ControllerRequest),
     /// Sent at activation and every 250 ms. Finalizes features, fences brokers whose sessions have
-    /// expired, and runs automatic elections.
+    /// expired, and runs automatic elections and the balancer.
     Tick,
     /// A repetition with the same incarnation ID returns the same broker epoch.
     Register(Registration),
@@ -78,6 +79,8 @@ pub(crate) enum ClusterRequest {
         node_id: NodeId,
         request: AlterConfigs,
     },
+    DescribeBalance,
+    Withdraw(WithdrawalChange),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -112,6 +115,9 @@ pub(crate) struct Heartbeat {
     pub(crate) leaderless: Vec<LogEndReport>,
     #[serde(default)]
     pub(crate) health: BrokerHealth,
+    /// Set once after a response has asked for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) load: Option<LoadReport>,
 }
 
 /// What keeps a running broker from replicating. The default stands for a release that reports
@@ -193,11 +199,18 @@ pub(crate) enum ClusterReply {
     Heartbeat {
         is_fenced: bool,
         should_shut_down: bool,
+        /// Asks for a [`LoadReport`] that repeats this number.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        load_request: Option<u64>,
+        /// The bytes per second written to the partitions that the broker copies for the balancer.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        inflow: Option<u64>,
     },
     /// The replicas whose faults were accepted.
     Released(Vec<TopicIdPartition>),
     Partitions(Vec<PartitionResult>),
     Security(Vec<SecurityResult>),
+    Balance(Box<BalanceView>),
     Rejected {
         code: i16,
         message: String,

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::request::{BrokerHealth, LogEvidence};
 use crate::controller::DirectorySpace;
+use crate::controller::balance::Balancer;
 use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset, Release, TopicIdPartition};
 
 /// The static settings of a cluster's controller.
@@ -15,7 +16,7 @@ pub(in crate::controller) struct ClusterSettings {
     pub(super) rebalance_interval: Option<Duration>,
 }
 
-/// Its size is bounded by the number of registered brokers and of leaderless replicas.
+/// Its size is bounded by the number of registered brokers and of replicas.
 #[derive(Debug, Default)]
 pub(in crate::controller) struct SoftState {
     pub(super) sessions: BTreeMap<NodeId, Session>,
@@ -27,6 +28,7 @@ pub(in crate::controller) struct SoftState {
     pub(super) first_release: Option<Release>,
     /// The release of each voter and observer; `None` for a silent voter.
     pub(super) node_releases: BTreeMap<NodeId, Option<Release>>,
+    pub(super) balancer: Balancer,
 }
 
 #[derive(Debug)]

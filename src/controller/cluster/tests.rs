@@ -1,5 +1,6 @@
 //! Tests of the cluster controller, and the driver that they share.
 
+mod balance;
 mod brokers;
 mod elections;
 mod eligible;
@@ -194,6 +195,7 @@ impl Cluster {
             cordoned: Vec::new(),
             leaderless: Vec::new(),
             health: BrokerHealth::default(),
+            load: None,
         }
     }
 
@@ -205,6 +207,7 @@ impl Cluster {
             ClusterReply::Heartbeat {
                 is_fenced,
                 should_shut_down,
+                ..
             } => (is_fenced, should_shut_down),
             reply => panic!("{reply:?}"),
         }

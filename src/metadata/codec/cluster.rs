@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{FRAME_VERSION, Reader, RecordError, Writer};
 use crate::metadata::{AnyRecord, BrokerState, BrokerStatus, ClusterRecord, PartitionExtra};
-use crate::types::{DirectoryId, TopicIdPartition};
+use crate::types::{DirectoryId, MoveReason, TopicIdPartition, Withdrawal};
 
 const REGISTER: u64 = 9;
 const BROKER_STATE: u64 = 10;
@@ -16,9 +16,13 @@ pub(super) const PARTITION_EXTRA: u64 = 12;
 const DELETED_TOPIC: u64 = 13;
 const LATEST_EPOCH: u64 = 14;
 pub(super) const CORDON: u64 = 21;
+pub(super) const WITHDRAWAL: u64 = 22;
 
 /// The version of a [`PARTITION_EXTRA`] that has an unclean epoch.
-pub(super) const EXTRA_VERSION_UNCLEAN: u64 = 1;
+const EXTRA_VERSION_UNCLEAN: u64 = 1;
+
+/// The version that has an unclean epoch or -1, and then the reason of a move.
+pub(super) const EXTRA_VERSION_MOVE: u64 = 2;
 
 pub(super) const FIRST_KIND: u64 = REGISTER;
 pub(super) const LAST_KIND: u64 = LATEST_EPOCH;
@@ -91,8 +95,14 @@ impl Writer {
                 self.signed(i64::from(*node_id));
                 self.directories(directories);
             }
+            ClusterRecord::Withdrawal(node_id, withdrawal) => {
+                self.kind(WITHDRAWAL);
+                self.signed(i64::from(*node_id));
+                self.unsigned(withdrawal.map_or(0, |it| it as u64));
+            }
             ClusterRecord::PartitionExtra(of, extra) => {
                 let version = extra.unclean_epoch.map_or(0, |_| EXTRA_VERSION_UNCLEAN);
+                let version = extra.move_reason.map_or(version, |_| EXTRA_VERSION_MOVE);
                 self.kind_and_version(PARTITION_EXTRA, version);
                 self.id(&of.topic_id.0);
                 self.signed(i64::from(of.partition));
@@ -101,8 +111,11 @@ impl Writer {
                 self.nodes(&extra.adding);
                 self.nodes(&extra.removing);
                 self.unsigned(u64::from(extra.has_unclean_history));
-                if let Some(epoch) = extra.unclean_epoch {
-                    self.signed(i64::from(epoch));
+                if version >= EXTRA_VERSION_UNCLEAN {
+                    self.signed(i64::from(extra.unclean_epoch.unwrap_or(-1)));
+                }
+                if let Some(reason) = extra.move_reason {
+                    self.unsigned(reason as u64);
                 }
             }
             ClusterRecord::DeletedTopic(topic_id) => {
@@ -132,6 +145,7 @@ impl Reader<'_> {
             },
             UNREGISTER => ClusterRecord::Unregister(self.signed("node_id")?),
             CORDON => ClusterRecord::Cordon(self.signed("node_id")?, self.directories()?),
+            WITHDRAWAL => ClusterRecord::Withdrawal(self.signed("node_id")?, self.withdrawal()?),
             PARTITION_EXTRA => {
                 let of = TopicIdPartition {
                     topic_id: self.topic_id()?,
@@ -169,6 +183,20 @@ impl Reader<'_> {
         }
     }
 
+    fn withdrawal(&mut self) -> Result<Option<Withdrawal>, RecordError> {
+        let number = self.unsigned()?;
+        match Withdrawal::ALL.into_iter().find(|it| *it as u64 == number) {
+            None if number != 0 => Err(RecordError::Invalid("withdrawal")),
+            found => Ok(found),
+        }
+    }
+
+    fn move_reason(&mut self) -> Result<MoveReason, RecordError> {
+        let number = self.unsigned()?;
+        let found = MoveReason::ALL.into_iter().find(|it| *it as u64 == number);
+        found.ok_or(RecordError::Invalid("move_reason"))
+    }
+
     fn partition_extra(&mut self, version: u64) -> Result<PartitionExtra, RecordError> {
         Ok(PartitionExtra {
             elr: self.nodes()?,
@@ -182,6 +210,10 @@ impl Reader<'_> {
             },
             unclean_epoch: (version >= EXTRA_VERSION_UNCLEAN)
                 .then(|| self.signed("unclean_epoch"))
+                .transpose()?
+                .filter(|epoch| *epoch >= 0),
+            move_reason: (version >= EXTRA_VERSION_MOVE)
+                .then(|| self.move_reason())
                 .transpose()?,
         })
     }
@@ -192,14 +224,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_unclean_epoch_raises_the_version_of_a_partitions_extra_state() {
+    fn a_withdrawal_has_a_node_and_a_kind() {
+        for (withdrawal, last) in [
+            (None, 0),
+            (Some(Withdrawal::Drain), 1),
+            (Some(Withdrawal::Maintenance), 2),
+        ] {
+            let record = AnyRecord::Cluster(ClusterRecord::Withdrawal(3, withdrawal));
+            assert_eq!(record.encode(), [1, 22, 0, 6, last]);
+            assert_eq!(AnyRecord::decode(&record.encode()), Ok(record));
+        }
+        assert!(AnyRecord::decode(&[1, 22, 0, 6, 3]).is_err());
+    }
+
+    #[test]
+    fn a_partitions_extra_state_has_the_lowest_version_that_holds_it() {
         let of = TopicIdPartition {
             topic_id: crate::types::TopicId([7; 16]),
             partition: 1,
         };
-        for (unclean_epoch, version, last) in [(None, 0, &[][..]), (Some(3), 1, &[6])] {
+        for (unclean_epoch, move_reason, version, last) in [
+            (None, None, 0, &[][..]),
+            (Some(3), None, 1, &[6]),
+            (None, Some(MoveReason::Drain), 2, &[1, 1]),
+            (Some(3), Some(MoveReason::Load), 2, &[6, 5]),
+        ] {
             let extra = PartitionExtra {
                 unclean_epoch,
+                move_reason,
                 ..PartitionExtra::default()
             };
             let record = AnyRecord::Cluster(ClusterRecord::PartitionExtra(of, extra));

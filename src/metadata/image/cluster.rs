@@ -10,6 +10,7 @@ use crate::metadata::{
 };
 use crate::types::{
     DirectoryId, LeaderEpoch, NodeId, PartitionIndex, Release, TopicId, TopicIdPartition,
+    Withdrawal,
 };
 
 /// The number of deleted topics whose IDs are kept.
@@ -22,6 +23,7 @@ static NO_EXTRA: PartitionExtra = PartitionExtra {
     removing: Vec::new(),
     has_unclean_history: false,
     unclean_epoch: None,
+    move_reason: None,
 };
 
 /// The partitions of one topic whose [`PartitionExtra`] is not the default.
@@ -121,6 +123,14 @@ impl MetadataImage {
     /// Returns the log directories that a broker last reported as cordoned.
     pub(crate) fn cordoned_directories(&self, id: NodeId) -> &[DirectoryId] {
         self.cordoned.get(&id).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn withdrawal(&self, id: NodeId) -> Option<Withdrawal> {
+        self.withdrawals.get(&id).copied()
+    }
+
+    pub(crate) fn is_in_maintenance(&self, id: NodeId) -> bool {
+        self.withdrawal(id) == Some(Withdrawal::Maintenance)
     }
 
     /// Returns whether the broker registered without this directory.
@@ -233,12 +243,18 @@ impl MetadataImage {
                 Arc::make_mut(&mut self.brokers).remove(node_id);
                 Arc::make_mut(&mut self.statuses).remove(node_id);
                 Arc::make_mut(&mut self.cordoned).remove(node_id);
+                Arc::make_mut(&mut self.withdrawals).remove(node_id);
                 delta.brokers_changed.insert(*node_id);
             }
             ClusterRecord::Cordon(node_id, directories) => {
                 let cordoned = Arc::make_mut(&mut self.cordoned);
                 cordoned.insert(*node_id, directories.clone());
                 cordoned.retain(|_, directories| !directories.is_empty());
+            }
+            ClusterRecord::Withdrawal(node_id, withdrawal) => {
+                let withdrawals = Arc::make_mut(&mut self.withdrawals);
+                withdrawals.remove(node_id);
+                withdrawals.extend(withdrawal.map(|it| (*node_id, it)));
             }
             ClusterRecord::PartitionExtra(of, extra) => {
                 self.set_extra(*of, extra)?;
@@ -285,6 +301,10 @@ impl MetadataImage {
         }));
         for (&node_id, directories) in self.cordoned.iter() {
             let record = ClusterRecord::Cordon(node_id, directories.clone());
+            records.push(AnyRecord::Cluster(record));
+        }
+        for (&node_id, &withdrawal) in self.withdrawals.iter() {
+            let record = ClusterRecord::Withdrawal(node_id, Some(withdrawal));
             records.push(AnyRecord::Cluster(record));
         }
         for (of, extra) in self.partition_extras() {

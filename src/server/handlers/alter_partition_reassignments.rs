@@ -4,24 +4,33 @@
 //! The response is sent once the reassignment is recorded. It completes when the new replicas have
 //! joined the ISR. A null replica list cancels it. From v1, a request can forbid a change of the
 //! replication factor (KIP-860). The timeout and the size limit are those of ElectLeaders.
+//!
+//! With Ringlog's [tagged field](crate::protocol::balance), it starts or ends a drain or
+//! maintenance instead.
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::cluster_access::{Rejection, bounded, by_topic};
+use super::cluster_access::{Rejection, bounded, by_topic, code_of};
 use crate::controller::ClusterRequest;
 use crate::protocol::CheckedBody;
+use crate::protocol::balance::{WithdrawalChange, from_tags, to_tags};
 use crate::protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 use crate::protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
+use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::Release;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterPartitionReassignmentsRequest = call.decode(body)?;
+    if let Some(change) = from_tags(&request.unknown_tagged_fields) {
+        return Ok(withdraw(call, request, change.ok()));
+    }
     Ok(Box::pin(async move {
         let outcome = call.ask_controller(reassignments(&call, &request)).await?;
         let targets = request.topics.iter().flat_map(|topic| {
@@ -57,6 +66,33 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             .with_responses(topics.collect());
         call.finish(&response)
     }))
+}
+
+fn withdraw(
+    call: Call,
+    request: AlterPartitionReassignmentsRequest,
+    change: Option<WithdrawalChange>,
+) -> ReplyFuture {
+    Box::pin(async move {
+        let checked = call
+            .authorize_on_cluster(AclOperation::Alter)
+            .and_then(|()| {
+                call.require_finalized(Release::V0_4, "A drain or maintenance")?;
+                let message = "The drain or maintenance is malformed, or comes with partitions.";
+                let change = change.filter(|_| request.topics.is_empty());
+                change.ok_or_else(|| Rejection::invalid(message))
+            });
+        let outcome = call
+            .ask_controller(checked.map(ClusterRequest::Withdraw))
+            .await?;
+        call.audit_change(Resource::Cluster, code_of(&outcome), || json!(change));
+        call.finish(&match outcome {
+            Ok(_) => AlterPartitionReassignmentsResponse::default()
+                .with_error_message(None)
+                .with_unknown_tagged_fields(to_tags(&())),
+            Err(rejection) => rejected(&request, rejection),
+        })
+    })
 }
 
 fn reassignments(

@@ -3,11 +3,15 @@
 //! Unknown partitions, and those that are not being reassigned, are omitted. The broker responds
 //! from its own copy of the metadata, which includes every change that was requested through it.
 //! Kafka asks the controller.
+//!
+//! Ringlog's [tagged field](crate::protocol::balance) also asks for the balancer's plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::topology::broker_ids;
+use crate::controller::{ClusterReply, ClusterRequest};
 use crate::metadata::{MetadataImage, TopicImage};
+use crate::protocol::balance::{from_tags, to_tags};
 use crate::protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
@@ -17,15 +21,29 @@ use crate::protocol::messages::{
 use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{PartitionIndex, TopicIdPartition};
+use crate::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListPartitionReassignmentsRequest = call.decode(body)?;
-    let response = ListPartitionReassignmentsResponse::default().with_error_message(None);
+    let mut response = ListPartitionReassignmentsResponse::default().with_error_message(None);
     if let Err(rejection) = call.authorize_on_cluster(AclOperation::Describe) {
         return call.reply_now(&response.with_error_code(call.counted(rejection.code)));
     }
     Ok(Box::pin(async move {
+        if from_tags::<()>(&request.unknown_tagged_fields).is_some() && call.node.shard.is_cluster()
+        {
+            let reply = call
+                .node
+                .shard
+                .control_cluster(ClusterRequest::DescribeBalance)
+                .await;
+            match reply.ok_or(CloseReason::Stopping)? {
+                Ok(ClusterReply::Balance(view)) => response.unknown_tagged_fields = to_tags(&view),
+                // The controller runs an older release.
+                Ok(_) | Err(KafkaErrorCode::INVALID_REQUEST) => {}
+                Err(error) => response.error_code = call.counted(error.code()),
+            }
+        }
         let image = call.node.shard.image();
         let Some(requested) = &request.topics else {
             let topics = image

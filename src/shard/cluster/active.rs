@@ -75,6 +75,7 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
     }
     let mut watches = Watches::default();
     while node.quorum.active_term() == Some(term) {
+        let is_planning = (node.loader.controller.borrow_mut()).step_balancer(core.reactor.now());
         let is_tick = core.reactor.now() >= tick_at;
         let next = match is_tick {
             true => Some(Queued {
@@ -84,8 +85,12 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
             false => node.loader.queue.borrow_mut().pop_front(),
         };
         let Some(Queued { request, caller }) = next else {
-            let pause = tick_at.since(core.reactor.now());
-            core.reactor.timeout(pause, next_event(node)).await;
+            if is_planning {
+                core.reactor.yield_now().await;
+            } else {
+                let pause = tick_at.since(core.reactor.now());
+                core.reactor.timeout(pause, next_event(node)).await;
+            }
             continue;
         };
         let reply = execute(core, node, term, request).await;
@@ -154,6 +159,7 @@ fn is_administrative(request: &ClusterRequest) -> bool {
         | ClusterRequest::AlterListenerStores { .. }
         | ClusterRequest::ElectLeaders { .. }
         | ClusterRequest::AlterReassignments { .. }
+        | ClusterRequest::Withdraw(_)
         | ClusterRequest::UnregisterBroker { .. } => true,
         _ => false,
     }

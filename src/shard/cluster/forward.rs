@@ -67,6 +67,7 @@ impl ClusterNode {
         let (is_repeatable, changes_image) = match request {
             ClusterRequest::Base(ControllerRequest::AllocateProducerIds(_)) => (true, false),
             ClusterRequest::Base(ControllerRequest::AutoCreateTopics(_)) => (true, true),
+            ClusterRequest::DescribeBalance => (true, false),
             _ => (false, true),
         };
         let request = NodeRequest::Control(request);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_lite::future;
 
 use super::forward::{NodeReply, NodeRequest};
+use super::load;
 use super::node::{ClusterNode, Phase};
 use crate::controller::{ClusterReply, ClusterRequest, Heartbeat};
 use crate::metadata::MetadataImage;
@@ -85,12 +86,13 @@ fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
         cordoned,
         leaderless: Vec::new(),
         health: node.health.reported.borrow().clone(),
+        load: node.load.take(),
     }
 }
 
 /// Returns whether the controller has accepted the heartbeat. A rejection may come from a deposed
 /// controller, so only the metadata tells a broker that it has been replaced.
-async fn send(core: &Core, node: &ClusterNode, heartbeat: Heartbeat) -> bool {
+async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> bool {
     let request = NodeRequest::Control(ClusterRequest::Heartbeat(heartbeat));
     let timeout = core.replication.config.session_timeout / 3;
     let sent_at = core.reactor.now();
@@ -100,10 +102,17 @@ async fn send(core: &Core, node: &ClusterNode, heartbeat: Heartbeat) -> bool {
     let ClusterReply::Heartbeat {
         is_fenced,
         should_shut_down,
+        load_request,
+        inflow,
     } = reply
     else {
         return false;
     };
+    core.replication.throttles.set_inflow(inflow.unwrap_or(0));
+    if let Some(request) = load_request.filter(|_| !is_fenced && node.phase.get() == Phase::Running)
+    {
+        load::measure(core, node, request);
+    }
     // This heartbeat may itself have unfenced a broker that was cut off.
     let was_cut_off = node.health.condition.borrow().is_isolated && node.has_lost_controller(core);
     if is_fenced || was_cut_off {

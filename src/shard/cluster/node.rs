@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::health::Health;
 use super::heartbeat;
+use super::load::LoadMeter;
 use super::loader::{AcceptClient, Loader};
 use crate::controller::DirectorySpace;
 use crate::io::{Notify, Semaphore};
@@ -44,6 +45,7 @@ pub(in crate::shard) struct ClusterNode {
     /// Measured beside the heartbeats, which must not wait for a disk.
     pub(super) spaces: RefCell<Vec<DirectorySpace>>,
     pub(super) health: Health,
+    pub(super) load: LoadMeter,
     has_caught_up: Cell<bool>,
     /// Notified when the phase, the published index or the reported health changes.
     pub(super) changed: Notify,
@@ -60,6 +62,7 @@ impl ClusterNode {
             heard_at: Cell::default(),
             spaces: RefCell::default(),
             health: Health::default(),
+            load: LoadMeter::default(),
             has_caught_up: Cell::new(false),
             changed: Notify::new(),
         }

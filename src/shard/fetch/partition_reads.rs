@@ -59,6 +59,7 @@ struct Target {
     generation: u64,
     /// The records count against `leader.replication.throttled.rate`.
     is_throttled: bool,
+    is_for_follower: bool,
     /// The fetch offset of a `read_committed` consumer.
     committed_from: Option<Offset>,
     traffic: Rc<TrafficCounter>,
@@ -200,6 +201,7 @@ impl<'a> Fetch<'a> {
             end_bound,
             generation: log.generation(),
             is_throttled: throttled_size_max.is_some(),
+            is_for_follower: self.query.reader.replica.is_some(),
             committed_from: is_committed.then_some(item.fetch_offset),
             traffic: Rc::clone(&replica.traffic),
             counted_size: item.earlier_size,
@@ -445,7 +447,11 @@ impl Target {
             broken_promise::at_fetch(core, &mut read);
         }
         let new_size = read.size_in_bytes().saturating_sub(self.counted_size);
-        self.traffic.add_out(new_size);
+        if self.is_for_follower {
+            self.traffic.add_replicated(new_size);
+        } else {
+            self.traffic.add_out(new_size);
+        }
         if self.is_throttled {
             core.replication
                 .throttles

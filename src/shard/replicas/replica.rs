@@ -180,7 +180,7 @@ impl Replica {
         self.leader.borrow()
     }
 
-    pub(super) fn current_traffic(&self) -> &TrafficCounter {
+    pub(in crate::shard) fn current_traffic(&self) -> &TrafficCounter {
         self.traffic.add_out(self.fetched_deliveries.take_size());
         &self.traffic
     }

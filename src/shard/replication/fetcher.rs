@@ -14,6 +14,7 @@ use futures_lite::future;
 use super::response::{self, Fetched};
 use super::session::{Position, Session};
 use super::state::BrokenReplication;
+use super::throttle::Throttle;
 use crate::client::Connection;
 use crate::io::Notify;
 use crate::protocol::messages::fetch_request::ReplicaState;
@@ -335,20 +336,16 @@ async fn connect(core: &Core, leader_id: NodeId) -> Result<(Connection, i16), Ro
 fn positions(core: &Core, fetcher: &Fetcher) -> (Vec<(TopicIdPartition, Position)>, Duration) {
     let (replication, now) = (&core.replication, core.reactor.now());
     let size_max = replication.config.replica_fetch_size_max;
-    let throttled_size_max = replication.rates().follower.map_or(Some(size_max), |rate| {
-        let allowance = replication.throttles.follower.allowance(now, rate)?;
-        Some(size_max.min(i32::try_from(allowance).unwrap_or(i32::MAX)))
-    });
     let partitions = fetcher.partitions.borrow();
     let mut wanted = Vec::with_capacity(partitions.len());
     let mut wait = replication.config.replica_fetch_wait_max;
     for (&partition, followed) in partitions.iter() {
         let (replica, retry_at) = (&followed.replica, followed.retry_at.get());
         let follower = replica.role.follower().expect("a leader has no fetcher");
-        let size_max = match is_throttled(replica) {
-            true => throttled_size_max,
-            false => Some(size_max),
-        };
+        let size_max = throttle_of(core, replica).map_or(Some(size_max), |(throttle, rate)| {
+            let allowance = throttle.allowance(now, rate)?;
+            Some(size_max.min(i32::try_from(allowance).unwrap_or(i32::MAX)))
+        });
         if retry_at > now {
             wait = wait.min(retry_at.since(now));
         } else if let Some(size_max) = size_max.filter(|_| replica.has_stored_all(core)) {
@@ -374,9 +371,24 @@ fn positions(core: &Core, fetcher: &Fetcher) -> (Vec<(TopicIdPartition, Position
     (wanted, wait.max(Duration::from_millis(1)))
 }
 
-/// An in-sync replica is never throttled, because producers wait for it.
-fn is_throttled(replica: &Replica) -> bool {
-    replica.role.throttled().as_follower && replica.role.follower().is_some_and(|it| !it.is_in_sync)
+/// Returns a replica's throttle and its rate. An operator's throttle replaces the balancer's. An
+/// in-sync replica is never throttled, because producers wait for it.
+fn throttle_of<'a>(core: &'a Core, replica: &Replica) -> Option<(&'a Throttle, u64)> {
+    if replica.role.follower()?.is_in_sync {
+        return None;
+    }
+    let (throttles, rates) = (&core.replication.throttles, core.replication.rates());
+    if let Some(rate) = rates
+        .follower
+        .filter(|_| replica.role.throttled().as_follower)
+    {
+        return Some((&throttles.follower, rate));
+    }
+    let image = core.image();
+    let extra = image.partition_extra(replica.partition());
+    let is_moving = extra.move_reason.is_some() && extra.adding.contains(&core.config.node_id);
+    let rate = rates.balancer.filter(|_| is_moving)?;
+    Some((&throttles.balancer, throttles.balancer_rate(rate)))
 }
 
 fn complete(core: &Core, request: FetchRequest, wait: Duration) -> FetchRequest {
@@ -398,7 +410,6 @@ fn apply(
     response: FetchResponse,
 ) -> Vec<Rc<Replica>> {
     let mut storing = Vec::new();
-    let is_rate_limited = core.replication.rates().follower.is_some();
     for topic in response.responses {
         let topic_id = from_uuid(topic.topic_id);
         for data in topic.partitions {
@@ -411,9 +422,9 @@ fn apply(
                 continue;
             };
             let replica = Rc::clone(&followed.replica);
-            if is_rate_limited && is_throttled(&replica) {
+            if let Some((throttle, _)) = throttle_of(core, &replica) {
                 let size = data.records.as_ref().map_or(0, |it| it.len());
-                core.replication.throttles.follower.charge(size);
+                throttle.charge(size);
             }
             response::apply(
                 core,

@@ -1,5 +1,6 @@
 //! The replication throttles of a broker, shared by its shards (KIP-73).
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::types::Monotonic;
@@ -13,6 +14,21 @@ pub(in crate::shard) struct Throttles {
     pub(in crate::shard) follower: Throttle,
     /// For moves between log directories.
     pub(in crate::shard) log_dirs: Throttle,
+    /// For the replicas that the balancer adds to this broker.
+    pub(super) balancer: Throttle,
+    /// The bytes per second that are written to those replicas' partitions.
+    inflow: Arc<AtomicU64>,
+}
+
+impl Throttles {
+    pub(in crate::shard) fn set_inflow(&self, rate: u64) {
+        self.inflow.store(rate, Ordering::Relaxed);
+    }
+
+    /// Returns the rate at which the balancer's copies gain `configured` on their leaders.
+    pub(super) fn balancer_rate(&self, configured: u64) -> u64 {
+        configured.saturating_add(self.inflow.load(Ordering::Relaxed))
+    }
 }
 
 /// A token bucket that holds one second of its rate. Transfers are charged afterwards, so it can

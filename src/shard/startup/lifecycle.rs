@@ -475,6 +475,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
             }
             Command::FinishProduces => serving.finish_produces().await,
             Command::ReplicaStates => Reply::ReplicaStates(serving.replica_states()),
+            Command::ReplicaLoads => Reply::ReplicaLoads(serving.replica_loads().await),
             Command::CheckHealth(condition) => Reply::Health(serving.check_health(condition)),
             Command::DeleteTopics(delta) => {
                 serving.delete_topics_first(&delta).await;

@@ -1,6 +1,7 @@
 //! Clusters of processes: formation, replication, failures and upgrades.
 
 pub(crate) mod admin;
+mod balance;
 pub(crate) mod blocked_shards;
 pub(crate) mod controller_listener;
 pub(crate) mod failures;

@@ -310,7 +310,7 @@ impl Outgoing {
         if size > 0 && next.from < source.replica.log().state().log_end_offset {
             sender.lanes.borrow_mut().mark(lane);
         }
-        source.replica.traffic.add_out(size);
+        source.replica.traffic.add_replicated(size);
         core.metrics.count(ShardCounter::PushedBytes, size as u64);
         if core
             .replication

@@ -7,24 +7,24 @@ use super::leaders;
 use crate::types::{NodeId, TopicPartition};
 
 #[derive(Clone, Debug)]
-pub(in crate::cli::cluster) struct Broker {
-    pub(in crate::cli::cluster) id: NodeId,
+pub(crate) struct Broker {
+    pub(crate) id: NodeId,
     /// A broker without a rack counts as a rack of its own.
-    pub(in crate::cli::cluster) rack: Option<String>,
+    pub(crate) rack: Option<String>,
     /// Whether replicas may move to it.
-    pub(in crate::cli::cluster) is_destination: bool,
+    pub(crate) is_destination: bool,
     /// Its replicas of partitions outside the plan. They only break ties.
-    pub(in crate::cli::cluster) other_count: usize,
+    pub(crate) other_count: usize,
 }
 
 #[derive(Clone, Debug)]
-pub(in crate::cli::cluster) struct Partition {
-    pub(in crate::cli::cluster) key: TopicPartition,
-    pub(in crate::cli::cluster) replicas: Vec<NodeId>,
+pub(crate) struct Partition {
+    pub(crate) key: TopicPartition,
+    pub(crate) replicas: Vec<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(in crate::cli::cluster) enum Goal {
+pub(crate) enum Goal {
     /// Spreads all replicas over the destinations, with at least this many per partition.
     Balance { factor_min: usize },
     /// Moves only this broker's replicas.
@@ -33,7 +33,7 @@ pub(in crate::cli::cluster) enum Goal {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{partition} needs {needed} brokers for its replicas, but only {available} can take them")]
-pub(in crate::cli::cluster) struct TooFewBrokers {
+pub(crate) struct TooFewBrokers {
     partition: TopicPartition,
     needed: usize,
     available: usize,
@@ -41,7 +41,7 @@ pub(in crate::cli::cluster) struct TooFewBrokers {
 
 /// Returns the new replicas of each partition, with the preferred leader first. The partitions of a
 /// topic must be adjacent.
-pub(in crate::cli::cluster) fn plan(
+pub(crate) fn plan(
     brokers: &[Broker],
     partitions: &[Partition],
     goal: Goal,

@@ -1,4 +1,4 @@
-//! Plans where replicas go. Pure functions of the current assignment.
+//! Plans by replica counts. Pure functions of the current assignment.
 //!
 //! The goals, in order: spread each partition over the racks, give the brokers equal replica
 //! counts, move few replicas, and give the brokers equal counts of preferred leaders. Among equal
@@ -9,4 +9,4 @@ mod replicas;
 #[cfg(test)]
 mod tests;
 
-pub(super) use replicas::{Broker, Goal, Partition, plan};
+pub(crate) use replicas::{Broker, Goal, Partition, plan};

@@ -1,0 +1,27 @@
+//! Decides which replicas and leaders should move between brokers.
+//!
+//! Heartbeat responses ask the brokers for a `report`. From those and an image, a `round` builds
+//! the model of the `planner`, runs it, and leaves it to `schedule` which moves start. A round
+//! advances in short steps, between which shard 0 does its other work. `cluster::balancing` turns
+//! the result into records. `counts` plans for `ringlog cluster rebalance` and `decommission`,
+//! which work without reports.
+//!
+//! # Non-obvious
+//! - No plan is stored. Each round starts from the metadata and counts running moves as done, so a
+//!   new controller needs only drains, maintenance and the reason of each running move.
+//! - The planner gives a partition's leader traffic to its preferred leader. A failover therefore
+//!   changes no plan.
+
+mod balancer;
+mod conditions;
+pub(crate) mod counts;
+mod history;
+mod planner;
+mod report;
+mod round;
+mod schedule;
+
+pub(super) use balancer::Balancer;
+pub(super) use conditions::{BrokerCondition, Conditions};
+pub(crate) use report::{DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
+pub(super) use schedule::Start;

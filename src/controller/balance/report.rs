@@ -1,0 +1,65 @@
+//! What a broker reports about its disks and replicas. Replicas are JSON arrays, to keep it small.
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::{DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition};
+
+/// The most replicas in one report. A partition that no replica reports is not moved.
+const REPLICA_COUNT_MAX: usize = 100_000;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct LoadReport {
+    /// From the heartbeat response that asked for the report. It tells the controller its age.
+    pub(super) request: u64,
+    /// Nanoseconds on the broker's clock.
+    pub(super) measured_at: u64,
+    pub(super) disks: Vec<DiskLoad>,
+    /// Sorted by topic and partition.
+    topics: Vec<(TopicId, Vec<(PartitionIndex, ReplicaLoad)>)>,
+}
+
+/// A file system. Its sizes exclude `log.disk.reserve.bytes`.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct DiskLoad {
+    pub(crate) directories: Vec<DirectoryId>,
+    pub(crate) used_bytes: u64,
+    pub(crate) total_bytes: u64,
+}
+
+/// The size of a local log in bytes, and its traffic if it leads.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct ReplicaLoad(pub(crate) u64, pub(crate) Option<LeaderTraffic>);
+
+/// The leader epoch, and the running totals of the bytes written and consumed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct LeaderTraffic(pub(crate) LeaderEpoch, pub(crate) u64, pub(crate) u64);
+
+impl LoadReport {
+    pub(crate) fn new(
+        request: u64,
+        measured_at: u64,
+        disks: Vec<DiskLoad>,
+        mut replicas: Vec<(TopicIdPartition, ReplicaLoad)>,
+    ) -> LoadReport {
+        replicas.sort_by_key(|(of, _)| *of);
+        replicas.truncate(REPLICA_COUNT_MAX);
+        let topics = replicas.chunk_by(|a, b| a.0.topic_id == b.0.topic_id);
+        let topics = topics.map(|topic| {
+            let loads = topic.iter().map(|(of, load)| (of.partition, *load));
+            (topic[0].0.topic_id, loads.collect())
+        });
+        LoadReport {
+            request,
+            measured_at,
+            disks,
+            topics: topics.collect(),
+        }
+    }
+
+    pub(super) fn replica(&self, of: TopicIdPartition) -> Option<ReplicaLoad> {
+        let topic = self.topics.binary_search_by_key(&of.topic_id, |it| it.0);
+        let loads = &self.topics[topic.ok()?].1;
+        let index = loads.binary_search_by_key(&of.partition, |it| it.0);
+        Some(loads[index.ok()?].1)
+    }
+}

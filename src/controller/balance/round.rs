@@ -1,0 +1,315 @@
+//! One round of planning: reads an image and the reports into the planner, and runs it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::conditions::{BrokerCondition, Member, disturbance, outage};
+use super::history::{History, Rates};
+use super::planner::{Broker, Disk, Mobility, Partition, Planner, Replica, Standing};
+use super::report::ReplicaLoad;
+use super::schedule::Schedule;
+use crate::config::{BalanceMode, BalanceSettings};
+use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
+use crate::types::{
+    DirectoryId, Monotonic, MoveReason, NodeId, PartitionIndex, TopicIdPartition, Withdrawal,
+};
+
+/// The partitions that one step reads or schedules.
+const STEP_PARTITIONS_MAX: usize = 128;
+
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    Read { topic: usize, partition: usize },
+    Plan,
+    Schedule { position: usize },
+}
+
+#[derive(Debug)]
+pub(super) struct Round {
+    pub(super) now: Monotonic,
+    pub(super) image: MetadataImage,
+    pub(super) planner: Planner,
+    /// In the order of the planner's brokers.
+    pub(super) members: Vec<Member>,
+    /// In the order of the planner's partitions.
+    pub(super) keys: Vec<TopicIdPartition>,
+    /// The open directories of each of the planner's disks.
+    pub(super) open: Vec<Vec<DirectoryId>>,
+    pub(super) schedule: Schedule,
+    pub(super) indexes: BTreeMap<NodeId, usize>,
+    disks: BTreeMap<DirectoryId, usize>,
+    topics: Vec<Arc<TopicImage>>,
+    phase: Phase,
+}
+
+impl Round {
+    pub(super) fn new(
+        now: Monotonic,
+        image: &MetadataImage,
+        settings: BalanceSettings,
+        members: impl Iterator<Item = Member>,
+    ) -> Round {
+        let mut round = Round {
+            now,
+            image: image.clone(),
+            planner: Planner::new(settings),
+            members: Vec::new(),
+            keys: Vec::new(),
+            open: Vec::new(),
+            schedule: Schedule::default(),
+            indexes: BTreeMap::new(),
+            disks: BTreeMap::new(),
+            topics: image.topics().cloned().collect(),
+            phase: Phase::Read {
+                topic: 0,
+                partition: 0,
+            },
+        };
+        members.for_each(|member| round.add_member(member));
+        round
+    }
+
+    fn add_member(&mut self, member: Member) {
+        let (condition, first_disk) = (&member.condition, self.open.len());
+        for disk in member.report.iter().flat_map(|it| &it.disks) {
+            let mut open = disk.directories.clone();
+            self.disks
+                .extend(open.iter().map(|id| (*id, self.open.len())));
+            open.retain(|id| condition.open.contains(id));
+            self.planner.disks.push(Disk {
+                is_open: !open.is_empty(),
+                total: disk.total_bytes as f64,
+                used: disk.used_bytes as f64,
+                departing: 0.0,
+            });
+            self.open.push(open);
+        }
+        let is_open = self.open[first_disk..].iter().any(|it| !it.is_empty());
+        // A broker without a rack is a rack of its own.
+        let shares_rack =
+            |it: &Member| condition.rack.is_some() && it.condition.rack == condition.rack;
+        self.planner.brokers.push(Broker {
+            id: condition.id,
+            rack: self
+                .members
+                .iter()
+                .position(shares_rack)
+                .unwrap_or(self.members.len()),
+            standing: match condition.withdrawal {
+                Some(Withdrawal::Drain) => Standing::Leaving(MoveReason::Drain),
+                None if is_open => Standing::Ready,
+                _ => Standing::Closed,
+            },
+            disks: first_disk..self.open.len(),
+            ..Broker::default()
+        });
+        self.indexes.insert(condition.id, self.members.len());
+        self.members.push(member);
+    }
+
+    /// Does a bounded amount of work. Returns false once the schedule is complete.
+    pub(super) fn step(&mut self, history: &mut History) -> bool {
+        for _ in 0..STEP_PARTITIONS_MAX {
+            self.phase = match self.phase {
+                Phase::Read { topic, partition } => match self.topics.get(topic).cloned() {
+                    Some(image) if partition < image.partitions.len() => {
+                        self.read(&image, partition, history);
+                        Phase::Read {
+                            topic,
+                            partition: partition + 1,
+                        }
+                    }
+                    Some(_) => Phase::Read {
+                        topic: topic + 1,
+                        partition: 0,
+                    },
+                    None => {
+                        self.begin_planning(history);
+                        Phase::Plan
+                    }
+                },
+                Phase::Plan if self.planner.step() => return true,
+                Phase::Plan => {
+                    self.find_delays(history);
+                    Phase::Schedule { position: 0 }
+                }
+                Phase::Schedule { position } if position < self.planner.changed.len() => {
+                    self.schedule_change(position, history);
+                    Phase::Schedule {
+                        position: position + 1,
+                    }
+                }
+                Phase::Schedule { .. } => return false,
+            };
+        }
+        true
+    }
+
+    /// Returns a broker's index. A replica can be on a broker that is no longer registered.
+    fn index_of(&mut self, id: NodeId, history: &History) -> usize {
+        self.indexes.get(&id).copied().unwrap_or_else(|| {
+            self.add_member(Member {
+                condition: BrokerCondition {
+                    id,
+                    ..BrokerCondition::default()
+                },
+                down_for: self.now.since(history.stable_since),
+                ..Member::default()
+            });
+            self.members.len() - 1
+        })
+    }
+
+    fn read(&mut self, topic: &TopicImage, number: usize, history: &mut History) {
+        let of = TopicIdPartition {
+            topic_id: topic.topic_id,
+            partition: number as PartitionIndex,
+        };
+        let (state, window) = (
+            &topic.partitions[number],
+            history.window(self.planner.settings.window),
+        );
+        let mut copies = Vec::with_capacity(state.replicas.len());
+        for (&id, directory) in state.replicas.iter().zip(&state.directories) {
+            let (broker, disk) = (
+                self.index_of(id, history),
+                self.disks.get(directory).copied(),
+            );
+            copies.push((id, Replica { broker, disk }, 0));
+        }
+        let rates = history.rates.entry(of.topic_id).or_default();
+        rates.resize(topic.partitions.len(), Rates::default());
+        let (rates, mut size) = (&mut rates[number], None);
+        for (id, replica, own_size) in &mut copies {
+            if let Some(report) = &self.members[replica.broker].report
+                && let Some(ReplicaLoad(reported, traffic)) = report.replica(of)
+            {
+                *own_size = reported;
+                size = size.max(state.isr.contains(id).then_some(reported));
+                if let Some(traffic) = traffic.filter(|_| *id == state.leader) {
+                    rates.update(report.measured_at, traffic, window);
+                }
+            }
+        }
+        let (rates, extra) = (*rates, self.image.partition_extra(of));
+        let mut partition = Partition {
+            size: size.unwrap_or(0) as f64,
+            written: rates.written,
+            consumed: rates.consumed,
+            mobility: self.mobility(topic, state, size.is_some(), history.may_move(of)),
+            slots: 0..state.isr.len(),
+            reason: None,
+        };
+        let (mut target, mut copied) = (Vec::with_capacity(copies.len()), 0_u64);
+        for (id, replica, own_size) in copies {
+            let member = &mut self.members[replica.broker];
+            member.has_replicas = true;
+            member.size = member.size.saturating_add(own_size);
+            member.traffic += partition.load(id == state.leader)[1];
+            if let Some(disk) = replica.disk {
+                self.planner.disks[disk].used += (partition.size - own_size as f64).max(0.0);
+            }
+            if extra.removing.contains(&id) {
+                let departure = (partition.size, self.now);
+                history
+                    .departures
+                    .insert((of, state.directory_of(id)), departure);
+            } else {
+                target.push(replica);
+            }
+            if extra.adding.contains(&id) {
+                copied = copied.saturating_add(own_size);
+            }
+        }
+        if extra.is_reassigning() {
+            partition.mobility = Mobility::Moving;
+            self.count_running(of, partition.size, copied, rates);
+        }
+        if !target.is_empty() {
+            self.planner.add(partition, &target);
+            self.keys.push(of);
+        }
+    }
+
+    fn mobility(
+        &self,
+        topic: &TopicImage,
+        state: &PartitionImage,
+        has_size: bool,
+        may_move: bool,
+    ) -> Mobility {
+        let excluded = &self.planner.settings.excluded_topics;
+        if state.leader < 0 {
+            Mobility::Blocked("it has no leader to copy from")
+        } else if !has_size {
+            Mobility::Blocked("its size has not been reported")
+        } else if excluded.iter().any(|name| **name == *topic.name) {
+            Mobility::UpTo(MoveReason::DeadBroker)
+        } else if state.isr.len() < state.replicas.len() || !may_move {
+            Mobility::UpTo(MoveReason::Disk)
+        } else {
+            Mobility::UpTo(MoveReason::Load)
+        }
+    }
+
+    fn begin_planning(&mut self, history: &mut History) {
+        let BalanceSettings { mode, window, .. } = self.planner.settings;
+        history
+            .rates
+            .retain(|id, _| self.image.topic(*id).is_some());
+        history
+            .departures
+            .retain(|_, (_, at)| self.now.since(*at) < window);
+        for ((_, directory), (size, _)) in &history.departures {
+            if let Some(&disk) = self.disks.get(directory) {
+                self.planner.disks[disk].departing += size;
+            }
+        }
+        let of_operator = self.schedule.has_manual_moves;
+        let of_operator = of_operator.then(|| "an operator's reassignment is running".to_owned());
+        let last = if mode == BalanceMode::Off {
+            MoveReason::Drain
+        } else if let Some(outage) = outage(&self.members) {
+            history.outage_at = Some(self.now);
+            self.schedule.outage = Some(format!(
+                "Only drains proceed, because {outage}. Run `ringlog cluster drain` for a broker \
+                 that will not return."
+            ));
+            MoveReason::Drain
+        } else if let Some(cause) = disturbance(&self.members).or(of_operator) {
+            self.find_dead_broker(history);
+            let note = format!("Moves for racks and load wait, because {cause}.");
+            self.schedule.notes.push(note);
+            MoveReason::Disk
+        } else {
+            MoveReason::Load
+        };
+        if last < MoveReason::Load {
+            history.end_episode();
+        }
+        self.planner.begin(last, history.is_in_episode());
+    }
+
+    fn find_dead_broker(&mut self, history: &History) {
+        let settings = &self.planner.settings;
+        // After an outage, one broker is always the last to return.
+        let grace = history
+            .outage_at
+            .map(|at| (at + settings.window).since(self.now));
+        for (member, broker) in self.members.iter().zip(&mut self.planner.brokers) {
+            if !member.is_missing() || member.condition.withdrawal.is_some() {
+                continue;
+            }
+            let left = settings.dead_after.saturating_sub(member.down_for);
+            let left = left.max(grace.unwrap_or_default());
+            if left.is_zero() {
+                broker.standing = Standing::Leaving(MoveReason::DeadBroker);
+            } else {
+                let (id, seconds) = (broker.id, left.as_secs() + 1);
+                self.schedule
+                    .notes
+                    .push(format!("Broker {id} counts as dead in {seconds} s."));
+            }
+        }
+    }
+}

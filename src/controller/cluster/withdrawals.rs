@@ -1,0 +1,95 @@
+//! Starts and ends drains and maintenance, and keeps leaders off brokers in maintenance.
+
+use super::draft::{Draft, all_partitions};
+use super::elections::REBALANCE_ELECTIONS_MAX;
+use super::request::Rejection;
+use crate::controller::Controller;
+use crate::metadata::{AnyRecord, ClusterRecord, MetadataImage, PartitionImage};
+use crate::protocol::balance::WithdrawalChange;
+use crate::types::{KafkaErrorCode, NodeId, Release, Withdrawal};
+
+impl Controller {
+    pub(super) fn withdraw(
+        &self,
+        draft: &mut Draft,
+        change: WithdrawalChange,
+    ) -> Result<(), Rejection> {
+        self.cluster_settings()?;
+        let (node_id, withdrawal) = (change.node_id, change.withdrawal);
+        if self.image.broker(node_id).is_none() {
+            return Err(Rejection::not_registered(node_id));
+        }
+        let finalized = self
+            .image
+            .check_finalized(Release::V0_4, "A drain or maintenance");
+        finalized.map_err(|message| Rejection(KafkaErrorCode::UNSUPPORTED_VERSION, message))?;
+        let current = self.image.withdrawal(node_id);
+        if let Some(other) = current.filter(|it| *it != withdrawal).map(Withdrawal::name) {
+            return Err(Rejection::invalid(format!(
+                "The {other} of broker {node_id} is in effect. End it with `ringlog cluster \
+                 {other} {node_id} --cancel`."
+            )));
+        }
+        let wanted = (!change.is_cancelled).then_some(withdrawal);
+        if wanted == current {
+            return Ok(());
+        }
+        draft.apply(AnyRecord::Cluster(ClusterRecord::Withdrawal(
+            node_id, wanted,
+        )))?;
+        let verb = if change.is_cancelled {
+            "ended"
+        } else {
+            "started"
+        };
+        draft.notices.push(format!(
+            "{verb} the {} of broker {node_id}",
+            withdrawal.name()
+        ));
+        if current == Some(Withdrawal::Maintenance) {
+            for (of, state) in all_partitions(&self.image) {
+                if state.replicas.first() == Some(&node_id)
+                    && self.can_lead(&draft.image, state, node_id)
+                {
+                    draft.change(of, |change, image| change.elect_preferred(image));
+                }
+            }
+        }
+        self.move_leaders_for_maintenance(draft);
+        Ok(())
+    }
+
+    /// Returns whether a replica may take over from a leader that works.
+    pub(super) fn can_lead(
+        &self,
+        image: &MetadataImage,
+        state: &PartitionImage,
+        id: NodeId,
+    ) -> bool {
+        state.isr.contains(&id)
+            && !image.is_in_maintenance(id)
+            && !state.isr.iter().any(|from| self.cannot_reach(*from, id))
+    }
+
+    /// A broker in maintenance keeps the partitions that no other broker can lead.
+    pub(super) fn move_leaders_for_maintenance(&self, draft: &mut Draft) {
+        let ids = draft.image.brokers().map(|broker| broker.node_id);
+        let ids = ids.filter(|id| draft.image.is_in_maintenance(*id) && draft.image.is_active(*id));
+        let ids: Vec<NodeId> = ids.collect();
+        if ids.is_empty() {
+            return;
+        }
+        let led = all_partitions(&self.image);
+        let led = led.filter(|(of, state)| ids.contains(&state.leader) && !draft.has_touched(*of));
+        let elections = led.filter_map(|(of, state)| {
+            let mut replicas = state.replicas.iter().copied();
+            Some((
+                of,
+                replicas.find(|id| self.can_lead(&draft.image, state, *id))?,
+            ))
+        });
+        for (of, leader) in Vec::from_iter(elections.take(REBALANCE_ELECTIONS_MAX)) {
+            draft.change(of, |change, _| change.state.leader = leader);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Ringlog's tagged field for the balancer. Its values are JSON, and unknown fields are ignored.
+//!
+//! | API | In the request | In the response |
+//! |---|---|---|
+//! | ListPartitionReassignments | `null` | A [`BalanceView`] |
+//! | AlterPartitionReassignments | A [`WithdrawalChange`] | `null` |
+//!
+//! Kafka and older releases skip the field, so their responses lack it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::types::{NodeId, PartitionIndex, Withdrawal};
+
+const TAG: i32 = 10_100;
+
+pub(crate) fn to_tags(value: &impl Serialize) -> BTreeMap<i32, Bytes> {
+    let json = serde_json::to_vec(value).expect("the value has no map");
+    BTreeMap::from([(TAG, json.into())])
+}
+
+/// Returns `None` if the field is absent.
+pub(crate) fn from_tags<T: DeserializeOwned>(
+    tags: &BTreeMap<i32, Bytes>,
+) -> Option<serde_json::Result<T>> {
+    Some(serde_json::from_slice(tags.get(&TAG)?))
+}
+
+/// Starts or ends a drain or maintenance. A repetition changes nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct WithdrawalChange {
+    pub(crate) node_id: NodeId,
+    pub(crate) withdrawal: Withdrawal,
+    pub(crate) is_cancelled: bool,
+}
+
+/// The load of a cluster's brokers, and the controller's latest plan.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct BalanceView {
+    /// `off`, `advise` or `auto`.
+    pub mode: String,
+    /// `None` if there is no plan.
+    pub plan_age_ms: Option<u64>,
+    pub brokers: Vec<BrokerLoadView>,
+    /// Up to 200 running moves, followed by up to 200 planned ones.
+    pub moves: Vec<MoveView>,
+    /// Includes the moves that are not listed.
+    pub move_count: usize,
+    /// The bytes that all moves have yet to copy.
+    pub remaining_bytes: u64,
+    /// Sentences that say what the balancer waits for or cannot do.
+    pub notes: Vec<String>,
+}
+
+/// A registered broker. Its sizes and rates are `None` without a recent report.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct BrokerLoadView {
+    pub node_id: NodeId,
+    pub rack: Option<String>,
+    pub is_up: bool,
+    /// `drain` or `maintenance`.
+    pub withdrawal: Option<String>,
+    pub replica_count: usize,
+    pub leader_count: usize,
+    pub size_bytes: Option<u64>,
+    /// The average of the bytes in and out, including replication.
+    pub bytes_per_second: Option<u64>,
+    /// Of its fullest disk.
+    pub disk_percent: Option<u64>,
+}
+
+/// A change to a partition's replicas, of which the first is the preferred leader.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MoveView {
+    pub topic: String,
+    pub partition: PartitionIndex,
+    pub from: Vec<NodeId>,
+    /// Empty if the move is impossible.
+    pub to: Vec<NodeId>,
+    /// `drain`, `dead-broker`, `rack`, `disk`, `load`, or `operator` for a manual reassignment.
+    pub reason: String,
+    pub is_running: bool,
+    /// The bytes to copy, including `copied_bytes`.
+    pub total_bytes: u64,
+    pub copied_bytes: u64,
+    /// Why the move does not start or advance.
+    pub blocked_by: Option<String>,
+}

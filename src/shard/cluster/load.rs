@@ -1,0 +1,86 @@
+//! Measures a broker's replicas and disks when the controller asks. Heartbeats never wait for it.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::node::ClusterNode;
+use crate::controller::{DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
+use crate::shard::core::Core;
+use crate::shard::message::{Command, Reply};
+use crate::types::TopicIdPartition;
+
+/// The replicas that a shard measures before it lets other work in.
+const REPLICAS_PER_STEP: usize = 512;
+
+#[derive(Default)]
+pub(super) struct LoadMeter {
+    /// Set from a request until a heartbeat takes its report.
+    is_busy: Cell<bool>,
+    report: Cell<Option<LoadReport>>,
+}
+
+impl LoadMeter {
+    pub(super) fn take(&self) -> Option<LoadReport> {
+        self.report.take().inspect(|_| self.is_busy.set(false))
+    }
+}
+
+/// Prepares a report for a later heartbeat, unless one is under way.
+pub(super) fn measure(core: &Rc<Core>, node: &Rc<ClusterNode>, request: u64) {
+    if !node.load.is_busy.replace(true) {
+        let measuring = report(Rc::clone(core), Rc::clone(node), request);
+        core.reactor.spawn(measuring).detach();
+    }
+}
+
+async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64) {
+    let (measured_at, mut replicas) = (core.reactor.now(), Vec::new());
+    for reply in core.ask_all(|| Command::ReplicaLoads) {
+        let Some(Reply::ReplicaLoads(of_shard)) = reply.await else {
+            return;
+        };
+        replicas.extend(of_shard);
+    }
+    // Disks come second, so that bytes that arrive in between count twice instead of never.
+    let mut disks: BTreeMap<u64, DiskLoad> = BTreeMap::new();
+    for (id, directory) in core.online_directories() {
+        if let Ok(space) = directory.current_space(&core.reactor.disk()).await {
+            let (device, reserve) = (space.directory.0, directory.space_budget().reserve());
+            let disk = disks.entry(device).or_insert(DiskLoad {
+                directories: Vec::new(),
+                used_bytes: space.total_bytes.saturating_sub(space.free_bytes),
+                total_bytes: space.total_bytes.saturating_sub(reserve),
+            });
+            disk.directories.push(id);
+        }
+    }
+    let report = LoadReport::new(
+        request,
+        measured_at.0,
+        disks.into_values().collect(),
+        replicas,
+    );
+    node.load.report.set(Some(report));
+}
+
+impl Core {
+    /// On any shard: measures its replicas.
+    pub(in crate::shard) async fn replica_loads(&self) -> Vec<(TopicIdPartition, ReplicaLoad)> {
+        let replicas = self.replicas.all().into_iter();
+        let partitions: Vec<_> = replicas.map(|it| it.partition()).collect();
+        let mut loads = Vec::with_capacity(partitions.len());
+        for some in partitions.chunks(REPLICAS_PER_STEP) {
+            self.reactor.yield_now().await;
+            let image = self.image();
+            for replica in some.iter().filter_map(|of| self.replica(of)) {
+                let (of, counter) = (replica.partition(), replica.current_traffic());
+                let led = image.partition(of).filter(|_| replica.is_leader());
+                let (written, consumed) = counter.written_and_consumed();
+                let traffic = led.map(|it| LeaderTraffic(it.leader_epoch, written, consumed));
+                loads.push((of, ReplicaLoad(replica.log().size_in_bytes(), traffic)));
+            }
+        }
+        loads
+    }
+}
