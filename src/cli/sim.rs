@@ -27,6 +27,9 @@ pub(super) struct SimArgs {
     /// Simulate a cluster of three or five nodes instead of a single broker
     #[arg(long, conflicts_with = "without")]
     cluster: bool,
+    /// Let the controller move partitions by itself, and drain brokers
+    #[arg(long, requires = "cluster")]
+    balance: bool,
     /// Simulate an operator who moves, omits, restores and clones a broker's files
     #[arg(long, conflicts_with_all = ["without", "cluster", "transactions", "tiered"])]
     operator: bool,

@@ -18,6 +18,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
         let mut options = ClusterOptions::new(seed);
         options.steps = args.steps.unwrap_or(options.steps);
         options.has_transactions = args.transactions;
+        options.has_balancer = args.balance;
         options.keep_trace = args.trace.is_some();
         let command = if args.operator {
             format!(

@@ -59,6 +59,12 @@ events! {
     Compacted, "cluster: record removed by compaction";
     LogStartAdvanced, "cluster: read below the log start";
     SecondDirectory, "cluster: replica in a second log directory";
+    Withdrawn, "balancer: drain or maintenance started";
+    MovedForDrain, "balancer: move off a draining broker";
+    MovedForDeadBroker, "balancer: move off a dead broker";
+    MovedForLoad, "balancer: move for load";
+    MoveCompleted, "balancer: move completed";
+    MoveAbandoned, "balancer: move cancelled or replaced";
     ClientResumed, "check: client resumed during a fault";
     LedByMajority, "check: partition led again by a majority";
     CandidateChecked, "check: ISR or ELR member has all committed records";

@@ -151,6 +151,7 @@ pub(super) struct Plan {
     /// The topics that only the transactional clients use, including internal ones.
     transactional_topics: Vec<TopicPlan>,
     pub(super) has_tiering: bool,
+    pub(super) has_balancer: bool,
     pub(super) faults: Vec<Event>,
     pub(super) background_faults: FaultPlan,
     pub(super) session_timeout: Duration,
@@ -162,11 +163,12 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Also adds the nodes' machines to the simulation.
-    pub(super) fn draw(sim: &Simulation, has_transactions: bool) -> Plan {
+    pub(super) fn draw(sim: &Simulation, has_transactions: bool, has_balancer: bool) -> Plan {
         let random = &mut sim.random("cluster plan");
-        let starts_as_single_node = random.below(6) == 0;
+        let starts_as_single_node = random.below(6) == 0 && !has_balancer;
         let roles = match random.below(10) {
             _ if starts_as_single_node => "***",
+            0..=4 | 8 if has_balancer => "***b",
             0..=4 => "***",
             5 => "*****",
             6 | 7 => "***bb",
@@ -200,6 +202,7 @@ impl Plan {
             transactions: None,
             transactional_topics: Vec::new(),
             has_tiering: is_tiered_seed(sim.seed()),
+            has_balancer,
             faults,
             background_faults: draw_background_faults(random),
             session_timeout: Duration::from_millis(random.between(600, 1_500)),
@@ -234,6 +237,12 @@ impl Plan {
         self.settings
             .push(format!("replica.push.window.max.bytes={window_size}"));
         self.fetching_node = push.between(1, 12) as NodeId;
+        if self.has_balancer {
+            self.settings
+                .extend(draw_balancer_settings(&mut sim.random("balancer")));
+        }
+        let mode = if self.has_balancer { "auto" } else { "off" };
+        self.settings.push(format!("cluster.balance.mode={mode}"));
         if self.has_tiering {
             self.add_tiering(tiering);
         }
@@ -420,6 +429,18 @@ impl Plan {
         let mut topics = self.topics.iter().chain(&self.transactional_topics);
         topics.find(|topic| topic.name == name)
     }
+}
+
+fn draw_balancer_settings(random: &mut Random) -> [String; 6] {
+    let numbers = [
+        ("interval.ms", random.between(100, 500)),
+        ("window.ms", random.between(100, 1_000)),
+        ("dead.broker.timeout.ms", random.between(100, 2_000)),
+        ("tolerance.bytes", 1 << random.between(6, 12)),
+        ("max.moves.per.broker", random.between(1, 4)),
+        ("max.bytes.per.second", 1 << random.between(16, 20)),
+    ];
+    numbers.map(|(key, value)| format!("cluster.balance.{key}={value}"))
 }
 
 fn draw_topics(random: &mut Random) -> Vec<TopicPlan> {

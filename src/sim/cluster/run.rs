@@ -29,6 +29,8 @@ pub struct ClusterOptions {
     pub keep_trace: bool,
     /// Whether to add transactional clients, in place of most of the other topics.
     pub has_transactions: bool,
+    /// Whether the balancer runs in `auto`, on at least four brokers, with drains and maintenance.
+    pub has_balancer: bool,
     pub(super) broken: Option<BrokenReplication>,
 }
 
@@ -41,6 +43,7 @@ impl ClusterOptions {
             steps: ClusterOptions::STEPS_DEFAULT,
             keep_trace: false,
             has_transactions: false,
+            has_balancer: false,
             broken: None,
         }
     }
@@ -52,7 +55,8 @@ impl ClusterOptions {
             true => "--cluster --transactions",
             false => "--cluster",
         };
-        format!("ringlog sim {mode} --seed {seed} --steps {steps}")
+        let balance = if self.has_balancer { " --balance" } else { "" };
+        format!("ringlog sim {mode}{balance} --seed {seed} --steps {steps}")
     }
 }
 
@@ -94,7 +98,7 @@ pub(super) fn run_script(
         keep_trace: options.keep_trace,
         ..SimOptions::with_seed(options.seed)
     });
-    let mut plan = Plan::draw(&sim, options.has_transactions);
+    let mut plan = Plan::draw(&sim, options.has_transactions, options.has_balancer);
     adjust(&mut plan);
     tracing::info!("{plan:?}");
     let store = plan.has_tiering.then(|| Store::new(sim.random("store")));

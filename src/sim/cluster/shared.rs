@@ -125,7 +125,9 @@ impl Shared {
     pub(super) fn tally(&self) -> Tally {
         let mut tally = Tally::default();
         for &event in Event::ALL {
-            tally.add(event.name(), self.count_of(event));
+            if self.plan.has_balancer || !event.name().starts_with("balancer:") {
+                tally.add(event.name(), self.count_of(event));
+            }
         }
         tally
     }

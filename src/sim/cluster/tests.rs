@@ -163,6 +163,36 @@ fn a_broker_starts_with_second_copies_of_its_replicas() {
     );
 }
 
+#[test]
+fn full_replication_returns_while_a_broker_stays_down() {
+    let script = |cluster: &mut Cluster| {
+        wait_for_topics(cluster);
+        let id = cluster
+            .shared
+            .metadata()
+            .live()
+            .next()
+            .unwrap()
+            .1
+            .latest
+            .leader;
+        cluster.end_and_wait(id, Ending::PowerLoss);
+        cluster.eventually(|it| {
+            let metadata = it.shared.metadata();
+            let mut states = metadata.live().map(|(_, it)| &it.latest);
+            let lacking = states.find(|it| it.replicas.contains(&id) || !it.is_in_sync());
+            lacking.map_or(Ok(()), |it| Err(format!("{it:?} lacks a replica")))
+        });
+        assert!(cluster.shared.count_of(Event::MoveCompleted) > 0);
+        cluster.start(id);
+    };
+    let options = ClusterOptions {
+        has_balancer: true,
+        ..ClusterOptions::new(0)
+    };
+    assert_eq!(run_script(&options, |_| (), script).violation, None);
+}
+
 /// Records 0 to 2 of one producer, with the keys 0, 1 and 0. Record 1 is committed at offset 5.
 fn three_records() -> PartitionRecords {
     let mut records = PartitionRecords::default();

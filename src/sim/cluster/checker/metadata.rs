@@ -8,7 +8,9 @@ use super::loss::LossRules;
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Plan, TopicPlan};
-use crate::types::{DirectoryId, LeaderEpoch, NodeId, ShardId, TopicId, TopicIdPartition};
+use crate::types::{
+    DirectoryId, LeaderEpoch, MoveReason, NodeId, ShardId, TopicId, TopicIdPartition,
+};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::sim::cluster) struct PartitionState {
@@ -24,6 +26,7 @@ pub(in crate::sim::cluster) struct PartitionState {
     removing: Vec<NodeId>,
     pub(in crate::sim::cluster) has_unclean_history: bool,
     unclean_epoch: Option<LeaderEpoch>,
+    move_reason: Option<MoveReason>,
 }
 
 impl PartitionState {
@@ -42,6 +45,7 @@ impl PartitionState {
             removing: extra.removing.clone(),
             has_unclean_history: extra.has_unclean_history,
             unclean_epoch: extra.unclean_epoch,
+            move_reason: extra.move_reason,
         }
     }
 
@@ -146,6 +150,15 @@ fn count_changes(old: &PartitionState, new: &PartitionState, count: &dyn Fn(Even
     }
     if old.removing.iter().any(|id| !new.replicas.contains(id)) {
         count(Event::ReplicaMoved);
+    }
+    let is_complete = !old.removing.iter().any(|id| new.replicas.contains(id));
+    match (old.move_reason, new.move_reason) {
+        (None, Some(MoveReason::Drain)) => count(Event::MovedForDrain),
+        (None, Some(MoveReason::DeadBroker)) => count(Event::MovedForDeadBroker),
+        (None, Some(MoveReason::Load)) => count(Event::MovedForLoad),
+        (Some(_), None) if is_complete => count(Event::MoveCompleted),
+        (Some(_), None) => count(Event::MoveAbandoned),
+        _ => {}
     }
 }
 

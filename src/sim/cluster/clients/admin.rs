@@ -1,7 +1,8 @@
-//! The administrator: topics, reassignments, elections and DeleteRecords.
+//! The administrator: topics, reassignments, drains, maintenance, elections and DeleteRecords.
 
 use super::link::{Link, TIMEOUT_MS, text, topic_name};
 use crate::metadata::CLUSTER_METADATA_TOPIC;
+use crate::protocol::balance::{WithdrawalChange, to_tags};
 use crate::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -19,7 +20,7 @@ use crate::protocol::messages::{
 use crate::protocol::to_uuid;
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Cleanup, TopicPlan};
-use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Offset, PartitionIndex};
+use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Offset, PartitionIndex, Withdrawal};
 
 /// Runs random operations until the fault phase ends, and then completes a cluster's growth.
 pub(super) async fn run(mut link: Link) {
@@ -32,6 +33,8 @@ pub(super) async fn run(mut link: Link) {
             (0 | 1, Cleanup::DeleteRecords) => _ = delete_records(&mut link, &topic).await,
             (0 | 1, Cleanup::DeleteTopic) => _ = recreate_topic(&mut link, &topic).await,
             (3, _) => _ = elect(&mut link, None).await,
+            // Each reassignment restarts the balancer's timers.
+            _ if link.shared.plan.has_balancer && !link.shared.one_in(8) => {}
             _ if reassigns && is_clustered => _ = reassign_any(&mut link).await,
             _ => {}
         }
@@ -40,6 +43,44 @@ pub(super) async fn run(mut link: Link) {
         move_replicas(&mut link, &topic, index).await;
         link.back_off().await;
     }
+}
+
+/// Drains random brokers, or puts them into maintenance, for a while each.
+pub(super) async fn run_withdrawals(mut link: Link) {
+    while !link.shared.is_healed.get() {
+        link.sleep_up_to(10_000).await;
+        let (node_id, withdrawal) = (
+            link.shared.pick(&link.shared.plan.brokers()),
+            link.shared.pick(&Withdrawal::ALL),
+        );
+        for is_cancelled in [false, true] {
+            let change = WithdrawalChange {
+                node_id,
+                withdrawal,
+                is_cancelled,
+            };
+            while withdraw(&mut link, change).await.is_none() {
+                link.back_off().await;
+            }
+            link.sleep_up_to(link.shared.pick(&[1_000, 4_000])).await;
+        }
+    }
+}
+
+/// Returns `None` if the outcome is unknown.
+async fn withdraw(link: &mut Link, change: WithdrawalChange) -> Option<()> {
+    let request =
+        AlterPartitionReassignmentsRequest::default().with_unknown_tagged_fields(to_tags(&change));
+    let code = link.call_any(0, request).await?.error_code;
+    // A delayed request may have started the other kind.
+    let expected = [
+        KafkaErrorCode::BROKER_ID_NOT_REGISTERED,
+        KafkaErrorCode::INVALID_REQUEST,
+    ];
+    if link.succeeded("AlterPartitionReassignments", code, &expected) && !change.is_cancelled {
+        link.shared.count(Event::Withdrawn);
+    }
+    (code != KafkaErrorCode::REQUEST_TIMED_OUT.code()).then_some(())
 }
 
 /// Retries until the topic exists.

@@ -51,6 +51,10 @@ pub(in crate::sim::cluster) async fn run_workload(reactor: Reactor, shared: Rc<S
     }
     let task = reactor.spawn(admin::run(link()));
     tasks.push(("administrator".to_owned(), task));
+    if shared.plan.has_balancer {
+        let task = reactor.spawn(admin::run_withdrawals(link()));
+        tasks.push(("drains".to_owned(), task));
+    }
 
     let names = tasks.iter().map(|(name, _)| name.clone());
     shared.clients.borrow_mut().extend(names);
