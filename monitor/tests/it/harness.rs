@@ -119,6 +119,19 @@ impl Site {
         self.start_broker();
     }
 
+    /// Converts the broker to the first node of a cluster, whose second node never starts.
+    pub(crate) fn convert_to_cluster(&mut self) {
+        self.stop_broker();
+        let (client, host) = (self.bootstrap_server().to_owned(), host());
+        self.broker_settings.extend([
+            format!("listeners=PLAINTEXT://{client},CONTROLLER://{host}:19101"),
+            format!("controller.quorum.voters=1@{host}:19101,2@{host}:19102"),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            "broker.heartbeat.interval.ms=100".to_owned(),
+        ]);
+        self.start_broker();
+    }
+
     pub(crate) async fn restart_monitor(&mut self) {
         self.monitor.take().unwrap().stop().await;
         self.monitor = Some(Monitor::start(self.config.clone()).await.unwrap());

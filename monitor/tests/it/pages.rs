@@ -479,3 +479,18 @@ async fn formatted_text_matches_and_the_match_is_shown() {
     assert!(html.contains(r#"é",<mark>"country":"DE"</mark>}</code>"#));
     assert!(html.contains(r#"é","country":"DE"}</pre>"#));
 }
+
+#[tokio::test]
+async fn the_balance_page_shows_the_load_that_the_controller_knows() {
+    let mut site = Site::start().await;
+    let (admin, page) = (site.admin().await, format!("{CLUSTER}/brokers/balance"));
+    fill(&site, &admin, EPOCH, 3, 0).await;
+    assert!(admin.json(&page).await["balancer"].is_null());
+    site.convert_to_cluster();
+    let has_size = |it: &Value| it["balancer"]["brokers"][0]["size_bytes"].as_u64() > Some(0);
+    assert_eq!(
+        admin.json_when(&page, has_size).await["balancer"]["mode"],
+        "advise"
+    );
+    assert!(admin.html(&page).await.contains("No moves are planned"));
+}

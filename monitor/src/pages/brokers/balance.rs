@@ -1,10 +1,12 @@
-//! Leader balance, partitions that need attention, and reassignments.
+//! Leader balance, the controller's plan, partitions that need attention, and reassignments.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use askama::Template;
 use axum::response::Response;
 use ringlog::client::{Admin, ClientError, Election, PartitionChanges};
+use ringlog::protocol::BalanceView;
 use ringlog::types::{NodeId, PartitionIndex, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +16,9 @@ use crate::web::{Context, Error, Input, Key, Result, Table, format};
 
 /// Reassignments that the page lists. The JSON has all.
 const MOVES_SHOWN_MAX: usize = 100;
+
+/// The page goes without the plan if the cluster has no active controller.
+const PLAN_TIME_MAX: Duration = Duration::from_secs(2);
 
 const PAGE: &str = "/brokers/balance";
 
@@ -25,6 +30,8 @@ struct BalancePage<'a> {
     brokers: Vec<&'a Broker>,
     /// Partitions whose leadership a preferred election would move.
     electable: usize,
+    /// Only a Ringlog cluster has one.
+    balancer: Option<BalanceView>,
     reassignments: &'a [Move],
     /// Those that are offline, under-replicated or not led by the preferred replica.
     partitions: Table<Flagged<'a>>,
@@ -75,7 +82,20 @@ fn electable(snapshot: &Snapshot) -> Vec<TopicPartition> {
     keys.collect()
 }
 
+async fn plan(cx: &Context) -> Option<BalanceView> {
+    let asked = cx
+        .cluster
+        .admin(async |admin: Admin| admin.describe_balance().await);
+    let mut plan = tokio::time::timeout(PLAN_TIME_MAX, asked)
+        .await
+        .ok()?
+        .ok()??;
+    plan.moves.retain(|it| cx.cluster.rights.sees(&it.topic));
+    cx.cluster.is_visible().then_some(plan)
+}
+
 pub(super) async fn show(cx: Context) -> Result<Response> {
+    let balancer = plan(&cx).await;
     let snapshot = cx.cluster.snapshot();
     let flagged = partitions(&snapshot).filter(|it| severity(it.partition) > 0);
     let flagged = Table::new(
@@ -91,6 +111,7 @@ pub(super) async fn show(cx: Context) -> Result<Response> {
         cx: &cx,
         brokers: snapshot.brokers.values().collect(),
         electable: electable(&snapshot).len(),
+        balancer,
         reassignments: &snapshot.moves,
         partitions: flagged,
         topics: shared::topic_names(&snapshot),
