@@ -120,6 +120,8 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "shard.flush.step.bytes",
     "shard.journal.bytes",
     "shard.journal.cached.enable",
+    "shard.balance.enable",
+    "shard.balance.interval.ms",
     "shard.kernel.workers.max",
     "fetch.path",
     "memory.total.bytes",

@@ -1,6 +1,7 @@
 //! Files and directories.
 
 mod cached;
+mod detached;
 mod mapped;
 mod syncs;
 
@@ -22,6 +23,7 @@ use crate::metrics::{BackgroundWork, Distribution, ShardCounter, ShardGauge, Sha
 use crate::types::Monotonic;
 
 pub(crate) use cached::{CachedFile, FileSlice, FileStamp};
+pub(crate) use detached::{DetachedCachedFile, DetachedFile};
 pub(crate) use mapped::MappedFile;
 pub(crate) use syncs::{DeviceSyncs, Devices, may_be_of_flush};
 

@@ -37,7 +37,8 @@ pub mod uring;
 pub use buffer::{BufferFiller, WriteBuffer};
 pub(crate) use cpu_share::{CpuShare, timed};
 pub(crate) use disk::{
-    CachedFile, DeviceSyncs, Devices, FileSlice, FileStamp, MappedFile, Origin, may_be_of_flush,
+    CachedFile, DetachedCachedFile, DetachedFile, DeviceSyncs, Devices, FileSlice, FileStamp,
+    MappedFile, Origin, may_be_of_flush,
 };
 pub use disk::{
     DeviceFlush, DirEntry, Disk, DiskFacts, DiskSpace, File, FileLock, FileSystem, IoClass,

@@ -110,6 +110,18 @@ impl Reactor {
         }
     }
 
+    /// Returns this shard's CPU time without idle polling; `None` in a simulation.
+    pub(crate) fn busy_time(&self) -> Option<Duration> {
+        let Side::Uring(handle) = &self.side else {
+            return None;
+        };
+        Some(
+            self.thread_usage()?
+                .cpu_time
+                .saturating_sub(handle.spin_time()),
+        )
+    }
+
     /// 64 random bits: from the system, or from the simulation's seed.
     pub fn random(&self) -> u64 {
         on_side!(self, handle => handle.random())

@@ -333,12 +333,14 @@ impl LogDirectory {
 
     /// The open logs.
     pub fn logs(&self) -> Vec<Log> {
-        let logs = self.inner.logs.borrow();
-        let handle = |inner: &Weak<LogInner>| {
-            let inner = inner.upgrade()?;
-            Some(Log { inner })
-        };
-        logs.values().filter_map(handle).collect()
+        self.visit_logs().collect()
+    }
+
+    /// Returns the logs that are open now, without keeping those open that it has not reached.
+    pub(crate) fn visit_logs(&self) -> impl Iterator<Item = Log> + use<> {
+        let logs = Vec::from_iter(self.inner.logs.borrow().values().cloned());
+        logs.into_iter()
+            .filter_map(|it| it.upgrade().map(|inner| Log { inner }))
     }
 
     /// What this shard has to say for the directory's checkpoint files, of open logs and of those
@@ -486,6 +488,10 @@ impl LogDirectory {
             self.high_watermark_file().opened(log);
             self.forget_stopped(&log.partition);
         }
+        self.insert(log);
+    }
+
+    pub(super) fn insert(&self, log: &Rc<LogInner>) {
         let before = self.inner.logs.borrow_mut().insert(
             (log.partition.clone(), log.path.clone()),
             Rc::downgrade(log),

@@ -72,6 +72,7 @@ pub struct Log {
     pub(super) inner: Rc<LogInner>,
 }
 
+/// State that must survive a move to another shard also belongs in `DetachedLog`.
 pub(super) struct LogInner {
     pub(super) reactor: Reactor,
     pub(super) directory: LogDirectory,
@@ -93,6 +94,8 @@ pub(super) struct LogInner {
     pub(super) flush_phase: Cell<FlushPhase>,
     pub(super) flush_timer_armed: Cell<bool>,
     pub(super) is_closed: Cell<bool>,
+    /// See [`Log::begin_leaving`].
+    pub(super) is_leaving: Cell<bool>,
     /// Its end is being taken back: nothing may be appended.
     pub(super) is_truncating: Cell<bool>,
     /// See [`Log::generation`].
@@ -290,6 +293,7 @@ impl LogInner {
             flush_phase: Cell::new(FlushPhase::Idle),
             flush_timer_armed: Cell::new(false),
             is_closed: Cell::new(false),
+            is_leaving: Cell::new(false),
             is_truncating: Cell::new(false),
             // From the clock, so that a log that is opened again does not repeat a generation.
             generation: Cell::new(directory.reactor().now().0),
@@ -590,6 +594,11 @@ impl Log {
             self.inner.config.replace(config);
             self.inner.directory.want_checkpoint(&self.inner);
         }
+    }
+
+    /// Returns the number of batches that were appended since the log was opened.
+    pub(crate) fn appended_batch_count(&self) -> u64 {
+        self.inner.core.borrow().tail.next_number()
     }
 
     /// Logical bytes of all segments.

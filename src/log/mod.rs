@@ -16,6 +16,7 @@
 //! | `retention` | The log start offset, removal of files, and segments for uploads | 9 |
 //! | `cleaner` | Compaction | 11 |
 //! | `replica` | Appends of followers, truncation, moves and quarantine | 7 |
+//! | `detach` | Passing an open log to another shard | 16 |
 //! | `aborts` | Aborted transactions | |
 //! | `space` | Free space and full disks | 10 |
 //! | `broken_rule`, `landmark` | What simulations break and count | |
@@ -24,6 +25,7 @@ mod aborts;
 mod broken_rule;
 mod cleaner;
 mod config;
+mod detach;
 mod directory;
 mod error;
 mod failed_flush;
@@ -59,6 +61,7 @@ pub(crate) use cleaner::{
     BrokenCleaning, CLEANED, CleanReport, CleanRequest, CleanerResources, SWAP_MANIFEST,
 };
 pub use config::LogConfig;
+pub(crate) use detach::DetachedLog;
 pub use directory::{CheckpointEntry, DirectoryOptions, LogDirectory};
 pub use error::{LogError, may_be_of_flush};
 pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};

@@ -101,7 +101,7 @@ pub(super) struct Segment {
     /// Somebody has removed its file, as it was last looked for.
     pub(super) is_gone: Cell<bool>,
     /// Reads of its file under way.
-    reader_count: Cell<usize>,
+    pub(super) reader_count: Cell<usize>,
     /// Its name, and the snapshot that belongs to it, survive a power cut.
     pub(super) names_synced: Cell<bool>,
     /// Writes have completed since the last flush was submitted.

@@ -3,8 +3,8 @@
 //! Leaders follow the partition number, so an owner that also followed it would put all of a node's
 //! leaders on a few shards. The table balances each role by itself instead.
 //!
-//! **Invariant:** a partition keeps its owner until its topic is deleted or the process ends. Each
-//! shard has a copy, and the copies agree because all shards apply the same images in order.
+//! **Invariant:** each shard has a copy, and the copies agree because all shards apply the same
+//! images and moves in order.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -34,7 +34,9 @@ impl Role {
 
 #[derive(Clone, Copy)]
 struct Placed {
+    /// The first owner, whose load counts the replica.
     owner: ShardId,
+    moved_to: Option<ShardId>,
     /// `None` once the replica has been reassigned to another broker.
     role: Option<Role>,
 }
@@ -90,12 +92,36 @@ impl OwnerTable {
         }
     }
 
+    fn placed(&self, of: TopicIdPartition) -> Option<&Placed> {
+        self.topics
+            .get(&of.topic_id)?
+            .get(of.partition as usize)?
+            .as_ref()
+    }
+
     pub(crate) fn owner(&self, of: TopicIdPartition) -> ShardId {
-        let topic = self.topics.get(&of.topic_id);
-        match topic.and_then(|it| *it.get(of.partition as usize)?) {
-            Some(placed) => placed.owner,
+        match self.placed(of) {
+            Some(placed) => placed.moved_to.unwrap_or(placed.owner),
             None => owner_shard(of.topic_id, of.partition, self.shard_count),
         }
+    }
+
+    /// Returns the owner of a partition that has moved between shards.
+    pub(crate) fn moved_to(&self, of: TopicIdPartition) -> Option<ShardId> {
+        self.placed(of)?.moved_to
+    }
+
+    /// Records that an open replica has moved to another shard.
+    pub(crate) fn record_move(&mut self, of: TopicIdPartition, to: ShardId) {
+        let (index, owner) = (of.partition as usize, self.owner(of));
+        let topic = self.topics.entry(of.topic_id).or_default();
+        topic.resize(topic.len().max(index + 1), None);
+        let placed = topic[index].get_or_insert(Placed {
+            owner,
+            moved_to: None,
+            role: None,
+        });
+        placed.moved_to = Some(to);
     }
 
     pub(crate) fn remove_topic(&mut self, topic_id: TopicId) {
@@ -149,7 +175,11 @@ impl OwnerTable {
             let (owner, role) = (owner.expect("a node has a shard"), Some(role));
             self.loads[owner.index()].add(role, 1);
             added[owner.index()].add(role, 1);
-            topic[index] = Some(Placed { owner, role });
+            topic[index] = Some(Placed {
+                owner,
+                moved_to: None,
+                role,
+            });
         }
     }
 }

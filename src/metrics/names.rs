@@ -98,6 +98,13 @@ metrics! {
         ReplicatedBytes, "replicated_bytes", Bytes, "Batch bytes copied from leaders.";
         PushedBytes, "pushed_bytes", Bytes, "Batch bytes pushed to followers.";
         PushFallbacks, "push_fallbacks", Count, "Times that a pushed follower returned to Fetch.";
+        ShardMoves, "shard_moves", Count, "Partitions moved to another shard.";
+        ShardMovesAbandoned, "shard_moves_abandoned", Count,
+            "Attempts to move a partition that left it on its shard.";
+        ShardMovePauseTime, "shard_move_pause", Nanoseconds,
+            "Time for which attempts to move a partition held its requests.";
+        ShardMoveLongPauses, "shard_move_long_pauses", Count,
+            "Attempts to move a partition that held its requests for more than 50 ms.";
         FetchPartitionReads, "fetch_partition_reads", Count,
             "Partitions that Fetch requests have looked at, with or without records.";
         FetchWatchOverflows, "fetch_watch_overflows", Count,

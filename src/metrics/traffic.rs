@@ -32,7 +32,7 @@ impl Traffic {
 }
 
 /// Running totals. Lives on the shard of its partition or connection.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct TrafficCounter {
     bytes_in: Cell<u64>,
     bytes_out: Cell<u64>,
@@ -59,7 +59,7 @@ impl TrafficCounter {
         (self.bytes_in.get(), self.bytes_out.get())
     }
 
-    fn get(&self) -> Traffic {
+    pub(crate) fn get(&self) -> Traffic {
         Traffic {
             bytes_in: self.bytes_in.get(),
             bytes_out: self.bytes_out.get() + self.bytes_replicated.get(),

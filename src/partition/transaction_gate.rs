@@ -50,6 +50,10 @@ impl<W> Default for TransactionGate<W> {
 }
 
 impl<W> TransactionGate<W> {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.pending.is_empty()
+    }
+
     /// Decides about a write. `verdict` is the one that [`TransactionGate::finish`] gave it.
     pub(crate) fn admit(
         &self,

@@ -35,8 +35,8 @@ use crate::metrics::ShardCounter;
 use crate::metrics::ShardGauge;
 use crate::security::listener::ListenerSecurity;
 use crate::shard::{
-    Broken, BrokenReplication, ImageLog, Incoming, Opened, ServerEvent, ServerStart, Shard,
-    ShardError, ShardPlan, Sockets, StartupProgress,
+    Broken, BrokenReplication, ImageLog, Incoming, Opened, RandomMoves, ServerEvent, ServerStart,
+    Shard, ShardError, ShardPlan, Sockets, StartupProgress,
 };
 use crate::types::{Monotonic, ShardId};
 
@@ -122,6 +122,12 @@ impl BrokerPlan {
             shards: self.shards.with_broken_replication(broken),
             ..self
         }
+    }
+
+    /// For simulations only: moves partitions between shards at random.
+    pub(crate) fn with_random_moves(mut self, moves: Option<RandomMoves>) -> BrokerPlan {
+        self.shards.random_moves = moves;
+        self
     }
 
     /// For simulations only: replaces the object store.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::activity::ConnectionSampler;
+use super::balance::{self, Balance, HELD};
 use super::broken_promise::{Broken, BrokenPromise};
 use super::broker_connection::InterBrokerSecurity;
 use super::cluster::forward;
@@ -59,7 +60,7 @@ pub(super) struct Core {
     pub(super) inter_broker: InterBrokerSecurity,
     pub(super) metrics: ShardMetrics,
     pub(super) recorder: Recorder,
-    /// Empty on a single node. Shared with the recorder.
+    /// Shared with the recorder.
     pub(super) owners: Rc<RefCell<OwnerTable>>,
     pub(super) directories: RefCell<Directories>,
     /// Shared by all directories.
@@ -80,6 +81,7 @@ pub(super) struct Core {
     pub(super) lifecycle: Lifecycle,
     pub(super) replication: Replication,
     pub(super) tiering: Tiering,
+    pub(super) balance: Balance,
     /// Set on shard 0 while the node takes part in a cluster.
     pub(super) cluster: RefCell<Option<Rc<ClusterNode>>>,
 }
@@ -139,6 +141,7 @@ impl Shard {
                     plan.broken_replication,
                 ),
                 tiering: Tiering::new(reactor, &plan.config, plan.store, plan.tiering),
+                balance: Balance::new(plan.random_moves),
                 cluster: RefCell::new(None),
                 inter_broker: plan.inter_broker,
                 config: plan.config,
@@ -157,7 +160,7 @@ impl Shard {
         shard
     }
 
-    /// Returns the shard that owns a partition.
+    /// Returns the shard that owns a partition. That can change at any await.
     pub fn owner(&self, partition: TopicIdPartition) -> ShardId {
         self.core.owner(partition)
     }
@@ -214,23 +217,35 @@ impl Core {
         }
     }
 
-    /// Sends a request to a shard; to this one it is a plain call.
+    /// Sends a request to a shard or a [route](Core::route); to this shard it is a plain call.
     pub(super) fn ask(self: &Rc<Core>, to: ShardId, request: Request) -> OneshotReceiver<Reply> {
-        let here = self.reactor.shard();
-        if to != here {
-            return self.peers.call(to, request);
-        }
         let (sender, receiver) = oneshot();
-        handle(self, ReplyTo::Here(sender), here, request);
+        self.send(to, request, sender);
         receiver
     }
 
-    /// Sends a command to every shard.
+    #[inline]
+    pub(super) fn send(
+        self: &Rc<Core>,
+        to: ShardId,
+        request: Request,
+        reply: OneshotSender<Reply>,
+    ) {
+        if to == self.reactor.shard() {
+            handle(self, ReplyTo::Here(reply), to, request);
+        } else if to == HELD {
+            self.balance.hold_request(to, request, reply);
+        } else {
+            self.peers.call(to, request, reply);
+        }
+    }
+
+    /// Sends a command to every shard. No partition moves between two of them meanwhile.
     pub(super) fn ask_all(
         self: &Rc<Core>,
         command: impl Fn() -> Command,
     ) -> Vec<OneshotReceiver<Reply>> {
-        let ask = |shard| self.ask(shard, Request::Command(command()));
+        let ask = |shard| self.ask_between_moves(shard, Request::Command(command()));
         self.shard_ids().map(ask).collect()
     }
 
@@ -314,6 +329,7 @@ fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
         }
         Request::Controller(job) => forward::start(core, to, job),
         Request::Quorum(request) => forward::start_quorum(core, to, request),
+        Request::ShardMove(step) => balance::start_step(core, to, *step),
         Request::Command(command) => lifecycle::start(core, to, command),
     }
 }

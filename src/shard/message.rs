@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::activity::Sample;
+use super::balance::{ShardLoad, Step, StepResult};
 use super::coordinators::group_metrics::HighWatermarks;
 use super::directories::DirectoryPlan;
 use super::error::ShardError;
@@ -124,6 +125,7 @@ pub(super) enum Request {
     ShareState(TopicIdPartition, Box<ShareStateRequest>),
     /// For the coordinator of a partition of `__transaction_state`.
     Transaction(TopicIdPartition, Box<TransactionRequest>),
+    ShardMove(Box<Step>),
     Command(Command),
 }
 
@@ -181,6 +183,10 @@ pub(super) enum Command {
     StopLogs,
     /// Replied to after one interval.
     Activity,
+    /// The load since the last such command.
+    ShardLoad {
+        has_partitions: bool,
+    },
     Metrics,
     Profile(ProfileCommand),
     HighWatermarks,
@@ -223,6 +229,8 @@ pub(super) enum Reply {
     OldSegmentsDropped,
     Stopped(Result<EntriesByDirectory, ShardError>),
     Activity(Box<Sample>),
+    ShardLoad(ShardLoad),
+    ShardMove(StepResult),
     Metrics(Box<Snapshot>),
     Group(Box<Result<GroupResponse, Failure>>),
     ShareState(Box<Result<ShareStateResponse, Failure>>),

@@ -15,6 +15,7 @@
 //!   steps in a task of the shard.
 
 mod activity;
+mod balance;
 mod broken_promise;
 mod broker_connection;
 mod cluster;
@@ -42,6 +43,7 @@ pub(crate) mod transactions;
 
 pub use self::core::Shard;
 pub(crate) use activity::ConnectionSample;
+pub(crate) use balance::RandomMoves;
 pub use broken_promise::{Broken, BrokenPromise};
 pub(crate) use broker_connection::REPLICA_CLIENT_ID;
 pub(crate) use cluster::quorum_recovery::QuorumRecovery;

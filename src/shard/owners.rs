@@ -21,7 +21,7 @@ impl Core {
         let count = items.len();
         let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<T>)> = BTreeMap::new();
         for (index, item) in items.into_iter().enumerate() {
-            let owner = self.owner(partition(&item));
+            let owner = self.route(partition(&item));
             let (indexes, items) = by_owner.entry(owner).or_default();
             indexes.push(index);
             items.push(item);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::message::{Message, Reply, Request};
-use crate::io::{Mesh, OneshotReceiver, OneshotSender, oneshot};
+use crate::io::{Mesh, OneshotSender};
 use crate::metrics::{ShardCounter, ShardMetrics};
 use crate::types::ShardId;
 
@@ -44,13 +44,11 @@ impl Peers {
 
     /// Sends a request. It is on its way, in order, when this returns. The answer is `None` only
     /// when this shard stops first.
-    pub(super) fn call(&self, to: ShardId, request: Request) -> OneshotReceiver<Reply> {
+    pub(super) fn call(&self, to: ShardId, request: Request, sender: OneshotSender<Reply>) {
         let call = self.inner.next_call.get();
         self.inner.next_call.set(call + 1);
-        let (sender, receiver) = oneshot();
         self.inner.waiting.borrow_mut().insert(call, sender);
         self.tell(to, Message::Request { call, request });
-        receiver
     }
 
     /// Sends what has no answer.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::Broken;
+use super::balance::RandomMoves;
 use super::broker_connection::InterBrokerSecurity;
 use super::image_log::ImageLog;
 use super::message::Message;
@@ -42,6 +43,7 @@ pub struct ShardPlan {
     pub(super) tiering: NodeTiering,
     pub(super) landmarks: Landmarks,
     pub(super) image_log: Option<ImageLog>,
+    pub(crate) random_moves: Option<RandomMoves>,
     pub(super) published: Published,
     pub(super) offline: OfflinePartitions,
     pub(super) timelines: Timelines,
@@ -70,6 +72,7 @@ impl ShardPlan {
             throttles: Throttles::default(),
             landmarks: Landmarks::default(),
             image_log: None,
+            random_moves: None,
             offline: OfflinePartitions::default(),
             timelines: Timelines::new(shard_count),
             startup: StartupProgress::default(),

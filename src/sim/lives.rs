@@ -32,6 +32,7 @@ use crate::io::sim::{
 use crate::log::{BrokenCleaning, BrokenJournal, Landmark};
 use crate::server::{BrokerPlan, run_shard};
 use crate::shard::{Broken, BrokenPromise, ShardError};
+use crate::sim::shard_moves::ShardMoves;
 
 /// Steps of the world within which whatever is waited for must come.
 const STEP_COUNT_MAX: u64 = 5_000_000;
@@ -122,6 +123,7 @@ pub(super) struct Driver {
     /// Where names cannot be looked up or changed.
     names: Random,
     swarm: Swarm,
+    shard_moves: ShardMoves,
     broken: Broken,
     pub(super) broken_cleaning: Option<BrokenCleaning>,
     pub(super) broken_journal: Option<BrokenJournal>,
@@ -226,6 +228,7 @@ impl Driver {
             sim,
             ledger,
             broken: options.broken,
+            shard_moves: ShardMoves::of_seed(options.seed),
             broken_cleaning: None,
             broken_journal: None,
             client_machine,
@@ -262,6 +265,7 @@ impl Driver {
 
     fn tally(&self) -> Tally {
         let mut tally = self.workload_tally();
+        self.shard_moves.add_to(&mut tally);
         if let Some(store) = self.store() {
             store.add_to(&mut tally);
         }
@@ -424,7 +428,7 @@ impl Driver {
 
     fn start(&mut self) -> Life {
         let most = self.ledger.scenario.shard_count_max;
-        let shard_count = self.chaos.between(1, most);
+        let shard_count = self.chaos.between(1, most) + self.shard_moves.extra_shard_count();
         if self.shard_count != 0 && self.shard_count != shard_count {
             self.ledger.reached(State::ShardsChanged);
         }
@@ -445,6 +449,7 @@ impl Driver {
         let plan = BrokerPlan::new(config, shard_count as usize, stop.clone(), Arc::new(report));
         let plan = plan.instrumented(self.broken, self.ledger.landmarks.clone());
         let plan = plan.with_broken_cleaning(self.broken_cleaning);
+        let plan = plan.with_random_moves(self.shard_moves.0.clone());
         let mut plan = plan.with_broken_journal(self.broken_journal);
         if let Some(store) = self.store() {
             plan = plan.with_store(store.connect(self.ledger.scenario.config.node_id));

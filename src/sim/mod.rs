@@ -21,6 +21,7 @@
 //! | `transactions/` | transactional clients and a share group, for one broker and a cluster |
 //! | `tiering/` | a faulty object store for tiered topics, for one broker and a cluster |
 //! | `segments` | reads replicas directly from the simulated disks |
+//! | `shard_moves` | the seeds that move partitions between shards |
 //! | `wire` | frames made by hand |
 //! | `checker/` | the invariants |
 //! | `ledger` | what clients and driver share |
@@ -47,6 +48,7 @@ mod operator;
 mod run;
 mod scenario;
 mod segments;
+mod shard_moves;
 mod small_files;
 mod swarm;
 mod tally;

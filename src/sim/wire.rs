@@ -42,6 +42,7 @@ pub(super) struct Wire {
     next_correlation_id: i32,
     /// That of the oldest request that was sent and not answered.
     next_answer: i32,
+    pub(super) answer_time_max: Duration,
 }
 
 impl Wire {
@@ -57,6 +58,7 @@ impl Wire {
             received: BytesMut::new(),
             next_correlation_id: 1,
             next_answer: 1,
+            answer_time_max: ANSWER_TIME_MAX,
         })
     }
 
@@ -90,7 +92,9 @@ impl Wire {
         version: i16,
     ) -> Result<Result<R::Response, Lost>, Violation> {
         let reactor = self.reactor.clone();
-        let frame = reactor.timeout(ANSWER_TIME_MAX, self.next_frame()).await;
+        let frame = reactor
+            .timeout(self.answer_time_max, self.next_frame())
+            .await;
         let Some(Ok(frame)) = frame else {
             return Ok(Err(Lost));
         };

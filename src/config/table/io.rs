@@ -48,6 +48,16 @@ pub(super) const KEYS: &[Key] = &[
              appends wait for no disk. A frozen or hung file system can then block a whole shard. \
              If false, these appends wait for a direct write.",
         ),
+    Key::broker("shard.balance.enable", Kind::Boolean)
+        .own()
+        .dynamic()
+        .default("true")
+        .doc("Whether partitions move between shards when the shards' load stays uneven."),
+    Key::broker("shard.balance.interval.ms", Kind::Int)
+        .own()
+        .default("2000")
+        .valid(Valid::Between(10, 3_600_000))
+        .doc("The time between samples of the shards' load. A move needs ten samples."),
     Key::broker("shard.kernel.workers.max", Kind::Int)
         .own()
         .default("32")

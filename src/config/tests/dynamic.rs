@@ -103,6 +103,7 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
         "max.connections",
         "max.connections.per.ip",
         "producer.id.expiration.ms",
+        "shard.balance.enable",
         "transaction.partition.verification.enable",
         "log.cleaner.threads",
         "log.cleaner.backoff.ms",

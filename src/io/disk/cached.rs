@@ -17,11 +17,11 @@ use crate::metrics::{Distribution, ShardCounter};
 
 /// A file that one shard reads through the page cache. Dropping it revokes its slices.
 pub(crate) struct CachedFile {
-    disk: Disk,
-    side: CachedSide,
+    pub(super) disk: Disk,
+    pub(super) side: CachedSide,
 }
 
-enum CachedSide {
+pub(super) enum CachedSide {
     Uring(uring::UringCachedFile),
     Sim(sim::SimCachedFile),
 }

@@ -36,7 +36,7 @@ mod tests;
 mod trace;
 mod world;
 
-pub(in crate::io) use disk::zeros;
+pub(in crate::io) use disk::{DetachedCachedFile, DetachedFile, zeros};
 pub(crate) use disk::{SimCachedFile, SimMappedFile, SimSlice};
 pub use disk::{SimFile, SimFileLock};
 pub use faults::{

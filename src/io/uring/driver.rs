@@ -32,6 +32,8 @@ pub(super) struct Driver {
     epoch: Instant,
     /// The last reading of the clock. Each turn of the driver takes one.
     pub(super) recent: Cell<Monotonic>,
+    /// The time of all polls that found no work.
+    pub(super) spin_time: Cell<Duration>,
     postponed: RefCell<Vec<Waker>>,
 }
 
@@ -53,6 +55,7 @@ impl Driver {
             timers: Timers::default(),
             epoch,
             recent: Cell::default(),
+            spin_time: Cell::default(),
             postponed: RefCell::default(),
         })
     }
@@ -94,7 +97,8 @@ impl Driver {
         let began = now;
         loop {
             let deadline = self.timers.earliest();
-            if now.since(began) < spin || deadline.is_some_and(|it| it <= now) {
+            let (polled_at, is_spinning) = (now, now.since(began) < spin);
+            if is_spinning || deadline.is_some_and(|it| it <= now) {
                 self.ring.enter(false);
             } else {
                 let has_io_uring = self.ring.has_io_uring();
@@ -112,6 +116,9 @@ impl Driver {
             self.timers.fire(now);
             if self.wakes.take_scheduled() {
                 return now;
+            }
+            if is_spinning {
+                self.spin_time.update(|it| it + now.since(polled_at));
             }
         }
     }

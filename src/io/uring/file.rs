@@ -227,3 +227,35 @@ fn read_aligned(file: &File, position: u64, size: usize) -> Result<Bytes> {
     let end = buffer.len().min(padding + skipped + size);
     Ok(Bytes::from(buffer).slice(end.min(padding + skipped)..end))
 }
+
+/// A [`UringFile`] between two shards.
+pub(in crate::io) struct DetachedFile {
+    file: File,
+    size: u64,
+    is_link_target: bool,
+}
+
+impl UringFile {
+    pub(in crate::io) fn is_idle(&self) -> bool {
+        Rc::strong_count(&self.file) == 1
+    }
+
+    pub(in crate::io) fn detach(self) -> DetachedFile {
+        DetachedFile {
+            file: Rc::into_inner(self.file).expect("the file is idle"),
+            size: self.size.get(),
+            is_link_target: self.is_link_target,
+        }
+    }
+}
+
+impl DetachedFile {
+    pub(in crate::io) fn attach(self, handle: &Handle) -> UringFile {
+        UringFile {
+            handle: handle.clone(),
+            file: Rc::new(self.file),
+            size: Cell::new(self.size),
+            is_link_target: self.is_link_target,
+        }
+    }
+}

@@ -134,6 +134,10 @@ impl Handle {
         self.driver().recent.get()
     }
 
+    pub(in crate::io) fn spin_time(&self) -> Duration {
+        self.driver().spin_time.get()
+    }
+
     pub(in crate::io) fn recent_wall_clock(&self) -> Timestamp {
         let known = &self.inner.wall_clock;
         if known.get().0 != self.recent() {

@@ -132,6 +132,25 @@ impl UringCachedFile {
     }
 }
 
+/// A [`UringCachedFile`] between two shards. Its slices stay valid.
+pub(in crate::io) struct DetachedCachedFile(Arc<SharedFile>);
+
+impl UringCachedFile {
+    pub(in crate::io) fn detach(mut self) -> DetachedCachedFile {
+        let empty = Arc::new(SharedFile(Mutex::new(None)));
+        DetachedCachedFile(std::mem::replace(&mut self.shared, empty))
+    }
+}
+
+impl DetachedCachedFile {
+    pub(in crate::io) fn attach(self, handle: &Handle) -> UringCachedFile {
+        UringCachedFile {
+            handle: handle.clone(),
+            shared: self.0,
+        }
+    }
+}
+
 impl Drop for UringCachedFile {
     fn drop(&mut self) {
         self.shared.locked().take();

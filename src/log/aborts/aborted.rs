@@ -77,6 +77,32 @@ impl AbortIndex {
     }
 }
 
+/// An [`AbortIndex`] between two shards.
+pub(in crate::log) struct DetachedAborts {
+    summary: AbortSummary,
+    held: Option<Vec<AbortedTransaction>>,
+    is_file_outdated: bool,
+}
+
+impl DetachedAborts {
+    pub(in crate::log) fn take(index: &mut AbortIndex) -> DetachedAborts {
+        DetachedAborts {
+            summary: index.summary,
+            held: index.held.take().map(Rc::unwrap_or_clone),
+            is_file_outdated: index.is_file_outdated,
+        }
+    }
+
+    pub(in crate::log) fn attach(self) -> AbortIndex {
+        AbortIndex {
+            summary: self.summary,
+            held: self.held.map(Rc::new),
+            cached: Weak::new(),
+            is_file_outdated: self.is_file_outdated,
+        }
+    }
+}
+
 /// The most recently loaded lists of a directory's sealed segments.
 #[derive(Default)]
 pub(in crate::log) struct AbortCache {

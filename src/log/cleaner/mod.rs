@@ -41,5 +41,6 @@ pub(crate) use job::CleanRequest;
 pub(crate) use pass::CleanReport;
 pub(crate) use resources::{BrokenCleaning, CleanerResources};
 pub(super) use state::CleanerState;
+pub(super) use state::DetachedCleaner;
 pub(crate) use swap::{CLEANED, SWAP_MANIFEST};
 pub(super) use swap_recovery::{attach_manifests, finish_swaps, load_manifests};

@@ -15,11 +15,21 @@ use crate::types::Offset;
 
 /// A replaced segment and the new names of its files.
 #[derive(Clone)]
-pub(super) struct Replaced {
+pub(super) struct Replaced<S = Weak<Segment>> {
     /// The pending removal of the files keeps it alive.
-    segment: Weak<Segment>,
+    segment: S,
     log_path: PathBuf,
     index_path: Option<PathBuf>,
+}
+
+impl<S> Replaced<S> {
+    pub(super) fn map<T>(self, convert: impl FnOnce(S) -> Option<T>) -> Option<Replaced<T>> {
+        Some(Replaced {
+            segment: convert(self.segment)?,
+            log_path: self.log_path,
+            index_path: self.index_path,
+        })
+    }
 }
 
 impl Replaced {

@@ -3,11 +3,14 @@
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::rc::{Rc, Weak};
 
 use super::replaced::Replaced;
 use crate::io::{Permit, Semaphore};
 use crate::log::Log;
+use crate::log::detach::SegmentTable;
 use crate::log::log::LogInner;
+use crate::log::segment::Segment;
 use crate::types::{Offset, Timestamp};
 
 /// Swaps whose offset ranges are remembered. A response older than these counts as changed.
@@ -23,11 +26,46 @@ pub(in crate::log) struct CleanerState {
 }
 
 /// A recent swap.
-struct Swap {
+struct Swap<S = Weak<Segment>> {
     /// The generation that it ended.
     generation: u64,
     offsets: Range<Offset>,
-    inputs: Vec<Replaced>,
+    inputs: Vec<Replaced<S>>,
+}
+
+impl<S> Swap<S> {
+    fn map<T>(self, mut convert: impl FnMut(S) -> Option<T>) -> Swap<T> {
+        let inputs = self.inputs.into_iter();
+        Swap {
+            generation: self.generation,
+            offsets: self.offsets,
+            inputs: inputs.filter_map(|it| it.map(&mut convert)).collect(),
+        }
+    }
+}
+
+/// A [`CleanerState`] between two shards.
+pub(in crate::log) struct DetachedCleaner {
+    wanted_end: Offset,
+    swaps: Vec<Swap<usize>>,
+}
+
+impl DetachedCleaner {
+    pub(in crate::log) fn take(state: &CleanerState, segments: &mut SegmentTable) -> Self {
+        let detach = |swap: Swap| swap.map(|it| Some(segments.add(&it.upgrade()?)));
+        DetachedCleaner {
+            wanted_end: state.wanted_end.get(),
+            swaps: state.swaps.take().into_iter().map(detach).collect(),
+        }
+    }
+
+    pub(in crate::log) fn attach(self, state: &CleanerState, segments: &[Rc<Segment>]) {
+        let attach = |swap: Swap<usize>| swap.map(|it| Some(Rc::downgrade(&segments[it])));
+        state.wanted_end.set(self.wanted_end);
+        state
+            .swaps
+            .replace(self.swaps.into_iter().map(attach).collect());
+    }
 }
 
 impl Default for CleanerState {
@@ -84,6 +122,10 @@ pub(super) fn replaced_since(log: &LogInner, generation: u64, offset: Offset) ->
 }
 
 impl Log {
+    pub(crate) fn is_being_cleaned(&self) -> bool {
+        self.inner.cleaner.running.available() == 0
+    }
+
     /// Returns whether the batches in `offsets` are still those of `generation`, unless retention
     /// has deleted them.
     pub(crate) fn is_unchanged_since(&self, generation: u64, offsets: Range<Offset>) -> bool {

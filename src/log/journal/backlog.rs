@@ -27,6 +27,8 @@ pub(crate) enum BrokenJournal {
     IgnoresMissingJournal,
     /// 15: batches whose log is absent are removed with their journal.
     DropsUnclaimed,
+    /// 16: a log changes shards while the journal has frames of it.
+    MovesWithFrames,
 }
 
 /// One for a broker. Clones share it.

@@ -247,6 +247,17 @@ impl LogDirectory {
         }
     }
 
+    /// Like [`LogDirectory::release_frames`], but returns whether it is done instead of waiting.
+    pub(crate) fn try_release_frames(&self, partition: TopicIdPartition) -> bool {
+        if self.breaks_journal(BrokenJournal::MovesWithFrames) {
+            return true;
+        }
+        !self.journals().holds_back(self.path(), partition)
+            && self
+                .journal()
+                .is_none_or(|it| it.start_release(partition).is_none())
+    }
+
     /// As [`LogDirectory::release_frames`], before a log is created. The old journals cannot be
     /// removed during startup, but nothing is appended before it ends.
     pub(in crate::log) async fn release_predecessor(

@@ -50,6 +50,14 @@ impl Placement {
         }
     }
 
+    /// Takes the state out of a log that has no frames in this shard's journal.
+    pub(in crate::log) fn detach(&mut self) -> Placement {
+        Placement {
+            membership: None,
+            ..std::mem::replace(self, Placement::new(0))
+        }
+    }
+
     /// Moves the end of a log back. All its batches are durable in its segments.
     pub(in crate::log) fn truncated_to(&mut self, end: Offset) {
         assert_eq!(self.durable.bytes, self.offered_bytes, "it was flushed");
@@ -126,6 +134,7 @@ pub(in crate::log) fn place(log: &Rc<LogInner>) {
         let is_held = log.directory.is_low_on_space() || log.transactions.awaits_format.get();
         // Producers must wait for rolls, or ever more segments would be open.
         let is_held = is_held || writer::is_sealing_behind(&core, core.active());
+        let is_held = is_held || log.is_leaving.get();
         log.can_use_journal() && !is_held && !(is_power_safe && is_bulk)
     });
     let Core {

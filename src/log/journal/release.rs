@@ -131,6 +131,18 @@ impl Journal {
         }
     }
 
+    /// Starts to release the frames of `partition`. Returns the first generation after them, or
+    /// `None` if there are none.
+    pub(super) fn start_release(&self, partition: TopicIdPartition) -> Option<u64> {
+        let generations = &self.generations;
+        let has_frames = |it: &Generation| it.members.iter().any(|it| it.partition == partition);
+        let index = generations.queue.borrow().iter().rposition(has_frames)?;
+        let wanted = generations.first_number.get() + index as u64 + 1;
+        generations.wanted_number.update(|known| known.max(wanted));
+        generations.changed.notify_all();
+        Some(wanted)
+    }
+
     /// Waits until no recovery can find a frame that `partition` has now.
     pub(super) async fn release(
         &self,
@@ -138,13 +150,9 @@ impl Journal {
         partition: TopicIdPartition,
     ) -> Result<(), LogError> {
         let generations = &self.generations;
-        let has_frames = |it: &Generation| it.members.iter().any(|it| it.partition == partition);
-        let Some(index) = generations.queue.borrow().iter().rposition(has_frames) else {
+        let Some(wanted) = self.start_release(partition) else {
             return Ok(());
         };
-        let wanted = generations.first_number.get() + index as u64 + 1;
-        generations.wanted_number.update(|known| known.max(wanted));
-        generations.changed.notify_all();
         loop {
             let changed = generations.changed.notified();
             if generations.first_number.get() >= wanted {

@@ -14,7 +14,7 @@ use super::reader;
 use super::sealed_index;
 use super::time_lookup;
 use crate::batch::{BatchHeader, HEADER_SIZE};
-use crate::io::{File, IoClass, Reactor};
+use crate::io::{File, IoClass};
 use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
@@ -35,10 +35,15 @@ pub struct VerifyPace {
 
 impl VerifyPace {
     /// After a read of `size` bytes, as long as they may take.
-    async fn wait(self, reactor: &Reactor, size: u64) {
+    async fn wait(self, log: &LogInner, size: u64) -> Result<(), LogError> {
         let ns = u128::from(size) * 1_000_000_000 / u128::from(self.bytes_per_second.max(1));
         let ns = u64::try_from(ns).unwrap_or(u64::MAX);
-        reactor.sleep(Duration::from_nanos(ns)).await;
+        log.reactor.sleep(Duration::from_nanos(ns)).await;
+        if log.is_leaving.get() {
+            // A later pass verifies the rest.
+            return Err(LogError::Closed);
+        }
+        Ok(())
     }
 }
 
@@ -147,7 +152,7 @@ async fn verify_segment(
                 walk.damaged(log, segment, end, (next, fault)).await?;
             }
         }
-        pace.wait(&log.reactor, size).await;
+        pace.wait(log, size).await?;
     }
     if let Err(fault) = walk.end(segment)
         && walk.position == end

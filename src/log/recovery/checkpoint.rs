@@ -1,6 +1,7 @@
 //! The recovery point: how far recovery need not read. It advances behind the flushes, and names
 //! only what was made durable before it (rule 9).
 
+mod detach;
 mod schedule;
 
 use std::cell::{Cell, RefCell};
@@ -17,6 +18,7 @@ use crate::log_state::journal_link::JournalLink;
 use crate::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
 use crate::types::Offset;
 
+pub(in crate::log) use detach::DetachedCheckpoint;
 pub(in crate::log) use schedule::{IN_FLIGHT_MAX, Schedule, run};
 
 /// Name of a log's checkpoint file.

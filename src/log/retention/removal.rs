@@ -16,6 +16,7 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use crate::io::{File, Notify, OpenOptions};
+use crate::log::detach::SegmentTable;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::write::spare;
@@ -43,21 +44,17 @@ const SEND_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const REMOVED_TOGETHER_MAX: usize = 16;
 
 /// What is to be removed.
-pub(in crate::log) enum Target {
+pub(in crate::log) enum Target<S = Rc<Segment>, L = Weak<LogInner>> {
     /// Files with their sizes.
     Files(Vec<(PathBuf, u64)>),
     /// The same, of a segment that was dropped; its file may become a spare of its log.
     Segment {
         files: Vec<(PathBuf, u64)>,
-        segment: Rc<Segment>,
-        log: Weak<LogInner>,
+        segment: S,
+        log: L,
     },
     /// A spare of a log, unless it is in use by now.
-    Spare {
-        path: PathBuf,
-        size: u64,
-        log: Weak<LogInner>,
-    },
+    Spare { path: PathBuf, size: u64, log: L },
     Directory {
         path: PathBuf,
         /// Its name was made durable. Otherwise a loss of power may give it the old one back, and
@@ -66,15 +63,85 @@ pub(in crate::log) enum Target {
     },
 }
 
-struct Removal {
-    target: Target,
+struct Removal<S = Rc<Segment>, L = Weak<LogInner>> {
+    target: Target<S, L>,
     /// What may still be read: a file that somebody reads is not shrunk.
-    segments: Vec<Rc<Segment>>,
+    segments: Vec<S>,
     /// From then on, responses that still need its files fail.
     deadline: Monotonic,
 }
 
+impl<S, L> Removal<S, L> {
+    /// Converts the references to segments and to the log.
+    fn map<T, M>(
+        self,
+        mut to_segment: impl FnMut(S) -> T,
+        to_log: impl Fn(L) -> M,
+    ) -> Removal<T, M> {
+        let target = match self.target {
+            Target::Files(files) => Target::Files(files),
+            Target::Segment {
+                files,
+                segment,
+                log,
+            } => Target::Segment {
+                files,
+                segment: to_segment(segment),
+                log: to_log(log),
+            },
+            Target::Spare { path, size, log } => Target::Spare {
+                path,
+                size,
+                log: to_log(log),
+            },
+            Target::Directory { .. } => unreachable!("it belongs to no log"),
+        };
+        Removal {
+            target,
+            segments: self.segments.into_iter().map(to_segment).collect(),
+            deadline: self.deadline,
+        }
+    }
+}
+
+/// The pending removals of a log between two shards. They follow it, because its shard must cancel
+/// them before their names are used again.
+pub(in crate::log) struct DetachedRemovals(Vec<(Monotonic, Removal<usize, bool>)>);
+
+impl DetachedRemovals {
+    pub(in crate::log) fn take(log: &LogInner, segments: &mut SegmentTable) -> Self {
+        let mut due = log.directory.removals().due.borrow_mut();
+        let own = due.extract_if(.., |_, it| it.log_path() == Some(&log.path));
+        let is_own = |it: Weak<LogInner>| std::ptr::eq(it.as_ptr(), log);
+        let own = own.map(|((at, _), removal)| (at, removal.map(|it| segments.add(&it), is_own)));
+        DetachedRemovals(own.collect())
+    }
+
+    pub(in crate::log) fn attach(self, log: &Rc<LogInner>, segments: &[Rc<Segment>]) {
+        let to_log = |is_own| {
+            if is_own {
+                Rc::downgrade(log)
+            } else {
+                Weak::new()
+            }
+        };
+        for (at, removal) in self.0 {
+            let removal = removal.map(|it| Rc::clone(&segments[it]), to_log);
+            log.directory.removals().schedule(at, removal);
+        }
+    }
+}
+
 impl Removal {
+    /// Returns the directory of the log whose files it removes.
+    fn log_path(&self) -> Option<&Path> {
+        match &self.target {
+            Target::Files(files) | Target::Segment { files, .. } => files.first()?.0.parent(),
+            Target::Spare { path, .. } => path.parent(),
+            Target::Directory { .. } => None,
+        }
+    }
+
     fn is_being_sent(&self) -> bool {
         let own = match &self.target {
             Target::Segment { segment, .. } => Some(segment),
@@ -91,9 +158,14 @@ pub(in crate::log) struct Removals {
     pub(in crate::log) changed: Notify,
     due: RefCell<BTreeMap<(Monotonic, u64), Removal>>,
     next_number: Cell<u64>,
+    running_in: RefCell<Option<PathBuf>>,
 }
 
 impl Removals {
+    pub(in crate::log) fn is_running_in(&self, log_path: &Path) -> bool {
+        self.running_in.borrow().as_deref() == Some(log_path)
+    }
+
     pub(in crate::log) fn add(&self, at: Monotonic, target: Target, segments: Vec<Rc<Segment>>) {
         let removal = Removal {
             target,
@@ -148,9 +220,14 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
                 let next = removals.due.borrow_mut().pop_first();
                 let (_, removal) = next.expect("something is due");
                 let may_wait = now < removal.deadline && !directory.is_low_on_space();
-                match may_wait && removal.is_being_sent() {
-                    true => removals.schedule(now + SEND_CHECK_INTERVAL, removal),
-                    false => remove(&directory, removal).await,
+                if may_wait && removal.is_being_sent() {
+                    removals.schedule(now + SEND_CHECK_INTERVAL, removal);
+                } else {
+                    removals
+                        .running_in
+                        .replace(removal.log_path().map(Path::to_owned));
+                    remove(&directory, removal).await;
+                    removals.running_in.take();
                 }
             }
         }

@@ -83,6 +83,13 @@ pub(in crate::log) struct Tail {
 }
 
 impl Tail {
+    pub(in crate::log) fn starting_at(first_number: u64) -> Tail {
+        Tail {
+            first_number,
+            ..Tail::default()
+        }
+    }
+
     pub(in crate::log) fn push(
         &mut self,
         batch: BatchToAppend,
@@ -125,6 +132,10 @@ impl Tail {
             .drain(..)
             .take((number - self.first_number) as usize);
         batches.map(|batch| [batch.head, batch.body]).collect()
+    }
+
+    pub(in crate::log) fn next_number(&self) -> u64 {
+        self.first_number + self.batches.len() as u64
     }
 
     pub(in crate::log) fn get(&self, number: u64) -> Option<&CachedBatch> {

@@ -437,13 +437,15 @@ pub(in crate::log) fn flush_by_settings(log: &Rc<LogInner>) {
     if unflushed >= flush_messages {
         flush(log);
     } else if flush_ms != i64::MAX && !log.flush_timer_armed.replace(true) {
-        let (log, reactor) = (Rc::clone(log), log.reactor.clone());
+        let (weak, reactor) = (Rc::downgrade(log), log.reactor.clone());
         let wait = Duration::from_millis(flush_ms.max(0) as u64);
-        reactor
+        log.reactor
             .spawn(async move {
-                log.reactor.sleep(wait).await;
-                log.flush_timer_armed.set(false);
-                flush(&log);
+                reactor.sleep(wait).await;
+                if let Some(log) = weak.upgrade() {
+                    log.flush_timer_armed.set(false);
+                    flush(&log);
+                }
             })
             .detach();
     }

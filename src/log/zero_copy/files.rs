@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::runs::VerifiedRuns;
 use crate::io::{CachedFile, FileStamp, Semaphore};
+use crate::log::LogDirectory;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::types::Monotonic;
@@ -145,19 +146,35 @@ pub(super) async fn open(log: &LogInner, segment: &Rc<Segment>) -> Option<Rc<Cac
     files.opening_count.update(|count| count + 1);
     let opened = log.directory.disk().open_cached(&path).await;
     files.opening_count.update(|count| count - 1);
+    Some(adopt(&log.directory, segment, opened.ok()?))
+}
+
+/// Makes `file` the one that serves a segment's zero-copy reads.
+pub(in crate::log) fn adopt(
+    directory: &LogDirectory,
+    segment: &Rc<Segment>,
+    file: CachedFile,
+) -> Rc<CachedSegment> {
+    let files = directory.cold_reads().cached_files();
     let cached = Rc::new(CachedSegment {
-        file: opened.ok()?,
+        file,
         loading: Semaphore::new(1),
         is_prefetching: Cell::new(false),
         runs: RefCell::default(),
         version: Cell::new(None),
-        read_at: Cell::new(Some(log.reactor.now())),
+        read_at: Cell::new(Some(directory.reactor().now())),
     });
     // Entries of an earlier opening of this segment must not count twice.
     files.open_segments();
     files.segments.borrow_mut().push(Rc::downgrade(segment));
     segment.cached.replace(Some(Rc::clone(&cached)));
-    Some(cached)
+    cached
+}
+
+/// Takes the file out of a segment that no task reads, and closes it unless responses need it.
+pub(in crate::log) fn take_if_being_sent(segment: &Segment) -> Option<CachedFile> {
+    let cached = Rc::into_inner(segment.cached.take()?).expect("a read holds its log");
+    Some(cached.file).filter(CachedFile::has_slices)
 }
 
 /// Returns whether a response has a slice of the segment that it has not sent yet.

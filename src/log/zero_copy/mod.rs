@@ -21,5 +21,7 @@ mod read;
 mod runs;
 mod scan;
 
-pub(super) use files::{CachedFiles, CachedSegment, is_being_sent, revoke};
+pub(super) use files::{
+    CachedFiles, CachedSegment, adopt, is_being_sent, revoke, take_if_being_sent,
+};
 pub(crate) use read::FileRecords;

@@ -62,7 +62,7 @@ pub(super) struct Reading {
     pub(super) reads: Vec<PartitionRead>,
     /// For each read; `None` if the partition is unknown, forbidden or malformed.
     pub(super) queries: Vec<Option<PartitionQuery>>,
-    /// The indexes of the partitions that the next round reads.
+    /// The indexes of the partitions that the next round reads, by route. Empty at every await.
     unread: BTreeMap<ShardId, Vec<usize>>,
     size_max: usize,
     /// Of the records in `reads`.
@@ -217,7 +217,7 @@ impl Reading {
             .saturating_sub(self.size);
         let Some(read) = self.subscription.delivered_read(query, room) else {
             self.unread
-                .entry(shard.owner(query.partition))
+                .entry(shard.route(query.partition))
                 .or_default()
                 .push(index);
             return None;

@@ -35,7 +35,7 @@ impl Shard {
         let count = queries.len();
         let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<RangeQuery>)> = BTreeMap::new();
         for (index, query) in queries.into_iter().enumerate() {
-            let owner = self.core.owner(query.range.partition);
+            let owner = self.core.route(query.range.partition);
             let (indexes, queries) = by_owner.entry(owner).or_default();
             indexes.push(index);
             queries.push(query);

@@ -314,6 +314,9 @@ impl Core {
                     deleted.push((Arc::clone(topic), partition));
                 }
             }
+            if !self.is_cluster() {
+                self.owners.borrow_mut().remove_topic(topic.topic_id);
+            }
         }
         let mut deleting = Vec::with_capacity(by_directory.len());
         for (directory, deleted) in by_directory {

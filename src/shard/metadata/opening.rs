@@ -10,8 +10,8 @@ use crate::config::TopicSettings;
 use crate::controller::ReplicaFault;
 use crate::io::{Notify, Semaphore, Task};
 use crate::log::{
-    CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OpenError, OpenLog,
-    RecoveryReport,
+    CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OnProgress, OpenError,
+    OpenLog, RecoveryReport,
 };
 use crate::metadata::MetadataImage;
 use crate::metrics::BackgroundWork;
@@ -272,17 +272,33 @@ impl Core {
         name: TopicPartition,
         config: &TopicSettings,
     ) -> OpenLog {
-        let progressed = Rc::downgrade(self);
         OpenLog {
             partition: name,
             topic_id: partition.topic_id,
             config: log_config(&self.config, config),
-            on_progress: Rc::new(move |_| {
-                if let Some(core) = progressed.upgrade() {
-                    core.note_progress(partition);
-                }
-            }),
+            on_progress: self.on_progress(partition),
         }
+    }
+
+    pub(in crate::shard) fn on_progress(
+        self: &Rc<Core>,
+        partition: TopicIdPartition,
+    ) -> OnProgress {
+        let progressed = Rc::downgrade(self);
+        Rc::new(move |_| {
+            if let Some(core) = progressed.upgrade() {
+                core.note_progress(partition);
+            }
+        })
+    }
+
+    /// Returns whether the metadata assigns a partition to this shard, and has no work left on it.
+    pub(in crate::shard) fn is_established(&self, partition: TopicIdPartition) -> bool {
+        self.serves(&self.image(), partition)
+            && self.topic_config(partition.topic_id).is_some()
+            && !self.is_leaving(&partition)
+            && !self.metadata.opening.has(&partition)
+            && !self.metadata.held.has(&partition)
     }
 
     fn report_offline(&self, name: &TopicPartition, failure: &OpenError) {

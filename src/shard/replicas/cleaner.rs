@@ -71,6 +71,10 @@ impl Cleaner {
         }
     }
 
+    pub(super) fn forget(&self, partition: &TopicIdPartition) {
+        self.failures.borrow_mut().remove(partition);
+    }
+
     fn topic(&self, id: TopicId) -> Option<CompactionConfig> {
         self.topics.borrow().get(&id).copied()
     }

@@ -53,7 +53,9 @@ pub(in crate::shard) fn start(
         })
         .collect();
     let answering = Rc::clone(core);
+    let delay = core.balance.delay_moves();
     let finish = async move {
+        let _delay = delay;
         let mut starts = Vec::with_capacity(deleting.len());
         for one in deleting {
             starts.push(one.await);

@@ -56,7 +56,8 @@ impl Shard {
         let asked = asked.map(Arc::new);
         let replies = self.core.shard_ids().map(|shard| {
             let asked = asked.clone();
-            self.core.ask(shard, Request::LogSizes { asked })
+            self.core
+                .ask_between_moves(shard, Request::LogSizes { asked })
         });
         let replies: Vec<_> = replies.collect();
         let shard = self.clone();
@@ -89,7 +90,7 @@ impl Shard {
         let count = partitions.len();
         let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<TopicIdPartition>)> = BTreeMap::new();
         for (index, partition) in partitions.into_iter().enumerate() {
-            let (indexes, owned) = by_owner.entry(self.core.owner(partition)).or_default();
+            let (indexes, owned) = by_owner.entry(self.core.route(partition)).or_default();
             indexes.push(index);
             owned.push(partition);
         }

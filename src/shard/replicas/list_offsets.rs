@@ -56,7 +56,9 @@ impl Shard {
 
 pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<OffsetQuery>) {
     let listing = Rc::clone(core);
+    let delay = core.balance.delay_moves();
     let list = async move {
+        let _delay = delay;
         // Tiered partitions wait for the store together, so that a request has one timeout.
         let is_tiered = |query: &OffsetQuery| {
             (listing.replica(&query.item.partition)).is_some_and(|it| it.tier.is_enabled())

@@ -28,7 +28,7 @@ impl Shard {
         let reactor = self.core.reactor.clone();
         let deadline = reactor.now() + timeout;
         let request = Request::Marker(partition, marker, timeout);
-        let asked = self.core.ask(self.core.owner(partition), request);
+        let asked = self.core.ask(self.core.route_append(partition), request);
         async move {
             let reply = reactor.timeout(deadline.since(reactor.now()), asked).await;
             match reply.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)? {

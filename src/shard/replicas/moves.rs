@@ -110,7 +110,9 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<MoveReque
     };
     let altering: Vec<_> = items.into_iter().map(spawn).collect();
     let answering = Rc::clone(core);
+    let delay = core.balance.delay_moves();
     let finish = async move {
+        let _delay = delay;
         let mut results = Vec::with_capacity(altering.len());
         for altered in altering {
             results.push(altered.await.err().unwrap_or(KafkaErrorCode::NONE));

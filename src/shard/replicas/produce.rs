@@ -184,7 +184,7 @@ impl Shard {
         let new_part = || (Vec::with_capacity(capacity), Vec::with_capacity(capacity));
         for (index, item) in items.into_iter().enumerate() {
             let (indexes, items) = by_owner
-                .entry(self.core.owner(item.partition))
+                .entry(self.core.route_append(item.partition))
                 .or_insert_with(new_part);
             indexes.push(index);
             items.push(item);

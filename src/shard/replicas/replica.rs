@@ -1,5 +1,7 @@
 //! A partition that this shard owns: its log and its state machine, stepped together.
 
+pub(in crate::shard) mod detach;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;

@@ -232,7 +232,7 @@ impl Replica {
         }
     }
 
-    fn stop_replicating(&self, core: &Core) {
+    pub(super) fn stop_replicating(&self, core: &Core) {
         self.resign(core);
         let source = self.role.update(|it| it.source.take()).flatten();
         core.stop_following(self, source);
@@ -261,7 +261,7 @@ impl Replica {
         }
     }
 
-    fn role_changed(&self, core: &Core) {
+    pub(super) fn role_changed(&self, core: &Core) {
         core.wake_watchers(self);
         self.follower_watches.fire(core);
         self.changed.notify_all();

@@ -34,9 +34,9 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
 async fn pass(core: &Core, pace: VerifyPace) {
     let directories = core.opened_directories().into_iter();
     let logs: Vec<_> = directories
-        .flat_map(|(_, directory)| directory.logs())
+        .map(|(_, directory)| directory.visit_logs())
         .collect();
-    for log in logs {
+    for log in logs.into_iter().flatten() {
         match log.verify(pace).await {
             // It is deleted or stopped, or its directory has failed: that was told.
             Ok(()) | Err(LogError::Closed | LogError::Failed { .. }) => {}

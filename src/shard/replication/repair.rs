@@ -153,6 +153,21 @@ impl Core {
         replica.role.is_paused.set(is_faulty);
     }
 
+    /// Returns whether a replica has a fault, or a copy in quarantine.
+    pub(in crate::shard) fn is_in_repair(&self, replica: &Replica) -> bool {
+        let (repairs, partition) = (&self.replication.repairs, replica.partition());
+        let (name, directories) = (replica.log().partition(), self.opened_directories());
+        replica.role.is_paused.get()
+            || repairs.unreported.borrow().contains_key(&partition)
+            || repairs
+                .sets()
+                .iter()
+                .any(|it| it.borrow().contains(&partition))
+            || directories
+                .iter()
+                .any(|(_, it)| it.has_quarantine(name, partition.topic_id))
+    }
+
     /// Returns whether records below the end of a replica's log are missing or corrupt.
     pub(super) fn has_gaps(&self, replica: &Replica) -> bool {
         let incomplete = self.replication.repairs.incomplete.borrow();

@@ -31,12 +31,22 @@ pub(super) fn acquire(core: &Rc<Core>, from: ShardId, query: &AcquireQuery) -> A
         capacity: query.terms.capacity,
         is_loading: false,
         is_watching: false,
+        new_owners: Vec::new(),
     };
     let (mut visited, mut interrupted) = (Vec::new(), Vec::new());
     for partition in query
         .watch
         .begin_visit(core.reactor.shard(), query.rotation)
     {
+        let (here, moved_to) = (
+            core.reactor.shard(),
+            core.owners.borrow().moved_to(partition),
+        );
+        if let Some(owner) = moved_to.filter(|it| *it != here) {
+            query.watch.follow_move(partition, here, owner);
+            acquired.new_owners.push(owner);
+            continue;
+        }
         let result = find_or_load(core, query, partition).and_then(|(replica, hosted)| {
             let mut scan = Scan::new(core, query, &replica, &mut acquired.capacity);
             let result = hosted.with(|state| scan.run(&hosted, state));

@@ -113,7 +113,7 @@ impl DeadLetters {
 /// The dead-letter task of one share partition.
 #[derive(Default)]
 pub(super) struct WriterState {
-    is_running: bool,
+    pub(super) is_running: bool,
     retry_at: Monotonic,
     warn_at: Monotonic,
     warn_of_omission_at: Monotonic,

@@ -101,6 +101,8 @@ pub(crate) struct Acquired {
     pub(crate) is_loading: bool,
     /// The owner will wake the fetch.
     pub(super) is_watching: bool,
+    /// The shards that some of its partitions have moved to.
+    pub(super) new_owners: Vec<ShardId>,
 }
 
 #[derive(Default)]

@@ -1,5 +1,7 @@
 //! The share partitions that a shard has loaded, their timer, and the fetches that wait for them.
 
+pub(in crate::shard) mod detach;
+
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -398,28 +400,40 @@ pub(super) fn load(
         };
         unload(core, &oldest);
     }
+    let key = SharePartitionKey {
+        group_id: StrBytes::from_string(group_id.to_owned()),
+        partition,
+    };
+    let state = HostedState {
+        wants_read: true,
+        ..HostedState::default()
+    };
+    Ok(insert(core, key, leader_epoch, state))
+}
+
+fn insert(
+    core: &Rc<Core>,
+    key: SharePartitionKey,
+    leader_epoch: LeaderEpoch,
+    state: HostedState,
+) -> Rc<Hosted> {
     let hosted = Rc::new_cyclic(|this| Hosted {
         this: std::rc::Weak::clone(this),
-        key: SharePartitionKey {
-            group_id: StrBytes::from_string(group_id.to_owned()),
-            partition,
-        },
+        key,
         leader_epoch,
-        state: RefCell::new(HostedState {
-            wants_read: true,
-            ..HostedState::default()
-        }),
+        state: RefCell::new(state),
     });
+    let (shares, group_id) = (&core.shares, hosted.key.group_id.as_str());
     shares.used_slots.update(|used| used + slots_of(group_id));
     let mut all = shares.hosted.borrow_mut();
-    let groups = all.entry(partition).or_default();
+    let groups = all.entry(hosted.key.partition).or_default();
     groups.insert(group_id.into(), Rc::clone(&hosted));
     drop(all);
     if !shares.has_tasks.replace(true) {
         core.reactor.spawn(run_tasks(Rc::clone(core))).detach();
     }
     persist::resume(core, &hosted);
-    Ok(hosted)
+    hosted
 }
 
 fn unload(core: &Core, hosted: &Hosted) {

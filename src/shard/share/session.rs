@@ -16,7 +16,7 @@ use crate::coordinator::Failure;
 use crate::io::Notify;
 use crate::metadata::MetadataImage;
 use crate::shard::core::{Core, Shard};
-use crate::shard::message::{Message, Reply, Request};
+use crate::shard::message::{Reply, Request};
 use crate::share_partition::{
     Acknowledgement, Holder, SessionEnd, SessionIds, SessionKey, SessionRequest, ShareSessions,
 };
@@ -34,7 +34,7 @@ struct Table {
 }
 
 /// What the fetches of a session reuse while their connection and the metadata stay the same. The
-/// metadata covers ACLs, topics, leaders and owners.
+/// metadata covers ACLs, topics and leaders.
 struct FetchPlan {
     connection: u64,
     image: Weak<MetadataImage>,
@@ -123,11 +123,11 @@ impl Shard {
         drop(table);
         for partition in added.into_iter().filter(|&it| self.has_partition(it)) {
             // It must reach the owner before the request's other messages.
-            let (owner, here) = (core.owner(partition), core.reactor.shard());
+            let (owner, here) = (core.route(partition), core.reactor.shard());
             let notice = ShareNotice::Joined(Arc::clone(&key.group_id), partition);
             match owner == here {
                 true => message::receive(core, here, notice),
-                false => core.peers.tell(owner, Message::Share(notice)),
+                false => core.notify_between_moves(owner, notice),
             }
         }
         Ok(ShareSession {
@@ -155,7 +155,7 @@ impl Shard {
 fn announce_closed(core: &Core, group_id: &Arc<str>, holder: Holder, end: SessionEnd) {
     for shard in core.shard_ids() {
         let notice = ShareNotice::Closed(Arc::clone(group_id), holder, end);
-        core.peers.tell(shard, Message::Share(notice));
+        core.notify_between_moves(shard, notice);
     }
 }
 
@@ -295,10 +295,14 @@ impl ShareWait<'_> {
         }));
         // The fetch may be cancelled before the reply arrives.
         self.watched.insert(owner);
-        let reply = session.core.ask(owner, request).await?;
+        let reply = session.core.ask_between_moves(owner, request).await?;
         let Reply::Share(ShareReply::Acquired(acquired)) = reply else {
             return None;
         };
+        self.wakeups
+            .owners
+            .borrow_mut()
+            .extend(&acquired.new_owners);
         if !acquired.is_watching {
             self.watched.remove(&owner);
         }
@@ -327,7 +331,7 @@ impl Drop for ShareWait<'_> {
         drop(state);
         for &owner in &self.watched {
             let notice = ShareNotice::Unwatch(self.fetch);
-            core.peers.tell(owner, Message::Share(notice));
+            core.notify_between_moves(owner, notice);
         }
     }
 }

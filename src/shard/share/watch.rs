@@ -45,6 +45,13 @@ impl SessionWatch {
         Some(waiter)
     }
 
+    /// Lists an active partition under its new owner.
+    pub(super) fn follow_move(&self, partition: TopicIdPartition, from: ShardId, to: ShardId) {
+        let mut state = self.lock();
+        state.active.remove(&(from, partition));
+        state.active.insert((to, partition));
+    }
+
     /// Returns an owner's active partitions, starting at the index `rotation`.
     pub(super) fn begin_visit(&self, owner: ShardId, rotation: usize) -> Vec<TopicIdPartition> {
         let mut state = self.lock();

@@ -160,6 +160,7 @@ impl Shard {
             core.reactor.spawn(retaining).detach();
         }
         core.lifecycle.is_open.set(true);
+        core.start_balancing();
         Ok(Opened {
             cluster_id,
             partition_count,
@@ -459,7 +460,7 @@ async fn write_checkpoints(core: Rc<Core>, index: usize) {
 
 /// Starts a command on the shard that it was sent to.
 pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
-    let serving = Rc::clone(core);
+    let (serving, delay) = (Rc::clone(core), core.balance.begin_command(&command));
     let serve = async move {
         let reply = match command {
             Command::OpenDirectories(plans) => journals::load(&serving, &plans).await,
@@ -492,10 +493,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 start_server(&serving, start).await;
                 Reply::ServerStarted
             }
-            Command::DrainConnections => {
-                drain(&serving).await;
-                Reply::Drained
-            }
+            Command::DrainConnections => drain(&serving).await,
             Command::CheckpointEntries { directory } => {
                 let directory = serving.directory_at(directory);
                 let entries = directory.map(|directory| directory.checkpoint_entries());
@@ -514,6 +512,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 Reply::OldSegmentsDropped
             }
             Command::Activity => Reply::Activity(serving.sample_activity().await),
+            Command::ShardLoad { has_partitions } => serving.measure_load(has_partitions),
             Command::StopLogs => Reply::Stopped(stop_logs(&serving).await),
             Command::HighWatermarks => Reply::HighWatermarks(serving.high_watermarks()),
             Command::ScrapeGroups(ends) => Reply::Groups(serving.scrape_groups(&ends).await),
@@ -523,6 +522,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
                 Reply::Metrics(Box::new(serving.metrics.snapshot()))
             }
         };
+        drop(delay);
         serving.answer(to, reply);
     };
     core.reactor.spawn(serve).detach();
@@ -563,14 +563,16 @@ async fn start_server(core: &Core, start: ServerStart) {
     }
 }
 
-async fn drain(core: &Core) {
+async fn drain(core: &Core) -> Reply {
     core.tiering.begin_draining();
     core.drain_coordinators();
     let server = core.lifecycle.server.borrow().clone();
-    let Some(server) = server else { return };
-    let (done, drained) = oneshot();
-    server(ServerEvent::Drain(done));
-    let _ = drained.await;
+    if let Some(server) = server {
+        let (done, drained) = oneshot();
+        server(ServerEvent::Drain(done));
+        let _ = drained.await;
+    }
+    Reply::Drained
 }
 
 /// One of several directories that has failed has nothing to say any more.

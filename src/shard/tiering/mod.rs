@@ -50,4 +50,5 @@ pub(super) use lookup::{TieredOffset, delete_records, offset, search};
 pub(super) use read::{read, try_read};
 pub(super) use rounds::run;
 pub(super) use seed::producers_at;
+pub(super) use state::detach::DetachedTier;
 pub(super) use state::{NodeTiering, Tier, Tiering};

@@ -20,7 +20,7 @@ const TICK_MAX: Duration = Duration::from_millis(250);
 
 /// What a session has yet to do, and when.
 pub(super) struct Schedule {
-    is_running: Cell<bool>,
+    pub(super) is_running: Cell<bool>,
     pub(super) is_releasing: Cell<bool>,
     pub(super) has_release_failed: Cell<bool>,
     /// A segment whose local records are corrupt. They are read again after the next full scan.
@@ -158,7 +158,7 @@ impl Leadership {
             {
                 self.session.close_if_fenced(failure);
             }
-            if self.session.claim().is_none() {
+            if self.session.claim().is_none() || self.replica.tier.is_leaving.get() {
                 return outcome.and(repaired);
             }
             let uploaded = self.upload().await;

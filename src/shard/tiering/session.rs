@@ -60,7 +60,7 @@ pub(super) struct Session {
     /// The count that this session's manifests record; see [`super::purge`].
     pub(super) disable_count: Cell<u64>,
     claim: RefCell<Option<Rc<Claim>>>,
-    manifest: RefCell<Option<Arc<Manifest>>>,
+    pub(super) manifest: RefCell<Option<Arc<Manifest>>>,
     /// This session has confirmed `manifest`. Until then it serves only for reading.
     is_confirmed: Cell<bool>,
     /// The store may have a later manifest, from a commit that failed.
@@ -353,7 +353,7 @@ impl Leadership {
     }
 }
 
-fn begin(core: &Core, replica: &Replica, policy: &Policy) -> Rc<Session> {
+pub(super) fn begin(core: &Core, replica: &Replica, policy: &Policy) -> Rc<Session> {
     let descriptor = replica.descriptor(policy);
     let session = Rc::new(Session {
         id: core.tiering.cache.new_owner(),

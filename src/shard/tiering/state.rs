@@ -1,5 +1,7 @@
 //! The state of tiered storage on a shard and in a replica.
 
+pub(super) mod detach;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
@@ -201,6 +203,7 @@ impl Core {
 }
 
 /// What a topic's settings ask of tiered storage.
+#[derive(Clone)]
 pub(super) struct Policy {
     pub(super) config: TieringConfig,
     pub(super) total: Limits,
@@ -229,6 +232,8 @@ pub(in crate::shard) struct Tier {
     pub(super) is_marked: Cell<bool>,
     /// The follower is downloading a producer snapshot.
     pub(in crate::shard) is_seeding: Cell<bool>,
+    /// The replica is about to move to another shard, so no upload starts.
+    pub(in crate::shard) is_leaving: Cell<bool>,
 }
 
 impl Tier {

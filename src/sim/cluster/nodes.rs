@@ -15,6 +15,7 @@ use crate::io::StopSignal;
 use crate::io::sim::{MachineId, ProcessId, Simulation};
 use crate::server::{BrokerPlan, run_shard};
 use crate::shard::{BrokenReplication, Shard, ShardError};
+use crate::sim::shard_moves::ShardMoves;
 use crate::types::{Monotonic, NodeId};
 
 /// Simulator steps between two looks at the nodes' states and the faults' deadlines.
@@ -66,6 +67,7 @@ pub(super) struct Cluster {
     pub(super) client_machine: MachineId,
     pub(super) nodes: BTreeMap<NodeId, Node>,
     pub(super) corruption: Option<Corruption>,
+    pub(super) shard_moves: ShardMoves,
     /// A replica was destroyed since all replicas were last in sync.
     pub(super) is_rebuilding: bool,
     /// Blocked directions between machines, and when each opens again.
@@ -80,6 +82,7 @@ impl Cluster {
         let nodes = shared.plan.ids().into_iter();
         Cluster {
             client_machine: sim.add_machine(),
+            shard_moves: ShardMoves::of_seed(sim.seed()),
             sim,
             shared: Rc::new(shared),
             nodes: nodes.map(|id| (id, Node::default())).collect(),
@@ -131,7 +134,8 @@ impl Cluster {
             names.retain(|name| others.contains(name));
             self.node(id).second_copies.extend(names);
         }
-        let shard_count = 1 + self.shared.below(2) as usize;
+        let shard_count =
+            (1 + self.shared.below(2) + self.shard_moves.extra_shard_count()) as usize;
         self.log(format_args!("starting node {id} with {shard_count} shards"));
         let config = self.shared.plan.config(id, self.shared.is_clustered.get());
         let (stop, is_serving) = (StopSignal::new(), Arc::new(AtomicBool::new(false)));
@@ -141,6 +145,7 @@ impl Cluster {
         };
         let mut plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report))
             .with_broken_replication(self.broken)
+            .with_random_moves(self.shard_moves.0.clone())
             .with_image_log(self.shared.images.clone());
         if let Some(store) = &self.shared.store {
             plan = plan.with_store(store.connect(id));

@@ -119,6 +119,7 @@ pub(super) fn run_script(
     if let Some(store) = &cluster.shared.store {
         store.add_to(&mut tally);
     }
+    cluster.shard_moves.add_to(&mut tally);
     ClusterOutcome {
         violation: cluster.shared.violation(),
         tally,

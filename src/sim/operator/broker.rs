@@ -16,6 +16,7 @@ use crate::server::{BrokerPlan, run_shard};
 use crate::shard::{Broken, ShardError};
 use crate::sim::Tally;
 use crate::sim::scenario::draw_journal_settings;
+use crate::sim::shard_moves::ShardMoves;
 
 pub(super) const MACHINE: MachineId = MachineId::FIRST;
 
@@ -30,6 +31,7 @@ pub(super) struct World {
     pub(super) random: RefCell<Random>,
     pub(super) tally: RefCell<Tally>,
     pub(super) broken: Option<BrokenJournal>,
+    pub(super) shard_moves: ShardMoves,
 }
 
 pub(super) struct Broker {
@@ -76,9 +78,10 @@ impl World {
         let report = move |result: Result<_, ShardError>| {
             reported.get_or_init(|| result.map(drop).map_err(|it| it.to_string()));
         };
-        let shard_count = 1 + self.below(2) as usize;
+        let shard_count = (1 + self.below(2) + self.shard_moves.extra_shard_count()) as usize;
         let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report))
             .instrumented(Broken::default(), reports.clone())
+            .with_random_moves(self.shard_moves.0.clone())
             .with_broken_journal(self.broken);
         let process = self.sim.start(MACHINE, shard_count, |reactor| {
             let running = run_shard(reactor, plan.clone());

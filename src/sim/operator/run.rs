@@ -11,6 +11,7 @@ use super::event::Event;
 use super::files::Tree;
 use crate::io::sim::{SimOptions, Simulation};
 use crate::log::{BrokenJournal, DamageReport, Landmark};
+use crate::sim::shard_moves::ShardMoves;
 use crate::sim::{ClusterOutcome, Tally};
 
 const PARTITION_COUNT: usize = 5;
@@ -50,10 +51,13 @@ pub(crate) fn run_operator_seed(options: &OperatorOptions) -> ClusterOutcome {
         random: RefCell::new(sim.random("operator")),
         tally: RefCell::new(tally),
         broken: options.broken,
+        shard_moves: ShardMoves::of_seed(options.seed),
         sim,
     };
+    let violation = world.run(options.steps).err();
+    world.shard_moves.add_to(world.tally.get_mut());
     ClusterOutcome {
-        violation: world.run(options.steps).err(),
+        violation,
         tally: world.tally.take(),
         trace_hash: world.sim.trace_hash(),
         trace: world.sim.trace_text(),

@@ -388,3 +388,28 @@ impl Drop for Opened {
         world.machine(self.machine).disk.close(self.descriptor);
     }
 }
+
+/// A [`SimFile`] between two shards.
+pub(in crate::io) struct DetachedFile {
+    opened: Opened,
+    size: Cell<u64>,
+}
+
+impl SimFile {
+    pub(in crate::io) fn detach(self) -> DetachedFile {
+        DetachedFile {
+            opened: self.opened,
+            size: self.size,
+        }
+    }
+}
+
+impl DetachedFile {
+    pub(in crate::io) fn attach(self, handle: &Handle) -> SimFile {
+        SimFile {
+            handle: handle.clone(),
+            opened: self.opened,
+            size: self.size,
+        }
+    }
+}

@@ -30,10 +30,12 @@ mod tests;
 mod units;
 mod zeros;
 
+pub(in crate::io) use file::DetachedFile;
 pub use file::{SimFile, SimFileLock};
 pub(crate) use mapped::SimMappedFile;
 use operation::Survival;
 pub(super) use operation::{Completion, DiskOperation};
+pub(in crate::io) use page_cache::DetachedCachedFile;
 pub(crate) use page_cache::{SimCachedFile, SimSlice};
 pub(super) use state::{Conditions, DiskState};
 pub(in crate::io) use zeros::zeros;

@@ -14,9 +14,9 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 
 use super::super::{Handle, ProcessId};
-use super::SimFile;
 use super::inode::{Inode, UNIT};
 use super::operation::DiskOperation;
+use super::{DetachedFile, SimFile};
 use crate::io::{FileStamp, OpenOptions};
 
 /// One residency check in this many finds that the file was evicted.
@@ -73,7 +73,7 @@ pub(crate) struct SimCachedFile {
     file: SimFile,
     /// The file as it was loaded; `None` for bytes that are not resident.
     pages: RefCell<Vec<Option<u8>>>,
-    is_revoked: Arc<AtomicBool>,
+    revocation: Revocation,
 }
 
 /// Bytes of a cached file.
@@ -113,7 +113,7 @@ impl Handle {
             handle: self.clone(),
             file: self.open_file(path, OpenOptions::default()).await?,
             pages: RefCell::default(),
-            is_revoked: Arc::default(),
+            revocation: Revocation::default(),
         })
     }
 }
@@ -148,7 +148,7 @@ impl SimCachedFile {
         if self.handle.random().is_multiple_of(EVICTION_EVERY) {
             self.pages.take();
         }
-        if self.is_revoked.load(Ordering::Relaxed) {
+        if self.revocation.0.load(Ordering::Relaxed) {
             return None;
         }
         let mut pages = self.pages.borrow_mut();
@@ -172,7 +172,7 @@ impl SimCachedFile {
                     bytes,
                     _holder: holder,
                 }),
-                is_revoked: Arc::clone(&self.is_revoked),
+                is_revoked: Arc::clone(&self.revocation.0),
             })
         })
     }
@@ -186,16 +186,46 @@ impl SimCachedFile {
     }
 
     pub(in crate::io) fn has_slices(&self) -> bool {
-        Arc::strong_count(&self.is_revoked) > 1
+        Arc::strong_count(&self.revocation.0) > 1
     }
 
     pub(in crate::io) async fn revoke(&self) {
-        self.is_revoked.store(true, Ordering::Relaxed);
+        self.revocation.0.store(true, Ordering::Relaxed);
     }
 }
 
-impl Drop for SimCachedFile {
+/// Revokes a file's slices when it is dropped.
+#[derive(Default)]
+struct Revocation(Arc<AtomicBool>);
+
+impl Drop for Revocation {
     fn drop(&mut self) {
-        self.is_revoked.store(true, Ordering::Relaxed);
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// A [`SimCachedFile`] between two shards. Its slices stay valid.
+pub(in crate::io) struct DetachedCachedFile {
+    file: DetachedFile,
+    revocation: Revocation,
+}
+
+impl SimCachedFile {
+    pub(in crate::io) fn detach(self) -> DetachedCachedFile {
+        DetachedCachedFile {
+            file: self.file.detach(),
+            revocation: self.revocation,
+        }
+    }
+}
+
+impl DetachedCachedFile {
+    pub(in crate::io) fn attach(self, handle: &Handle) -> SimCachedFile {
+        SimCachedFile {
+            handle: handle.clone(),
+            file: self.file.attach(handle),
+            pages: RefCell::default(),
+            revocation: self.revocation,
+        }
     }
 }

@@ -144,7 +144,8 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
             reactor
                 .spawn(async move {
                     let wanted = log.checkpoint.is_wanted.replace(false);
-                    if (wanted || is_behind(&log)) && !log.is_closed.get() {
+                    let is_staying = !log.is_closed.get() && !log.is_leaving.get();
+                    if (wanted || is_behind(&log)) && is_staying {
                         // What went wrong was told to the directory.
                         let _ = advance(&log).await;
                     }

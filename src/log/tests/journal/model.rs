@@ -1,4 +1,4 @@
-//! Seeded appends, truncations, deletions and crashes, checked against what was acknowledged.
+//! Seeded appends, truncations, deletions, moves and crashes, checked against acknowledgements.
 
 use std::cell::{Cell, RefCell};
 
@@ -26,6 +26,7 @@ struct World {
     broken: Option<BrokenJournal>,
     violation: RefCell<Option<String>>,
     is_checked: Cell<bool>,
+    move_count: Cell<u32>,
 }
 
 impl World {
@@ -33,9 +34,9 @@ impl World {
         self.random.borrow_mut().below(bound)
     }
 
-    async fn open(self: &Rc<Self>, directory: &LogDirectory, index: usize) -> Log {
+    fn on_progress(self: &Rc<Self>, index: usize) -> OnProgress {
         let world = Rc::clone(self);
-        let on_progress = move |progress: LogProgress| {
+        Rc::new(move |progress: LogProgress| {
             let mut expected = world.logs[index].borrow_mut();
             if expected.is_discarding {
                 return;
@@ -49,7 +50,10 @@ impl World {
                 .durable
                 .max(progress.durable_end as usize)
                 .min(count);
-        };
+        })
+    }
+
+    async fn open(self: &Rc<Self>, directory: &LogDirectory, index: usize) -> Log {
         let options = OpenLog {
             partition: TopicPartition::new(TOPICS[index], 0),
             topic_id: TopicId([index as u8 + 1; 16]),
@@ -58,7 +62,7 @@ impl World {
                 flush_before_ack: index > 0,
                 ..LogConfig::default()
             },
-            on_progress: Rc::new(on_progress),
+            on_progress: self.on_progress(index),
         };
         Log::open(directory, options).await.unwrap().0
     }
@@ -105,13 +109,40 @@ impl World {
         expected.is_discarding = false;
     }
 
-    async fn process(self: Rc<Self>, reactor: Reactor) {
+    async fn truncate(&self, log: &Log, index: usize) {
+        let end = (log.state().log_end_offset as u64).saturating_sub(self.below(6));
+        let truncate = async { log.truncate_to(end as Offset).await.unwrap() };
+        self.discard(log, index, end as usize, truncate).await;
+    }
+
+    /// Moves a log to the other of two shards, or sometimes gives up.
+    async fn move_log(self: &Rc<Self>, log: Log, index: usize, all: &[LogDirectory]) -> Log {
+        let reactor = log.inner.reactor.clone();
+        log.begin_leaving();
+        self.append(&log, index);
+        for _ in 0..self.below(200) {
+            if log.can_detach() {
+                let target = &all[1 - reactor.shard().index()];
+                self.move_count.update(|it| it + 1);
+                return log.detach().attach(target, self.on_progress(index));
+            }
+            reactor.sleep(Duration::from_micros(200)).await;
+        }
+        log.cancel_leaving();
+        log
+    }
+
+    /// Acts for all shards, which share a thread in a simulation.
+    async fn process(self: Rc<Self>, reactors: Vec<Reactor>) {
         let mut journals = Journals::default();
         journals.broken = self.broken;
-        let directory = load(&reactor, &journals).await;
+        let mut directories = Vec::new();
+        for reactor in &reactors {
+            directories.push(load(reactor, &journals).await);
+        }
         let mut logs = Vec::new();
         for index in 0..TOPICS.len() {
-            logs.push(self.open(&directory, index).await);
+            logs.push(self.open(&directories[0], index).await);
             self.check(&logs[index], index).await;
         }
         self.is_checked.set(true);
@@ -120,22 +151,31 @@ impl World {
             ring_size: (64 << 10) << self.below(3),
             is_cached: self.below(4) > 0,
         };
-        directory.start_journal(options).await;
+        for directory in &directories {
+            directory.start_journal(options).await;
+        }
         loop {
             let index = self.below(3) as usize;
             let log = logs[index].clone();
             match self.below(120) {
-                0 => {
-                    let end = (log.state().log_end_offset as u64).saturating_sub(self.below(6));
-                    let truncate = async { log.truncate_to(end as Offset).await.unwrap() };
-                    self.discard(&log, index, end as usize, truncate).await;
-                }
+                0 => self.truncate(&log, index).await,
                 1 => {
                     let delete = async { log.delete().await.unwrap() };
                     self.discard(&log, index, 0, delete).await;
-                    logs[index] = self.open(&directory, index).await;
+                    logs[index] = self.open(&log.inner.directory, index).await;
                 }
-                2..40 => reactor.sleep(Duration::from_micros(self.below(600))).await,
+                2..12 if directories.len() > 1 => {
+                    logs.remove(index);
+                    logs.insert(index, self.move_log(log, index, &directories).await);
+                    if self.below(2) == 0 {
+                        self.truncate(&logs[index], index).await;
+                    }
+                }
+                2..40 => {
+                    reactors[0]
+                        .sleep(Duration::from_micros(self.below(600)))
+                        .await
+                }
                 _ => self.append(&log, index),
             }
         }
@@ -144,6 +184,11 @@ impl World {
 
 /// Returns the first violation of a seed.
 fn run_seed(seed: u64, broken: Option<BrokenJournal>) -> Option<String> {
+    run_shards(seed, 1, broken).err()
+}
+
+/// Returns the number of moves, or the first violation.
+fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<u32, String> {
     let sim = simulation(seed);
     let world = Rc::new(World {
         logs: Default::default(),
@@ -152,17 +197,26 @@ fn run_seed(seed: u64, broken: Option<BrokenJournal>) -> Option<String> {
         broken,
         violation: RefCell::default(),
         is_checked: Cell::new(false),
+        move_count: Cell::new(0),
     });
     for _ in 0..10 {
         world.is_checked.set(false);
-        let process = sim.start(MachineId::FIRST, 1, |reactor| {
-            Rc::clone(&world).process(reactor)
+        let reactors = Rc::new(RefCell::new(Vec::new()));
+        let process = sim.start(MachineId::FIRST, count, |reactor| {
+            reactors.borrow_mut().push(reactor.clone());
+            let (world, reactors) = (Rc::clone(&world), Rc::clone(&reactors));
+            async move {
+                if reactor.shard().index() > 0 {
+                    std::future::pending::<()>().await;
+                }
+                world.process(reactors.take()).await;
+            }
         });
         // The other processes may crash during recovery.
         if world.below(5) > 0 {
             sim.run_until(|_| world.is_checked.get());
         }
-        let step_count_max = 100 << world.below(6);
+        let step_count_max = (100 * count as u64) << world.below(6);
         sim.run_steps(world.below(step_count_max));
         if world.below(2) == 0 {
             sim.kill(process);
@@ -174,10 +228,10 @@ fn run_seed(seed: u64, broken: Option<BrokenJournal>) -> Option<String> {
             }
         }
         if let Some(violation) = world.violation.take() {
-            return Some(violation);
+            return Err(violation);
         }
     }
-    None
+    Ok(world.move_count.get())
 }
 
 /// `RINGLOG_SIM_SEEDS` sets the number of seeds.
@@ -202,4 +256,16 @@ fn every_broken_rule_is_caught() {
         let seed = seed.unwrap_or_else(|| panic!("{broken:?} was not noticed"));
         assert_eq!(run_seed(seed, None), None, "{broken:?}, seed {seed}");
     }
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_move_between_shards_loses_nothing() {
+    let count = std::env::var("RINGLOG_SIM_SEEDS").map_or(SEED_COUNT, |it| it.parse().unwrap());
+    let run = |seed| run_shards(seed, 2, None).unwrap_or_else(|it| panic!("seed {seed}: {it}"));
+    assert!((0..count).map(run).sum::<u32>() > 0);
+    let is_caught =
+        |&seed: &u64| run_shards(seed, 2, Some(BrokenJournal::MovesWithFrames)).is_err();
+    run((0..500)
+        .find(is_caught)
+        .expect("the broken rule is noticed"));
 }

@@ -115,6 +115,22 @@ impl OutgoingLanes {
         }
     }
 
+    /// Returns the number of lanes. Each holds one reference to its replica.
+    pub(in crate::shard) fn count(&self) -> usize {
+        self.0
+            .borrow()
+            .iter()
+            .filter(|it| it.0.strong_count() > 0)
+            .count()
+    }
+
+    /// Returns all followers to Fetch.
+    pub(in crate::shard) fn close(&self) {
+        for (sender, lane) in self.0.take() {
+            sender.upgrade().inspect(|it| it.close(lane));
+        }
+    }
+
     /// Closes the lanes that a change of the role or the ISR has outdated.
     pub(in crate::shard) fn review(&self) {
         let lanes = self.0.borrow().clone();

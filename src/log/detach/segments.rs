@@ -1,0 +1,105 @@
+//! The segments of a detached log, including those that wait for their removal.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::copied_cells;
+use crate::io::{CachedFile, DetachedCachedFile, Notify};
+use crate::log::aborts::aborted::{AbortIndex, DetachedAborts};
+use crate::log::segment::{Covered, Segment};
+use crate::log::write::allocate_ahead::Allocation;
+use crate::log::write::written_mark::WrittenMark;
+use crate::log::{LogDirectory, zero_copy};
+use crate::log_state::SegmentManifest;
+use crate::types::{Offset, Timestamp};
+
+copied_cells! {
+    SegmentCells of Segment {
+        size: u64,
+        submitted_position: u64,
+        written_position: u64,
+        end_offset: Offset,
+        created_at: Timestamp,
+        modified_at: Timestamp,
+        max_timestamp: Option<(Timestamp, Offset)>,
+        is_max_timestamp_sure: bool,
+        is_sealed: bool,
+        manifest: Option<SegmentManifest>,
+        is_dropped: bool,
+        is_gone: bool,
+        names_synced: bool,
+        has_unflushed: bool,
+        needs_file_sync: bool,
+        covered: Covered,
+        mark: Option<WrittenMark>,
+        was_cut: bool,
+        zero_reserved: u64,
+        allocation: Allocation,
+    } and {
+        base_offset: 0,
+        file: RefCell::default(),
+        cached: RefCell::default(),
+        index: RefCell::default(),
+        aborted: RefCell::new(AbortIndex::in_memory(0, Vec::new(), false)),
+        reader_count: Cell::new(0),
+        zeroing: Cell::new(None),
+        changed: Notify::new(),
+    }
+}
+
+pub(super) struct DetachedSegment {
+    base_offset: Offset,
+    cells: SegmentCells,
+    aborted: DetachedAborts,
+    /// The file that responses are still being sent from.
+    cached: Option<DetachedCachedFile>,
+}
+
+impl DetachedSegment {
+    fn take(segment: &Rc<Segment>) -> DetachedSegment {
+        assert_eq!(segment.reader_count.get(), 0, "a read holds its log");
+        assert_eq!(segment.zeroing.get(), None, "zeroing holds its log");
+        DetachedSegment {
+            base_offset: segment.base_offset,
+            cells: SegmentCells::of(segment),
+            aborted: DetachedAborts::take(&mut segment.aborted.borrow_mut()),
+            cached: zero_copy::take_if_being_sent(segment).map(CachedFile::detach),
+        }
+    }
+
+    pub(super) fn attach(self, directory: &LogDirectory) -> Rc<Segment> {
+        let segment = Rc::new(Segment {
+            base_offset: self.base_offset,
+            aborted: RefCell::new(self.aborted.attach()),
+            ..self.cells.restore()
+        });
+        segment
+            .zero_reserved
+            .update(|it| directory.reserve_zeros(it));
+        if let Some(file) = self.cached {
+            zero_copy::adopt(directory, &segment, file.attach(directory.disk()));
+        }
+        segment
+    }
+}
+
+/// Replaces references to segments by indexes.
+#[derive(Default)]
+pub(in crate::log) struct SegmentTable {
+    segments: Vec<Rc<Segment>>,
+    indexes: BTreeMap<*const Segment, usize>,
+}
+
+impl SegmentTable {
+    pub(in crate::log) fn add(&mut self, segment: &Rc<Segment>) -> usize {
+        *self.indexes.entry(Rc::as_ptr(segment)).or_insert_with(|| {
+            self.segments.push(Rc::clone(segment));
+            self.segments.len() - 1
+        })
+    }
+
+    pub(super) fn detach(self) -> Vec<DetachedSegment> {
+        self.segments.iter().map(DetachedSegment::take).collect()
+    }
+}
