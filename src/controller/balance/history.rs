@@ -88,6 +88,13 @@ impl History {
         self.episode.is_some()
     }
 
+    /// Returns whether the current episode has started a move.
+    pub(super) fn has_moved(&self) -> bool {
+        self.episode
+            .as_ref()
+            .is_some_and(|counts| !counts.is_empty())
+    }
+
     pub(super) fn end_episode(&mut self) {
         self.episode = None;
         self.uneven_since.clear();

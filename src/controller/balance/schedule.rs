@@ -211,7 +211,7 @@ impl Round {
         let leader = self.image.partition(of).map_or(-1, |it| it.leader);
         view.to.clone_from(&start.target);
         view.total_bytes = (start.size * start.added.len() as f64) as u64;
-        view.blocked_by = self.obstacle(&start, leader, position);
+        view.blocked_by = self.obstacle(&start, leader, position, history);
         view.is_running = view.blocked_by.is_none();
         self.schedule.has_load_moves |= is_for_load;
         if view.is_running {
@@ -224,17 +224,22 @@ impl Round {
         self.schedule.list(view);
     }
 
-    fn obstacle(&self, start: &Start, leader: NodeId, position: usize) -> Option<String> {
+    fn obstacle(
+        &self,
+        start: &Start,
+        leader: NodeId,
+        position: usize,
+        history: &History,
+    ) -> Option<String> {
         let schedule = &self.schedule;
         if let Some(delay) = schedule.delays.get(&start.reason) {
             return Some(delay.clone());
         }
+        // Leaders move before and after the copies. In between, a new broker would lead every
+        // replica that it has so far, and give many of them back later.
         let assumes_copies = start.added.is_empty()
-            && schedule.has_load_moves
-            && self
-                .planner
-                .first_load_copy
-                .is_some_and(|first| position >= first);
+            && self.planner.load_copy_count > 0
+            && (history.has_moved() || self.planner.first_load_copy <= Some(position));
         if assumes_copies || schedule.starts.len() == STARTS_MAX {
             return Some("other moves go first".to_owned());
         }

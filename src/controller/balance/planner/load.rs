@@ -219,6 +219,9 @@ impl Planner {
             }
         }
         if let Some((slot, replica)) = best {
+            let original = &self.original[partition.slots.clone()];
+            self.load_copy_count += usize::from(!original.contains(&replica));
+            self.load_copy_count -= usize::from(!original.contains(&self.planned[slot]));
             self.first_load_copy.get_or_insert(self.changed.len());
             self.mark(index, MoveReason::Load);
             self.replace(index, slot, replica);

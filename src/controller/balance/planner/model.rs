@@ -95,6 +95,8 @@ pub(crate) struct Planner {
     pub(crate) changed: Vec<usize>,
     /// The position in `changed` from which changes assume that replicas were copied for load.
     pub(crate) first_load_copy: Option<usize>,
+    /// The replicas that the plan copies for load.
+    pub(crate) load_copy_count: usize,
     pub(super) scale: Scale,
     /// Each broker's deviation before the load passes.
     pub(super) before: Vec<Load>,

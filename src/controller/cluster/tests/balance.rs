@@ -223,6 +223,21 @@ fn off_asks_for_nothing_advise_only_plans_and_auto_fills_a_new_broker() {
 }
 
 #[test]
+fn a_new_broker_is_filled_without_moving_leaders_back_and_forth() {
+    let mut it = Loaded::with("auto", 4, 48, |it| {
+        vec![it % 3 + 1, (it + 1) % 3 + 1, (it + 2) % 3 + 1]
+    });
+    let mut peak = 0;
+    for _ in 0..90 {
+        it.run(1);
+        peak = peak.max(it.leader_counts()[3]);
+    }
+    assert_eq!(it.view().move_count, 0);
+    assert!(it.replica_counts()[3] >= 34);
+    assert!(peak <= it.leader_counts()[3] + 2, "{peak}");
+}
+
+#[test]
 fn uneven_traffic_moves_only_leaders_if_that_suffices() {
     let mut it = Loaded::with("auto", 4, 16, |it| vec![it % 2 + 1, it / 2 % 2 + 3]);
     it.copies = false;
