@@ -130,6 +130,7 @@ const CASES: &[Case] = {
     (A::ConsumerGroupDescribe, &[(Describe, TOPIC)], g::describe_consumer_group, TOPIC_DENIED),
     (A::ElectLeaders, &[(Alter, Cluster)], c::elect_leaders, CLUSTER_DENIED),
     (A::AlterPartitionReassignments, &[(Alter, Cluster)], c::alter_reassignments, CLUSTER_DENIED),
+    (A::AlterPartitionReassignments, &[(Alter, Cluster)], c::drain, CLUSTER_DENIED),
     (A::ListPartitionReassignments, &[(Describe, Cluster)], c::list_reassignments, CLUSTER_DENIED),
     (A::UpdateFeatures, &[(Alter, Cluster)], c::update_features, CLUSTER_DENIED),
     (A::DescribeQuorum, &[(Describe, Cluster)], c::quorum, CLUSTER_DENIED),

@@ -14,6 +14,13 @@ pub(super) fn alter_reassignments(wire: &mut Wire, _: &Topic) -> i32 {
     reassign(wire, "t", 0, Some(&[1])).into()
 }
 
+pub(super) fn drain(wire: &mut Wire, _: &Topic) -> i32 {
+    let change = r#"{"node_id":7,"withdrawal":"Drain","is_cancelled":false}"#;
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_unknown_tagged_field(10100, change.into());
+    wire.call(0, &request).error_code.into()
+}
+
 pub(super) fn list_reassignments(wire: &mut Wire, _: &Topic) -> i32 {
     let request = ListPartitionReassignmentsRequest::default();
     wire.call(0, &request).error_code.into()
