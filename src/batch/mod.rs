@@ -62,7 +62,7 @@ pub use header::{
     NO_SEQUENCE, NO_TIMESTAMP, Producer, TimestampType,
 };
 pub use record::{Header, Headers, Record, RecordIter};
-pub(crate) use rewrite::{empty_batch, write_retained};
+pub(crate) use rewrite::{empty_batch, write_placeholder, write_retained};
 pub use scan::{BatchIter, CrcCheck, ScanEnd};
 pub(crate) use validate::validate_within;
 pub use validate::{ProduceLimits, ValidatedBatch, faulty_records, validate_produce};

@@ -77,6 +77,21 @@ pub(crate) fn write_retained<'a>(
     Ok(())
 }
 
+/// Appends a batch without records or producer that has the offsets and leader epoch of `original`.
+pub(crate) fn write_placeholder(
+    original: &BatchHeader,
+    out: &mut Vec<u8>,
+) -> Result<(), BatchError> {
+    let header = BatchHeader {
+        attributes: 0,
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: NO_SEQUENCE,
+        ..*original
+    };
+    write_retained(&header, std::iter::empty(), None, out)
+}
+
 /// Returns a batch without records or producer that occupies one offset.
 pub(crate) fn empty_batch(
     offset: Offset,

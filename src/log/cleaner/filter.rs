@@ -7,7 +7,7 @@ use super::markers::Markers;
 use super::transactions::Transactions;
 use crate::batch::{
     BatchError, BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, Record, RecordIter,
-    write_retained,
+    write_placeholder, write_retained,
 };
 use crate::types::{Offset, Timestamp};
 
@@ -27,6 +27,9 @@ pub(super) struct Filter {
     pub(super) log_start_offset: Offset,
     /// The last offset of each active producer. Its batch stays, if necessary without records.
     pub(super) producer_ends: BTreeSet<Offset>,
+    /// The first offset of each leader epoch above the log start. A batch stays there too, because
+    /// a new replica learns the epochs from the batches, and as a leader tells others where to cut.
+    pub(super) epoch_starts: BTreeSet<Offset>,
     pub(super) now: Timestamp,
     /// The delete horizon for tombstones that have none yet.
     pub(super) new_horizon: Timestamp,
@@ -110,7 +113,8 @@ impl Filter {
                 self.retain_records(batch, &mut retained)?;
             }
             if retained.bytes.len() > size {
-                self.markers.add_retained(batch);
+                self.markers
+                    .add_retained(&BatchHeader::parse(&retained.bytes[size..])?);
             }
             Ok(())
         })?;
@@ -139,9 +143,12 @@ impl Filter {
 
     fn remove_batch(&self, batch: &BatchHeader, out: &mut Retained) -> Result<(), BatchError> {
         out.removed_count += u64::from(batch.record_count.max(0).unsigned_abs());
-        match self.producer_ends.contains(&batch.last_offset()) {
-            true => write_retained(batch, std::iter::empty(), None, &mut out.bytes),
-            false => Ok(()),
+        if self.producer_ends.contains(&batch.last_offset()) {
+            write_retained(batch, std::iter::empty(), None, &mut out.bytes)
+        } else if self.epoch_starts.contains(&batch.base_offset) {
+            write_placeholder(batch, &mut out.bytes)
+        } else {
+            Ok(())
         }
     }
 

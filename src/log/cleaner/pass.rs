@@ -85,6 +85,7 @@ fn new_filter(job: &Job<'_>, plan: &Plan, now: Timestamp) -> Result<Filter, LogE
     let secrets = [(); 2].map(|()| [log.reactor.random(), log.reactor.random()]);
     let state = log.state.borrow();
     let last_batches = state.producers.iter().filter_map(|it| it.batches().last());
+    let epoch_starts = state.epochs.entries().iter().map(|it| it.start_offset);
     Ok(Filter {
         map: KeyMap::new(share, secrets),
         transactions: None,
@@ -94,6 +95,9 @@ fn new_filter(job: &Job<'_>, plan: &Plan, now: Timestamp) -> Result<Filter, LogE
         map_end: plan.dirty_end,
         log_start_offset: state.log_start_offset,
         producer_ends: last_batches.map(|batch| batch.last_offset).collect(),
+        epoch_starts: epoch_starts
+            .filter(|it| *it > state.log_start_offset)
+            .collect(),
         now,
         new_horizon: now.saturating_add(request.config.delete_retention_ms),
         keeps_first_values: job.breaks(BrokenCleaning::KeepsFirstValues),

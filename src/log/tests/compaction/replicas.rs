@@ -84,6 +84,28 @@ fn a_follower_stores_a_cleaned_log_byte_for_byte_and_cleans_it_again() {
 }
 
 #[test]
+fn copies_of_a_cleaned_log_know_where_each_leader_epoch_ends() {
+    run(&formatted(1), |reactor| async move {
+        let (directory, mut source) = open(&reactor, config()).await;
+        for offset in (0..40).step_by(2) {
+            replicate(&source, &placed(offset, offset as LeaderEpoch / 10, 2)).await;
+        }
+        for name in ["copy", "second"] {
+            seal(&source).await;
+            clean(&source).await.unwrap();
+            let copy = open_log(&directory, name, config()).await;
+            replicate(&copy, &read_all(&source).await.unwrap()).await;
+            assert_eq!(records(&copy).await.len(), 2);
+            for epoch in 0..4 {
+                let end = copy.state().epochs.end_offset_for(epoch, 40);
+                assert_eq!(end, Some((epoch, Offset::from(epoch) * 10 + 10)), "{name}");
+            }
+            source = copy;
+        }
+    });
+}
+
+#[test]
 fn flushed_gaps_survive_a_power_loss_with_either_checkpoint_slot() {
     for position in [40, 4096 + 40] {
         let sim = formatted(2);
