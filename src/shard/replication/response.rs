@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::fetcher::Followed;
 use super::session::Position;
+use crate::batch::BatchHeader;
 use crate::log::{LogError, ReplicateError};
 use crate::log_state::ProducerState;
 use crate::metrics::ShardCounter;
@@ -140,6 +141,15 @@ async fn change_log(
         log_start_offset: data.log_start_offset,
     };
     let records = data.records.unwrap_or_default();
+    // The leader has deleted all of this log's offsets, and with them the epochs that would show
+    // where it diverged. Only an empty log can take a batch that begins before its end.
+    if position.log_start_offset < position.offset
+        && position.offset == data.log_start_offset
+        && BatchHeader::parse(&records).is_ok_and(|it| it.base_offset < position.offset)
+    {
+        let producers = ProducerState::default();
+        return Box::pin(restart_at_leader(replica, position.offset, producers)).await;
+    }
     extend(core, replica, position.leader_epoch, offsets, records).await
 }
 

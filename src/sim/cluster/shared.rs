@@ -125,7 +125,12 @@ impl Shared {
     pub(super) fn tally(&self) -> Tally {
         let mut tally = Tally::default();
         for &event in Event::ALL {
-            if self.plan.has_balancer || !event.name().starts_with("balancer:") {
+            let can_occur = if self.plan.has_balancer {
+                !matches!(event, Event::Converted | Event::InterruptedConversion)
+            } else {
+                !event.name().starts_with("balancer:")
+            };
+            if can_occur {
                 tally.add(event.name(), self.count_of(event));
             }
         }

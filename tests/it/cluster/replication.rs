@@ -295,6 +295,25 @@ fn an_unclean_election_logs_the_offsets_that_it_loses() {
 }
 
 #[test]
+fn a_diverged_follower_rejoins_at_a_log_start_inside_a_batch() {
+    let mut cluster = with_own_controller(&NO_TIMEOUTS);
+    let unclean = ("unclean.leader.election.enable", "true");
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[unclean]);
+    cluster.produce(&topic, 0, &batch(&["a"]));
+    cluster.stop(2);
+    cluster.produce(&topic, 0, &batch(&["b"]));
+    cluster.stop(1);
+    cluster.start_nodes(&[2]);
+    assert_eq!(cluster.produce(&topic, 0, &batch(&["c", "d"])), 1);
+    let leader = &mut cluster.leader(&topic, 0);
+    assert_eq!(delete_records_in(leader, 2, "t", 0, 2), (0, 2));
+    cluster.start_nodes(&[1]);
+    cluster.wait_for_isr(&topic, 0, &[1, 2]);
+    cluster.stop(2);
+    assert_eq!(cluster.produce(&topic, 0, &batch(&["e"])), 3);
+}
+
+#[test]
 fn a_cluster_resumes_after_all_nodes_are_killed_in_either_mode() {
     for mode in ["log.flush.before.ack=true", "log.flush.before.ack=false"] {
         let mut cluster = TestCluster::start(3, &[mode]);
