@@ -20,6 +20,9 @@ const ABORT: i16 = 0;
 const COMMIT: i16 = 1;
 const LEADER_CHANGE: i16 = 2;
 
+/// Ringlog's own type, "RL": the partition forgets its producers. Clients skip it.
+const PRODUCER_RESET: i16 = 0x524c;
+
 /// What a control record says.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ControlRecord {
@@ -49,6 +52,15 @@ pub(crate) struct TransactionMarker {
 impl TransactionMarker {
     /// Returns the control batch that stores this marker.
     pub(crate) fn batch(&self, now: Timestamp) -> ValidatedBatch {
+        self.builder(now).close_validated()
+    }
+
+    /// Returns the bytes of [`TransactionMarker::batch`].
+    pub(crate) fn bytes(&self, now: Timestamp) -> Bytes {
+        self.builder(now).close()
+    }
+
+    fn builder(&self, now: Timestamp) -> BatchBuilder {
         let record = ControlRecord::EndTransaction {
             is_commit: self.is_commit,
             coordinator_epoch: self.coordinator_epoch,
@@ -62,7 +74,7 @@ impl TransactionMarker {
             is_transactional: true,
             ..BatchOptions::default()
         };
-        control_builder(&record, now.max(0), options).close_validated()
+        control_builder(&record, now.max(0), options)
     }
 }
 
@@ -76,6 +88,8 @@ pub struct LeaderChange {
 }
 
 impl ControlRecord {
+    pub(crate) const PRODUCER_RESET: ControlRecord = ControlRecord::Other(PRODUCER_RESET);
+
     /// Reads the only record of a control batch; [`BatchError::ControlRecord`].
     pub fn parse(record: &Record<'_>) -> Result<ControlRecord, BatchError> {
         let mut key = Reader(record.key.unwrap_or_default());
@@ -132,6 +146,7 @@ impl ControlRecord {
                 }
                 value.put_u8(0);
             }
+            ControlRecord::Other(PRODUCER_RESET) => value.put_i16(0),
             ControlRecord::Other(_) => panic!("a control record that is not understood"),
         }
         value
@@ -142,6 +157,15 @@ impl ControlRecord {
 /// its producer without a sequence and `is_transactional`.
 pub fn control_batch(record: &ControlRecord, timestamp: Timestamp, options: BatchOptions) -> Bytes {
     control_builder(record, timestamp, options).close()
+}
+
+/// Returns the batch that ends a mirrored log at its promotion.
+pub(crate) fn producer_reset_batch(now: Timestamp) -> Bytes {
+    control_batch(
+        &ControlRecord::PRODUCER_RESET,
+        now.max(0),
+        BatchOptions::default(),
+    )
 }
 
 fn control_builder(

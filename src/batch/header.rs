@@ -273,6 +273,12 @@ pub struct BatchView<'a> {
 }
 
 impl<'a> BatchView<'a> {
+    /// Replaces the leader epoch in the header, if one is given, but not in the bytes.
+    pub(crate) fn in_epoch(mut self, epoch: Option<LeaderEpoch>) -> BatchView<'a> {
+        self.header.partition_leader_epoch = epoch.unwrap_or(self.partition_leader_epoch);
+        self
+    }
+
     /// The batch at the start of `bytes`, which may go on after it. Errors as
     /// [`BatchHeader::parse`], and [`BatchError::Truncated`] when the records are cut off.
     pub fn parse(bytes: &'a [u8]) -> Result<BatchView<'a>, BatchError> {

@@ -54,15 +54,15 @@ mod walk;
 pub use builder::{BatchBuilder, BatchOptions, with_log_append_time};
 pub(crate) use checksum::checksum;
 pub use compression::{Codec, Compression, DECOMPRESSED_SIZE_MAX, Decompressor};
-pub(crate) use control::TransactionMarker;
 pub use control::{ControlRecord, LeaderChange, control_batch};
+pub(crate) use control::{TransactionMarker, producer_reset_batch};
 pub use error::BatchError;
 pub use header::{
     BatchHeader, BatchView, CRC_START, HEAD_SIZE, HEADER_SIZE, LOG_OVERHEAD, NO_LEADER_EPOCH,
     NO_SEQUENCE, NO_TIMESTAMP, Producer, TimestampType,
 };
 pub use record::{Header, Headers, Record, RecordIter};
-pub(crate) use rewrite::{empty_batch, write_placeholder, write_retained};
+pub(crate) use rewrite::{empty_batch, gap_batch, write_placeholder, write_retained};
 pub use scan::{BatchIter, CrcCheck, ScanEnd};
 pub(crate) use validate::validate_within;
 pub use validate::{ProduceLimits, ValidatedBatch, faulty_records, validate_produce};

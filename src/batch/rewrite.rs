@@ -3,6 +3,8 @@
 //! The offset range, leader epoch, producer and sequence stay as they were, so that consumers and
 //! producer state see the same batch boundaries.
 
+use std::ops::Range;
+
 use super::compression::{Codec, Compression, DECOMPRESSED_SIZE_MAX};
 use super::error::BatchError;
 use super::header::{
@@ -118,6 +120,16 @@ pub(crate) fn empty_batch(
         record_count: 0,
     };
     let mut bytes = [0; HEADER_SIZE];
+    header.seal(&mut bytes);
+    bytes
+}
+
+/// Like [`empty_batch`], for up to 2^31 offsets.
+pub(crate) fn gap_batch(offsets: Range<Offset>, leader_epoch: LeaderEpoch) -> [u8; HEADER_SIZE] {
+    let mut bytes = empty_batch(offsets.start, leader_epoch, NO_TIMESTAMP);
+    let mut header = BatchHeader::parse(&bytes).expect("it is a batch");
+    let delta = i32::try_from(offsets.end - 1 - offsets.start);
+    header.last_offset_delta = delta.expect("the offsets fit in a batch");
     header.seal(&mut bytes);
     bytes
 }

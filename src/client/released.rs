@@ -272,7 +272,7 @@ pub struct LogDirView {
 }
 
 impl TopicView {
-    pub(super) fn kafka_code(&self) -> KafkaErrorCode {
+    pub(crate) fn kafka_code(&self) -> KafkaErrorCode {
         self.error.into()
     }
 }

@@ -17,7 +17,7 @@ use super::released::{ClientError, TopicView};
 use super::security::ClientSecurity;
 use crate::io::{Notify, Permit, Reactor, Semaphore};
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::{MetadataRequest, TopicName};
+use crate::protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use crate::protocol::{Api, StrBytes};
 use crate::types::{KafkaErrorCode, Monotonic, NodeId, PartitionIndex};
 
@@ -253,21 +253,22 @@ impl Client {
         self.inner.reactor.spawn(refresh).detach();
     }
 
+    /// Returns one broker's view of these topics, without the cache. Each call asks another broker.
+    pub(crate) async fn ask_next_broker(
+        &self,
+        topics: &[&str],
+    ) -> Result<ClusterView, ClientError> {
+        let connection = self.any_connection().await?;
+        self.inner.any.take();
+        connection.describe_topics(topics).await
+    }
+
     async fn fetch_metadata(&self) -> Result<(), CallError> {
         let connection = self.any_connection().await?;
-        let version = connection.negotiate(Api::Metadata, i16::MAX)?;
         let wanted: Vec<Arc<str>> = self.inner.wanted.borrow().keys().cloned().collect();
-        let topics = wanted.iter().map(|name| {
-            let name = StrBytes::from_string(name.to_string());
-            MetadataRequestTopic::default().with_name(Some(TopicName(name)))
-        });
-        let request = MetadataRequest::default()
-            .with_topics(Some(topics.collect()))
-            .with_allow_auto_topic_creation(
-                version < 4 || self.inner.options.allow_auto_create_topics,
-            );
-        let response = connection.request(version, &request).await?;
-        CallError::check(response.error_code, || "Metadata request".into(), None)?;
+        let names = Vec::from_iter(wanted.iter().map(|name| &**name));
+        let may_create = self.inner.options.allow_auto_create_topics;
+        let response = connection.metadata(&names, may_create).await?;
         let known = self.view();
         let view = known.updated(&response);
         self.inner.refreshed_at.set(self.inner.reactor.now());
@@ -280,10 +281,14 @@ impl Client {
             self.inner.any.take();
         }
         if has_changed {
-            self.inner.view.replace(Rc::new(view));
-            self.inner.generation.set(self.inner.generation.get() + 1);
+            self.set_view(view);
         }
         Ok(())
+    }
+
+    pub(super) fn set_view(&self, view: ClusterView) {
+        self.inner.view.replace(Rc::new(view));
+        self.inner.generation.set(self.inner.generation.get() + 1);
     }
 
     /// Refreshes in the background when the view is older than `metadata.max.age.ms`, with a pause
@@ -501,6 +506,31 @@ impl Client {
     pub(super) fn reconnect_backoff(&self) -> Backoff {
         let options = &self.inner.options;
         Backoff::new(options.reconnect_backoff, options.reconnect_backoff_max)
+    }
+}
+
+impl Connection {
+    /// Returns this broker's view of these topics, and creates none.
+    pub(crate) async fn describe_topics(&self, names: &[&str]) -> Result<ClusterView, ClientError> {
+        Ok(ClusterView::default().updated(&self.metadata(names, false).await?))
+    }
+
+    async fn metadata(
+        &self,
+        names: &[&str],
+        may_create: bool,
+    ) -> Result<MetadataResponse, CallError> {
+        let version = self.negotiate(Api::Metadata, i16::MAX)?;
+        let topics = names.iter().map(|name| {
+            let name = StrBytes::from_string(name.to_string());
+            MetadataRequestTopic::default().with_name(Some(TopicName(name)))
+        });
+        let request = MetadataRequest::default()
+            .with_topics(Some(topics.collect()))
+            .with_allow_auto_topic_creation(version < 4 || may_create);
+        let response = self.request(version, &request).await?;
+        CallError::check(response.error_code, || "Metadata request".into(), None)?;
+        Ok(response)
     }
 }
 

@@ -87,7 +87,7 @@ pub(crate) use recovery::remainder::end_of_nonzero;
 pub use recovery::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
 pub(crate) use recovery::replay::replay_with_aborts;
 pub use recovery::replay::{ScanStop, discontinuity, replay_batch};
-pub(crate) use replica::future::{FutureLog, is_future_name, parse_moved_name};
+pub(crate) use replica::future::{Chunk, FutureLog, is_future_name, parse_moved_name};
 pub(crate) use replica::high_watermarks::ReplicationOffsets;
 pub(crate) use replica::replication::ReplicateError;
 pub(crate) use retention::lower_layer::move_by_entry;

@@ -185,6 +185,12 @@ impl ProducerState {
         count - self.entries.len()
     }
 
+    /// Forgets all producers without an open transaction.
+    pub(crate) fn reset(&mut self) {
+        self.entries
+            .retain(|_, it| it.current_txn_first_offset.is_some());
+    }
+
     /// Drops the batches that end at or after `offset`. Returns the producers whose state before
     /// that offset must be read from the log and passed to [`ProducerState::restore`].
     pub(crate) fn cut(&mut self, offset: Offset) -> Vec<ProducerId> {

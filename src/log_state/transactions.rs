@@ -61,6 +61,10 @@ impl Transactions {
         }
     }
 
+    pub(crate) fn open_count(&self) -> usize {
+        self.open.len()
+    }
+
     fn first_open(&self) -> Option<Offset> {
         self.open.first_key_value().map(|((offset, _), _)| *offset)
     }

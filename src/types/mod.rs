@@ -4,6 +4,7 @@ mod acl;
 mod balance;
 mod ids;
 mod kafka_error_code;
+mod mirror;
 mod prefetch;
 mod release;
 mod released;
@@ -19,6 +20,7 @@ pub use ids::{
 };
 pub use kafka_error_code::KafkaErrorCode;
 pub(crate) use kafka_error_code::error_name;
+pub(crate) use mirror::{CopyState, CopyStatus, MirrorPhase, MirrorStop};
 pub(crate) use prefetch::prefetch;
 pub(crate) use release::Release;
 pub use released::ErrorCode;

@@ -148,7 +148,7 @@ fn append_contiguous(log: &Rc<LogInner>, batches: Vec<Bytes>, report: &mut Recov
         drop(state);
         if is_next {
             // The tail would otherwise keep the whole ring in memory.
-            append_batches(log, &Bytes::copy_from_slice(&bytes), now);
+            append_batches(log, &Bytes::copy_from_slice(&bytes), None, now);
         }
     }
     let end = log.state.borrow().log_end_offset;

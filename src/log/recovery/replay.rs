@@ -14,7 +14,7 @@ use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::segment_index::SegmentIndex;
 use crate::log_state::{AbortedTransaction, LogState, ProducerBatch};
-use crate::types::Offset;
+use crate::types::{Offset, Timestamp};
 
 /// One read of the scan.
 const SCAN_READ_SIZE: u64 = 1 << 20;
@@ -336,7 +336,13 @@ pub(in crate::log) fn replay_marker(
     batch: &BatchView<'_>,
     state: &mut LogState,
 ) -> Option<AbortedTransaction> {
-    let (producer, producers) = (batch.producer()?, &mut state.producers);
+    let producers = &mut state.producers;
+    let Some(producer) = batch.producer() else {
+        if control_record(decompressor, batch)?.0 == ControlRecord::PRODUCER_RESET {
+            producers.reset();
+        }
+        return None;
+    };
     let (owner, offset) = ((producer.id, producer.epoch), batch.base_offset);
     if batch.record_count == 0 {
         // Kafka's cleaner empties a marker only after it has removed the transaction's records.
@@ -346,15 +352,23 @@ pub(in crate::log) fn replay_marker(
         producers.end_transaction(owner, epoch, offset, batch.max_timestamp);
         return None;
     }
-    let records = decompressor.records(batch, DECOMPRESSED_SIZE_MAX).ok()?;
-    let record = RecordIter::new(batch.header(), &records).next()?.ok()?;
+    let (record, timestamp) = control_record(decompressor, batch)?;
     let ControlRecord::EndTransaction {
         is_commit,
         coordinator_epoch,
-    } = ControlRecord::parse(&record).ok()?
+    } = record
     else {
         return None;
     };
-    let ended = producers.end_transaction(owner, coordinator_epoch, offset, record.timestamp);
+    let ended = producers.end_transaction(owner, coordinator_epoch, offset, timestamp);
     ended.filter(|_| !is_commit)
+}
+
+fn control_record(
+    decompressor: &mut Decompressor,
+    batch: &BatchView<'_>,
+) -> Option<(ControlRecord, Timestamp)> {
+    let records = decompressor.records(batch, DECOMPRESSED_SIZE_MAX).ok()?;
+    let record = RecordIter::new(batch.header(), &records).next()?.ok()?;
+    Some((ControlRecord::parse(&record).ok()?, record.timestamp))
 }

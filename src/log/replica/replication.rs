@@ -1,4 +1,5 @@
-//! Appends batches that another log has already placed: a follower's, or a moving replica's.
+//! Appends batches that another log has already placed: a follower's, a mirror's or a moving
+//! replica's.
 //!
 //! A segment always begins where the one before it ends, so a gap from a compacted leader lies
 //! inside a segment or at its start. Recovery accepts a gap only below the checkpoint's `gaps_end`,
@@ -12,7 +13,7 @@ use bytes::Bytes;
 
 use crate::batch::{
     BatchError, BatchIter, BatchView, CrcCheck, Decompressor, HEAD_SIZE, NO_LEADER_EPOCH,
-    NO_TIMESTAMP, ScanEnd, empty_batch,
+    NO_TIMESTAMP, ScanEnd, empty_batch, gap_batch,
 };
 use crate::io::Semaphore;
 use crate::log::log::LogInner;
@@ -126,7 +127,7 @@ impl Log {
         let log = &self.inner;
         let end = log.state.borrow().log_end_offset;
         self.check_ends_at(end)?;
-        let Some(checked) = self.check_batches(&records)? else {
+        let Some(checked) = self.check_batches(&records, None)? else {
             return Ok(0);
         };
         // The leader's log start offset lies inside its first batch.
@@ -155,12 +156,48 @@ impl Log {
             }
         }
         self.check_ends_at(from)?;
-        append_batches(log, &records.slice(..checked.size), now);
+        append_batches(log, &records.slice(..checked.size), None, now);
         log.check_open()?;
         if is_restart {
             Box::pin(self.raise_log_start(end)).await?;
         }
         Ok(checked.size)
+    }
+
+    /// Appends another cluster's batches to a leader's log that ends at `end`, and gives them the
+    /// leader's `epoch`. It waits only before a gap, and fails if `is_wanted` is false after that.
+    pub(crate) async fn append_mirrored(
+        &self,
+        records: Bytes,
+        (end, epoch): (Offset, LeaderEpoch),
+        now: Timestamp,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<(), ReplicateError> {
+        let log = &self.inner;
+        self.check_ends_at(end)?;
+        let checked = self.check_batches(&records, Some(epoch))?;
+        let checked = checked.filter(|it| it.size == records.len() && it.first_offset >= end);
+        let checked = checked.expect("the caller passes whole, new batches");
+        if checked.gaps_end > log.checkpoint.promised_gaps_end() {
+            Box::pin(checkpoint::promise_gaps(log, checked.gaps_end)).await?;
+            self.check_ends_at(end)?;
+            if !is_wanted() || checked.gaps_end > log.checkpoint.promised_gaps_end() {
+                return Err(ReplicateError::Changed);
+            }
+        }
+        // Followers learn where an epoch starts from its first batch. A former leader may have
+        // copied the gap's records before the source removed them, and must be told to truncate.
+        if checked.first_offset > end && self.last_record_epoch() != Some(epoch) {
+            let gap = end..checked.first_offset.min(end + RELATIVE_OFFSET_MAX);
+            append_batches(
+                log,
+                &Bytes::copy_from_slice(&gap_batch(gap, epoch)),
+                None,
+                now,
+            );
+        }
+        append_batches(log, &records, Some(epoch), now);
+        Ok(log.check_open()?)
     }
 
     fn check_ends_at(&self, end: Offset) -> Result<(), ReplicateError> {
@@ -173,13 +210,17 @@ impl Log {
     }
 
     /// Checks the CRCs and the order of offsets and epochs. Returns `None` without a whole batch.
-    fn check_batches(&self, records: &[u8]) -> Result<Option<Checked>, ReplicateError> {
+    fn check_batches(
+        &self,
+        records: &[u8],
+        epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<Checked>, ReplicateError> {
         let mut latest = self.last_record_epoch().unwrap_or(NO_LEADER_EPOCH);
         let state = self.inner.state.borrow();
         let is_empty = state.log_start_offset == state.log_end_offset;
         let (mut end, mut checked) = (state.log_end_offset, None::<Checked>);
         let mut batches = BatchIter::new(records, CrcCheck::Verify);
-        for batch in batches.by_ref() {
+        for batch in batches.by_ref().map(|it| it.in_epoch(epoch)) {
             let (first, last) = (batch.base_offset, batch.last_offset());
             let lowest = if is_empty && checked.is_none() {
                 0
@@ -237,8 +278,14 @@ impl Log {
     }
 }
 
-/// Appends validated batches. A gap that no segment's index can span gets empty batches.
-pub(in crate::log) fn append_batches(log: &Rc<LogInner>, records: &Bytes, now: Timestamp) {
+/// Appends validated batches, in `epoch` if one is given. A gap that no segment's index can span
+/// gets empty batches.
+pub(in crate::log) fn append_batches(
+    log: &Rc<LogInner>,
+    records: &Bytes,
+    epoch: Option<LeaderEpoch>,
+    now: Timestamp,
+) {
     let mut decompressor = Decompressor::new();
     let mut append = |batch: &BatchView<'_>, owner: &Bytes| {
         let end = log.state.borrow().log_end_offset;
@@ -277,6 +324,6 @@ pub(in crate::log) fn append_batches(log: &Rc<LogInner>, records: &Bytes, now: T
             let filler = Bytes::copy_from_slice(&filler);
             append(&BatchView::parse(&filler).expect("it is a batch"), &filler);
         }
-        append(&batch, records);
+        append(&batch.in_epoch(epoch), records);
     }
 }

@@ -11,7 +11,7 @@ use crate::metrics::ShardCounter;
 use crate::partition::Acks;
 use crate::shard::core::Core;
 use crate::shard::hanging_disk::HANGS_AFTER;
-use crate::types::{KafkaErrorCode, Monotonic, NodeId};
+use crate::types::{KafkaErrorCode, MirrorPhase, Monotonic, NodeId};
 
 /// Says that nothing was stored, which REQUEST_TIMED_OUT does not: after a timeout, librdkafka
 /// treats an out-of-order error for the next batch as fatal.
@@ -44,6 +44,16 @@ const NOT_LEADER: Rejection = (
 const DRAINING: Rejection = (
     KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
     "The partition is closing for a shutdown or a move to another log directory; retry.",
+);
+
+const MIRRORED: Rejection = (
+    KafkaErrorCode::POLICY_VIOLATION,
+    "The topic is mirrored from another cluster, and is read-only until `ringlog mirror promote`.",
+);
+
+const PROMOTING: Rejection = (
+    KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
+    "The topic's mirror is being promoted; retry.",
 );
 
 const NEW_LEADER: Rejection = (
@@ -136,7 +146,9 @@ impl Core {
     fn refusal(&self, replica: &Replica, append: &Append) -> Option<Rejection> {
         let (log, batch) = (replica.log(), &append.batch);
         // The leader rejects batches for a log that is closed or has failed.
-        let rejection = if let Some(rejection) = self.cluster_refusal(replica, append) {
+        let rejection = if replica.role.is_mirrored.get() {
+            Some(self.mirror_refusal(replica))
+        } else if let Some(rejection) = self.cluster_refusal(replica, append) {
             Some(rejection)
         } else if replica.is_draining.get() && append.origin.is_client() {
             Some(DRAINING)
@@ -156,6 +168,20 @@ impl Core {
         let is_first_rejected = rejection.is_some_and(|it| it != NEW_LEADER);
         let has_gap = refused.has_gap(batch.producer(), known, is_first_rejected);
         rejection.or(has_gap.then_some(AFTER_REJECTED))
+    }
+
+    /// Another broker may already have told the operator that the promotion is complete.
+    #[cold]
+    fn mirror_refusal(&self, replica: &Replica) -> Rejection {
+        let image = self.image();
+        let topic = image.mirrored_topic(replica.partition().topic_id);
+        match topic
+            .and_then(|it| image.mirror(&it.mirror))
+            .map(|it| it.phase)
+        {
+            Some(MirrorPhase::Running | MirrorPhase::Paused) => MIRRORED,
+            _ => PROMOTING,
+        }
     }
 
     fn cluster_refusal(&self, replica: &Replica, append: &Append) -> Option<Rejection> {

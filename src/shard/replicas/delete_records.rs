@@ -71,11 +71,9 @@ async fn delete(
     timeout: Duration,
 ) -> Result<Offset, KafkaErrorCode> {
     let replica = core.serving(&item.partition)?;
-    let log = replica.log();
     let before = {
         let config = core.topic_config(item.partition.topic_id);
-        let policy = config.map(|config| config.cleanup_policy);
-        let is_deletable = policy.is_some_and(|policy| policy.delete);
+        let is_deletable = config.is_some_and(|it| it.cleanup_policy.delete && !it.is_mirrored);
         replica
             .leader()
             .check_delete_records(item.before_offset, is_deletable)?
@@ -87,20 +85,32 @@ async fn delete(
         core.fail(ShardError::Metadata("injected failure".to_owned()));
     }
     let began = core.reactor.now();
-    if replica.tier.is_enabled() {
-        tiering::delete_records(core, &replica, before, timeout).await?;
-    }
+    raise_start(core, &replica, before, timeout).await?;
     let timeout = timeout.saturating_sub(core.reactor.now().since(began));
-    log.raise_log_start(before).await.map_err(|error| {
-        tracing::warn!(partition = %log.partition(), %error, "failed to delete records");
-        error.kafka_code()
-    })?;
-    replica.log_start_moved(core);
     let start = replica.readable_start().unwrap_or(before);
     if core.is_cluster() {
         wait_for_followers(core, &replica, start, timeout).await?;
     }
     Ok(start)
+}
+
+/// Raises a leader's log start offset durably. The object store has `timeout` for its part.
+pub(in crate::shard) async fn raise_start(
+    core: &Rc<Core>,
+    replica: &Rc<Replica>,
+    start: Offset,
+    timeout: Duration,
+) -> Result<(), KafkaErrorCode> {
+    if replica.tier.is_enabled() {
+        tiering::delete_records(core, replica, start, timeout).await?;
+    }
+    let log = replica.log();
+    log.raise_log_start(start).await.map_err(|error| {
+        tracing::warn!(partition = %log.partition(), %error, "failed to delete records");
+        error.kafka_code()
+    })?;
+    replica.log_start_moved(core);
+    Ok(())
 }
 
 /// Waits until no clean election can bring the records below `start` back.

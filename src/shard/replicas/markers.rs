@@ -89,7 +89,10 @@ fn append(
     call: &Rc<MarkerCall>,
 ) -> Result<bool, KafkaErrorCode> {
     let status = replica.transaction_status(marker.producer_id)?;
-    if !replica.admit_marker(&marker, status)? {
+    let is_needed = replica.admit_marker(&marker, status);
+    // A local transaction has no batch in a mirrored log, and its coordinator must be able to end
+    // it. An administrator's marker is rejected like any other batch.
+    if (replica.role.is_mirrored.get() && marker.coordinator_epoch >= 0) || !is_needed? {
         return Ok(false);
     }
     let append = Append {

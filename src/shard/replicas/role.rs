@@ -24,6 +24,8 @@ pub(in crate::shard) struct Role {
     led_since: Cell<Option<Monotonic>>,
     pub(super) policy: Cell<LeaderPolicy>,
     throttled: Cell<Throttled>,
+    /// Only its mirror appends.
+    pub(super) is_mirrored: Cell<bool>,
     /// An operation of the follower is changing the log.
     is_busy: Cell<bool>,
     /// The replica does not fetch, because a fault of its log is being reported.
@@ -40,6 +42,7 @@ impl Role {
             led_since: Cell::new(None),
             policy: Cell::new(policy),
             throttled: Cell::default(),
+            is_mirrored: Cell::new(false),
             is_busy: Cell::new(false),
             is_paused: Cell::new(false),
             is_withdrawn: Cell::new(false),
@@ -106,6 +109,13 @@ impl Replica {
         self.role.follower().is_none()
     }
 
+    /// Returns whether a mirror may append to this leader now.
+    pub(in crate::shard) fn takes_copies(&self, core: &Core) -> bool {
+        self.log().takes_batches()
+            && !self.is_draining.get()
+            && core.route_append(self.partition()) == core.reactor.shard()
+    }
+
     /// The leader's high watermark, as far as this replica knows it.
     pub(in crate::shard) fn leader_high_watermark(&self) -> Offset {
         let follower = self.role.follower();
@@ -153,6 +163,19 @@ impl Replica {
             core.wake_watchers(self);
         }
         false
+    }
+
+    /// On a single node: moves to the image's leader epoch, which a mirror's promotion raises.
+    pub(in crate::shard) fn raise_leader_epoch(&self, core: &Core, state: &PartitionImage) {
+        if state.leader_epoch > self.leader().leader_epoch() {
+            let event = Event::BecomeLeader {
+                leader_epoch: state.leader_epoch,
+                replicas: state.replicas.clone(),
+                isr: state.isr.clone(),
+            };
+            self.step(core, event);
+            self.role_changed(core);
+        }
     }
 
     fn can_be_promoted(&self, state: &PartitionImage) -> bool {

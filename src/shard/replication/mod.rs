@@ -13,7 +13,7 @@ pub(super) mod placement;
 pub(super) mod push;
 mod repair;
 mod response;
-mod session;
+pub(super) mod session;
 pub(super) mod state;
 pub(super) mod status;
 pub(super) mod throttle;

@@ -1,4 +1,4 @@
-//! A follower's incremental fetch session (KIP-227): a request lists only what has changed.
+//! The fetch session (KIP-227) of a follower or a mirror: a request lists only what has changed.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,17 @@ use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 
 /// What a follower asks of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Position {
-    pub(super) leader_epoch: LeaderEpoch,
-    pub(super) offset: Offset,
+pub(in crate::shard) struct Position {
+    pub(in crate::shard) leader_epoch: LeaderEpoch,
+    pub(in crate::shard) offset: Offset,
     /// The epoch of the record before `offset`, or -1.
-    pub(super) last_epoch: LeaderEpoch,
-    pub(super) log_start_offset: Offset,
-    pub(super) size_max: i32,
+    pub(in crate::shard) last_epoch: LeaderEpoch,
+    pub(in crate::shard) log_start_offset: Offset,
+    pub(in crate::shard) size_max: i32,
 }
 
 #[derive(Default)]
-pub(super) struct Session {
+pub(in crate::shard) struct Session {
     id: i32,
     /// Of the next request; 0 opens a new session and closes the old one.
     epoch: i32,
@@ -29,7 +29,10 @@ pub(super) struct Session {
 
 impl Session {
     /// Builds the request for these positions, which are in the order of their partitions.
-    pub(super) fn request(&mut self, wanted: &[(TopicIdPartition, Position)]) -> FetchRequest {
+    pub(in crate::shard) fn request(
+        &mut self,
+        wanted: &[(TopicIdPartition, Position)],
+    ) -> FetchRequest {
         if self.epoch == 0 {
             self.positions.clear();
         }
@@ -52,12 +55,12 @@ impl Session {
         request
     }
 
-    pub(super) fn position(&self, partition: &TopicIdPartition) -> Option<Position> {
+    pub(in crate::shard) fn position(&self, partition: &TopicIdPartition) -> Option<Position> {
         self.positions.get(partition).copied()
     }
 
     /// The leader has responded. Session ID 0 means that it keeps no session.
-    pub(super) fn responded(&mut self, session_id: i32) {
+    pub(in crate::shard) fn responded(&mut self, session_id: i32) {
         self.id = session_id;
         self.epoch = match session_id {
             0 => 0,
@@ -66,7 +69,7 @@ impl Session {
     }
 
     /// Makes the next request a full one.
-    pub(super) fn restart(&mut self) {
+    pub(in crate::shard) fn restart(&mut self) {
         self.epoch = 0;
         self.positions.clear();
     }

@@ -32,6 +32,8 @@ pub(crate) enum BrokenReplication {
     ReportsBeforeFlush,
     /// A leader takes what it has pushed to be stored.
     CountsPushedAsStored,
+    /// A mirror continues after its source has truncated.
+    MirrorTrustsSource,
 }
 
 pub(in crate::shard) struct Replication {

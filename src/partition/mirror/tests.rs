@@ -1,0 +1,134 @@
+use super::*;
+use crate::batch::{BatchBuilder, BatchOptions, gap_batch};
+
+const TRUNCATED: CopyFault = CopyFault::Stop(MirrorStop::Truncated);
+
+/// One record for each byte of `values`, at time 1,000.
+fn batch(base_offset: Offset, values: &str) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(BatchOptions::default(), 256);
+    for value in values.bytes() {
+        builder.append(1000, Some(b"key"), Some(&[value]), &[]);
+    }
+    let mut bytes = builder.close().to_vec();
+    bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
+    bytes
+}
+
+fn header(bytes: &[u8]) -> BatchHeader {
+    BatchHeader::parse(bytes).unwrap()
+}
+
+fn response(records: &[u8], high_watermark: Offset) -> SourceFetch<'_> {
+    SourceFetch {
+        records,
+        high_watermark,
+        log_start_offset: 0,
+        diverging_end: None,
+    }
+}
+
+fn new_leader_at_10() -> MirrorCursor {
+    MirrorCursor::new(10, Some(header(&batch(8, "ab"))), 500, 2000)
+}
+
+#[test]
+fn a_new_leader_continues_only_after_the_same_last_batch() {
+    let (same, next) = (batch(8, "ab"), batch(10, "c"));
+    let records = [&same[..], &next, &next[..30]].concat();
+    let mut cursor = new_leader_at_10();
+    assert_eq!(cursor.position(), (9, -1));
+    assert_eq!(
+        cursor.fetched(response(&[], 12), None),
+        Ok(CopyStep::FetchAgain)
+    );
+    assert_eq!(cursor.start_to_follow(), None);
+    let expected = CopyStep::Append(same.len()..same.len() + next.len(), header(&next));
+    assert_eq!(cursor.fetched(response(&records, 12), None), Ok(expected));
+    for other in [batch(8, "xy"), batch(9, "b"), batch(8, "abc")] {
+        assert_eq!(
+            new_leader_at_10().fetched(response(&other, 12), None),
+            Err(TRUNCATED)
+        );
+    }
+}
+
+#[test]
+fn a_compacted_last_batch_is_accepted_unless_the_source_was_shorter() {
+    for records in [batch(11, "c"), gap_batch(8..10, 0).to_vec()] {
+        assert!(
+            new_leader_at_10()
+                .fetched(response(&records, 12), None)
+                .is_ok()
+        );
+        let mut cursor = new_leader_at_10();
+        assert_eq!(
+            cursor.out_of_range(0, Monotonic(0)),
+            Err(CopyFault::Shorter)
+        );
+        assert_eq!(cursor.fetched(response(&records, 12), None), Err(TRUNCATED));
+    }
+}
+
+#[test]
+fn a_shorter_source_stops_the_copy_only_if_it_stays_shorter() {
+    let (mut cursor, later) = (new_leader_at_10(), Monotonic(0) + SHORTER_TIME_MAX);
+    assert_eq!(
+        cursor.out_of_range(0, Monotonic(0)),
+        Err(CopyFault::Shorter)
+    );
+    assert!(cursor.fetched(response(&batch(8, "ab"), 10), None).is_ok());
+    assert_eq!(cursor.out_of_range(0, later), Err(CopyFault::Shorter));
+    assert_eq!(
+        cursor.out_of_range(0, later + SHORTER_TIME_MAX),
+        Err(TRUNCATED)
+    );
+    let diverged = SourceFetch {
+        diverging_end: Some(9),
+        ..response(&[], 20)
+    };
+    assert_eq!(new_leader_at_10().fetched(diverged, None), Err(TRUNCATED));
+}
+
+#[test]
+fn only_a_new_copy_skips_expired_records() {
+    let expired = Err(MirrorStop::RecordsExpired.into());
+    assert_eq!(new_leader_at_10().out_of_range(11, Monotonic(0)), expired);
+    let mut cursor = new_leader_at_10();
+    assert_eq!(cursor.out_of_range(10, Monotonic(0)), Ok(()));
+    assert_eq!(cursor.position().0, 10);
+    let mut cursor = MirrorCursor::new(0, None, 0, 0);
+    assert_eq!(cursor.out_of_range(11, Monotonic(0)), Ok(()));
+    assert_eq!(
+        cursor.fetched(response(&[], 11), None),
+        Ok(CopyStep::SkipTo(11))
+    );
+    assert_eq!(cursor.start_to_follow(), None);
+}
+
+#[test]
+fn a_gap_stops_a_copy_that_is_older_than_the_tombstones() {
+    let is_stopped = |next, confirmed_at, expired_before, accepted_at| {
+        let mut cursor = new_leader_at_10();
+        cursor.fetched(response(&batch(8, "ab"), 10), None).unwrap();
+        cursor.confirmed(confirmed_at);
+        let gaps = GapPolicy {
+            expired_before,
+            accepted_at,
+        };
+        let step = cursor.fetched(response(&batch(next, "c"), 20), Some(gaps));
+        step == Err(MirrorStop::TombstonesExpired.into())
+    };
+    assert!(is_stopped(11, 3000, 4000, 0));
+    assert!(is_stopped(11, 3000, 4000, 2000));
+    assert!(!is_stopped(10, 3000, 4000, 0));
+    assert!(!is_stopped(11, 5000, 4000, 0));
+    assert!(!is_stopped(11, 3000, 4000, 3500));
+}
+
+#[test]
+fn an_old_message_format_stops_the_copy() {
+    let mut old = batch(0, "a");
+    old[16] = 1;
+    let step = MirrorCursor::new(0, None, 0, 0).fetched(response(&old, 1), None);
+    assert_eq!(step, Err(MirrorStop::OldFormat.into()));
+}

@@ -1,0 +1,17 @@
+//! Copies the mirrored partitions that a shard leads.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `registry` | Which partitions and mirrors the shard works on |
+//! | `locator` | Finds each partition's leader at the source |
+//! | `link` | Fetches from one source broker |
+//! | `partition` | One partition's state and appends |
+//! | `upkeep` | Its log start, its stored stop and the markers of a promotion |
+
+mod link;
+mod locator;
+mod partition;
+mod registry;
+mod upkeep;
+
+pub(in crate::shard) use registry::Copies;

@@ -1,0 +1,116 @@
+//! Keeps a shard's copies in step with the metadata and with its leaders.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::locator::Source;
+use super::partition::PartitionCopy;
+use crate::io::Notify;
+use crate::metadata::{MetadataImage, MirrorImage};
+use crate::shard::core::Core;
+use crate::types::{CopyStatus, MirrorPhase, TopicIdPartition};
+
+/// A replica can also start to lead without new metadata, for example after a move.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Default)]
+pub(in crate::shard) struct Copies {
+    pub(super) partitions: RefCell<BTreeMap<TopicIdPartition, Rc<PartitionCopy>>>,
+    /// The running mirrors, by name.
+    sources: RefCell<BTreeMap<Arc<str>, Rc<Source>>>,
+    is_reviewing: Cell<bool>,
+    image_changed: Notify,
+}
+
+impl Core {
+    /// Called for each new image. Without mirrored topics, no task runs.
+    pub(in crate::shard) fn review_copies(self: &Rc<Core>) {
+        self.copies.image_changed.notify_all();
+        let has_topics = self.image().mirrored_topics().next().is_some();
+        if has_topics && !self.copies.is_reviewing.replace(true) {
+            self.reactor.spawn(review(Rc::clone(self))).detach();
+        }
+    }
+
+    /// Reports on the mirrored partitions that this shard leads.
+    pub(in crate::shard) fn copy_statuses(&self) -> Vec<(TopicIdPartition, CopyStatus)> {
+        let partitions = self.copies.partitions.borrow();
+        let statuses = partitions
+            .iter()
+            .filter_map(|(&id, it)| Some((id, it.status(self)?)));
+        statuses.collect()
+    }
+}
+
+async fn review(core: Rc<Core>) {
+    let mut reviewed = Arc::default();
+    while !core.has_ended() {
+        let (changed, image) = (core.copies.image_changed.notified(), core.image());
+        if image.mirrored_topics().next().is_none() {
+            break;
+        }
+        review_partitions(&core, &image);
+        if !Arc::ptr_eq(&image, &reviewed) {
+            review_sources(&core, &image);
+        }
+        reviewed = image;
+        core.reactor.timeout(REVIEW_INTERVAL, changed).await;
+    }
+    core.copies
+        .partitions
+        .take()
+        .values()
+        .for_each(|it| it.retire());
+    core.copies
+        .sources
+        .take()
+        .values()
+        .for_each(|it| it.retire());
+    core.copies.is_reviewing.set(false);
+}
+
+fn review_partitions(core: &Rc<Core>, image: &MetadataImage) {
+    let mut partitions = core.copies.partitions.borrow_mut();
+    let outdated = partitions.extract_if(.., |_, it| !it.is_current(image));
+    outdated.for_each(|(_, it)| it.retire());
+    for replica in core.replicas.all() {
+        let id = replica.partition();
+        if let Some(topic) = image.mirrored_topic(id.topic_id)
+            && replica.leader().check_leadership(-1).is_ok()
+        {
+            let new = || Rc::new(PartitionCopy::new(&replica, topic));
+            partitions.entry(id).or_insert_with(new).start_upkeep(core);
+        }
+    }
+}
+
+fn review_sources(core: &Rc<Core>, image: &MetadataImage) {
+    let mut sources = core.copies.sources.borrow_mut();
+    let changed = sources.extract_if(.., |name, it| image.mirror(name) != Some(&it.mirror));
+    changed.for_each(|(_, it)| it.retire());
+    for mirror in image
+        .mirrors()
+        .filter(|it| it.phase == MirrorPhase::Running)
+    {
+        let start = || Source::start(core, mirror.clone());
+        let source = sources
+            .entry(Arc::clone(&mirror.name))
+            .or_insert_with(start);
+        source.rate.set(broker_rate(image, mirror));
+    }
+}
+
+/// Divides the rate limit evenly among the brokers that lead the mirror's partitions.
+fn broker_rate(image: &MetadataImage, mirror: &MirrorImage) -> Option<u64> {
+    let limit = mirror.spec.rate_limit?;
+    let topics = image
+        .mirrored_topics()
+        .filter(|(_, it)| it.mirror == mirror.name);
+    let topics = topics.filter_map(|(id, _)| image.topic(id));
+    let leaders = topics.flat_map(|it| &it.partitions).map(|it| it.leader);
+    let count = BTreeSet::from_iter(leaders.filter(|&id| id >= 0)).len();
+    Some(limit.div_ceil(count.max(1) as u64))
+}

@@ -1,0 +1,129 @@
+//! The work on a mirrored partition that needs no source. Whatever fails is tried again.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::partition::{PartitionCopy, Setback};
+use crate::batch::{BatchHeader, BatchView, HEAD_SIZE, TransactionMarker, producer_reset_batch};
+use crate::log::{LogError, ReadRequest};
+use crate::log_state::LogState;
+use crate::partition::MirrorCursor;
+use crate::shard::core::Core;
+use crate::shard::replicas::delete_records::raise_start;
+use crate::shard::replicas::replica::Replica;
+use crate::types::{MirrorPhase, Offset, Timestamp};
+
+/// How long a new log start waits for the object store.
+const STORE_WAIT_MAX: Duration = Duration::from_secs(5);
+
+impl PartitionCopy {
+    pub(super) fn start_upkeep(self: &Rc<Self>, core: &Rc<Core>) {
+        let Some(replica) = self.leader() else { return };
+        let has_work = self.cursor.borrow().is_none()
+            || (self.lasting_stop().is_some() && !self.is_stop_stored.get())
+            || self.higher_start(&replica).is_some()
+            || self.must_seal(core);
+        if !has_work || self.is_in_upkeep.replace(true) {
+            return;
+        }
+        let (copy, task_core) = (Rc::clone(self), Rc::clone(core));
+        let task = async move {
+            if let Err(setback) = copy.keep_up(&task_core, &replica).await {
+                copy.set_back(&task_core, setback);
+            }
+            copy.is_in_upkeep.set(false);
+        };
+        core.reactor.spawn(task).detach();
+    }
+
+    async fn keep_up(&self, core: &Rc<Core>, replica: &Rc<Replica>) -> Result<(), Setback> {
+        if self.cursor.borrow().is_none() {
+            let end = replica.log().state().log_end_offset;
+            let last = last_batch(replica, end).await.map_err(Setback::retry)?;
+            let cursor = MirrorCursor::new(end, last, self.created_at, core.reactor.wall_clock());
+            self.cursor.replace(Some(cursor));
+        }
+        if let Some(start) = self.higher_start(replica) {
+            // It logs its failures, which hold up neither copying nor a promotion.
+            raise_start(core, replica, start, STORE_WAIT_MAX).await.ok();
+        }
+        if self.must_seal(core) {
+            let now = core.reactor.wall_clock();
+            let (records, last) = seal(&replica.log().state(), now);
+            self.append(core, MirrorPhase::Promoting, records, last, now)
+                .await?;
+        }
+        if let Some(stop) = self.lasting_stop().filter(|_| !self.is_stop_stored.get()) {
+            // The next review finds it in the metadata.
+            core.stop_mirroring(self.id, stop).await;
+        }
+        Ok(())
+    }
+
+    fn higher_start(&self, replica: &Replica) -> Option<Offset> {
+        self.leader().filter(|_| self.lasting_stop().is_none())?;
+        let start = self.cursor.borrow().as_ref()?.start_to_follow()?;
+        let start = start.min(replica.high_watermark());
+        (start > replica.readable_start()?).then_some(start)
+    }
+
+    fn must_seal(&self, core: &Core) -> bool {
+        self.phase(core) == Some(MirrorPhase::Promoting)
+            && !self.is_appending.get()
+            && !self.is_sealed()
+    }
+
+    /// Returns whether the log never had a record, or ends with a producer reset.
+    pub(super) fn is_sealed(&self) -> bool {
+        let is_reset = |it: &BatchHeader| it.is_control() && it.producer().is_none();
+        let cursor = self.cursor.borrow();
+        cursor
+            .as_ref()
+            .is_some_and(|it| it.end() == 0 || it.last().is_some_and(is_reset))
+    }
+}
+
+async fn last_batch(replica: &Replica, end: Offset) -> Result<Option<BatchHeader>, LogError> {
+    if replica.log().state().log_start_offset >= end {
+        return Ok(None);
+    }
+    let request = ReadRequest {
+        offset: end - 1,
+        size_max: 1,
+        end_bound: end,
+    };
+    let read = replica.log().read_cold(request).await?;
+    Ok(BatchHeader::parse(&read.pieces.concat()).ok())
+}
+
+/// Returns an abort marker for each open transaction followed by a producer reset, and its header.
+fn seal(log: &LogState, now: Timestamp) -> (Bytes, BatchHeader) {
+    let open = log
+        .producers
+        .iter()
+        .filter(|it| it.current_txn_first_offset.is_some());
+    let aborts = open.map(|it| {
+        let marker = TransactionMarker {
+            producer_id: it.producer_id,
+            producer_epoch: it.producer_epoch,
+            coordinator_epoch: it.coordinator_epoch.max(0),
+            is_commit: false,
+            is_epoch_bumped: false,
+        };
+        marker.bytes(now)
+    });
+    let (mut records, mut last_at) = (Vec::new(), 0);
+    for (bytes, offset) in aborts
+        .chain([producer_reset_batch(now)])
+        .zip(log.log_end_offset..)
+    {
+        let batch = BatchView::parse(&bytes).expect("it was just built");
+        last_at = records.len();
+        records.extend_from_slice(&batch.head(offset, batch.partition_leader_epoch));
+        records.extend_from_slice(&bytes[HEAD_SIZE..]);
+    }
+    let last = BatchHeader::parse(&records[last_at..]).expect("it was just built");
+    (records.into(), last)
+}

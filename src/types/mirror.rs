@@ -1,0 +1,107 @@
+//! The states of a mirror and of the partitions that it copies.
+
+use serde::{Deserialize, Serialize};
+
+use super::{LeaderEpoch, Offset};
+
+/// The numbers are stored in the metadata log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum MirrorPhase {
+    Running = 0,
+    Paused = 1,
+    /// Leaders no longer fetch, and seal their logs. It can only become `Promoted`.
+    Promoting = 2,
+    Promoted = 3,
+}
+
+/// Why a partition is no longer copied. The numbers are stored in the metadata log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
+pub(crate) enum MirrorStop {
+    #[error("the source has truncated or replaced records that were copied")]
+    Truncated = 0,
+    #[error("the source has deleted the topic")]
+    Deleted = 1,
+    #[error("the source has recreated the topic")]
+    Recreated = 2,
+    #[error("the source's address leads to another cluster")]
+    OtherCluster = 3,
+    #[error("the source has expired records that were not yet copied")]
+    RecordsExpired = 4,
+    #[error("the source may have expired tombstones that were not yet copied")]
+    TombstonesExpired = 5,
+    #[error("the source has records in a message format from before Kafka 0.11")]
+    OldFormat = 6,
+}
+
+impl MirrorStop {
+    pub(crate) const ALL: [MirrorStop; 7] = [
+        MirrorStop::Truncated,
+        MirrorStop::Deleted,
+        MirrorStop::Recreated,
+        MirrorStop::OtherCluster,
+        MirrorStop::RecordsExpired,
+        MirrorStop::TombstonesExpired,
+        MirrorStop::OldFormat,
+    ];
+
+    /// Returns whether the stop is stored, and lasts until `mirror resume`. The others end with
+    /// their cause, which may be a source broker's stale metadata or a wrong DNS entry.
+    pub(crate) fn is_stored(self) -> bool {
+        !matches!(
+            self,
+            MirrorStop::Deleted | MirrorStop::Recreated | MirrorStop::OtherCluster
+        )
+    }
+
+    pub(crate) fn remedy(self) -> &'static str {
+        match self {
+            MirrorStop::Truncated | MirrorStop::Recreated | MirrorStop::RecordsExpired => {
+                "delete the topic here to copy it again, or keep this copy with `mirror promote \
+                 --force`"
+            }
+            MirrorStop::Deleted => {
+                "delete the topic here too, or keep this copy with `mirror promote --force`"
+            }
+            MirrorStop::OtherCluster => {
+                "point the address at the original cluster, or keep this copy with `mirror promote \
+                 --force`"
+            }
+            MirrorStop::TombstonesExpired => {
+                "raise the source's delete.retention.ms and delete the topic here to copy it \
+                 again, or accept that deleted keys may remain with `mirror resume --accept-gaps`"
+            }
+            MirrorStop::OldFormat => {
+                "delete those records at the source, then delete the topic here to copy it again"
+            }
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum CopyState {
+    /// The copy has not yet been compared with the source.
+    Starting,
+    Copying,
+    Paused,
+    /// A fault that is retried, such as a source that is down or denies access.
+    Retrying(String),
+    Stopped(MirrorStop),
+    Sealing,
+    /// The markers of the promotion are committed.
+    Sealed,
+}
+
+/// What the leader of a mirrored partition reports.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct CopyStatus {
+    pub(crate) state: CopyState,
+    /// The high watermark, which includes the markers of a promotion.
+    pub(crate) end: Offset,
+    /// The source's high watermark, if this leader has seen one.
+    pub(crate) source_end: Option<Offset>,
+    /// The source's highest leader epoch that this leader has seen, or -1.
+    pub(crate) source_epoch: LeaderEpoch,
+    /// The time since the copy last had all of the source's records; 0 while it keeps up.
+    pub(crate) lag_ms: u64,
+    pub(crate) open_transaction_count: usize,
+}
