@@ -31,6 +31,9 @@ in every version that Kafka 4.4 serves. [Unsupported APIs](#unsupported-apis) ar
 - Responses on a connection are sent in request order.
 - Unknown tagged fields and bytes after the request body are ignored. A length that exceeds the
   remaining bytes closes the connection.
+- Ringlog's own commands are JSON in tagged fields of ListPartitionReassignments and
+  AlterPartitionReassignments: 10100 for the [balancer](../src/protocol/balance.rs), and 10101 for
+  [mirrors](../src/protocol/mirror.rs).
 - `throttle_time_ms` is 0 unless the client exceeds a [quota](quotas.md).
 - On a SASL listener, any request other than ApiVersions, SaslHandshake and SaslAuthenticate closes
   the connection until the client has [authenticated](security.md#before-authentication).

@@ -88,7 +88,7 @@ impl Controller {
         }
     }
 
-    fn alter_resource(
+    pub(super) fn alter_resource(
         &self,
         resource: &AlterResource,
         validated: Option<NodeId>,

@@ -32,8 +32,10 @@ impl Controller {
         let mut records = Vec::new();
         for topic in topics {
             let present = self.image.topic_by_name(&topic.name);
-            let grown =
-                present.map(|present| self.grow(&topic, present, &mut records, &mut placer));
+            let grown = present.map(|present| {
+                self.check_not_mirrored(present)?;
+                self.grow(&topic, present, &mut records, &mut placer)
+            });
             let (error, message) = match grown {
                 None => (KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION, None),
                 Some(Ok(())) => (KafkaErrorCode::NONE, None),
@@ -54,7 +56,18 @@ impl Controller {
         }
     }
 
-    fn grow(
+    fn check_not_mirrored(&self, topic: &TopicImage) -> Result<(), Refusal> {
+        let Some(mirrored) = self.image.mirrored_topic(topic.topic_id) else {
+            return Ok(());
+        };
+        let message = format!(
+            "The topic is mirrored by `{}`. Add the partitions at the source.",
+            mirrored.mirror
+        );
+        Err(Refusal(KafkaErrorCode::POLICY_VIOLATION, message))
+    }
+
+    pub(super) fn grow(
         &self,
         grown: &GrownTopic,
         topic: &TopicImage,

@@ -197,7 +197,7 @@ impl Controller {
             .max(topic.assignments.len())
     }
 
-    fn create_topic(
+    pub(super) fn create_topic(
         &self,
         topic: &NewTopic,
         records: &mut Vec<MetadataRecord>,

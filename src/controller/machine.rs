@@ -77,10 +77,7 @@ impl Controller {
         directories: &[DirectorySpace],
         request: ControllerRequest,
     ) -> BaseDecision {
-        let placer = || match self.cluster {
-            Some(_) => self.cluster_directory_placer(),
-            None => DirectoryPlacer::new(directories, &self.image, self.config.node_id),
-        };
+        let placer = || self.directory_placer(directories);
         match request {
             ControllerRequest::CreateTopics(request) => self.create_topics(request, placer()),
             ControllerRequest::AutoCreateTopics(topics) => {
@@ -100,6 +97,13 @@ impl Controller {
             ControllerRequest::RegisterBroker(request) => self.register_broker(request),
             ControllerRequest::AssignDirectories(found) => self.assign_directories(&found),
             ControllerRequest::CatchUp(ahead) => self.catch_up(&ahead),
+        }
+    }
+
+    pub(super) fn directory_placer(&self, directories: &[DirectorySpace]) -> DirectoryPlacer {
+        match self.cluster {
+            Some(_) => self.cluster_directory_placer(),
+            None => DirectoryPlacer::new(directories, &self.image, self.config.node_id),
         }
     }
 
@@ -136,9 +140,10 @@ impl Controller {
                 self.latest_epoch = self.latest_epoch.max(Some(*epoch));
                 Ok(())
             }
-            AnyRecord::GroupConfig(_) | AnyRecord::Cluster(_) | AnyRecord::Security(_) => {
-                self.image.apply_any(record, delta)
-            }
+            AnyRecord::GroupConfig(_)
+            | AnyRecord::Cluster(_)
+            | AnyRecord::Security(_)
+            | AnyRecord::Mirror(_) => self.image.apply_any(record, delta),
         }
     }
 

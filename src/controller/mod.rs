@@ -26,6 +26,7 @@ mod delete_topics;
 mod directories;
 mod group_configs;
 mod machine;
+mod mirror;
 mod placement;
 mod producer_ids;
 mod released;
@@ -36,7 +37,9 @@ mod tiering;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use balance::{DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad, counts};
+pub(crate) use balance::{
+    DirectoryMove, DiskLoad, GeneratedCluster, LeaderTraffic, LoadReport, ReplicaLoad, counts,
+};
 pub use brokers::bootstrap_records;
 pub(crate) use brokers::bootstrap_records_at;
 pub(crate) use cluster::{
@@ -46,6 +49,9 @@ pub(crate) use cluster::{
 pub use create_topics::RECORDS_PER_REQUEST_MAX;
 pub use directories::DirectorySpace;
 pub use machine::Controller;
+pub(crate) use mirror::{
+    MirrorChange, MirrorRejection, MirrorRequest, MirrorStep, check_mirror_spec,
+};
 pub use producer_ids::PRODUCER_ID_BLOCK_SIZE;
 pub use released::{
     AlterResult, ControllerReply, CreatePartitionsResult, CreateTopicResult, DeleteTopicResult,

@@ -9,6 +9,7 @@
 //! follow, one for each replica.
 
 mod cluster;
+mod mirror;
 mod security;
 
 use std::sync::Arc;
@@ -121,6 +122,7 @@ impl AnyRecord {
         match self {
             AnyRecord::Base(record) => return record.encode(),
             AnyRecord::Cluster(record) => out.cluster_record(record),
+            AnyRecord::Mirror(record) => out.mirror_record(record),
             AnyRecord::Security(record) => out.security_record(record),
             AnyRecord::GroupConfig(record) => {
                 out.kind(GROUP_CONFIG);
@@ -135,7 +137,7 @@ impl AnyRecord {
     pub(crate) fn decode(bytes: &[u8]) -> Result<AnyRecord, RecordError> {
         decode(
             bytes,
-            cluster::WITHDRAWAL,
+            mirror::LAST_KIND,
             |input, kind, version| match kind {
                 security::FIRST_KIND..=security::LAST_KIND => {
                     input.security_record(kind).map(AnyRecord::Security)
@@ -144,6 +146,9 @@ impl AnyRecord {
                 | cluster::CORDON
                 | cluster::WITHDRAWAL => {
                     input.cluster_record(kind, version).map(AnyRecord::Cluster)
+                }
+                mirror::FIRST_KIND..=mirror::LAST_KIND => {
+                    input.mirror_record(kind).map(AnyRecord::Mirror)
                 }
                 GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
                     group_id: input.string()?,
@@ -175,7 +180,7 @@ fn decode<'a, T>(
     let version = input.unsigned()?;
     let known = match kind {
         PARTITION => PARTITION_VERSION_DIRECTORIES,
-        cluster::PARTITION_EXTRA => cluster::EXTRA_VERSION_MOVE,
+        cluster::PARTITION_EXTRA => cluster::EXTRA_VERSION_PIN,
         FEATURE => feature_version(Release::CURRENT),
         _ => RECORD_VERSION,
     };

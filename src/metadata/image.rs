@@ -2,11 +2,13 @@
 
 mod cluster;
 mod difference;
+mod mirrors;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use self::cluster::{DeletedTopics, TopicExtras};
+use self::mirrors::Mirrors;
 use super::cluster_record::BrokerStatus;
 use super::delta::MetadataDelta;
 use super::record::{
@@ -40,6 +42,7 @@ pub struct MetadataImage {
     extras: Arc<BTreeMap<TopicId, Arc<TopicExtras>>>,
     deleted: DeletedTopics,
     security: SecurityState,
+    mirrors: Mirrors,
 }
 
 /// A topic.
@@ -213,6 +216,7 @@ impl MetadataImage {
         match record {
             AnyRecord::Base(record) => self.apply(record, delta),
             AnyRecord::Cluster(record) => self.apply_cluster(record, delta),
+            AnyRecord::Mirror(record) => self.apply_mirror(record, delta),
             AnyRecord::Security(record) => {
                 self.security.apply(record);
                 Ok(())
@@ -238,13 +242,14 @@ impl MetadataImage {
             }));
         }
         records.extend(self.security.records().map(AnyRecord::Security));
+        records.extend(self.mirrors.records().map(AnyRecord::Mirror));
         self.complete_snapshot(&mut records);
         records
     }
 
     /// The fewest records that replay into this image, in an order in which they can be replayed.
-    /// The settings of groups, security records and the state that only a cluster has are omitted,
-    /// because [`MetadataRecord`] cannot express them.
+    /// The settings of groups, security records, mirrors and the state that only a cluster has are
+    /// omitted, because [`MetadataRecord`] cannot express them.
     pub fn snapshot(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
         for (name, &level) in self.features.iter() {
@@ -355,6 +360,9 @@ impl MetadataImage {
         }
         if self.extras.contains_key(&topic_id) {
             Arc::make_mut(&mut self.extras).remove(&topic_id);
+        }
+        if self.mirrors.topics.contains_key(&topic_id) {
+            Arc::make_mut(&mut self.mirrors.topics).remove(&topic_id);
         }
         self.deleted.push(topic_id);
         delta.topic_deleted(topic);

@@ -21,6 +21,7 @@ mod codec;
 mod delta;
 mod image;
 pub mod kraft;
+mod mirror;
 mod owner_table;
 mod placement;
 mod record;
@@ -41,6 +42,9 @@ pub use codec::RecordError;
 pub(crate) use codec::{encode_entry, may_hold_scram_keys, split_entry};
 pub use delta::MetadataDelta;
 pub use image::{ApplyError, BrokerImage, MetadataImage, PartitionImage, TopicImage};
+pub(crate) use mirror::{
+    MirrorImage, MirrorRecord, MirroredTopic, can_be_mirrored, mirror_pattern,
+};
 pub(crate) use owner_table::OwnerTable;
 pub use placement::owner_shard;
 pub(crate) use record::{AnyRecord, GROUP_RESOURCE_TYPE, GroupConfigRecord};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::cluster_record::ClusterRecord;
+use super::mirror::MirrorRecord;
 use super::security::SecurityRecord;
 use super::serialization;
 use crate::types::{DirectoryId, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId};
@@ -30,6 +31,7 @@ pub(crate) enum AnyRecord {
     GroupConfig(GroupConfigRecord),
     Cluster(ClusterRecord),
     Security(SecurityRecord),
+    Mirror(MirrorRecord),
 }
 
 impl AnyRecord {
@@ -37,7 +39,7 @@ impl AnyRecord {
     pub(crate) fn as_base(&self) -> Option<&MetadataRecord> {
         match self {
             AnyRecord::Base(record) => Some(record),
-            AnyRecord::GroupConfig(_) | AnyRecord::Cluster(_) | AnyRecord::Security(_) => None,
+            _ => None,
         }
     }
 

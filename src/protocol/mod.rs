@@ -38,6 +38,7 @@ pub(crate) mod latest;
 pub mod layout;
 mod length_check;
 mod lossy_text;
+pub(crate) mod mirror;
 mod produce_request;
 mod released;
 mod remote_log;
@@ -77,6 +78,7 @@ pub use length_check::{
     CheckedBody, DECODED_SIZE_FLOOR, DECODED_SIZE_RATIO_MAX, Fault, MalformedFrame,
     decoded_size_limit,
 };
+pub use mirror::{MirrorPartitionView, MirrorSpec, MirrorView};
 pub use produce_request::{ProduceRequestParts, ProduceTopicParts, ProducedPartition};
 pub use released::{FetchResponseParts, FetchTopicParts, FetchedPartition};
 pub use remote_log::RemoteLog;

@@ -20,6 +20,8 @@ use super::gauges::Probe;
 use super::image_log::ImageLog;
 use super::message::{Command, Incoming, Message, Reply, Request, ServerEvent};
 use super::metadata::state::MetadataState;
+use super::mirror::copy::Copies;
+use super::mirror::supervisor::Supervisor;
 use super::peers::{Peers, ReturnAddress};
 use super::plan::ShardPlan;
 use super::replicas::cleaner::Cleaner;
@@ -82,6 +84,8 @@ pub(super) struct Core {
     pub(super) replication: Replication,
     pub(super) tiering: Tiering,
     pub(super) balance: Balance,
+    pub(super) supervisor: Supervisor,
+    pub(super) copies: Copies,
     /// Set on shard 0 while the node takes part in a cluster.
     pub(super) cluster: RefCell<Option<Rc<ClusterNode>>>,
 }
@@ -142,6 +146,8 @@ impl Shard {
                 ),
                 tiering: Tiering::new(reactor, &plan.config, plan.store, plan.tiering),
                 balance: Balance::new(plan.random_moves),
+                copies: Copies::default(),
+                supervisor: Supervisor::default(),
                 cluster: RefCell::new(None),
                 inter_broker: plan.inter_broker,
                 config: plan.config,

@@ -40,6 +40,7 @@ use crate::log::{CheckpointEntry, ReplicationOffsets};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::{GroupScrape, Snapshot, StageClock};
 use crate::partition::{Isolation, OffsetSpec};
+use crate::protocol::mirror::BrokerReport;
 use crate::quorum::{QuorumReply, QuorumRequest};
 use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp, TopicIdPartition};
 
@@ -179,6 +180,7 @@ pub(super) enum Command {
     AwaitFaultReports,
     ReplicaStates,
     ReplicaLoads,
+    MirrorReport,
     CheckHealth(NodeCondition),
     StopLogs,
     /// Replied to after one interval.
@@ -215,6 +217,7 @@ pub(super) enum Reply {
     FaultsReported,
     ReplicaStates(Vec<ReplicaStatus>),
     ReplicaLoads(Vec<(TopicIdPartition, ReplicaLoad)>),
+    MirrorReport(BrokerReport),
     Health(ShardReport),
     Opened(Result<OpenedLogs, ShardError>),
     Applied(Result<(), ShardError>),

@@ -29,6 +29,7 @@ mod hanging_disk;
 mod image_log;
 mod message;
 mod metadata;
+mod mirror;
 mod owners;
 mod peers;
 mod plan;

@@ -416,10 +416,11 @@ fn is_metadata_segment(path: &Path) -> bool {
     (directory.to_string_lossy()).starts_with(&format!("{CLUSTER_METADATA_TOPIC}-"))
 }
 
-/// Returns text in place of the bytes of a security record, which may hold SCRAM keys.
+/// Returns text in place of the bytes of a mirror or security record, without SCRAM keys.
 fn printable_metadata(value: &[u8]) -> Option<String> {
     match AnyRecord::decode(value) {
         Ok(AnyRecord::Security(record)) => Some(record.to_string()),
+        Ok(AnyRecord::Mirror(record)) => Some(format!("{record:?}")),
         _ => may_hold_scram_keys(value).then(|| "[hidden]".to_owned()),
     }
 }

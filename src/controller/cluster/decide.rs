@@ -7,7 +7,9 @@ use super::draft::Draft;
 use super::request::{ClusterDecision, ClusterReply, ClusterRequest, Rejection};
 use super::soft_state::{ClusterSettings, SoftState};
 use crate::config::BrokerConfig;
-use crate::controller::{Controller, ControllerRequest, bootstrap_records_at};
+use crate::controller::{
+    Controller, ControllerRequest, MirrorChange, MirrorRequest, MirrorStep, bootstrap_records_at,
+};
 use crate::metadata::{
     AnyRecord, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, FeatureRecord, MetadataRecord,
 };
@@ -121,8 +123,11 @@ impl Controller {
                 allows_factor_change,
                 partitions,
             } => return Ok(self.alter_reassignments(draft, allows_factor_change, partitions)),
+            ClusterRequest::Mirror(request) => self.change_mirror(draft, request)?,
+            ClusterRequest::PauseRestoredMirrors => draft.append(self.pause_restored_mirrors()),
             ClusterRequest::DescribeBalance => return self.describe_balance(draft),
             ClusterRequest::Withdraw(change) => self.withdraw(draft, change)?,
+            ClusterRequest::Unpin { topic } => return self.unpin(draft, topic.as_deref()),
             ClusterRequest::UnregisterBroker { node_id } => self.unregister(draft, node_id)?,
             ClusterRequest::AlterListenerStores { node_id, request } => {
                 let decision = self.alter_configs(request, true, Some(node_id));
@@ -181,9 +186,25 @@ impl Controller {
             draft.apply(record)?;
         }
         // A lower min ISR can clear an ELR or complete a reassignment.
-        for (of, _) in self.image.partition_extras() {
-            draft.change(of, |_, _| ());
+        for (of, extra) in self.image.partition_extras() {
+            if extra.is_reassigning() || !extra.elr.is_empty() || !extra.last_known_elr.is_empty() {
+                draft.change(of, |_, _| ());
+            }
         }
+        Ok(())
+    }
+
+    fn change_mirror(&self, draft: &mut Draft, request: MirrorRequest) -> Result<(), Rejection> {
+        let alters_configs = matches!(
+            request.change,
+            MirrorChange::Step(_, MirrorStep::Configure(..))
+        );
+        let records = self.decide_mirror(draft.index, &[], request);
+        let records = records.map_err(|it| Rejection(it.code, it.message))?;
+        if alters_configs {
+            return self.apply_configs(draft, records);
+        }
+        draft.append(records);
         Ok(())
     }
 

@@ -88,8 +88,12 @@ impl Controller {
                     old.partition_epoch + i32::from(is_changed)
                 );
                 let rise = state.leader_epoch - old.leader_epoch;
+                let is_promoted = before.mirrored_topic(of.topic_id).is_some()
+                    && image.mirrored_topic(of.topic_id).is_none();
                 assert!(
-                    rise == 1 || (rise == 0 && old.leader == state.leader),
+                    rise == 1
+                        || (is_promoted && rise > 0)
+                        || (rise == 0 && old.leader == state.leader),
                     "{context:?}"
                 );
             }

@@ -36,6 +36,8 @@ impl Controller {
                 partition.leader_epoch = partition.leader_epoch.saturating_add(LEADER_EPOCH_GAP);
             }
         }
+        // The lost quorum may have promoted them.
+        records.extend(self.pause_restored_mirrors());
         self.replay_entry(&encode_entry(&records))?;
         Ok(incomplete)
     }

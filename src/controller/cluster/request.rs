@@ -4,8 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{
-    AlterConfigs, ControllerRequest, ControllerResponse, DirectorySpace, LoadReport,
-    SecurityRequest, SecurityResult,
+    AlterConfigs, ControllerRequest, ControllerResponse, DirectoryMove, DirectorySpace, LoadReport,
+    MirrorRequest, SecurityRequest, SecurityResult,
 };
 use crate::metadata::{AnyRecord, RegisterBroker};
 use crate::protocol::balance::{BalanceView, WithdrawalChange};
@@ -81,6 +81,13 @@ pub(crate) enum ClusterRequest {
     },
     DescribeBalance,
     Withdraw(WithdrawalChange),
+    Mirror(MirrorRequest),
+    /// Sent by a node that starts from a copy of its metadata.
+    PauseRestoredMirrors,
+    /// Without a topic, it covers all. Repeat it until its reply lists no partition.
+    Unpin {
+        topic: Option<String>,
+    },
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -205,6 +212,12 @@ pub(crate) enum ClusterReply {
         /// The bytes per second written to the partitions that the broker copies for the balancer.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         inflow: Option<u64>,
+        /// The broker starts these before it measures, so that the report includes them.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        directory_moves: Vec<DirectoryMove>,
+        /// Unless it is set, the broker cancels the balancer's moves between its directories.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_auto: bool,
     },
     /// The replicas whose faults were accepted.
     Released(Vec<TopicIdPartition>),

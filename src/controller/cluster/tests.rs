@@ -5,6 +5,7 @@ mod brokers;
 mod elections;
 mod eligible;
 mod health;
+mod mirrors;
 mod model;
 mod reassignment;
 mod security;

@@ -336,7 +336,7 @@ fn creates_group(call: &GroupCall) -> bool {
         GroupCall::StreamsHeartbeat(request) => request.member_epoch == 0,
         GroupCall::ConsumerHeartbeat(request) => request.member_epoch == 0,
         GroupCall::ShareHeartbeat(request) => request.member_epoch == 0,
-        GroupCall::AlterShareOffsets(_) => true,
+        GroupCall::AlterShareOffsets(_) | GroupCall::CommitMirrored(..) => true,
         GroupCall::CommitOffsets(request) | GroupCall::CommitInTransaction(_, request) => {
             request.generation_id_or_member_epoch < 0
         }
@@ -401,6 +401,9 @@ fn call_group(
         (GroupCall::DescribeStreams, _) => Err(streams::not_a_streams_group(context)),
         (GroupCall::Sync(_) | GroupCall::Heartbeat(_), Streams(_)) => {
             Err(KafkaErrorCode::UNKNOWN_MEMBER_ID.into())
+        }
+        (GroupCall::CommitMirrored(epoch, offsets), _) => {
+            group.commit_mirrored(context, epoch, &offsets).map(done)
         }
         (call, Share(it)) => it.call(context, token, client, call),
         (GroupCall::Join(request), _) => membership

@@ -19,6 +19,7 @@ mod group;
 mod limits;
 mod loader;
 mod migration;
+mod mirrored_offsets;
 mod offset_requests;
 mod offsets;
 mod pending_offsets;

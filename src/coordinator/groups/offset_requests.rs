@@ -111,6 +111,7 @@ impl Group {
                 commit_timestamp: context.now.wall,
                 expire_timestamp,
                 topic_id,
+                is_mirrored: false,
             };
             let record = records::offset::encode(context.group_id, &topic.name, index, &committed);
             context.output.write(record);

@@ -22,6 +22,8 @@ pub(super) struct Committed {
     pub(super) expire_timestamp: Timestamp,
     /// Tells a topic from a later one of the same name. Zero in older records.
     pub(super) topic_id: TopicId,
+    /// A mirror copied it; no client of this cluster committed it.
+    pub(super) is_mirrored: bool,
 }
 
 pub(super) type TopicOffsets = BTreeMap<i32, Committed>;

@@ -21,6 +21,7 @@ use crate::protocol::messages::{
     ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
     consumer_group_describe_response, describe_groups_response, share_group_describe_response,
 };
+use crate::protocol::mirror::MirroredOffset;
 use crate::security::acl::{AclOperation, Requester, ResourceType, StandardAuthorizer};
 use crate::types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicIdPartition};
 
@@ -76,6 +77,8 @@ pub(crate) enum GroupCall {
     Leave(LeaveGroupRequest),
     ConsumerHeartbeat(ConsumerGroupHeartbeatRequest),
     CommitOffsets(OffsetCommitRequest),
+    /// A mirror's epoch, and offsets from its source.
+    CommitMirrored(u64, Vec<MirroredOffset>),
     /// TxnOffsetCommit, in the form of a plain commit.
     CommitInTransaction((ProducerId, ProducerEpoch), OffsetCommitRequest),
     /// Concerns every group with offsets in the transaction; the group ID is ignored.

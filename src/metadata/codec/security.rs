@@ -68,7 +68,7 @@ impl Writer {
         }
     }
 
-    fn acl(&mut self, kind: u64, acl: &Acl) {
+    pub(super) fn acl(&mut self, kind: u64, acl: &Acl) {
         self.kind(kind);
         self.unsigned(acl.resource_type as u64);
         self.unsigned(acl.pattern_type as u64);
@@ -117,7 +117,7 @@ impl Reader<'_> {
         code.and_then(from_code).ok_or(RecordError::Invalid(field))
     }
 
-    fn acl(&mut self) -> Result<Acl, RecordError> {
+    pub(super) fn acl(&mut self) -> Result<Acl, RecordError> {
         Ok(Acl {
             resource_type: self.coded("resource_type", ResourceType::from_code)?,
             pattern_type: self.coded("pattern_type", PatternType::from_code)?,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::MetadataImage;
-use crate::metadata::{ConfigResourceType, MetadataDelta};
+use crate::metadata::{ConfigResource, ConfigResourceType, MetadataDelta};
 use crate::types::{PartitionIndex, TopicIdPartition};
 
 impl MetadataDelta {
@@ -24,6 +24,12 @@ impl MetadataDelta {
             if !went_with_topic {
                 delta.configs_changed.insert(resource);
             }
+        }
+        for topic_id in changed_keys(&old.mirrors.topics, &new.mirrors.topics, |_, _| true) {
+            let name = new.topic(topic_id).map(|topic| Arc::clone(&topic.name));
+            delta
+                .configs_changed
+                .extend(name.map(ConfigResource::topic));
         }
         let brokers = changed_keys(&old.brokers, &new.brokers, is_same);
         let statuses = changed_keys(&old.statuses, &new.statuses, PartialEq::eq);

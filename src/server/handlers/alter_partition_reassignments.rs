@@ -6,30 +6,36 @@
 //! replication factor (KIP-860). The timeout and the size limit are those of ElectLeaders.
 //!
 //! With Ringlog's [tagged field](crate::protocol::balance), it starts or ends a drain or
-//! maintenance instead.
+//! maintenance, or unpins partitions, instead.
+//! Another field changes [mirrors].
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 
 use super::cluster_access::{Rejection, bounded, by_topic, code_of};
+use super::mirrors;
 use crate::controller::ClusterRequest;
-use crate::protocol::CheckedBody;
-use crate::protocol::balance::{WithdrawalChange, from_tags, to_tags};
+use crate::protocol::balance::{BalanceChange, from_tags, to_tags};
 use crate::protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
 use crate::protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
+use crate::protocol::{CheckedBody, mirror};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::Release;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterPartitionReassignmentsRequest = call.decode(body)?;
+    if let Some(update) = mirror::from_tags(&request.unknown_tagged_fields) {
+        let update = update.ok().filter(|_| request.topics.is_empty());
+        return Ok(mirrors::update(call, update));
+    }
     if let Some(change) = from_tags(&request.unknown_tagged_fields) {
-        return Ok(withdraw(call, request, change.ok()));
+        return Ok(change_balance(call, request, change.ok()));
     }
     Ok(Box::pin(async move {
         let outcome = call.ask_controller(reassignments(&call, &request)).await?;
@@ -68,28 +74,35 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     }))
 }
 
-fn withdraw(
+fn change_balance(
     call: Call,
     request: AlterPartitionReassignmentsRequest,
-    change: Option<WithdrawalChange>,
+    change: Option<BalanceChange>,
 ) -> ReplyFuture {
     Box::pin(async move {
         let checked = call
             .authorize_on_cluster(AclOperation::Alter)
             .and_then(|()| {
-                call.require_finalized(Release::V0_4, "A drain or maintenance")?;
-                let message = "The drain or maintenance is malformed, or comes with partitions.";
-                let change = change.filter(|_| request.topics.is_empty());
-                change.ok_or_else(|| Rejection::invalid(message))
+                let message = "The balancer's field is malformed, or comes with partitions.";
+                let change = change.clone().filter(|_| request.topics.is_empty());
+                let (subject, request) = match change.ok_or_else(|| Rejection::invalid(message))? {
+                    BalanceChange::Unpin { topic } => {
+                        ("Unpinning", ClusterRequest::Unpin { topic })
+                    }
+                    BalanceChange::Withdrawal(it) => {
+                        ("A drain or maintenance", ClusterRequest::Withdraw(it))
+                    }
+                };
+                call.require_finalized(Release::V0_4, subject)?;
+                Ok(request)
             });
-        let outcome = call
-            .ask_controller(checked.map(ClusterRequest::Withdraw))
-            .await?;
+        let is_unpin = matches!(change, Some(BalanceChange::Unpin { .. }));
+        let outcome = call.ask_controller(checked).await?;
         call.audit_change(Resource::Cluster, code_of(&outcome), || json!(change));
         call.finish(&match outcome {
-            Ok(_) => AlterPartitionReassignmentsResponse::default()
+            Ok(changed) => AlterPartitionReassignmentsResponse::default()
                 .with_error_message(None)
-                .with_unknown_tagged_fields(to_tags(&())),
+                .with_unknown_tagged_fields(to_tags(&is_unpin.then_some(changed.len()))),
             Err(rejection) => rejected(&request, rejection),
         })
     })

@@ -5,9 +5,11 @@
 //! Kafka asks the controller.
 //!
 //! Ringlog's [tagged field](crate::protocol::balance) also asks for the balancer's plan.
+//! Another field asks about [mirrors] instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::mirrors;
 use super::topology::broker_ids;
 use crate::controller::{ClusterReply, ClusterRequest};
 use crate::metadata::{MetadataImage, TopicImage};
@@ -18,13 +20,16 @@ use crate::protocol::messages::list_partition_reassignments_response::{
 use crate::protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
-use crate::protocol::{CheckedBody, StrBytes};
+use crate::protocol::{CheckedBody, StrBytes, mirror};
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListPartitionReassignmentsRequest = call.decode(body)?;
+    if let Some(query) = mirror::from_tags(&request.unknown_tagged_fields) {
+        return Ok(mirrors::query(call, query.ok()));
+    }
     let mut response = ListPartitionReassignmentsResponse::default().with_error_message(None);
     if let Err(rejection) = call.authorize_on_cluster(AclOperation::Describe) {
         return call.reply_now(&response.with_error_code(call.counted(rejection.code)));

@@ -60,6 +60,7 @@ mod list_partition_reassignments;
 mod list_transactions;
 mod logger_configs;
 mod metadata;
+mod mirrors;
 mod offset_commit;
 mod offset_delete;
 mod offset_fetch;

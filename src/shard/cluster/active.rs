@@ -10,7 +10,7 @@ use super::loader::Queued;
 use super::node::ClusterNode;
 use super::watch::Watches;
 use crate::controller::{
-    ClusterDecision, ClusterReply, ClusterRequest, ControllerRequest, Registration,
+    ClusterDecision, ClusterReply, ClusterRequest, ControllerRequest, MirrorChange, Registration,
 };
 use crate::metadata::{AnyRecord, MetadataRecord, encode_entry};
 use crate::quorum::QuorumError;
@@ -152,14 +152,17 @@ fn is_administrative(request: &ClusterRequest) -> bool {
     match request {
         // Clients repeat it for as long as the topic is missing.
         ClusterRequest::Base(ControllerRequest::AutoCreateTopics(_)) => false,
+        ClusterRequest::Mirror(it) => !matches!(it.change, MirrorChange::Step(..)),
         ClusterRequest::Base(_)
         | ClusterRequest::Security(_)
+        | ClusterRequest::PauseRestoredMirrors
         | ClusterRequest::FinalizeUpgrade { .. }
         | ClusterRequest::FinalizeRelease { .. }
         | ClusterRequest::AlterListenerStores { .. }
         | ClusterRequest::ElectLeaders { .. }
         | ClusterRequest::AlterReassignments { .. }
         | ClusterRequest::Withdraw(_)
+        | ClusterRequest::Unpin { .. }
         | ClusterRequest::UnregisterBroker { .. } => true,
         _ => false,
     }
@@ -175,7 +178,9 @@ fn is_outdated(node: &ClusterNode, registration: &Registration, known_epoch: i64
 fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDecision {
     let is_from_client = matches!(
         request,
-        ClusterRequest::Base(_) | ClusterRequest::AlterListenerStores { .. }
+        ClusterRequest::Base(_)
+            | ClusterRequest::AlterListenerStores { .. }
+            | ClusterRequest::Mirror(_)
     );
     let is_automatic = matches!(
         request,
@@ -193,9 +198,9 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
     }
     let next_index = node.quorum.applied_index() + 1;
     let decision = controller.decide_cluster(core.reactor.now(), next_index, request);
-    let (true, ClusterReply::Base(reply)) = (is_from_client, &decision.reply) else {
+    if !is_from_client {
         return decision;
-    };
+    }
     let size: usize = decision.records.iter().map(|it| it.encode().len()).sum();
     // Replicas are spread evenly, so this node's limit stands for the others'.
     let own_count = decision
@@ -205,11 +210,15 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
         .count();
     let is_for_coordinator = is_automatic && decision.records.iter().any(is_coordinator_topic);
     let reply = match descriptor_refusal(core, controller.image(), own_count, is_for_coordinator) {
-        Some(text) => ClusterReply::Base(
-            reply
-                .clone()
-                .refused(KafkaErrorCode::POLICY_VIOLATION, &text),
-        ),
+        Some(text) => match decision.reply {
+            ClusterReply::Base(reply) => {
+                ClusterReply::Base(reply.refused(KafkaErrorCode::POLICY_VIOLATION, &text))
+            }
+            _ => ClusterReply::Rejected {
+                code: KafkaErrorCode::POLICY_VIOLATION.code(),
+                message: text,
+            },
+        },
         None if size > RECORDS_SIZE_MAX => ClusterReply::Rejected {
             code: KafkaErrorCode::POLICY_VIOLATION.code(),
             message: "The request changes too much metadata at once.".to_owned(),

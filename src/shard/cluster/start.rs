@@ -22,6 +22,7 @@ use crate::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
 use crate::quorum::{Quorum, QuorumOptions, QuorumSecurity};
 use crate::shard::core::Core;
 use crate::shard::error::ShardError;
+use crate::shard::mirror::restore;
 use crate::shard::startup::bootstrap;
 use crate::shard::startup::lifecycle::open_on_all_shards;
 use crate::shard::startup::prepare::{self, Prepared};
@@ -108,6 +109,9 @@ impl Starting<'_> {
     ) -> Result<Registered, ShardError> {
         // By stale metadata, the survey would misjudge the directories of newer partitions.
         self.call(NodeRequest::Sync).await?;
+        if restore::must_pause(self.core, &self.node.loader.image(), false).await {
+            self.control(ClusterRequest::PauseRestoredMirrors).await?;
+        }
         if self.core.replication.config.is_broker {
             return register(self, prepared, endpoints).await;
         }

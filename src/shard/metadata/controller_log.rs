@@ -7,11 +7,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::descriptors::{coordinator_partitions_left, partitions_left};
+use super::latest_epoch;
 use super::metadata_log::MetadataLog;
 use crate::controller::{
     AlterConfigs, ClusterReply, ClusterRequest, ConfigAlteration, Controller, ControllerRequest,
-    ControllerResponse, CreatePartitions, CreateTopics, DeleteTopics, LogsAhead, PartitionCreation,
-    RECORDS_PER_REQUEST_MAX, SecurityRequest, TopicCreation, TopicDeletion, bootstrap_records_at,
+    ControllerResponse, CreatePartitions, CreateTopics, DeleteTopics, DirectorySpace, LogsAhead,
+    MirrorRejection, MirrorRequest, PartitionCreation, RECORDS_PER_REQUEST_MAX, SecurityRequest,
+    TopicCreation, TopicDeletion, bootstrap_records_at,
 };
 use crate::io::{Notify, OneshotReceiver};
 use crate::log::LogError;
@@ -217,6 +219,7 @@ impl ControllerDriver {
             Job::Cluster(request) => {
                 let reply = match *request {
                     ClusterRequest::Security(request) => return self.serve_security(request).await,
+                    ClusterRequest::Mirror(request) => return self.serve_mirror(request).await,
                     request @ (ClusterRequest::FinalizeUpgrade { .. }
                     | ClusterRequest::FinalizeRelease { .. }) => {
                         return self.finalize_upgrade(request).await;
@@ -251,6 +254,41 @@ impl ControllerDriver {
         }
         let delta = self.commit_any(&records).await?;
         Ok((reply, Some(self.publish(delta).await)))
+    }
+
+    async fn serve_mirror(
+        &mut self,
+        request: MirrorRequest,
+    ) -> Result<(Reply, Option<Settling>), ShardError> {
+        let respond = |reply: ClusterReply| Ok((Reply::Cluster(Ok(reply)), None));
+        let cordoned = self.core.cordoned_directories();
+        let directories = self.core.directory_spaces(&cordoned).await;
+        let index = self.end_offset().unsigned_abs();
+        let records = match self.controller.decide_mirror(index, &directories, request) {
+            Ok(records) if records.is_empty() => return respond(ClusterReply::Done),
+            Ok(records) => records,
+            Err(rejection) => return respond(rejection.into()),
+        };
+        if let Some((code, message)) = self.capacity_refusal(&records, &directories, false) {
+            return respond(MirrorRejection { code, message }.into());
+        }
+        if self.raise_format_version().await.is_err() {
+            return respond(MirrorRejection::from(KafkaErrorCode::KAFKA_STORAGE_ERROR).into());
+        }
+        let before = self.controller.latest_epoch();
+        let delta = self.commit_any(&records).await?;
+        // A promotion raises leader epochs.
+        if let Some(epoch) = self
+            .controller
+            .latest_epoch()
+            .filter(|it| Some(*it) != before)
+        {
+            latest_epoch::note(&self.core, epoch).await;
+        }
+        Ok((
+            Reply::Cluster(Ok(ClusterReply::Done)),
+            Some(self.publish(delta).await),
+        ))
     }
 
     async fn finalize_upgrade(
@@ -327,22 +365,10 @@ impl ControllerDriver {
         if is_forgotten {
             return done(Ok(outcome.reply));
         }
-        let made = partitions_made(self.controller.image(), &outcome.records);
-        if made as u64 > self.core.partitions_that_fit(&directories) {
-            let message = "No log directory can hold the new partitions: each is offline, is \
-                           cordoned or has too little free space. Free disk space, or check the \
-                           broker's log.";
-            let refused = outcome
-                .reply
-                .refused(KafkaErrorCode::KAFKA_STORAGE_ERROR, message);
-            return done(Ok(refused));
-        }
-        let image = self.controller.image();
-        if let Some(message) = descriptor_refusal(&self.core, image, made, is_for_coordinator) {
-            let refused = outcome
-                .reply
-                .refused(KafkaErrorCode::POLICY_VIOLATION, &message);
-            return done(Ok(refused));
+        if let Some((code, message)) =
+            self.capacity_refusal(&outcome.records, &directories, is_for_coordinator)
+        {
+            return done(Ok(outcome.reply.refused(code, &message)));
         }
         let size: usize = outcome.records.iter().map(|r| r.encode().len()).sum();
         if size > RECORDS_SIZE_MAX {
@@ -363,6 +389,25 @@ impl ControllerDriver {
         };
         delta.configs_changed.extend(altered);
         Ok((Ok(outcome.reply), self.publish(delta).await))
+    }
+
+    /// Returns why this node cannot hold the partitions that `records` add, if it cannot.
+    fn capacity_refusal(
+        &self,
+        records: &[AnyRecord],
+        directories: &[DirectorySpace],
+        is_for_coordinator: bool,
+    ) -> Option<(KafkaErrorCode, String)> {
+        let image = self.controller.image();
+        let made = partitions_made(image, records);
+        if made as u64 > self.core.partitions_that_fit(directories) {
+            let message = "No log directory can hold the new partitions: each is offline, is \
+                           cordoned or has too little free space. Free disk space, or check the \
+                           broker's log.";
+            return Some((KafkaErrorCode::KAFKA_STORAGE_ERROR, message.to_owned()));
+        }
+        let message = descriptor_refusal(&self.core, image, made, is_for_coordinator)?;
+        Some((KafkaErrorCode::POLICY_VIOLATION, message))
     }
 
     /// Logs why a coordinator's topic was not created, once per error: clients only see
@@ -429,7 +474,10 @@ impl ControllerDriver {
         })
     }
 
-    async fn commit_any(&mut self, records: &[AnyRecord]) -> Result<MetadataDelta, ShardError> {
+    pub(in crate::shard) async fn commit_any(
+        &mut self,
+        records: &[AnyRecord],
+    ) -> Result<MetadataDelta, ShardError> {
         self.log.append(&self.core.reactor, records).await?;
         self.core.metadata.log_end.set(self.log.end_offset());
         let mut delta = MetadataDelta::default();

@@ -78,11 +78,12 @@ impl Core {
         Ok(opened)
     }
 
-    fn set_image(&self, image: Arc<MetadataImage>) {
+    fn set_image(self: &Rc<Core>, image: Arc<MetadataImage>) {
         if let Some(log) = &self.image_log {
             log.push(self.config.node_id, self.reactor.shard(), &image);
         }
         *self.metadata.image.borrow_mut() = image;
+        self.review_copies();
     }
 
     fn logs_ahead(&self, image: &MetadataImage) -> LogsAhead {
@@ -106,12 +107,11 @@ impl Core {
         image: Arc<MetadataImage>,
         delta: &MetadataDelta,
     ) -> Result<(), ShardError> {
-        let mut _applying = None;
+        let (mut _applying, mut deleting) = (None, Vec::new());
         if self.is_cluster() {
             _applying = Some(self.metadata.applying.acquire(1).await);
             self.update_owners(&image, delta);
-            let deleting = self.delete_reassigned(&image, delta);
-            self.unless_it_hangs(all_ended(deleting)).await;
+            deleting = self.delete_reassigned(&image, delta);
         }
         if self.are_ours(&delta.configs_changed) {
             self.apply_broker_configs(&image);
@@ -138,6 +138,10 @@ impl Core {
         self.set_image(image);
         self.assign_roles(delta.partitions_changed.iter().copied());
         self.update_coordinators(delta);
+        if !deleting.is_empty() {
+            // Deletions flush, so the new roles and the redirection of clients come first.
+            self.unless_it_hangs(all_ended(deleting)).await;
+        }
         outcome
     }
 
@@ -173,6 +177,7 @@ impl Core {
     pub(in crate::shard) fn publish(&self, image: Arc<MetadataImage>) {
         let settings = Arc::clone(&self.metadata.dynamic.borrow());
         self.metadata.published.publish(image, settings);
+        self.supervisor.changed.notify_all();
     }
 
     /// Deletes and reconfigures what a published image changes.
@@ -277,7 +282,13 @@ impl Core {
         for topic in topics.iter().filter_map(|topic_id| image.topic(*topic_id)) {
             let resource = ConfigResource::topic(Arc::clone(&topic.name));
             let overrides = image.config(&resource).map_or(&none, |values| &**values);
-            let (config, left_out) = TopicSettings::resolve_stored(dynamic.settings(), overrides);
+            let (mut config, left_out) =
+                TopicSettings::resolve_stored(dynamic.settings(), overrides);
+            if image.mirrored_topic(topic.topic_id).is_some() {
+                // Its log start follows the source's, whose segments expire at other times.
+                (config.retention, config.retention_bytes) = (None, None);
+                config.is_mirrored = true;
+            }
             if self.tells() {
                 let topic = &topic.name;
                 for error in left_out.values() {

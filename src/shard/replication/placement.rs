@@ -21,9 +21,11 @@ impl Core {
         self: &Rc<Core>,
         partitions: impl IntoIterator<Item = TopicIdPartition>,
     ) {
-        if self.is_cluster() {
-            for replica in partitions.into_iter().filter_map(|it| self.replica(&it)) {
+        for replica in partitions.into_iter().filter_map(|it| self.replica(&it)) {
+            if self.is_cluster() {
                 replica.take_role(self);
+            } else if let Some(state) = self.image().partition(replica.partition()) {
+                replica.raise_leader_epoch(self, state);
             }
         }
     }

@@ -26,6 +26,7 @@ use crate::shard::metadata::descriptors;
 use crate::shard::metadata::image::OpenedLogs;
 use crate::shard::metadata::latest_epoch;
 use crate::shard::metadata::metadata_log::MetadataLog;
+use crate::shard::mirror::{restore, supervisor};
 use crate::shard::plan::ShardPlan;
 use crate::shard::replicas::high_watermark_file;
 use crate::shard::replicas::retention;
@@ -125,7 +126,7 @@ impl Shard {
 
     async fn try_open(&self, prepared: Prepared, sockets: Sockets) -> Result<Opened, ShardError> {
         let core = &self.core;
-        let cluster_id = Arc::from(prepared.cluster_id.as_str());
+        let cluster_id: Arc<str> = Arc::from(prepared.cluster_id.as_str());
         core.set_lease_cluster(&prepared.cluster_id);
         let mut disk = Vec::new();
         let directories = prepared.directories.iter();
@@ -161,6 +162,8 @@ impl Shard {
         }
         core.lifecycle.is_open.set(true);
         core.start_balancing();
+        let supervising = supervisor::run(self.clone(), Arc::clone(&cluster_id));
+        core.reactor.spawn(supervising).detach();
         Ok(Opened {
             cluster_id,
             partition_count,
@@ -223,6 +226,7 @@ impl Shard {
     /// directories that has failed goes without.
     pub async fn close(&self) -> Result<(), ShardError> {
         let core = &self.core;
+        core.stop_supervising().await;
         core.leave_cluster().await;
         let mut entries = EntriesByDirectory::new();
         let mut failure = core.lifecycle.failure.borrow().clone();
@@ -331,7 +335,10 @@ async fn start_single_node(
     descriptors::check_start(core, controller.image())?;
     let mut driver = ControllerDriver::new(Rc::clone(core), controller, log);
     let image = driver.controller().image();
-    if image.configured_groups().len() > 0 || !image.security().is_empty() {
+    if image.configured_groups().len() > 0
+        || !image.security().is_empty()
+        || image.mirrors().len() > 0
+    {
         // After an import, or a restore of the metadata log. The next start retries a failure.
         let _ = driver.raise_format_version().await;
     }
@@ -364,6 +371,11 @@ async fn register(
         driver.bootstrap(first_release, credentials).await?;
     }
     let noted = latest_epoch::noted(core).await;
+    let is_outdated = noted > driver.controller().latest_epoch();
+    if restore::must_pause(core, driver.controller().image(), is_outdated).await {
+        let records = driver.controller().pause_restored_mirrors();
+        driver.commit_any(&records).await?;
+    }
     let is_behind = noted.is_some_and(|epoch| driver.recall_epoch(epoch));
     let mut incarnation_id = [0; 16];
     incarnation_id[..8].copy_from_slice(&core.reactor.random().to_be_bytes());
@@ -477,6 +489,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
             Command::FinishProduces => serving.finish_produces().await,
             Command::ReplicaStates => Reply::ReplicaStates(serving.replica_states()),
             Command::ReplicaLoads => Reply::ReplicaLoads(serving.replica_loads().await),
+            Command::MirrorReport => Reply::MirrorReport(serving.mirror_report()),
             Command::CheckHealth(condition) => Reply::Health(serving.check_health(condition)),
             Command::DeleteTopics(delta) => {
                 serving.delete_topics_first(&delta).await;

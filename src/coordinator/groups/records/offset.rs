@@ -11,6 +11,11 @@ const LATEST: i16 = 4;
 /// The only version with an expiry time. It has no leader epoch and no topic ID.
 const WITH_EXPIRY: i16 = 1;
 
+const TOPIC_ID_TAG: usize = 0;
+
+/// Ringlog's empty field on an offset that a mirror copied. Other readers skip it.
+const MIRRORED_TAG: usize = 10_000;
+
 pub(in crate::coordinator::groups) fn encode(
     group_id: &str,
     topic: &str,
@@ -27,14 +32,17 @@ pub(in crate::coordinator::groups) fn encode(
     value.i64(committed.commit_timestamp);
     match has_expiry {
         true => value.i64(committed.expire_timestamp),
-        false => value.end_with_tag(|field| field.raw(&committed.topic_id.0)),
+        false => value.end_with_tags(&[
+            (TOPIC_ID_TAG, Some(&committed.topic_id.0[..])),
+            (MIRRORED_TAG, committed.is_mirrored.then_some(&[][..])),
+        ]),
     }
     Subject::Offset(topic, partition).record(group_id, Some(value))
 }
 
 pub(in crate::coordinator::groups) fn decode(bytes: &[u8]) -> Result<Committed, Unreadable> {
     let (mut value, version) = Reader::value(bytes, LATEST)?;
-    Ok(Committed {
+    let mut committed = Committed {
         offset: value.i64()?,
         leader_epoch: if version >= 3 { value.i32()? } else { -1 },
         metadata: value.string()?,
@@ -44,9 +52,16 @@ pub(in crate::coordinator::groups) fn decode(bytes: &[u8]) -> Result<Committed, 
         } else {
             -1
         },
-        topic_id: match value.end()? {
-            Some(mut field) => TopicId(field.raw()?),
-            None => TopicId::ZERO,
-        },
-    })
+        topic_id: TopicId::ZERO,
+        is_mirrored: false,
+    };
+    value.tags(|tag, mut field| {
+        match tag {
+            TOPIC_ID_TAG => committed.topic_id = TopicId(field.raw()?),
+            MIRRORED_TAG => committed.is_mirrored = true,
+            _ => {}
+        }
+        Ok(())
+    })?;
+    Ok(committed)
 }

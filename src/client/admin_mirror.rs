@@ -1,0 +1,109 @@
+//! The mirrors of a Ringlog cluster, which copy topics from another cluster with their offsets.
+
+use super::admin::{Admin, millis};
+use super::admin_cluster::text;
+use super::error::CallError;
+use super::released::ClientError;
+use crate::protocol::messages::{
+    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
+};
+use crate::protocol::mirror::{
+    MirrorAction, MirrorCommand, MirrorQuery, MirrorSpec, MirrorUpdate, MirrorView, from_tags,
+    to_tags,
+};
+use crate::types::KafkaErrorCode;
+
+/// The outcome of [`Admin::promote_mirror`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum MirrorPromotion {
+    /// The mirror is `promoting` or `promoted`. Its topics are writable once it is `promoted`.
+    Started,
+    /// The broker could not verify that everything is copied, for this reason. The mirror goes on.
+    NotReady(String),
+}
+
+impl Admin {
+    /// Returns all mirrors by name. It is `None` for Apache Kafka and releases before 0.4.0.
+    pub async fn describe_mirrors(&self) -> Result<Option<Vec<MirrorView>>, ClientError> {
+        let request = &ListPartitionReassignmentsRequest::default()
+            .with_topics(Some(Vec::new()))
+            .with_timeout_ms(millis(self.client.options().request_timeout))
+            .with_unknown_tagged_fields(to_tags(&MirrorQuery::Describe));
+        let views = self.read(|| async move {
+            let response = self.call_controller(request).await?;
+            let subject = || "the cluster's mirrors".into();
+            CallError::check(response.error_code, subject, text(&response.error_message))?;
+            Ok(from_tags(&response.unknown_tagged_fields).and_then(Result::ok))
+        });
+        Ok(views.await?)
+    }
+
+    /// Creates a mirror; the source must be reachable. If the mirror exists with the same source
+    /// cluster and `topics`, this replaces its other options.
+    pub async fn create_mirror(&self, name: &str, spec: &MirrorSpec) -> Result<(), ClientError> {
+        let action = MirrorAction::Create(spec.clone());
+        Ok(self.command_mirror(name, action).await?)
+    }
+
+    /// Stops all reading from the source. The topics stay read-only.
+    pub async fn pause_mirror(&self, name: &str) -> Result<(), ClientError> {
+        Ok(self.command_mirror(name, MirrorAction::Pause).await?)
+    }
+
+    /// Ends a pause, and has stopped partitions checked again. `accepts_gaps` accepts that
+    /// tombstones or markers of compacted topics may have expired before they were copied.
+    pub async fn resume_mirror(&self, name: &str, accepts_gaps: bool) -> Result<(), ClientError> {
+        let action = MirrorAction::Resume { accepts_gaps };
+        Ok(self.command_mirror(name, action).await?)
+    }
+
+    /// Starts to make a mirror's topics writable, which cannot be undone. Unless `is_forced`, the
+    /// broker first verifies that it has every record of the source.
+    pub async fn promote_mirror(
+        &self,
+        name: &str,
+        is_forced: bool,
+    ) -> Result<MirrorPromotion, ClientError> {
+        let action = MirrorAction::Promote { is_forced };
+        match self.command_mirror(name, action).await {
+            Ok(()) => Ok(MirrorPromotion::Started),
+            Err(CallError::Broker {
+                code: KafkaErrorCode::OPERATION_NOT_ATTEMPTED,
+                message: Some(reason),
+                ..
+            }) => Ok(MirrorPromotion::NotReady(reason.to_string())),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Removes a mirror that is promoted or has no topics. Returns false if it does not exist.
+    pub async fn delete_mirror(&self, name: &str) -> Result<bool, ClientError> {
+        match self.command_mirror(name, MirrorAction::Delete).await {
+            Ok(()) => Ok(true),
+            Err(it) if it.broker_code() == Some(KafkaErrorCode::RESOURCE_NOT_FOUND) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn command_mirror(&self, name: &str, action: MirrorAction) -> Result<(), CallError> {
+        let command = MirrorCommand {
+            name: name.to_owned(),
+            action,
+        };
+        let request = &AlterPartitionReassignmentsRequest::default()
+            .with_timeout_ms(millis(self.client.options().request_timeout))
+            .with_unknown_tagged_fields(to_tags(&MirrorUpdate::Command(command)));
+        self.read(|| async move {
+            let response = self.call_controller(request).await?;
+            let subject = || format!("mirror `{name}`");
+            CallError::check(response.error_code, subject, text(&response.error_message))?;
+            if from_tags::<()>(&response.unknown_tagged_fields).is_some() {
+                return Ok(());
+            }
+            let message = Some("the destination must run Ringlog 0.4.0 or later");
+            CallError::check(KafkaErrorCode::UNSUPPORTED_VERSION.code(), subject, message)
+        })
+        .await
+    }
+}

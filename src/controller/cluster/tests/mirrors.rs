@@ -1,0 +1,176 @@
+//! Decisions about mirrors.
+
+use super::*;
+use crate::protocol::MirrorSpec;
+
+const OUTDATED: Result<bool, KafkaErrorCode> = Err(KafkaErrorCode::OPERATION_NOT_ATTEMPTED);
+const INVALID: Result<bool, KafkaErrorCode> = Err(KafkaErrorCode::INVALID_REQUEST);
+const EXISTS: Result<bool, KafkaErrorCode> = Err(KafkaErrorCode::TOPIC_ALREADY_EXISTS);
+const RESUME: MirrorChange = MirrorChange::Resume {
+    gaps_accepted_at: None,
+};
+const FIRST: TopicIdPartition = TopicIdPartition {
+    topic_id: TopicId([9; 16]),
+    partition: 0,
+};
+
+fn creation(source: &str, topic: &str) -> MirrorChange {
+    MirrorChange::Create {
+        spec: Box::new(MirrorSpec::new("source:9092", topic)),
+        source_cluster_id: source.into(),
+        topics: vec![topic.into()],
+    }
+}
+
+fn new_topic(name: &str) -> MirrorStep {
+    MirrorStep::CreateTopic {
+        name: name.into(),
+        topic_id: FIRST.topic_id,
+        source_topic_id: TopicId([8; 16]),
+        partition_count: 1,
+        source_replica_count: 3,
+        configs: Default::default(),
+        created_at: 1,
+    }
+}
+
+impl Cluster {
+    /// Has the mirror `m` with the topic `t`.
+    fn mirroring() -> Cluster {
+        let mut cluster = Cluster::of(2);
+        assert_eq!(cluster.mirror("m", creation("a", "t")), Ok(true));
+        assert_eq!(cluster.mirror_step(new_topic("t")), Ok(true));
+        cluster
+    }
+
+    /// Returns whether anything changed. Checks that a repetition and a snapshot change nothing.
+    fn mirror(&mut self, name: &str, change: MirrorChange) -> Result<bool, KafkaErrorCode> {
+        let (name, before) = (name.to_owned(), self.index);
+        let request = ClusterRequest::Mirror(MirrorRequest { name, change });
+        let (reply, after) = (self.send(request.clone()), self.index);
+        self.send(request);
+        assert_eq!(self.index, after);
+        self.fail_over();
+        match reply {
+            ClusterReply::Done => Ok(after > before),
+            reply => Err(KafkaErrorCode::from_code(rejection_code(reply))),
+        }
+    }
+
+    fn fenced(&self, step: MirrorStep) -> MirrorChange {
+        MirrorChange::Step(self.image().mirror("m").unwrap().epoch, step)
+    }
+
+    fn mirror_step(&mut self, step: MirrorStep) -> Result<bool, KafkaErrorCode> {
+        self.mirror("m", self.fenced(step))
+    }
+}
+
+#[test]
+fn a_mirror_waits_for_the_finalized_release() {
+    let mut cluster = Cluster::around(Controller::for_cluster(config(&[])));
+    cluster.controller.set_first_release(Release::V0_3);
+    cluster.send(ClusterRequest::Tick);
+    assert_eq!(
+        cluster.mirror("m", creation("a", "t")),
+        Err(KafkaErrorCode::UNSUPPORTED_VERSION)
+    );
+}
+
+#[test]
+fn a_mirror_takes_no_existing_internal_or_mirrored_topic() {
+    let mut cluster = Cluster::mirroring();
+    cluster.create("own", |_| ());
+    assert_eq!(cluster.mirror("n", creation("a", "own")), EXISTS);
+    assert_eq!(cluster.mirror_step(new_topic("own")), EXISTS);
+    assert_eq!(
+        cluster.mirror("n", creation("a", GROUP_METADATA_TOPIC)),
+        INVALID
+    );
+    assert_eq!(
+        cluster.mirror_step(new_topic(GROUP_METADATA_TOPIC)),
+        INVALID
+    );
+    assert_eq!(cluster.mirror("n", creation("b", "t")), EXISTS);
+    assert_eq!(cluster.mirror("n", creation("a", "u")), Ok(true));
+    assert_eq!(cluster.mirror("o", creation("a", "u")), EXISTS);
+    assert_eq!(
+        cluster.mirror("m", creation("b", "t")),
+        Err(KafkaErrorCode::DUPLICATE_RESOURCE)
+    );
+    let too_many = MirrorStep::Grow(FIRST.topic_id, i32::MAX);
+    assert_eq!(
+        cluster.mirror_step(too_many),
+        Err(KafkaErrorCode::POLICY_VIOLATION)
+    );
+}
+
+#[test]
+fn a_copy_keeps_the_sources_replication_and_compaction() {
+    assert_eq!(Cluster::mirroring().state(FIRST).replicas.len(), 2);
+    let mut spec = MirrorSpec::new("source:9092", "t");
+    assert_eq!(check_mirror_spec("m", &spec), Ok(()));
+    spec.configs
+        .insert("cleanup.policy".into(), "delete".into());
+    assert!(check_mirror_spec("m", &spec).is_err());
+}
+
+#[test]
+fn a_step_from_before_a_command_is_fenced() {
+    let mut cluster = Cluster::mirroring();
+    let stop = cluster.fenced(MirrorStep::Stop(FIRST, MirrorStop::Truncated));
+    assert_eq!(cluster.mirror("m", stop.clone()), Ok(true));
+    assert_eq!(cluster.mirror("m", RESUME), Ok(true));
+    assert_eq!(cluster.mirror("m", stop), OUTDATED);
+    assert!(
+        cluster
+            .image()
+            .mirrored_topic(FIRST.topic_id)
+            .unwrap()
+            .stops
+            .is_empty()
+    );
+    assert_eq!(cluster.mirror("m", MirrorChange::Pause), Ok(true));
+    assert_eq!(
+        cluster.mirror_step(MirrorStep::Grow(FIRST.topic_id, 2)),
+        OUTDATED
+    );
+}
+
+#[test]
+fn a_promotion_covers_every_partition_and_is_final() {
+    let mut cluster = Cluster::mirroring();
+    let begin = |verified| MirrorStep::BeginPromotion {
+        verified,
+        end_sum: 7,
+    };
+    let finish = || MirrorStep::FinishPromotion { source_epoch: 3 };
+    assert_eq!(cluster.mirror_step(MirrorStep::SourceEpoch(40)), Ok(true));
+    assert_eq!(cluster.mirror_step(finish()), OUTDATED);
+    assert_eq!(cluster.mirror_step(begin(Vec::new())), OUTDATED);
+    assert_eq!(cluster.mirror_step(begin(vec![FIRST])), Ok(true));
+    assert_eq!(
+        cluster.mirror_step(MirrorStep::Grow(FIRST.topic_id, 2)),
+        OUTDATED
+    );
+    assert_eq!(cluster.mirror("m", MirrorChange::Pause), INVALID);
+    assert_eq!(cluster.mirror("m", MirrorChange::Delete), INVALID);
+    assert_eq!(cluster.mirror("m", MirrorChange::ForcePromotion), Ok(true));
+    assert_eq!(cluster.mirror_step(finish()), Ok(true));
+    assert_eq!(cluster.image().mirrored_topic(FIRST.topic_id), None);
+    assert_eq!(cluster.mirror("m", RESUME), INVALID);
+    assert_eq!(cluster.mirror("m", MirrorChange::ForcePromotion), Ok(false));
+    assert_eq!(cluster.mirror("m", MirrorChange::Delete), Ok(true));
+    assert_eq!(cluster.state(FIRST).leader_epoch, 41);
+}
+
+#[test]
+fn quorum_recovery_pauses_running_mirrors() {
+    let mut cluster = Cluster::mirroring();
+    cluster.controller.abandon_brokers(&[2]).unwrap();
+    let mirror = cluster.image().mirror("m").unwrap();
+    assert_eq!(
+        (mirror.phase, mirror.is_restored),
+        (MirrorPhase::Paused, true)
+    );
+}

@@ -1,0 +1,111 @@
+//! Requests that change a mirror. They travel between nodes as JSON.
+
+use serde::{Deserialize, Serialize};
+
+use crate::config::Overrides;
+use crate::controller::ClusterReply;
+use crate::protocol::MirrorSpec;
+use crate::security::acl::Acl;
+use crate::types::{KafkaErrorCode, LeaderEpoch, MirrorStop, Timestamp, TopicId, TopicIdPartition};
+
+/// A repetition has no further effect.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct MirrorRequest {
+    pub(crate) name: String,
+    pub(crate) change: MirrorChange,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum MirrorChange {
+    Create {
+        spec: Box<MirrorSpec>,
+        source_cluster_id: String,
+        /// The source's topics that match.
+        topics: Vec<String>,
+    },
+    Pause,
+    Resume {
+        gaps_accepted_at: Option<Timestamp>,
+    },
+    ForcePromotion,
+    Delete,
+    /// Changes nothing. Its sender has applied all earlier changes when it gets the response.
+    Barrier,
+    /// Rejected unless the mirror still has this epoch.
+    Step(u64, MirrorStep),
+}
+
+/// All but `FinishPromotion` need a running mirror.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum MirrorStep {
+    CreateTopic {
+        name: String,
+        /// Random.
+        topic_id: TopicId,
+        source_topic_id: TopicId,
+        partition_count: i32,
+        source_replica_count: usize,
+        configs: Overrides,
+        created_at: Timestamp,
+    },
+    /// Raises a topic's partition count to this number.
+    Grow(TopicId, i32),
+    /// Sets these keys, and leaves the others.
+    Configure(TopicId, Overrides),
+    /// Each ACL with whether the source has it.
+    Acls(Vec<(Acl, bool)>),
+    Stop(TopicIdPartition, MirrorStop),
+    SourceEpoch(LeaderEpoch),
+    BeginPromotion {
+        /// The partitions that were found complete, in order.
+        verified: Vec<TopicIdPartition>,
+        end_sum: u64,
+    },
+    /// Every partition is sealed.
+    FinishPromotion {
+        source_epoch: LeaderEpoch,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct MirrorRejection {
+    pub(crate) code: KafkaErrorCode,
+    pub(crate) message: String,
+}
+
+impl MirrorRejection {
+    pub(crate) fn new(code: KafkaErrorCode, message: impl ToString) -> MirrorRejection {
+        let message = message.to_string();
+        MirrorRejection { code, message }
+    }
+
+    pub(crate) fn invalid(message: impl ToString) -> MirrorRejection {
+        MirrorRejection::new(KafkaErrorCode::INVALID_REQUEST, message)
+    }
+
+    /// Nothing has changed, and a later attempt may succeed.
+    pub(crate) fn not_ready(message: impl ToString) -> MirrorRejection {
+        MirrorRejection::new(KafkaErrorCode::OPERATION_NOT_ATTEMPTED, message)
+    }
+
+    pub(crate) fn not_found() -> MirrorRejection {
+        let message = "The mirror does not exist; `ringlog mirror status` lists all mirrors.";
+        MirrorRejection::new(KafkaErrorCode::RESOURCE_NOT_FOUND, message)
+    }
+}
+
+impl From<KafkaErrorCode> for MirrorRejection {
+    fn from(code: KafkaErrorCode) -> MirrorRejection {
+        MirrorRejection::new(code, code)
+    }
+}
+
+impl From<MirrorRejection> for ClusterReply {
+    fn from(rejection: MirrorRejection) -> ClusterReply {
+        ClusterReply::Rejected {
+            code: rejection.code.code(),
+            message: rejection.message,
+        }
+    }
+}

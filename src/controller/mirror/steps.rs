@@ -1,0 +1,274 @@
+//! The changes by which a mirror follows its source and is promoted.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::commands::{Decided, successor};
+use super::request::{MirrorRejection, MirrorStep};
+use crate::config::Overrides;
+use crate::controller::{
+    AlterResource, ConfigChange, ConfigOperation, Controller, DirectorySpace, GrownTopic, NewTopic,
+    SecurityRequest,
+};
+use crate::metadata::{
+    AnyRecord, ConfigResourceType, MetadataRecord, MirrorImage, MirrorRecord, MirroredTopic,
+    SecurityRecord, TopicImage,
+};
+use crate::security::acl::Acl;
+use crate::types::{
+    KafkaErrorCode, LeaderEpoch, MirrorPhase, TopicId, TopicIdPartition, Withdrawal,
+};
+
+/// A promotion changes all of a mirror's partitions in one entry of the metadata log.
+const PARTITIONS_MAX: usize = 20_000;
+
+/// A faulty source must not use up this cluster's leader epochs.
+const SOURCE_EPOCH_MAX: LeaderEpoch = 1 << 30;
+
+fn outdated() -> MirrorRejection {
+    MirrorRejection::not_ready("The mirror or its topics have changed meanwhile.")
+}
+
+impl Controller {
+    pub(super) fn decide_mirror_step(
+        &self,
+        mirror: &MirrorImage,
+        epoch: u64,
+        step: MirrorStep,
+        directories: &[DirectorySpace],
+    ) -> Decided {
+        let phase = match step {
+            MirrorStep::FinishPromotion { .. } => MirrorPhase::Promoting,
+            _ => MirrorPhase::Running,
+        };
+        if (mirror.epoch, mirror.phase) != (epoch, phase) {
+            return Err(outdated());
+        }
+        match step {
+            MirrorStep::CreateTopic {
+                name,
+                topic_id,
+                source_topic_id,
+                partition_count,
+                source_replica_count,
+                configs,
+                created_at,
+            } => {
+                let topic = NewTopic {
+                    partition_count,
+                    replication_factor: self.mirrored_factor(mirror, source_replica_count),
+                    configs: configs.into_iter().map(|it| (it.0, Some(it.1))).collect(),
+                    ..NewTopic::with_defaults(name, topic_id)
+                };
+                let mirrored = MirroredTopic {
+                    mirror: Arc::clone(&mirror.name),
+                    source_topic_id,
+                    created_at,
+                    stops: Default::default(),
+                };
+                self.create_mirrored_topic(&topic, mirrored, directories)
+            }
+            MirrorStep::Grow(id, count) => self.grow_mirrored_topic(mirror, id, count, directories),
+            MirrorStep::Configure(id, configs) => self.configure_mirrored(mirror, id, configs),
+            MirrorStep::Acls(acls) => self.mirror_acls(mirror, acls),
+            MirrorStep::Stop(of, stop) => {
+                let (_, mirrored) = self.topic_of_mirror(mirror, of.topic_id)?;
+                self.image.partition(of).ok_or_else(outdated)?;
+                let is_new = !mirrored.stops.contains_key(&of.partition);
+                let record = AnyRecord::Mirror(MirrorRecord::Stop(of, stop));
+                Ok(Vec::from_iter(is_new.then_some(record)))
+            }
+            MirrorStep::SourceEpoch(epoch) => {
+                let is_new = epoch > self.image.mirror_source_epoch(&mirror.name);
+                let record = MirrorRecord::SourceEpoch(Arc::clone(&mirror.name), epoch);
+                Ok(Vec::from_iter(is_new.then_some(AnyRecord::Mirror(record))))
+            }
+            MirrorStep::BeginPromotion { verified, end_sum } => {
+                self.begin_promotion(mirror, verified, end_sum)
+            }
+            MirrorStep::FinishPromotion { source_epoch } => {
+                Ok(self.finish_promotion(mirror, source_epoch))
+            }
+        }
+    }
+
+    /// By default, a copy is as durable as its source if this cluster has the brokers for that.
+    fn mirrored_factor(&self, mirror: &MirrorImage, source_replica_count: usize) -> i16 {
+        let brokers = self
+            .image
+            .brokers()
+            .map(|it| self.image.withdrawal(it.node_id));
+        let broker_count = brokers.filter(|it| *it != Some(Withdrawal::Drain)).count();
+        let factor = source_replica_count.min(broker_count) as i16;
+        let factor = factor.max(self.config.default_replication_factor);
+        mirror.spec.replication_factor.unwrap_or(factor)
+    }
+
+    fn topic_of_mirror(
+        &self,
+        mirror: &MirrorImage,
+        topic_id: TopicId,
+    ) -> Result<(&Arc<TopicImage>, &MirroredTopic), MirrorRejection> {
+        let mirrored = self.image.mirrored_topic(topic_id);
+        let mirrored = mirrored.filter(|it| it.mirror == mirror.name);
+        self.image
+            .topic(topic_id)
+            .zip(mirrored)
+            .ok_or_else(outdated)
+    }
+
+    fn check_mirror_size(&self, mirror: &str, added_count: usize) -> Result<(), MirrorRejection> {
+        let count = self.image.partitions_of_mirror(mirror).count();
+        if count.saturating_add(added_count) <= PARTITIONS_MAX {
+            return Ok(());
+        }
+        let message = format!("A mirror has at most {PARTITIONS_MAX} partitions. Use several.");
+        Err(MirrorRejection::new(
+            KafkaErrorCode::POLICY_VIOLATION,
+            message,
+        ))
+    }
+
+    fn create_mirrored_topic(
+        &self,
+        topic: &NewTopic,
+        mirrored: MirroredTopic,
+        directories: &[DirectorySpace],
+    ) -> Decided {
+        let existing = self.image.topic_by_name(&topic.name);
+        let existing = existing.and_then(|it| self.image.mirrored_topic(it.topic_id));
+        if existing.is_some_and(|it| it.mirror == mirrored.mirror) {
+            return Ok(Vec::new());
+        }
+        self.check_mirror_target(&topic.name)?;
+        self.check_mirror_size(&mirrored.mirror, topic.partition_count as usize)?;
+        // A delayed repetition must not bring back a deleted topic's ID.
+        if self.image.topic(topic.topic_id).is_some()
+            || self.image.deleted_in_order().any(|it| it == topic.topic_id)
+        {
+            return Err(outdated());
+        }
+        let mut records = Vec::new();
+        self.create_topic(topic, &mut records, &mut self.directory_placer(directories))
+            .map_err(|it| MirrorRejection::new(it.0, it.1))?;
+        let mut records = AnyRecord::from_base(records);
+        records.push(AnyRecord::Mirror(MirrorRecord::Topic(
+            topic.topic_id,
+            mirrored,
+        )));
+        Ok(records)
+    }
+
+    fn grow_mirrored_topic(
+        &self,
+        mirror: &MirrorImage,
+        topic_id: TopicId,
+        count: i32,
+        directories: &[DirectorySpace],
+    ) -> Decided {
+        let (topic, _) = self.topic_of_mirror(mirror, topic_id)?;
+        let added_count = (count as usize).saturating_sub(topic.partitions.len());
+        self.check_mirror_size(&mirror.name, added_count)?;
+        let grown = GrownTopic {
+            name: topic.name.to_string(),
+            count,
+            assignments: None,
+        };
+        let mut records = Vec::new();
+        if added_count > 0 {
+            self.grow(
+                &grown,
+                topic,
+                &mut records,
+                &mut self.directory_placer(directories),
+            )
+            .map_err(|it| MirrorRejection::new(it.0, it.1))?;
+        }
+        Ok(AnyRecord::from_base(records))
+    }
+
+    fn configure_mirrored(&self, mirror: &MirrorImage, id: TopicId, configs: Overrides) -> Decided {
+        let operations = configs.into_iter().map(|(name, value)| ConfigOperation {
+            name,
+            operation: 0,
+            value: Some(value),
+        });
+        let resource = AlterResource {
+            resource_type: ConfigResourceType::Topic as i8,
+            name: self.topic_of_mirror(mirror, id)?.0.name.to_string(),
+            change: ConfigChange::Each(operations.collect()),
+        };
+        let altered = self.alter_resource(&resource, None);
+        altered
+            .map(AnyRecord::from_base)
+            .map_err(|it| MirrorRejection::new(it.0, it.1))
+    }
+
+    /// An ACL that already exists here is not the mirror's, which therefore never removes it.
+    fn mirror_acls(&self, mirror: &MirrorImage, acls: Vec<(Acl, bool)>) -> Decided {
+        let copied: BTreeSet<&Acl> = self.image.acls_of_mirror(&mirror.name).collect();
+        let (mut changes, mut ownership) = (Vec::new(), Vec::new());
+        for (acl, is_copied) in acls {
+            if is_copied && !self.image.acls().contains(&acl) {
+                changes.push(vec![SecurityRecord::AddAcl(acl.clone())]);
+            } else if !is_copied && copied.contains(&acl) {
+                changes.push(vec![SecurityRecord::RemoveAcl(acl.clone())]);
+            } else {
+                continue;
+            }
+            let mirror = Arc::clone(&mirror.name);
+            ownership.push(AnyRecord::Mirror(MirrorRecord::Acl {
+                mirror,
+                acl,
+                is_copied,
+            }));
+        }
+        let (mut records, results) = self.decide_security(SecurityRequest::Change {
+            changes,
+            validate_only: false,
+        });
+        if let Some((code, message)) = results.into_iter().find_map(Result::err) {
+            return Err(MirrorRejection::new(
+                KafkaErrorCode::from_code(code),
+                message,
+            ));
+        }
+        records.extend(ownership);
+        Ok(records)
+    }
+
+    fn begin_promotion(
+        &self,
+        mirror: &MirrorImage,
+        verified: Vec<TopicIdPartition>,
+        end_sum: u64,
+    ) -> Decided {
+        let partitions = self.image.partitions_of_mirror(&mirror.name);
+        let mut topics = self.image.topics_of_mirror(&mirror.name);
+        if partitions.map(|(_, of)| of).ne(verified) || topics.any(|it| !it.1.stops.is_empty()) {
+            return Err(outdated());
+        }
+        Ok(vec![successor(mirror, |it| {
+            (it.phase, it.verified_end_sum) = (MirrorPhase::Promoting, Some(end_sum));
+        })])
+    }
+
+    /// The new epoch also passes all of this cluster's, so that a single node can recognize a
+    /// metadata log from before the promotion.
+    fn finish_promotion(&self, mirror: &MirrorImage, source_epoch: LeaderEpoch) -> Vec<AnyRecord> {
+        let source_epoch = source_epoch.max(self.image.mirror_source_epoch(&mirror.name));
+        let latest = source_epoch
+            .min(SOURCE_EPOCH_MAX)
+            .max(self.latest_epoch.unwrap_or(0));
+        let partitions = self.image.partitions_of_mirror(&mirror.name);
+        let mut records = AnyRecord::from_base(partitions.filter_map(|(_, of)| {
+            let record = self
+                .image
+                .partition(of)?
+                .led_in(of, latest.saturating_add(1));
+            Some(MetadataRecord::Partition(record))
+        }));
+        records.push(successor(mirror, |it| it.phase = MirrorPhase::Promoted));
+        records
+    }
+}

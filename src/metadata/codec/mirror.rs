@@ -1,0 +1,265 @@
+//! The bytes of the records for mirrors.
+
+use std::sync::Arc;
+
+use super::{Reader, RecordError, Writer};
+use crate::metadata::{MirrorImage, MirrorRecord, MirroredTopic};
+use crate::protocol::MirrorSpec;
+use crate::types::{MirrorPhase, MirrorStop, TopicIdPartition};
+
+const MIRROR: u64 = 23;
+const REMOVE_MIRROR: u64 = 24;
+const TOPIC: u64 = 25;
+const STOP: u64 = 26;
+const SOURCE_EPOCH: u64 = 27;
+const ACL: u64 = 28;
+
+pub(super) const FIRST_KIND: u64 = MIRROR;
+pub(super) const LAST_KIND: u64 = ACL;
+
+impl Writer {
+    pub(super) fn mirror_record(&mut self, record: &MirrorRecord) {
+        match record {
+            MirrorRecord::Mirror(mirror) => {
+                self.kind(MIRROR);
+                self.string(&mirror.name);
+                self.unsigned(mirror.epoch);
+                self.unsigned(mirror.phase as u64);
+                self.string(&mirror.source_cluster_id);
+                self.mirror_spec(&mirror.spec);
+                self.signed(mirror.gaps_accepted_at);
+                self.optional_unsigned(mirror.verified_end_sum);
+                self.unsigned(mirror.is_restored.into());
+            }
+            MirrorRecord::Remove(name) => {
+                self.kind(REMOVE_MIRROR);
+                self.string(name);
+            }
+            MirrorRecord::Topic(topic_id, topic) => {
+                self.kind(TOPIC);
+                self.id(&topic_id.0);
+                self.string(&topic.mirror);
+                self.id(&topic.source_topic_id.0);
+                self.signed(topic.created_at);
+                self.unsigned(topic.stops.len() as u64);
+                for (&partition, &stop) in &topic.stops {
+                    self.signed(partition.into());
+                    self.unsigned(stop as u64);
+                }
+            }
+            MirrorRecord::Stop(of, stop) => {
+                self.kind(STOP);
+                self.id(&of.topic_id.0);
+                self.signed(of.partition.into());
+                self.unsigned(*stop as u64);
+            }
+            MirrorRecord::SourceEpoch(name, epoch) => {
+                self.kind(SOURCE_EPOCH);
+                self.string(name);
+                self.signed(i64::from(*epoch));
+            }
+            MirrorRecord::Acl {
+                mirror,
+                acl,
+                is_copied,
+            } => {
+                self.acl(ACL, acl);
+                self.string(mirror);
+                self.unsigned(u64::from(*is_copied));
+            }
+        }
+    }
+
+    fn mirror_spec(&mut self, spec: &MirrorSpec) {
+        self.string(&spec.bootstrap_servers);
+        self.string(&spec.topics);
+        self.optional_string(spec.groups.as_deref());
+        self.optional_string(spec.source_config.as_deref());
+        self.optional_unsigned(spec.rate_limit);
+        self.optional_unsigned(spec.sync_interval_ms);
+        self.signed(spec.replication_factor.unwrap_or(-1).into());
+        self.unsigned(spec.configs.len() as u64);
+        for (key, value) in &spec.configs {
+            self.string(key);
+            self.string(value);
+        }
+        self.unsigned(spec.copies_acls.into());
+    }
+
+    fn optional_unsigned(&mut self, value: Option<u64>) {
+        self.unsigned(value.is_some().into());
+        if let Some(value) = value {
+            self.unsigned(value);
+        }
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn mirror_record(&mut self, kind: u64) -> Result<MirrorRecord, RecordError> {
+        Ok(match kind {
+            MIRROR => MirrorRecord::Mirror(Arc::new(MirrorImage {
+                name: self.string()?,
+                epoch: self.unsigned()?,
+                phase: self.mirror_phase()?,
+                source_cluster_id: self.string()?.to_string(),
+                spec: self.mirror_spec()?,
+                gaps_accepted_at: self.signed("gaps_accepted_at")?,
+                verified_end_sum: self.optional_unsigned("verified_end_sum")?,
+                is_restored: self.boolean("is_restored")?,
+            })),
+            REMOVE_MIRROR => MirrorRecord::Remove(self.string()?),
+            TOPIC => MirrorRecord::Topic(self.topic_id()?, self.mirrored_topic()?),
+            STOP => {
+                let of = TopicIdPartition {
+                    topic_id: self.topic_id()?,
+                    partition: self.signed("partition")?,
+                };
+                MirrorRecord::Stop(of, self.mirror_stop()?)
+            }
+            SOURCE_EPOCH => MirrorRecord::SourceEpoch(self.string()?, self.signed("epoch")?),
+            ACL => MirrorRecord::Acl {
+                acl: self.acl()?,
+                mirror: self.string()?,
+                is_copied: self.boolean("is_copied")?,
+            },
+            _ => return Err(RecordError::UnknownType(kind)),
+        })
+    }
+
+    fn mirror_spec(&mut self) -> Result<MirrorSpec, RecordError> {
+        Ok(MirrorSpec {
+            bootstrap_servers: self.string()?.to_string(),
+            topics: self.string()?.to_string(),
+            groups: self.optional_string()?.map(|it| it.to_string()),
+            source_config: self.optional_string()?.map(|it| it.to_string()),
+            rate_limit: self.optional_unsigned("rate_limit")?,
+            sync_interval_ms: self.optional_unsigned("sync_interval_ms")?,
+            replication_factor: match self.signed::<i16>("replication_factor")? {
+                -1 => None,
+                factor => Some(factor),
+            },
+            configs: (0..self.count()?)
+                .map(|_| Ok((self.string()?.to_string(), self.string()?.to_string())))
+                .collect::<Result<_, RecordError>>()?,
+            copies_acls: self.boolean("copies_acls")?,
+        })
+    }
+
+    fn mirrored_topic(&mut self) -> Result<MirroredTopic, RecordError> {
+        Ok(MirroredTopic {
+            mirror: self.string()?,
+            source_topic_id: self.topic_id()?,
+            created_at: self.signed("created_at")?,
+            stops: (0..self.count()?)
+                .map(|_| Ok((self.signed("partition")?, self.mirror_stop()?)))
+                .collect::<Result<_, RecordError>>()?,
+        })
+    }
+
+    fn mirror_phase(&mut self) -> Result<MirrorPhase, RecordError> {
+        match self.unsigned()? {
+            0 => Ok(MirrorPhase::Running),
+            1 => Ok(MirrorPhase::Paused),
+            2 => Ok(MirrorPhase::Promoting),
+            3 => Ok(MirrorPhase::Promoted),
+            _ => Err(RecordError::Invalid("phase")),
+        }
+    }
+
+    fn mirror_stop(&mut self) -> Result<MirrorStop, RecordError> {
+        let number = self.unsigned()?;
+        let found = MirrorStop::ALL.into_iter().find(|it| *it as u64 == number);
+        found.ok_or(RecordError::Invalid("stop"))
+    }
+
+    fn optional_unsigned(&mut self, field: &'static str) -> Result<Option<u64>, RecordError> {
+        self.boolean(field)?.then(|| self.unsigned()).transpose()
+    }
+
+    fn boolean(&mut self, field: &'static str) -> Result<bool, RecordError> {
+        match self.unsigned()? {
+            0 => Ok(false),
+            1 => Ok(true),
+            _ => Err(RecordError::Invalid(field)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::AnyRecord;
+    use crate::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+    use crate::types::TopicId;
+
+    fn check(record: MirrorRecord, parts: &[&[u8]]) {
+        let (record, bytes) = (AnyRecord::Mirror(record), parts.concat());
+        assert_eq!(record.encode(), bytes);
+        assert_eq!(AnyRecord::decode(&bytes), Ok(record));
+        assert!((0..bytes.len()).all(|size| AnyRecord::decode(&bytes[..size]).is_err()));
+    }
+
+    #[test]
+    fn mirror_records_have_golden_bytes() {
+        let mirror = MirrorImage {
+            name: "m".into(),
+            epoch: 9,
+            phase: MirrorPhase::Promoting,
+            source_cluster_id: "c".into(),
+            spec: MirrorSpec {
+                source_config: Some("/p".into()),
+                rate_limit: Some(5),
+                replication_factor: Some(3),
+                configs: [("k".into(), "v".into())].into(),
+                copies_acls: true,
+                ..MirrorSpec::new("h:1", "t")
+            },
+            gaps_accepted_at: 4,
+            verified_end_sum: Some(7),
+            is_restored: false,
+        };
+        let spec = b"\x03h:1\x01t\x00\x03/p\x01\x05\x00\x06\x01\x01k\x01v\x01";
+        let head = [1, 23, 0, 1, b'm', 9, 2, 1, b'c'];
+        check(
+            MirrorRecord::Mirror(mirror.into()),
+            &[&head, spec, &[8, 1, 7, 0]],
+        );
+        check(MirrorRecord::Remove("m".into()), &[&[1, 24, 0, 1, b'm']]);
+        let of = TopicIdPartition {
+            topic_id: TopicId([7; 16]),
+            partition: 1,
+        };
+        let topic = MirroredTopic {
+            mirror: "m".into(),
+            source_topic_id: TopicId([8; 16]),
+            created_at: 3,
+            stops: [(1, MirrorStop::RecordsExpired)].into(),
+        };
+        let topic = MirrorRecord::Topic(of.topic_id, topic);
+        check(
+            topic,
+            &[&[1, 25, 0], &[7; 16], b"\x01m", &[8; 16], &[6, 1, 2, 4]],
+        );
+        let stop = MirrorRecord::Stop(of, MirrorStop::OldFormat);
+        check(stop, &[&[1, 26, 0], &[7; 16], &[2, 6]]);
+        let epoch = MirrorRecord::SourceEpoch("m".into(), 5);
+        check(epoch, &[&[1, 27, 0, 1, b'm', 10]]);
+        let acl = MirrorRecord::Acl {
+            mirror: "m".into(),
+            acl: Acl {
+                resource_type: ResourceType::Topic,
+                pattern_type: PatternType::Literal,
+                name: "t".into(),
+                principal: "U:a".into(),
+                host: "*".into(),
+                operation: AclOperation::Read,
+                permission: Permission::Allow,
+            },
+            is_copied: true,
+        };
+        check(
+            acl,
+            &[&[1, 28, 0, 2, 3], b"\x01t\x03U:a\x01*\x03\x03\x01m\x01"],
+        );
+    }
+}

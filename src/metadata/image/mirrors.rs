@@ -1,0 +1,149 @@
+//! The part of the image that describes mirrors.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::{ApplyError, MetadataImage, TopicImage};
+use crate::metadata::{ConfigResource, MetadataDelta, MirrorImage, MirrorRecord, MirroredTopic};
+use crate::security::acl::Acl;
+use crate::types::{LeaderEpoch, MirrorPhase, TopicId, TopicIdPartition};
+
+/// **Invariant:** every entry of `topics` belongs to an existing topic and an unpromoted mirror.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Mirrors {
+    by_name: Arc<BTreeMap<Arc<str>, Arc<MirrorImage>>>,
+    pub(super) topics: Arc<BTreeMap<TopicId, MirroredTopic>>,
+    source_epochs: Arc<BTreeMap<Arc<str>, LeaderEpoch>>,
+    acls: Arc<BTreeSet<(Arc<str>, Acl)>>,
+}
+
+impl Mirrors {
+    /// Returns the fewest records that replay into this state.
+    pub(super) fn records(&self) -> impl Iterator<Item = MirrorRecord> {
+        let mirrors = self.by_name.values().cloned().map(MirrorRecord::Mirror);
+        let topics = (self.topics.iter()).map(|(id, it)| MirrorRecord::Topic(*id, it.clone()));
+        let epochs = (self.source_epochs.iter())
+            .map(|(name, epoch)| MirrorRecord::SourceEpoch(Arc::clone(name), *epoch));
+        let acls = self.acls.iter().map(|(mirror, acl)| MirrorRecord::Acl {
+            mirror: Arc::clone(mirror),
+            acl: acl.clone(),
+            is_copied: true,
+        });
+        mirrors.chain(topics).chain(epochs).chain(acls)
+    }
+}
+
+impl MetadataImage {
+    /// Returns all mirrors, by name.
+    pub(crate) fn mirrors(&self) -> impl ExactSizeIterator<Item = &MirrorImage> {
+        self.mirrors.by_name.values().map(|it| &**it)
+    }
+
+    pub(crate) fn mirror(&self, name: &str) -> Option<&MirrorImage> {
+        self.mirrors.by_name.get(name).map(|it| &**it)
+    }
+
+    /// Returns `None` for a writable topic, including a promoted one.
+    pub(crate) fn mirrored_topic(&self, topic_id: TopicId) -> Option<&MirroredTopic> {
+        self.mirrors.topics.get(&topic_id)
+    }
+
+    pub(crate) fn mirrored_topics(&self) -> impl Iterator<Item = (TopicId, &MirroredTopic)> {
+        self.mirrors.topics.iter().map(|(id, topic)| (*id, topic))
+    }
+
+    /// Returns a mirror's topics in the order of their IDs.
+    pub(crate) fn topics_of_mirror(
+        &self,
+        name: &str,
+    ) -> impl Iterator<Item = (&TopicImage, &MirroredTopic)> {
+        let own = (self.mirrored_topics()).filter(move |(_, it)| &*it.mirror == name);
+        own.map(|(topic_id, mirrored)| (&*self.topics[&topic_id], mirrored))
+    }
+
+    /// Returns a mirror's partitions in order, each with its topic's name.
+    pub(crate) fn partitions_of_mirror(
+        &self,
+        name: &str,
+    ) -> impl Iterator<Item = (&Arc<str>, TopicIdPartition)> {
+        self.topics_of_mirror(name).flat_map(|(topic, _)| {
+            (0..).take(topic.partitions.len()).map(move |partition| {
+                let of = TopicIdPartition {
+                    topic_id: topic.topic_id,
+                    partition,
+                };
+                (&topic.name, of)
+            })
+        })
+    }
+
+    /// Returns the highest leader epoch that a mirror has recorded of its source, or -1.
+    pub(crate) fn mirror_source_epoch(&self, name: &str) -> LeaderEpoch {
+        self.mirrors.source_epochs.get(name).copied().unwrap_or(-1)
+    }
+
+    /// Returns the ACLs that a mirror has created.
+    pub(crate) fn acls_of_mirror(&self, name: &str) -> impl Iterator<Item = &Acl> {
+        let own = (self.mirrors.acls.iter()).filter(move |(mirror, _)| &**mirror == name);
+        own.map(|(_, acl)| acl)
+    }
+
+    pub(super) fn apply_mirror(
+        &mut self,
+        record: &MirrorRecord,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ApplyError> {
+        let state = &mut self.mirrors;
+        match record {
+            MirrorRecord::Mirror(mirror) => {
+                Arc::make_mut(&mut state.by_name).insert(mirror.name.clone(), mirror.clone());
+                if mirror.phase == MirrorPhase::Promoted {
+                    self.release_mirror(&mirror.name, delta);
+                }
+            }
+            MirrorRecord::Remove(name) => {
+                Arc::make_mut(&mut state.by_name).remove(name);
+                self.release_mirror(name, delta);
+            }
+            MirrorRecord::Topic(topic_id, mirrored) => {
+                let topic = self.topics.get(topic_id);
+                let name = &topic.ok_or(ApplyError::UnknownTopic(*topic_id))?.name;
+                let topics = Arc::make_mut(&mut state.topics);
+                if topics.insert(*topic_id, mirrored.clone()).is_none() {
+                    let resource = ConfigResource::topic(Arc::clone(name));
+                    delta.configs_changed.insert(resource);
+                }
+            }
+            MirrorRecord::Stop(of, stop) => {
+                let topic = Arc::make_mut(&mut state.topics).get_mut(&of.topic_id);
+                let topic = topic.ok_or(ApplyError::UnknownTopic(of.topic_id))?;
+                topic.stops.insert(of.partition, *stop);
+            }
+            MirrorRecord::SourceEpoch(name, epoch) => {
+                Arc::make_mut(&mut state.source_epochs).insert(Arc::clone(name), *epoch);
+            }
+            MirrorRecord::Acl {
+                mirror,
+                acl,
+                is_copied,
+            } => {
+                let entry = (Arc::clone(mirror), acl.clone());
+                if *is_copied {
+                    Arc::make_mut(&mut state.acls).insert(entry);
+                } else {
+                    Arc::make_mut(&mut state.acls).remove(&entry);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn release_mirror(&mut self, name: &str, delta: &mut MetadataDelta) {
+        let topics = self.topics_of_mirror(name);
+        let resources = topics.map(|(topic, _)| ConfigResource::topic(Arc::clone(&topic.name)));
+        delta.configs_changed.extend(resources);
+        Arc::make_mut(&mut self.mirrors.topics).retain(|_, topic| &*topic.mirror != name);
+        Arc::make_mut(&mut self.mirrors.source_epochs).remove(name);
+        Arc::make_mut(&mut self.mirrors.acls).retain(|(mirror, _)| &**mirror != name);
+    }
+}

@@ -1,0 +1,79 @@
+//! Mirrors and their topics, as the metadata log stores them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use regex_lite::Regex;
+
+use super::topic_name::{CLUSTER_METADATA_TOPIC, is_internal_topic};
+use crate::config::regex::{Dialect, Pattern, PatternError};
+use crate::protocol::mirror::MirrorSpec;
+use crate::security::acl::Acl;
+use crate::types::{
+    LeaderEpoch, MirrorPhase, MirrorStop, PartitionIndex, Timestamp, TopicId, TopicIdPartition,
+};
+
+/// The bytes of a compiled pattern, which may list a thousand names.
+const COMPILED_SIZE_MAX: usize = 2 << 20;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct MirrorImage {
+    pub(crate) name: Arc<str>,
+    /// Rises with every change of this value, and fences requests that rest on an earlier one.
+    pub(crate) epoch: u64,
+    pub(crate) phase: MirrorPhase,
+    pub(crate) source_cluster_id: String,
+    pub(crate) spec: MirrorSpec,
+    /// The time of the latest `resume --accept-gaps`, or 0.
+    pub(crate) gaps_accepted_at: Timestamp,
+    /// The wrapping sum of the source's end offsets when a promotion began, unless it is forced.
+    pub(crate) verified_end_sum: Option<u64>,
+    /// It was paused because the metadata may be a backup from before its promotion.
+    pub(crate) is_restored: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct MirroredTopic {
+    pub(crate) mirror: Arc<str>,
+    /// Zero if the source has no topic IDs.
+    pub(crate) source_topic_id: TopicId,
+    pub(crate) created_at: Timestamp,
+    pub(crate) stops: BTreeMap<PartitionIndex, MirrorStop>,
+}
+
+impl MirroredTopic {
+    /// Returns whether the source's topic of this name is still the one that was copied.
+    pub(crate) fn is_copy_of(&self, source_topic_id: TopicId) -> bool {
+        self.source_topic_id == TopicId::ZERO || self.source_topic_id == source_topic_id
+    }
+}
+
+/// All of them need release 0.4.0 to be finalized.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum MirrorRecord {
+    /// Creates or replaces a mirror. A promoted one releases its topics and ACLs.
+    Mirror(Arc<MirrorImage>),
+    Remove(Arc<str>),
+    /// Makes a topic a mirrored one, or replaces its state.
+    Topic(TopicId, MirroredTopic),
+    Stop(TopicIdPartition, MirrorStop),
+    /// The highest leader epoch that a mirror has seen at its source.
+    SourceEpoch(Arc<str>, LeaderEpoch),
+    /// Whether a mirror has created an ACL, and so removes it when the source does.
+    Acl {
+        mirror: Arc<str>,
+        acl: Acl,
+        is_copied: bool,
+    },
+}
+
+/// Compiles a mirror's pattern for topics or groups.
+pub(crate) fn mirror_pattern(regex: &str) -> Result<Regex, PatternError> {
+    let pattern = Pattern::parse(regex, Dialect::Re2)?;
+    pattern.with_compiled_size_max(COMPILED_SIZE_MAX).whole()
+}
+
+/// Returns false for the topics that hold a cluster's own state.
+pub(crate) fn can_be_mirrored(topic: &str) -> bool {
+    !is_internal_topic(topic) && !matches!(topic, CLUSTER_METADATA_TOPIC | "__remote_log_metadata")
+}

@@ -1,0 +1,189 @@
+//! Ringlog's tagged field for mirrors. Its values are JSON, and unknown fields are ignored.
+//!
+//! ListPartitionReassignments carries a query, and AlterPartitionReassignments an update. Kafka and
+//! older releases skip the field, so their responses lack it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::types::{CopyStatus, Offset, PartitionIndex, TopicIdPartition};
+
+const TAG: i32 = 10_101;
+
+pub(crate) fn to_tags(value: &impl Serialize) -> BTreeMap<i32, Bytes> {
+    let json = serde_json::to_vec(value).expect("all map keys are strings");
+    BTreeMap::from([(TAG, json.into())])
+}
+
+/// Returns `None` if the field is absent.
+pub(crate) fn from_tags<T: DeserializeOwned>(
+    tags: &BTreeMap<i32, Bytes>,
+) -> Option<serde_json::Result<T>> {
+    Some(serde_json::from_slice(tags.get(&TAG)?))
+}
+
+/// What a mirror copies, and from where.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MirrorSpec {
+    /// The source's `HOST:PORT` addresses, separated by commas.
+    pub bootstrap_servers: String,
+    /// A regular expression in RE2's syntax that must match a topic's whole name.
+    pub topics: String,
+    /// The same for the groups whose offsets follow. `None` selects all.
+    pub groups: Option<String>,
+    /// The absolute path, on every broker, of a file with the source's client properties.
+    pub source_config: Option<String>,
+    /// Bytes per second for the whole cluster.
+    pub rate_limit: Option<u64>,
+    /// The pause between two reads of the source's topics and groups. `None` is 2 s.
+    pub sync_interval_ms: Option<u64>,
+    /// Of the topics that the mirror creates. `None` is the source's, up to the number of brokers
+    /// and at least `default.replication.factor`.
+    pub replication_factor: Option<i16>,
+    /// Topic settings that replace or add to the source's, except for `cleanup.policy` and
+    /// `delete.retention.ms`.
+    pub configs: BTreeMap<String, String>,
+    /// Also copy the ACLs of the mirrored topics, of groups and of transactional IDs.
+    pub copies_acls: bool,
+}
+
+impl MirrorSpec {
+    pub fn new(bootstrap_servers: impl Into<String>, topics: impl Into<String>) -> MirrorSpec {
+        MirrorSpec {
+            bootstrap_servers: bootstrap_servers.into(),
+            topics: topics.into(),
+            ..MirrorSpec::default()
+        }
+    }
+}
+
+/// A mirror and its progress.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MirrorView {
+    pub name: String,
+    /// `running`, `paused`, `promoting` or `promoted`.
+    pub phase: String,
+    pub spec: MirrorSpec,
+    pub source_cluster_id: String,
+    /// By topic and number. A promoted mirror has none.
+    pub partitions: Vec<MirrorPartitionView>,
+    /// The time since all groups' offsets were copied, if the supervising broker has done so.
+    pub offsets_age_ms: Option<u64>,
+    /// Up to 100 groups that have offsets of mirrored topics, and members at the source.
+    pub active_source_groups: Vec<String>,
+    /// Up to 100 groups whose offsets do not follow, because they are in use here.
+    pub active_local_groups: Vec<String>,
+    /// Up to 100 messages about what cannot be copied, or what a promotion waits for.
+    pub problems: Vec<String>,
+    /// The source was written after the promotion began, so only a forced one can finish it.
+    pub needs_force: bool,
+}
+
+/// A mirrored partition, as its leader reports it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct MirrorPartitionView {
+    pub topic: String,
+    pub partition: PartitionIndex,
+    /// `starting`, `copying`, `paused`, `retrying`, `stopped`, `sealing`, `sealed`, or `unknown` if
+    /// no leader has reported.
+    pub state: String,
+    /// Why it is `retrying` or `stopped`.
+    pub reason: Option<String>,
+    /// What to do about a stop.
+    pub remedy: Option<String>,
+    /// The high watermark here.
+    pub end_offset: Option<Offset>,
+    /// The source's high watermark when the leader last saw it.
+    pub source_end_offset: Option<Offset>,
+    /// The difference between the two, which includes gaps and markers.
+    pub lag_records: Option<u64>,
+    /// The time since the copy last had all of the source's records.
+    pub lag_ms: Option<u64>,
+    /// The transactions that a promotion would abort.
+    pub open_transaction_count: usize,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum MirrorQuery {
+    /// Returns a [`MirrorView`] of each mirror.
+    Describe,
+    /// Returns a [`MirrorOrigin`] for each mirror that is not promoted.
+    Origins,
+    /// Between brokers: returns a [`BrokerReport`].
+    Report,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum MirrorUpdate {
+    /// Returns `null`.
+    Command(MirrorCommand),
+    /// Between brokers: returns the groups that are in use, and so were left unchanged.
+    Offsets(MirroredCommit),
+}
+
+/// Every command can be repeated.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct MirrorCommand {
+    pub(crate) name: String,
+    pub(crate) action: MirrorAction,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum MirrorAction {
+    Create(MirrorSpec),
+    Pause,
+    Resume { accepts_gaps: bool },
+    Promote { is_forced: bool },
+    Delete,
+}
+
+/// Offsets of groups that the receiver coordinates.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct MirroredCommit {
+    pub(crate) mirror_epoch: u64,
+    pub(crate) groups: BTreeMap<String, Vec<MirroredOffset>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct MirroredOffset {
+    pub(crate) partition: TopicIdPartition,
+    pub(crate) offset: Offset,
+    pub(crate) metadata: String,
+}
+
+/// What a cluster copies from another, which must not copy it back.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct MirrorOrigin {
+    pub(crate) cluster_id: String,
+    pub(crate) pattern: String,
+    pub(crate) topics: BTreeSet<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct BrokerReport {
+    pub(crate) partitions: Vec<(TopicIdPartition, CopyStatus)>,
+    /// By name, for the mirrors that the broker supervises.
+    pub(crate) mirrors: BTreeMap<String, SupervisorReport>,
+}
+
+/// See [`MirrorView`] for the fields.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct SupervisorReport {
+    pub(crate) mirror_epoch: u64,
+    pub(crate) offsets_age_ms: Option<u64>,
+    pub(crate) active_source_groups: Vec<String>,
+    pub(crate) active_local_groups: Vec<String>,
+    pub(crate) problems: Vec<String>,
+    pub(crate) needs_force: bool,
+}

@@ -1,0 +1,102 @@
+//! Ringlog's [tagged field](crate::protocol::mirror) for mirrors.
+//!
+//! A query needs DESCRIBE on the cluster, and a command ALTER. Those between brokers need
+//! CLUSTER_ACTION instead.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde_json::json;
+
+use super::cluster_access::{Rejection, code_of};
+use crate::controller::MirrorRejection;
+use crate::protocol::messages::{
+    AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse,
+};
+use crate::protocol::mirror::{MirrorAction, MirrorCommand, MirrorQuery, MirrorUpdate, to_tags};
+use crate::server::authorization::{AclOperation, Resource};
+use crate::server::dispatch::{Call, ReplyFuture};
+use crate::types::Release;
+
+type Tags = BTreeMap<i32, Bytes>;
+
+impl From<MirrorRejection> for Rejection {
+    fn from(rejection: MirrorRejection) -> Rejection {
+        Rejection::new(rejection.code.code(), rejection.message)
+    }
+}
+
+fn malformed() -> Rejection {
+    Rejection::invalid("The request about mirrors is malformed, or from a later release.")
+}
+
+pub(super) fn query(call: Call, query: Option<MirrorQuery>) -> ReplyFuture {
+    Box::pin(async move {
+        let response = ListPartitionReassignmentsResponse::default().with_error_message(None);
+        call.finish(&match serve_query(&call, query).await {
+            Ok(tags) => response.with_unknown_tagged_fields(tags),
+            Err(it) => response
+                .with_error_code(call.counted(it.code))
+                .with_error_message(it.message),
+        })
+    })
+}
+
+pub(super) fn update(call: Call, update: Option<MirrorUpdate>) -> ReplyFuture {
+    Box::pin(async move {
+        let response = AlterPartitionReassignmentsResponse::default().with_error_message(None);
+        call.finish(&match serve_update(&call, update).await {
+            Ok(tags) => response.with_unknown_tagged_fields(tags),
+            Err(it) => response
+                .with_error_code(call.counted(it.code))
+                .with_error_message(it.message),
+        })
+    })
+}
+
+async fn serve_query(call: &Call, query: Option<MirrorQuery>) -> Result<Tags, Rejection> {
+    let (shard, query) = (&call.node.shard, query.ok_or_else(malformed)?);
+    call.authorize_on_cluster(match query {
+        MirrorQuery::Describe | MirrorQuery::Origins => AclOperation::Describe,
+        MirrorQuery::Report => AclOperation::ClusterAction,
+    })?;
+    Ok(match query {
+        MirrorQuery::Describe => to_tags(&shard.describe_mirrors().await),
+        MirrorQuery::Origins => to_tags(&shard.mirror_origins()),
+        MirrorQuery::Report => to_tags(&shard.mirror_report().await),
+    })
+}
+
+async fn serve_update(call: &Call, update: Option<MirrorUpdate>) -> Result<Tags, Rejection> {
+    match update.ok_or_else(malformed)? {
+        MirrorUpdate::Offsets(commit) => {
+            call.authorize_on_cluster(AclOperation::ClusterAction)?;
+            Ok(to_tags(
+                &call.node.shard.commit_mirrored_offsets(commit).await?,
+            ))
+        }
+        MirrorUpdate::Command(command) => {
+            let outcome = execute(call, &command).await;
+            call.audit_change(Resource::Cluster, code_of(&outcome), || {
+                match &command.action {
+                    // Rejected options have no size limit.
+                    MirrorAction::Create(_) if outcome.is_err() => json!({ "action": "Create" }),
+                    action => {
+                        json!({ "mirror": format!("{:.249}", command.name), "action": action })
+                    }
+                }
+            });
+            outcome.map(|()| to_tags(&()))
+        }
+    }
+}
+
+async fn execute(call: &Call, command: &MirrorCommand) -> Result<(), Rejection> {
+    call.authorize_on_cluster(AclOperation::Alter)?;
+    call.require_finalized(Release::V0_4, "A mirror")?;
+    Ok(call
+        .node
+        .shard
+        .command_mirror(&call.node.cluster_id, command)
+        .await?)
+}

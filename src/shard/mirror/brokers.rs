@@ -1,0 +1,127 @@
+//! Calls about mirrors to this cluster's brokers, including this one.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::source::call;
+use crate::client::Connection;
+use crate::controller::MirrorRejection;
+use crate::protocol::messages::{
+    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
+};
+use crate::protocol::mirror::{
+    BrokerReport, MirrorQuery, MirrorUpdate, MirroredCommit, SupervisorReport, from_tags, to_tags,
+};
+use crate::shard::broker_connection::BrokerCallError;
+use crate::shard::core::Shard;
+use crate::shard::message::{Command, Reply};
+use crate::types::{CopyStatus, KafkaErrorCode, NodeId, TopicIdPartition};
+
+const REPORT_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// What the current leaders and supervisors report. A broker that does not respond adds nothing.
+#[derive(Default)]
+pub(super) struct Reports {
+    pub(super) partitions: BTreeMap<TopicIdPartition, CopyStatus>,
+    pub(super) mirrors: BTreeMap<String, SupervisorReport>,
+}
+
+impl Shard {
+    /// Returns what all shards of this broker report.
+    pub(crate) async fn mirror_report(&self) -> BrokerReport {
+        let mut all = BrokerReport::default();
+        for reply in self.core.ask_all(|| Command::MirrorReport) {
+            if let Some(Reply::MirrorReport(report)) = reply.await {
+                all.partitions.extend(report.partitions);
+                all.mirrors.extend(report.mirrors);
+            }
+        }
+        all
+    }
+
+    pub(super) async fn gather_mirror_reports(&self) -> Reports {
+        let before = self.image();
+        let nodes = before
+            .brokers()
+            .map(|it| it.node_id)
+            .filter(|it| before.is_unfenced(*it));
+        let calls = nodes.map(|node| {
+            let shard = self.clone();
+            self.core.reactor.spawn(async move {
+                let report = shard
+                    .core
+                    .reactor
+                    .timeout(REPORT_TIME_MAX, shard.report_of(node));
+                (node, report.await.flatten().unwrap_or_default())
+            })
+        });
+        let mut all = Reports::default();
+        for task in calls.collect::<Vec<_>>() {
+            let (node, mut report) = task.await;
+            let image = self.image();
+            report
+                .partitions
+                .retain(|(of, _)| image.partition(*of).is_some_and(|it| it.leader == node));
+            report.mirrors.retain(|name, report| {
+                image
+                    .mirror(name)
+                    .is_some_and(|it| it.epoch == report.mirror_epoch)
+            });
+            all.partitions.extend(report.partitions);
+            all.mirrors.extend(report.mirrors);
+        }
+        all
+    }
+
+    async fn report_of(&self, node: NodeId) -> Option<BrokerReport> {
+        if node == self.core.config.node_id {
+            return Some(self.mirror_report().await);
+        }
+        let request = ListPartitionReassignmentsRequest::default()
+            .with_topics(Some(Vec::new()))
+            .with_unknown_tagged_fields(to_tags(&MirrorQuery::Report));
+        let connection = self.mirror_link(node).await.ok()?;
+        let response = call(&connection, 0, &request).await.ok()?;
+        from_tags(&response.unknown_tagged_fields)?.ok()
+    }
+
+    /// Calls [`Shard::commit_mirrored_offsets`] on a broker.
+    pub(super) async fn commit_mirrored_at(
+        &self,
+        node: NodeId,
+        commit: MirroredCommit,
+    ) -> Result<Vec<String>, MirrorRejection> {
+        if node == self.core.config.node_id {
+            return self.commit_mirrored_offsets(commit).await;
+        }
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_unknown_tagged_fields(to_tags(&MirrorUpdate::Offsets(commit)));
+        let connection = self
+            .mirror_link(node)
+            .await
+            .map_err(MirrorRejection::not_ready)?;
+        let response = call(&connection, 0, &request)
+            .await
+            .map_err(MirrorRejection::not_ready)?;
+        let active = from_tags(&response.unknown_tagged_fields).and_then(Result::ok);
+        active.ok_or_else(|| {
+            let code = KafkaErrorCode::from_code(response.error_code);
+            response
+                .error_message
+                .map_or(code.into(), |it| MirrorRejection::new(code, it))
+        })
+    }
+
+    async fn mirror_link(&self, node: NodeId) -> Result<Connection, BrokerCallError> {
+        let (core, links) = (&self.core, &self.core.supervisor.links);
+        links.borrow_mut().retain(|&node, link| {
+            link.ended().is_none() && core.broker_epoch_of(node) == Some(link.features_epoch())
+        });
+        if let Some(link) = links.borrow().get(&node) {
+            return Ok(link.clone());
+        }
+        let link = core.connect_to_broker(node).await?;
+        links.borrow_mut().insert(node, link.clone());
+        Ok(link)
+    }
+}

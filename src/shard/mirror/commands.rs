@@ -1,0 +1,193 @@
+//! Serves an operator's commands on any shard, and sends changes to the controller.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::round::{Followed, Round};
+use super::source::{Source, SourceError};
+use super::topics::check_loop;
+use crate::controller::{
+    ClusterReply, ClusterRequest, MirrorChange, MirrorRejection, MirrorRequest, MirrorStep,
+    check_mirror_spec,
+};
+use crate::metadata::{MirrorImage, mirror_pattern};
+use crate::protocol::mirror::{MirrorAction, MirrorCommand, MirrorSpec};
+use crate::shard::core::{Core, Shard};
+use crate::types::{KafkaErrorCode, MirrorPhase, MirrorStop, TopicIdPartition};
+
+/// How long a command may check the source. Clients wait 30 s by default.
+const CHECK_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// How long a command spends on work that it can do without.
+const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(3);
+
+impl Core {
+    /// Stores that a partition is no longer copied. Returns false if the caller must try again.
+    pub(super) async fn stop_mirroring(
+        self: &Rc<Core>,
+        of: TopicIdPartition,
+        stop: MirrorStop,
+    ) -> bool {
+        let image = self.image();
+        let mirrored = image.mirrored_topic(of.topic_id);
+        let Some(mirror) = mirrored.and_then(|it| image.mirror(&it.mirror)) else {
+            return false;
+        };
+        self.submit_mirror_step(mirror, MirrorStep::Stop(of, stop))
+            .await
+            .is_ok()
+    }
+
+    pub(super) async fn submit_mirror_step(
+        self: &Rc<Core>,
+        mirror: &MirrorImage,
+        step: MirrorStep,
+    ) -> Result<(), MirrorRejection> {
+        self.change_mirror(&mirror.name, MirrorChange::Step(mirror.epoch, step))
+            .await
+    }
+
+    pub(super) async fn change_mirror(
+        self: &Rc<Core>,
+        name: &str,
+        change: MirrorChange,
+    ) -> Result<(), MirrorRejection> {
+        let name = name.to_owned();
+        let request = ClusterRequest::Mirror(MirrorRequest { name, change });
+        let reply = self.control_cluster(request).await;
+        match reply.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?? {
+            ClusterReply::Done => Ok(()),
+            ClusterReply::Rejected { code, message } => Err(MirrorRejection::new(
+                KafkaErrorCode::from_code(code),
+                message,
+            )),
+            _ => Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR.into()),
+        }
+    }
+}
+
+impl Shard {
+    /// Returns after this node has applied the change. `cluster_id` is this cluster's.
+    pub(crate) async fn command_mirror(
+        &self,
+        cluster_id: &str,
+        MirrorCommand { name, action }: &MirrorCommand,
+    ) -> Result<(), MirrorRejection> {
+        let change = match *action {
+            MirrorAction::Create(ref spec) => {
+                return self.create_mirror(cluster_id, name, spec).await;
+            }
+            MirrorAction::Promote { is_forced } => {
+                self.core.change_mirror(name, MirrorChange::Barrier).await?;
+                return self.followed(cluster_id, name)?.promote(is_forced).await;
+            }
+            MirrorAction::Pause => MirrorChange::Pause,
+            MirrorAction::Resume { accepts_gaps } => MirrorChange::Resume {
+                gaps_accepted_at: accepts_gaps.then(|| self.core.reactor.wall_clock()),
+            },
+            MirrorAction::Delete => MirrorChange::Delete,
+        };
+        self.core.change_mirror(name, change).await
+    }
+
+    fn followed(&self, cluster_id: &str, name: &str) -> Result<Followed, MirrorRejection> {
+        let image = self.image();
+        let mirror = image.mirror(name).ok_or_else(MirrorRejection::not_found)?;
+        Followed::new(self, cluster_id, mirror)
+    }
+
+    async fn create_mirror(
+        &self,
+        cluster_id: &str,
+        name: &str,
+        spec: &MirrorSpec,
+    ) -> Result<(), MirrorRejection> {
+        check_mirror_spec(name, spec)?;
+        let reactor = &self.core.reactor;
+        let checked = reactor
+            .timeout(CHECK_TIME_MAX, self.check_source(cluster_id, spec))
+            .await;
+        let checked = checked.unwrap_or_else(|| Err(SourceError::TimedOut.into()));
+        let (source, topics) = checked.map_err(MirrorRejection::invalid)?;
+        let change = MirrorChange::Create {
+            spec: Box::new(spec.clone()),
+            source_cluster_id: source.cluster_id.clone(),
+            topics,
+        };
+        self.core.change_mirror(name, change).await?;
+        // A client that asks for a topic before the supervisor's first round could auto-create it.
+        let create_topics = async {
+            let followed = self.followed(cluster_id, name).ok()?;
+            let mut round = Round::begin(&followed, &source).await.ok()?;
+            let topics = round.describe_topics().await;
+            round.follow_metadata(&topics).await;
+            Some(())
+        };
+        reactor.timeout(OPTIONAL_TIME_MAX, create_topics).await;
+        Ok(())
+    }
+
+    /// Rejects loops, and returns the source with its topics that match.
+    async fn check_source(
+        &self,
+        cluster_id: &str,
+        spec: &MirrorSpec,
+    ) -> Result<(Source, Vec<String>), MirrorRejection> {
+        let source = Source::discover(&self.core, spec).await?;
+        if source.cluster_id == cluster_id {
+            return Err(MirrorRejection::invalid(format!(
+                "The source has this cluster's ID, {cluster_id}, so the mirror would be a loop. A \
+                 cluster cannot mirror itself, or another that was formatted with the same ID."
+            )));
+        }
+        let pattern = mirror_pattern(&spec.topics).map_err(MirrorRejection::invalid)?;
+        let (node, listing) = source.list(&pattern).await?;
+        let origins = source.origins(node, cluster_id).await?;
+        listing
+            .topics
+            .keys()
+            .try_for_each(|it| check_loop(&origins, it))?;
+        if origins.iter().any(|it| it.pattern == spec.topics) {
+            return Err(MirrorRejection::invalid(
+                "The source mirrors the same pattern from this cluster, so this would be a loop. \
+                 Promote or delete the source's mirror first.",
+            ));
+        }
+        Ok((source, listing.topics.into_keys().collect()))
+    }
+}
+
+impl Followed {
+    async fn promote(&self, is_forced: bool) -> Result<(), MirrorRejection> {
+        let (core, phase) = (&self.shard.core, self.mirror.phase);
+        if is_forced {
+            if phase == MirrorPhase::Running {
+                core.reactor
+                    .timeout(OPTIONAL_TIME_MAX, self.copy_offsets())
+                    .await;
+            }
+            return core
+                .change_mirror(&self.mirror.name, MirrorChange::ForcePromotion)
+                .await;
+        }
+        match phase {
+            MirrorPhase::Running => {
+                let verified = core
+                    .reactor
+                    .timeout(CHECK_TIME_MAX, self.verify_complete())
+                    .await;
+                self.submit(verified.ok_or(SourceError::TimedOut)??).await
+            }
+            MirrorPhase::Paused => Err(MirrorRejection::not_ready(
+                "the mirror is paused; run `mirror resume`, or `mirror promote --force`",
+            )),
+            MirrorPhase::Promoting | MirrorPhase::Promoted => Ok(()),
+        }
+    }
+
+    async fn copy_offsets(&self) -> Result<(), SourceError> {
+        let source = self.connect().await?;
+        Round::begin(self, &source).await?.follow_offsets().await;
+        Ok(())
+    }
+}

@@ -1,0 +1,28 @@
+//! Mirrors, which copy topics from another cluster with their offsets.
+//!
+//! Each leader copies its own partitions (`copy`). One broker's `supervisor` follows everything
+//! else in `round`s: `topics` with their `settings`, groups' `offsets`, and `acls`. It also
+//! finishes a `promotion`. Any broker serves an operator's `commands` and the `status`.
+//!
+//! # Non-obvious
+//! - The supervisor keeps no state that matters, and two may run for a moment. The controller and
+//!   the group coordinators reject what rests on an earlier epoch of the mirror.
+//! - The source returns settings and offsets by topic name. A topic's ID is therefore checked
+//!   after they are read.
+
+mod acls;
+mod brokers;
+mod commands;
+pub(super) mod copy;
+mod gauges;
+mod listing;
+mod offsets;
+mod promotion;
+pub(super) mod restore;
+mod round;
+mod settings;
+mod source;
+mod source_groups;
+mod status;
+pub(super) mod supervisor;
+mod topics;

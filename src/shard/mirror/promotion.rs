@@ -1,0 +1,130 @@
+//! The checks before a promotion begins, and before it makes the topics writable.
+//!
+//! Sealing cannot be undone, so the first check finds what it can while the mirror still runs. The
+//! second finds what the source accepted meanwhile; the topics then stay read-only until the
+//! operator forces the promotion.
+
+use std::collections::BTreeMap;
+
+use super::round::{Followed, Round};
+use super::source::SourceError;
+use super::status::partition_view;
+use crate::controller::{MirrorRejection, MirrorStep};
+use crate::types::{CopyState, CopyStatus, Offset, TopicIdPartition, TopicPartition};
+
+pub(super) type Statuses = BTreeMap<TopicPartition, (TopicIdPartition, CopyStatus)>;
+
+const WRITTEN_LATE: &str = "the source has changed since the promotion began, so records may be \
+    missing here; accept that with `mirror promote --force`, or delete the topics and the mirror \
+    here and start again";
+
+impl From<SourceError> for MirrorRejection {
+    fn from(error: SourceError) -> MirrorRejection {
+        MirrorRejection::not_ready(error)
+    }
+}
+
+fn sum(ends: &BTreeMap<TopicPartition, Offset>) -> u64 {
+    ends.values()
+        .fold(0, |sum, &end| sum.wrapping_add_signed(end))
+}
+
+impl Followed {
+    /// Returns the statuses of all partitions, or fails unless each is in `state`.
+    pub(super) async fn all_in(&self, state: CopyState) -> Result<Statuses, MirrorRejection> {
+        let mut reported = self.shard.gather_mirror_reports().await.partitions;
+        let (image, mut all) = (self.shard.image(), Statuses::new());
+        for (topic, of) in image.partitions_of_mirror(&self.mirror.name) {
+            let key = TopicPartition::new(&**topic, of.partition);
+            match reported.remove(&of) {
+                Some(status) if status.state == state => all.insert(key, (of, status)),
+                None => {
+                    return Err(MirrorRejection::not_ready(format!(
+                        "no leader reports {key}"
+                    )));
+                }
+                Some(status) => {
+                    let view = partition_view(&image, topic, of, Some(&status));
+                    let parts = [
+                        Some(format!("{key} is {}", view.state)),
+                        view.reason,
+                        view.remedy,
+                    ];
+                    let parts: Vec<String> = parts.into_iter().flatten().collect();
+                    return Err(MirrorRejection::not_ready(parts.join("; ")));
+                }
+            };
+        }
+        Ok(all)
+    }
+
+    /// Returns the step that begins a promotion, if the source has nothing that is not here.
+    pub(super) async fn verify_complete(&self) -> Result<MirrorStep, MirrorRejection> {
+        let source = self.connect().await?;
+        let mut round = Round::begin(self, &source).await?;
+        let topics = round.describe_topics().await;
+        round.follow_metadata(&topics).await;
+        if let Some(problem) = round.report.problems.first() {
+            return Err(MirrorRejection::not_ready(problem));
+        }
+        for &node in &round.listing.brokers {
+            round.list_groups(node).await?;
+        }
+        let statuses = self.all_in(CopyState::Copying).await?;
+        let ends = round.confirmed_ends().await?;
+        if !ends.keys().eq(statuses.keys()) {
+            let message = "the source's partitions differ from those that are mirrored";
+            return Err(MirrorRejection::not_ready(message));
+        }
+        if let Some((key, (_, status))) = statuses.iter().find(|(key, it)| it.1.end != ends[*key]) {
+            return Err(MirrorRejection::not_ready(format!(
+                "{key} ends at offset {} here and at {} at the source",
+                status.end, ends[key]
+            )));
+        }
+        let mut verified: Vec<_> = statuses.values().map(|(of, _)| *of).collect();
+        verified.sort_unstable();
+        Ok(MirrorStep::BeginPromotion {
+            verified,
+            end_sum: sum(&ends),
+        })
+    }
+}
+
+impl Round<'_> {
+    async fn confirmed_ends(&self) -> Result<BTreeMap<TopicPartition, Offset>, SourceError> {
+        let ends = self.source.ends(&self.listing).await?;
+        self.source
+            .confirm(&self.listing, &self.followed.topics)
+            .await?;
+        Ok(ends)
+    }
+
+    /// Copies the offsets a last time, and adds a problem unless the source is still as verified.
+    pub(super) async fn verify_unchanged(&mut self, sealed: &Statuses) -> Result<(), SourceError> {
+        // Offsets of a source that has moved on could point past the copied records.
+        if self.check_ends(sealed).await? {
+            self.follow_offsets().await;
+            if self.report.offsets_age_ms.is_none() {
+                self.report
+                    .add_problem("the promotion waits until all groups' offsets are copied");
+            }
+            self.check_ends(sealed).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_ends(&mut self, sealed: &Statuses) -> Result<bool, SourceError> {
+        let ends = self.confirmed_ends().await?;
+        let is_unchanged = self.followed.mirror.verified_end_sum == Some(sum(&ends))
+            && ends.keys().eq(sealed.keys())
+            && sealed
+                .iter()
+                .all(|(key, (_, status))| status.end >= ends[key]);
+        if !is_unchanged {
+            self.report.needs_force = true;
+            self.report.add_problem(WRITTEN_LATE);
+        }
+        Ok(is_unchanged)
+    }
+}

@@ -1,0 +1,142 @@
+//! Which of a source topic's settings a mirror copies.
+//!
+//! Those that describe a cluster are left out: placement, throttles, flushing, tiering, unclean
+//! elections and `min.insync.replicas`.
+
+use crate::config::Overrides;
+use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+
+const TIMESTAMP_BEFORE: &str = "message.timestamp.before.max.ms";
+const TIMESTAMP_AFTER: &str = "message.timestamp.after.max.ms";
+
+/// Before Kafka 3.6, this key stands for both.
+const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+
+/// They decide which records are kept and accepted, so the source's defaults are copied too.
+const EFFECTIVE: [&str; 11] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    TIMESTAMP_AFTER,
+    TIMESTAMP_BEFORE,
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+/// They are copied while the source's topic sets them to a value that is valid here.
+const TUNING: [&str; 7] = [
+    "compression.gzip.level",
+    "compression.lz4.level",
+    "compression.zstd.level",
+    "min.cleanable.dirty.ratio",
+    "segment.bytes",
+    "segment.jitter.ms",
+    "segment.ms",
+];
+
+/// Kafka's `ConfigSource.TOPIC_CONFIG`.
+const SET_ON_TOPIC: i8 = 1;
+
+pub(super) fn keys() -> impl Iterator<Item = &'static str> {
+    EFFECTIVE
+        .into_iter()
+        .chain(TUNING)
+        .chain([TIMESTAMP_DIFFERENCE])
+}
+
+/// The settings of a source topic that are copied.
+pub(super) struct SourceSettings(Overrides);
+
+impl SourceSettings {
+    pub(super) fn of(entries: &[DescribeConfigsResourceResult]) -> SourceSettings {
+        let mut copied = Overrides::new();
+        for entry in entries {
+            let (key, Some(value)) = (entry.name.as_str(), &entry.value) else {
+                continue;
+            };
+            if EFFECTIVE.contains(&key)
+                || (TUNING.contains(&key) && entry.config_source == SET_ON_TOPIC)
+            {
+                copied.insert(key.to_owned(), value.to_string());
+            } else if key == TIMESTAMP_DIFFERENCE {
+                for key in [TIMESTAMP_BEFORE, TIMESTAMP_AFTER] {
+                    copied.entry(key.to_owned()).or_insert(value.to_string());
+                }
+            }
+        }
+        SourceSettings(copied)
+    }
+
+    /// Returns the keys to set on a topic that has `current`. The mirror's `overrides` replace the
+    /// source's values. For other keys they are initial values, which an operator may alter.
+    pub(super) fn changes(
+        &self,
+        overrides: &Overrides,
+        current: &Overrides,
+        is_valid: impl Fn(&Overrides) -> bool,
+    ) -> Overrides {
+        let mut wanted = self.0.clone();
+        wanted.extend(overrides.clone());
+        if wanted
+            .get("cleanup.policy")
+            .is_some_and(|it| it.contains("compact"))
+        {
+            // A compacted topic cannot be tiered.
+            wanted.retain(|key, _| !key.starts_with("remote.") && !key.starts_with("local."));
+        }
+        wanted.retain(|key, value| {
+            let is_due = current
+                .get(key)
+                .is_none_or(|old| old != value && self.0.contains_key(key));
+            is_due
+                && (!TUNING.contains(&key.as_str())
+                    || is_valid(&[(key.clone(), value.clone())].into()))
+        });
+        wanted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn map(pairs: &[(&str, &str)]) -> Overrides {
+        pairs
+            .iter()
+            .map(|&(key, value)| (key.into(), value.into()))
+            .collect()
+    }
+
+    #[test]
+    fn an_old_compacted_topic_gets_only_settings_that_are_valid_here() {
+        let entries = [
+            ("cleanup.policy", "compact", 5),
+            (TIMESTAMP_DIFFERENCE, "7", 5),
+            ("segment.ms", "9", 5),
+            ("segment.bytes", "100", SET_ON_TOPIC),
+            ("min.insync.replicas", "2", SET_ON_TOPIC),
+        ];
+        let source = SourceSettings::of(&entries.map(|(key, value, source)| {
+            DescribeConfigsResourceResult::default()
+                .with_name(key.into())
+                .with_value(Some(value.into()))
+                .with_config_source(source)
+        }));
+        let overrides = map(&[("remote.storage.enable", "true"), ("flush.ms", "1")]);
+        let is_valid = |it: &Overrides| !it.contains_key("segment.bytes");
+        let expected = [
+            ("cleanup.policy", "compact"),
+            (TIMESTAMP_BEFORE, "7"),
+            (TIMESTAMP_AFTER, "7"),
+        ];
+        let current = map(&[("flush.ms", "2")]);
+        assert_eq!(
+            source.changes(&overrides, &current, is_valid),
+            map(&expected)
+        );
+    }
+}
