@@ -168,3 +168,29 @@ groups:
           summary: >-
             {{ $labels.instance }} found a missing or corrupt object in the remote store. The
             broker's log names it.
+
+      - alert: RinglogMirrorStopped
+        expr: sum by (job, mirror) (ringlog_mirror_stopped_partitions) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Mirror {{ $labels.mirror }} has stopped {{ $value }} partitions. `ringlog mirror status`
+            names the remedy.
+
+      # The lag in records stands still while the source is unreachable, so the rule uses the time.
+      - alert: RinglogMirrorLagging
+        expr: max by (job, mirror) (ringlog_mirror_lag_seconds) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source.
+
+      - alert: RinglogMirrorProblems
+        expr: max by (job, mirror) (ringlog_mirror_problems) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Mirror {{ $labels.mirror }} cannot copy some topics, settings, group offsets or ACLs.
+            `ringlog mirror status` lists them.

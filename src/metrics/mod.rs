@@ -22,6 +22,7 @@
 mod activity;
 mod groups;
 mod histogram;
+mod mirrors;
 pub mod names;
 mod prometheus;
 mod released;
@@ -41,6 +42,7 @@ pub(crate) use activity::{
 };
 pub(crate) use groups::{GroupMetrics, GroupScrape};
 pub use histogram::Summary;
+pub(crate) use mirrors::{MirrorMetrics, mirrors_text};
 pub use names::{Distribution, Metric, Unit};
 pub(crate) use names::{ShardCounter, ShardGauge};
 pub use prometheus::{Broker, CONTENT_TYPE, prometheus_text};

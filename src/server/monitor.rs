@@ -109,10 +109,9 @@ impl Monitor {
                 let replication = self.shard.scrape_replication().await;
                 let replication = replication.map(|it| it.text()).unwrap_or_default();
                 let shares = self.shard.scrape_shares(None).await.text();
-                Response::ok(
-                    CONTENT_TYPE,
-                    self.metrics(&shards, &log_dirs) + &replication + &shares + &groups.text(),
-                )
+                let mirrors = self.shard.scrape_mirrors().await;
+                let text = self.metrics(&shards, &log_dirs) + &replication + &mirrors;
+                Response::ok(CONTENT_TYPE, text + &shares + &groups.text())
             }
             _ => Response::ok("application/json", self.status(&shards, &log_dirs)),
         }

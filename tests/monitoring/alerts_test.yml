@@ -372,3 +372,46 @@ tests:
               summary: >-
                 a found a missing or corrupt object in the remote store. The broker's log names it.
       - {alertname: RinglogRemoteCorruption, eval_time: 70m}
+
+  # The faults of mirror old move from instance a to b. Those of mirror new pass.
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_mirror_stopped_partitions{job="ringlog", instance="a", mirror="old"}'
+        values: 3 3 0x20
+      - series: 'ringlog_mirror_stopped_partitions{job="ringlog", instance="b", mirror="old"}'
+        values: 0 0 3x20
+      - series: 'ringlog_mirror_stopped_partitions{job="ringlog", instance="a", mirror="new"}'
+        values: 0 0 1 0x20
+      - series: 'ringlog_mirror_lag_seconds{job="ringlog", instance="b", mirror="old"}'
+        values: 0+60x20
+      - series: 'ringlog_mirror_lag_seconds{job="ringlog", instance="a", mirror="new"}'
+        values: 0+60x8 0x12
+      - series: 'ringlog_mirror_problems{job="ringlog", instance="a", mirror="old"}'
+        values: 1x5 0x15
+      - series: 'ringlog_mirror_problems{job="ringlog", instance="b", mirror="old"}'
+        values: 0x5 2x15
+    alert_rule_test:
+      - {alertname: RinglogMirrorStopped, eval_time: 1m}
+      - alertname: RinglogMirrorStopped
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringlog, mirror: old}
+            exp_annotations:
+              summary: >-
+                Mirror old has stopped 3 partitions. `ringlog mirror status` names the remedy.
+      - {alertname: RinglogMirrorLagging, eval_time: 10m}
+      - alertname: RinglogMirrorLagging
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, mirror: old}
+            exp_annotations:
+              summary: Mirror old is 11m 0s behind its source.
+      - {alertname: RinglogMirrorProblems, eval_time: 14m}
+      - alertname: RinglogMirrorProblems
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, mirror: old}
+            exp_annotations:
+              summary: >-
+                Mirror old cannot copy some topics, settings, group offsets or ACLs.
+                `ringlog mirror status` lists them.

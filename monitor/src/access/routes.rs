@@ -62,6 +62,7 @@ pub(super) const ROUTES: &[(&str, Scope)] = &[
     ("/clusters/{cluster}/brokers/elect", Scope::Cluster),
     ("/clusters/{cluster}/brokers/reassign", Scope::Cluster),
     ("/clusters/{cluster}/brokers/reassign/cancel", Scope::Cluster),
+    ("/clusters/{cluster}/brokers/mirrors", Scope::Cluster),
     ("/clusters/{cluster}/brokers/transactions", Scope::Cluster),
     ("/clusters/{cluster}/brokers/{broker}", Scope::Cluster),
     ("/clusters/{cluster}/brokers/{broker}/configuration", Scope::Cluster),

@@ -9,6 +9,7 @@ mod demo;
 mod harness;
 mod https;
 mod lagging_broker;
+mod mirrors;
 mod pages;
 mod permissions;
 mod receivers;

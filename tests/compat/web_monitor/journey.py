@@ -26,9 +26,9 @@ VIEWER_PASSWORD = "viewer password"
 CLUSTER_PAGES = {"dashboard": CLUSTER} | {
     path.replace("/", "-"): f"{CLUSTER}/{path}"
     for path in (
-        "wall", "brokers", "brokers/1", "brokers/balance", "brokers/transactions", "topics",
-        "messages", "sql", "consumers", "metrics", "latency", "security/users", "security/acls",
-        "security/quotas",
+        "wall", "brokers", "brokers/1", "brokers/balance", "brokers/transactions",
+        "brokers/mirrors", "topics", "messages", "sql", "consumers", "metrics", "latency",
+        "security/users", "security/acls", "security/quotas",
     )
 } | {f"latency-{tab}": f"{CLUSTER}/latency?tab={tab}" for tab in ("slow", "cores", "apis")}
 MONITOR_PAGES = {

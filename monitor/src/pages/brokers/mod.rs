@@ -1,7 +1,8 @@
-//! The Cluster section: brokers, the quorum, disks, balance, reassignments and transactions.
+//! The Cluster section: brokers, the quorum, disks, balance, reassignments, transactions, mirrors.
 
 mod balance;
 mod list;
+mod mirrors;
 mod transactions;
 
 pub(super) use list::routes;
