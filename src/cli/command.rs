@@ -15,6 +15,7 @@ use super::format::{self, FormatArgs};
 use super::group::{self, GroupArgs};
 use super::log::{self, LogArgs};
 use super::man::ManArgs;
+use super::mirror::{self, MirrorArgs};
 use super::monitor::{self, MonitorArgs};
 use super::produce::{self, ProduceArgs};
 use super::profile::{self, ProfileArgs};
@@ -56,6 +57,8 @@ enum Command {
     Group(GroupArgs),
     /// List, describe and abort transactions
     Transaction(TransactionArgs),
+    /// Copy topics from Kafka or another Ringlog cluster with the same offsets, and switch over
+    Mirror(MirrorArgs),
     /// Describe and alter topic and broker configurations
     Config(ConfigCommand),
     /// List, set and delete the SCRAM credentials of users
@@ -104,6 +107,7 @@ impl Command {
             Command::Topic(_)
                 | Command::Group(_)
                 | Command::Transaction(_)
+                | Command::Mirror(_)
                 | Command::Config(_)
                 | Command::User(_)
                 | Command::Acl(_)
@@ -156,6 +160,7 @@ fn run(command: Command) -> Result<()> {
         Command::Topic(args) => topic::run(&args),
         Command::Group(args) => group::run(&args),
         Command::Transaction(args) => transaction::run(&args),
+        Command::Mirror(args) => mirror::run(&args),
         Command::Config(args) => config::run(&args),
         Command::User(args) => user::run(&args),
         Command::Acl(args) => acl::run(&args),

@@ -28,6 +28,7 @@ pub mod fuzzing;
 mod group;
 mod log;
 mod man;
+mod mirror;
 mod monitor;
 mod ownership;
 mod produce;

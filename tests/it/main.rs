@@ -29,6 +29,7 @@ mod fetch;
 mod groups;
 mod harness;
 mod lifecycle;
+mod mirror;
 mod monitoring;
 mod network;
 mod produce;

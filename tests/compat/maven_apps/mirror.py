@@ -31,7 +31,7 @@ SOURCE_SETTINGS = ("offsets.topic.num.partitions=1", "transaction.state.log.num.
 
 def documented_properties() -> dict[str, str]:
     page = (ROOT / "docs" / "migration.md").read_text()
-    (block,) = re.findall(r"(?s)```properties\n(.*?)```", page)
+    (block,) = re.findall(r"(?s)```properties\n(.*?)```", page.partition("## MirrorMaker 2")[2])
     return dict(line.split("=", 1) for line in block.splitlines() if re.match(r"\w", line))
 
 

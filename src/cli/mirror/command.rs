@@ -1,0 +1,83 @@
+//! The subcommands of `ringlog mirror`.
+
+use anyhow::{Result, ensure};
+use clap::{Args, Subcommand};
+
+use super::create::{self, CreateArgs};
+use super::promote::{self, PromoteArgs};
+use super::status::{self, StatusArgs, unknown};
+use crate::cli::client::properties::WithProperties;
+use crate::cli::client::session::{self, ServerArgs, Session};
+use crate::cli::cluster::tell;
+use crate::client::{Admin, ClientRole};
+
+/// The arguments of `ringlog mirror`.
+#[derive(Args, Clone, Debug)]
+pub(in crate::cli) struct MirrorArgs {
+    #[command(flatten)]
+    server: ServerArgs,
+    #[command(subcommand)]
+    action: WithProperties<Action>,
+}
+
+#[derive(Subcommand, Clone, Debug)]
+enum Action {
+    /// Start to copy topics and group offsets from another cluster; the copies are read-only
+    ///
+    /// To change a mirror, repeat the command with the same name, source cluster and --topics. An
+    /// option that you leave out returns to its default.
+    Create(CreateArgs),
+    /// Show the lag of mirrors, their faults and the remedies
+    Status(StatusArgs),
+    /// Stop reading from the source; the topics stay read-only
+    Pause {
+        /// Name of the mirror
+        name: String,
+    },
+    /// End a pause, and check stopped partitions again
+    Resume {
+        /// Name of the mirror
+        name: String,
+        /// Accept that compacted topics may keep keys that the source has deleted
+        #[arg(long)]
+        accept_gaps: bool,
+    },
+    /// Wait until everything is copied, then make the topics writable; this cannot be undone
+    Promote(PromoteArgs),
+    /// Remove a mirror that is promoted or has no topics; no records are deleted
+    Delete {
+        /// Name of the mirror
+        name: String,
+    },
+}
+
+pub(in crate::cli) fn run(args: &MirrorArgs) -> Result<()> {
+    let properties = args.server.load(&args.action.properties, &[])?;
+    let action = args.action.action.clone();
+    session::run(&properties, ClientRole::Admin, move |session| {
+        let action = action.clone();
+        async move { act(&session, &action).await }
+    })
+}
+
+async fn act(session: &Session, action: &Action) -> Result<()> {
+    let admin = Admin::new(&session.client);
+    match action {
+        Action::Create(args) => create::run(&admin, args).await?,
+        Action::Status(args) => status::run(&admin, args).await?,
+        Action::Promote(args) => promote::run(session, &admin, args).await?,
+        Action::Pause { name } => {
+            admin.pause_mirror(name).await?;
+            tell(&format!("Paused mirror `{name}`."));
+        }
+        Action::Resume { name, accept_gaps } => {
+            admin.resume_mirror(name, *accept_gaps).await?;
+            tell(&format!("Resumed mirror `{name}`."));
+        }
+        Action::Delete { name } => {
+            ensure!(admin.delete_mirror(name).await?, unknown(name));
+            tell(&format!("Deleted mirror `{name}`."));
+        }
+    }
+    Ok(())
+}

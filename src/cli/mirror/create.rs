@@ -1,0 +1,89 @@
+//! `ringlog mirror create`.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result};
+use clap::Args;
+
+use super::status::describe;
+use crate::cli::cluster::{counted, parse_rate, tell};
+use crate::cli::time_options::{parse_milliseconds, setting_value};
+use crate::client::Admin;
+use crate::protocol::mirror::MirrorSpec;
+
+#[derive(Args, Clone, Debug)]
+pub(super) struct CreateArgs {
+    /// Name of the mirror
+    name: String,
+    /// Brokers of the source, separated by commas
+    #[arg(long, value_name = "HOST:PORT")]
+    from: String,
+    /// Regular expression that matches the whole name of each topic, such as 'orders|logs-.*'
+    #[arg(long, value_name = "PATTERN")]
+    topics: String,
+    /// The same for the groups whose offsets are copied [default: all]
+    #[arg(long, value_name = "PATTERN")]
+    groups: Option<String>,
+    /// Absolute path, on every broker, of a file with the source's client properties (TLS, SASL)
+    #[arg(long, value_name = "PATH")]
+    source_config: Option<String>,
+    /// Bytes per second that the whole cluster may copy, such as 50M [default: no limit]
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+    rate_limit: Option<u64>,
+    /// Pause between two reads of the source's topics and groups: milliseconds, or a duration
+    /// [default: 2s]
+    #[arg(long, value_name = "MS", value_parser = parse_milliseconds)]
+    sync_interval_ms: Option<u64>,
+    /// Number of replicas of new topics [default: the source's, up to the number of brokers and at
+    /// least default.replication.factor]
+    #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// Topic configuration that replaces or adds to the source's (repeatable)
+    #[arg(short, long = "config", value_name = "KEY=VALUE")]
+    configs: Vec<String>,
+    /// Also copy the ACLs of the topics, of groups and of transactional IDs
+    #[arg(long)]
+    acls: bool,
+}
+
+impl CreateArgs {
+    fn spec(&self) -> Result<MirrorSpec> {
+        let configs = self.configs.iter().map(|setting| {
+            let (key, value) = (setting.split_once('='))
+                .with_context(|| format!("--config {setting}: expected KEY=VALUE"))?;
+            Ok((key.trim().to_owned(), setting_value(key, value.trim())?))
+        });
+        Ok(MirrorSpec {
+            groups: self.groups.clone(),
+            source_config: self.source_config.clone(),
+            rate_limit: self.rate_limit,
+            sync_interval_ms: self.sync_interval_ms,
+            replication_factor: self.replication_factor,
+            configs: configs.collect::<Result<_>>()?,
+            copies_acls: self.acls,
+            ..MirrorSpec::new(&self.from, &self.topics)
+        })
+    }
+}
+
+pub(super) async fn run(admin: &Admin, args: &CreateArgs) -> Result<()> {
+    admin.create_mirror(&args.name, &args.spec()?).await?;
+    let view = describe(admin, &args.name).await?;
+    let topics: BTreeSet<_> = view.partitions.iter().map(|it| &it.topic).collect();
+    tell(&format!(
+        "Mirror `{}` is {}, with {}.",
+        view.name,
+        view.phase,
+        counted(topics.len(), "topic")
+    ));
+    if topics.is_empty() {
+        tell(
+            "Topics are added when they match. --topics is a regular expression for whole names, \
+             such as 'orders|logs-.*', and the source hides topics that its user may not describe.",
+        );
+    }
+    for problem in &view.problems {
+        tell(&format!("Problem: {problem}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,8 @@
+//! `ringlog mirror`: copies topics from another cluster with their offsets.
+
+mod command;
+mod create;
+mod promote;
+mod status;
+
+pub(super) use command::{MirrorArgs, run};

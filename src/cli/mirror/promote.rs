@@ -1,0 +1,245 @@
+//! `ringlog mirror promote`. It keeps no state, so it can be interrupted and repeated.
+
+use std::io::Write;
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use clap::Args;
+use futures_lite::future::or;
+
+use super::status::{describe, faults, listed, name_of, write_mirror};
+use crate::cli::client::session::Session;
+use crate::cli::cluster::{counted, tell};
+use crate::cli::terminal::escapes::escape_control;
+use crate::cli::terminal::output::Output;
+use crate::cli::terminal::prompt::ask_to_proceed;
+use crate::cli::time_options::parse_milliseconds;
+use crate::client::{Admin, MirrorPromotion};
+use crate::protocol::mirror::MirrorView;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Args, Clone, Debug)]
+pub(super) struct PromoteArgs {
+    /// Name of the mirror
+    name: String,
+    /// How long the source must have had no new records: milliseconds, or a duration such as 1m
+    #[arg(long, value_name = "MS", default_value = "5s", value_parser = parse_milliseconds)]
+    quiet_ms: u64,
+    /// For a source that is gone: show what may be missing, and promote what has been copied
+    #[arg(long, conflicts_with = "quiet_ms")]
+    force: bool,
+    /// Force the promotion without asking
+    #[arg(short, long, requires = "force")]
+    yes: bool,
+}
+
+pub(super) async fn run(session: &Session, admin: &Admin, args: &PromoteArgs) -> Result<()> {
+    let mut promotion = Promotion {
+        session,
+        admin,
+        name: &args.name,
+        shown: Vec::new(),
+    };
+    let promoted = async {
+        if args.force {
+            promotion.force(args.yes).await?;
+        } else {
+            promotion
+                .start(Duration::from_millis(args.quiet_ms))
+                .await?;
+        }
+        promotion.follow(args.force).await
+    };
+    let stopped = async {
+        session.reactor.stopped(&session.stop).await;
+        let rest = "but a promotion that has started continues; repeat the command to finish";
+        (session.signal.stopped(rest.to_owned())).map_or(Ok(()), |it| Err(it.into()))
+    };
+    or(stopped, promoted).await
+}
+
+struct Promotion<'a> {
+    session: &'a Session,
+    admin: &'a Admin,
+    name: &'a str,
+    /// The latest progress, which is not printed again.
+    shown: Vec<String>,
+}
+
+impl Promotion<'_> {
+    /// Starts the promotion once the source has been quiet and the broker has verified the copy.
+    async fn start(&mut self, quiet_time: Duration) -> Result<()> {
+        let reactor = &self.session.reactor;
+        let (mut ends, mut changed_at) = (Vec::new(), reactor.now());
+        loop {
+            let view = describe(self.admin, self.name).await?;
+            if matches!(view.phase.as_str(), "promoting" | "promoted") {
+                return Ok(());
+            }
+            check_can_catch_up(&view)?;
+            let latest = Vec::from_iter(view.partitions.iter().map(|it| it.source_end_offset));
+            if latest != ends {
+                (ends, changed_at) = (latest, reactor.now());
+            }
+            let mut lines = warnings(&view);
+            if let Some(obstacle) = obstacle(&view) {
+                lines.push(format!("Waiting: {obstacle}"));
+            } else if reactor.now().since(changed_at) < quiet_time {
+                lines.push(format!(
+                    "Waiting until the source has had no new records for {quiet_time:?}."
+                ));
+            } else if let MirrorPromotion::NotReady(reason) =
+                self.admin.promote_mirror(self.name, false).await?
+            {
+                lines.push(format!("Waiting: {reason}"));
+            } else {
+                self.show(lines);
+                return Ok(());
+            }
+            self.show(lines);
+            reactor.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn force(&self, is_confirmed: bool) -> Result<()> {
+        let view = describe(self.admin, self.name).await?;
+        if view.phase == "promoted" {
+            return Ok(());
+        }
+        let mut out = Output::new();
+        let written = write_losses(&mut out, &view).and_then(|()| out.flush());
+        // A closed pipe would otherwise end the command as a success.
+        if let Err(error) = written {
+            bail!("cannot print what may be missing, so nothing was changed: {error}");
+        }
+        if !is_confirmed {
+            ask_to_proceed(&self.session.signal)?;
+        }
+        match self.admin.promote_mirror(self.name, true).await? {
+            MirrorPromotion::Started => Ok(()),
+            MirrorPromotion::NotReady(reason) => bail!("{reason}; repeat the command"),
+        }
+    }
+
+    /// Prints the progress until the topics are writable.
+    async fn follow(&mut self, is_forced: bool) -> Result<()> {
+        let name = self.name;
+        tell("The promotion has started.");
+        loop {
+            let view = describe(self.admin, name).await?;
+            if view.phase == "promoted" {
+                tell(&format!(
+                    "Mirror `{name}` is promoted, and its topics are writable."
+                ));
+                return Ok(());
+            }
+            ensure!(
+                is_forced || !view.needs_force,
+                "the topics stay read-only until `ringlog mirror promote {name} --force`: {}",
+                listed(&view.problems)
+            );
+            self.show(
+                view.problems
+                    .iter()
+                    .map(|it| format!("Waiting: {it}"))
+                    .collect(),
+            );
+            self.session.reactor.sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn show(&mut self, lines: Vec<String>) {
+        for line in lines.iter().filter(|it| !self.shown.contains(it)) {
+            tell(line);
+        }
+        self.shown = lines;
+    }
+}
+
+/// Fails if only the operator can make the copy complete.
+fn check_can_catch_up(view: &MirrorView) -> Result<()> {
+    let name = &view.name;
+    ensure!(
+        view.phase != "paused",
+        "mirror `{name}` is paused; run `ringlog mirror resume {name}` first, or use --force"
+    );
+    match faults(view.partitions.iter().filter(|it| it.state == "stopped")).first() {
+        Some(fault) => bail!("mirror `{name}` has {fault}"),
+        None => Ok(()),
+    }
+}
+
+fn obstacle(view: &MirrorView) -> Option<String> {
+    if let Some(fault) = faults(view.partitions.iter()).first() {
+        return Some(format!("{fault}. If the source is gone, use --force."));
+    }
+    let lag = known_lag(view);
+    (lag > 0).then(|| format!("{} left to copy", counted(lag, "record")))
+}
+
+fn known_lag(view: &MirrorView) -> usize {
+    let lags = view.partitions.iter().filter_map(|it| it.lag_records);
+    lags.fold(0, u64::saturating_add) as usize
+}
+
+fn warnings(view: &MirrorView) -> Vec<String> {
+    let open = view
+        .partitions
+        .iter()
+        .filter(|it| it.open_transaction_count > 0);
+    let (open, mut lines) = (Vec::from_iter(open.map(name_of)), Vec::new());
+    if !open.is_empty() {
+        lines.push(format!(
+            "The open transactions in {} will be aborted.",
+            listed(&open)
+        ));
+    }
+    if !view.active_source_groups.is_empty() {
+        lines.push(format!(
+            "These groups have members at the source, whose later commits will not be copied: {}.",
+            listed(&view.active_source_groups)
+        ));
+    }
+    if !view.active_local_groups.is_empty() {
+        let names = listed(&view.active_local_groups);
+        lines.push(format!(
+            "These groups are in use here, and keep their own offsets: {names}."
+        ));
+    }
+    lines
+}
+
+fn write_losses(out: &mut impl Write, view: &MirrorView) -> std::io::Result<()> {
+    write_mirror(out, view, false)?;
+    let mut losses = Vec::new();
+    if let lag @ 1.. = known_lag(view) {
+        losses.push(format!(
+            "{} that the source is known to have",
+            counted(lag, "record")
+        ));
+    }
+    let unknown = view.partitions.iter().filter(|it| it.lag_records.is_none());
+    let unknown = Vec::from_iter(unknown.map(name_of));
+    if !unknown.is_empty() {
+        losses.push(format!(
+            "an unknown number of records of {}",
+            listed(&unknown)
+        ));
+    }
+    losses.push("records and topics that the source received after it was last read".to_owned());
+    losses.push("the groups' latest commits, so consumers may read records again".to_owned());
+    losses.push("parts of transactions that span partitions".to_owned());
+    writeln!(
+        out,
+        "\nA forced promotion cannot be undone. This may be missing:"
+    )?;
+    for line in losses
+        .iter()
+        .map(|it| format!("  - {it}"))
+        .chain(warnings(view))
+    {
+        writeln!(out, "{}", escape_control(&line))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,7 @@
+//! Mirrors with a Ringlog source. `tests/compat/mirror` uses Kafka.
+
+mod commands;
+mod control;
+mod copy;
+mod fixture;
+mod guide;
