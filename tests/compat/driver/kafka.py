@@ -18,10 +18,10 @@ CLUSTER_ID = "MkU3OEVBNTcwNTJENDM2Qg"
 SHARE_GROUPS = ("--feature", "share.version=2")
 
 
-def java(main, *arguments):
+def java(main, *arguments, jars=TOOLS / "kafka"):
     return [
         "java", "-Xmx512M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto",
-        "-cp", f"{TOOLS / 'kafka'}/*", main, *arguments,
+        "-cp", f"{jars}/*", main, *arguments,
     ]
 
 
