@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use super::released::{ClientError, PartitionView, TopicView};
 use crate::protocol::from_uuid;
-use crate::protocol::messages::MetadataResponse;
 use crate::protocol::messages::metadata_response::MetadataResponseTopic;
+use crate::protocol::messages::{MetadataResponse, ProduceResponse};
 use crate::types::{KafkaErrorCode, NodeId, PartitionIndex};
 
 const DEFAULT_PORT: u16 = 9092;
@@ -99,6 +99,41 @@ impl ClusterView {
             brokers: brokers.collect(),
             topics,
         }
+    }
+
+    /// Returns the view with the newer leaders that a response names beside its errors (KIP-951),
+    /// or `None` if there are none.
+    pub(super) fn redirected(&self, response: &ProduceResponse) -> Option<ClusterView> {
+        let mut next: Option<ClusterView> = None;
+        for topic in &response.responses {
+            let is_named = |it: &&TopicView| match topic.name.0.as_str() {
+                "" => it.topic_id == from_uuid(topic.topic_id),
+                name => *it.name == *name,
+            };
+            for part in topic
+                .partition_responses
+                .iter()
+                .filter(|it| it.error_code != 0)
+            {
+                let (hint, index) = (&part.current_leader, part.index as usize);
+                let is_older = |it: &PartitionView| it.leader_epoch < hint.leader_epoch;
+                let mut endpoints = response.node_endpoints.iter();
+                if let Some(endpoint) = endpoints.find(|it| it.node_id == hint.leader_id)
+                    && let Ok(port) = u16::try_from(endpoint.port)
+                    && let Some(known) = self.topics.values().find(is_named)
+                    && known.partitions.get(index).is_some_and(is_older)
+                {
+                    let next = next.get_or_insert_with(|| self.clone());
+                    let host = endpoint.host.to_string();
+                    next.brokers
+                        .insert(hint.leader_id.0, BrokerAddress { host, port });
+                    let partition = &mut next.topics.get_mut(&known.name)?.partitions[index];
+                    partition.leader = node(hint.leader_id.0);
+                    partition.leader_epoch = hint.leader_epoch;
+                }
+            }
+        }
+        next
     }
 
     /// The leader of a partition, if it is known to have one.

@@ -20,6 +20,10 @@ use crate::types::{Monotonic, NodeId, PartitionIndex, ProducerEpoch, ProducerId,
 /// silent for `producer.id.expiration.ms`, by default a day.
 const KNOWN_FOR_MIN: Duration = Duration::from_secs(60);
 
+/// For this long after a leader change, the new leader may not have applied the change yet.
+const EARLY_RETRY_TIME_MAX: Duration = Duration::from_millis(100);
+const EARLY_RETRY_PAUSE_MIN: Duration = Duration::from_millis(1);
+
 /// A topic's names, shared by its partitions.
 pub(super) struct TopicIdentity {
     pub(super) name: Arc<str>,
@@ -89,6 +93,7 @@ pub(super) struct Queue {
     /// answer, and nothing new is sent before.
     is_unresolved: bool,
     retry_at: Monotonic,
+    redirected_at: Option<Monotonic>,
     backoff: Backoff,
     sequence: Sequence,
 }
@@ -117,6 +122,7 @@ impl Queue {
             is_outdated: false,
             is_unresolved: false,
             retry_at: Monotonic::default(),
+            redirected_at: None,
             backoff,
             sequence: Sequence {
                 id: -1,
@@ -313,6 +319,17 @@ impl Queue {
     /// its repetition only from the last five batches: it gets nothing else before.
     pub(super) fn leader_has_changed(&mut self) {
         self.has_failed |= self.in_flight_count > 0;
+    }
+
+    /// Ends the backoff, because another broker has taken over from the leader (KIP-951).
+    pub(super) fn redirect(&mut self, now: Monotonic) {
+        (self.retry_at, self.redirected_at) = (Monotonic::default(), Some(now));
+    }
+
+    /// Returns when to retry after NOT_LEADER_OR_FOLLOWER, if the leader has just changed.
+    pub(super) fn early_retry_at(&self, now: Monotonic) -> Option<Monotonic> {
+        let age = now.since(self.redirected_at?);
+        (age < EARLY_RETRY_TIME_MAX).then(|| now + (age / 2).max(EARLY_RETRY_PAUSE_MIN))
     }
 
     /// The topic was deleted and made anew: what is in flight to the old one will fail, and nothing

@@ -79,8 +79,13 @@ impl Shared {
         // timeout, in which they may come back.
         let leaders = leaders.chain(std::iter::repeat(None));
         for (partition, leader) in partitions.iter().zip(leaders) {
-            if partition.leader.replace(leader) != leader {
-                partition.queue.borrow_mut().leader_has_changed();
+            let before = partition.leader.replace(leader);
+            if before != leader {
+                let mut queue = partition.queue.borrow_mut();
+                queue.leader_has_changed();
+                if before.is_some() && leader.is_some() {
+                    queue.redirect(self.reactor.now());
+                }
             }
         }
         let count = view.partitions.len();

@@ -14,7 +14,7 @@ use crate::client::released::ClientError;
 use crate::io::Permit;
 use crate::protocol::messages::ProduceRequest;
 use crate::protocol::{Api, Unencodable};
-use crate::types::TopicId;
+use crate::types::{KafkaErrorCode, TopicId};
 
 impl Shared {
     /// Hands a request to the connection, and its answer to a task.
@@ -104,6 +104,10 @@ impl Shared {
             Err(error) => return self.settle_all(batches, || Verdict::Retry(error.clone())),
         };
         connection.throttle(Api::Produce, version, response.throttle_time_ms);
+        if let Some(view) = self.client.view().redirected(&response) {
+            self.client.set_view(view);
+            self.adopt_view();
+        }
         let mut answers = Answers::new(&response, version);
         let mut has_failed = false;
         for (sent, id) in batches.into_iter().zip(ids) {
@@ -171,7 +175,12 @@ impl Shared {
             Verdict::Retry(error) | Verdict::Restart(error) => {
                 batch.is_in_doubt |= leaves_doubt(&error);
                 batch.last_fault = Some(error.to_string().into());
-                queue.retry(batch, must_restart, &self.reactor);
+                let is_misrouted =
+                    error.kafka_code() == Some(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
+                match queue.early_retry_at(self.reactor.now()) {
+                    Some(at) if is_misrouted => queue.postpone(batch, at),
+                    _ => queue.retry(batch, must_restart, &self.reactor),
+                }
                 drop(queue);
                 self.activate(&partition, true);
             }

@@ -1,14 +1,18 @@
 //! Producers that have pipelined requests in flight while a partition's leader moves.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
 
 use kafka_protocol::messages::{DescribeLogDirsRequest, ProduceRequest};
 use nix::sys::signal::Signal;
+use ringlog::client::{Client, ClientOptions, Producer, ProducerOptions, ProducerRecord};
 use ringlog::types::ErrorCode;
 
 use crate::cluster::admin::{elect, reassign};
 use crate::cluster::replication::{NO_TIMEOUTS, with_own_controller};
 use crate::cluster_harness::{TestCluster, wait_for};
+use crate::consumers::with_client;
 use crate::records::{batch, sequenced};
 use crate::topics::{ACKS_ALL, Topic, code, end_offset, new_producer, produce_in, produce_request};
 use crate::wire::{Sent, Wire};
@@ -157,4 +161,31 @@ fn a_sole_replica_that_stops_stores_no_batch_whose_request_it_fails() {
     assert!(cluster.wait_for_exit(1).success());
     cluster.start_nodes(&[1]);
     assert_eq!(end_offset(&mut cluster.leader(&topic, 0), &topic, 0), count);
+}
+
+#[test]
+fn the_producer_follows_a_new_leader_without_its_backoff() {
+    let cluster = Arc::new(with_own_controller(&NO_TIMEOUTS));
+    let topic = Arc::new(cluster.create_topic("t", &[&[1, 2]], &[]));
+    cluster.produce(&topic, 0, &batch(&["x"]));
+    with_client(cluster.address(1), async move |first: Client| {
+        let never = Duration::from_secs(3600);
+        let options = ClientOptions {
+            retry_backoff: never,
+            retry_backoff_max: never,
+            metadata_max_age: never,
+            ..first.options().clone()
+        };
+        let client = Client::connect(first.reactor(), options).await.unwrap();
+        let producer = Producer::new(&client, ProducerOptions::default()).unwrap();
+        let writer = producer.topic("t").await.unwrap();
+        // The backoff allows one metadata refresh, so the later moves need the response's hint.
+        for replicas in [[2, 1], [1, 2], [2, 1]] {
+            prefer(&cluster, "t", &replicas);
+            cluster.produce(&topic, 0, &batch(&["x"]));
+            let delivery = writer.send(&ProducerRecord::default()).await.unwrap();
+            delivery.wait().await.unwrap();
+            assert_eq!(client.view().leader("t", 0), Some(replicas[0]));
+        }
+    });
 }
