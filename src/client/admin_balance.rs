@@ -1,10 +1,12 @@
-//! The balancer of a Ringlog cluster: its plan, drains and maintenance.
+//! The balancer of a Ringlog cluster: its plan, drains, maintenance and pins.
+
+use serde::de::DeserializeOwned;
 
 use super::admin::{Admin, millis};
 use super::admin_cluster::text;
 use super::error::CallError;
 use super::released::ClientError;
-use crate::protocol::balance::{BalanceView, WithdrawalChange, from_tags, to_tags};
+use crate::protocol::balance::{BalanceChange, BalanceView, WithdrawalChange, from_tags, to_tags};
 use crate::protocol::messages::{
     AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
 };
@@ -28,15 +30,34 @@ impl Admin {
 
     /// Starts or ends a drain or maintenance. Returns false if the broker does not support that.
     pub(crate) async fn withdraw(&self, change: WithdrawalChange) -> Result<bool, ClientError> {
+        let subject = format!("broker {}", change.node_id);
+        let result = self.change_balance::<()>(BalanceChange::Withdrawal(change), &subject);
+        Ok(result.await?.is_some())
+    }
+
+    /// Unpins some partitions and returns their number; `None` if the broker has no balancer.
+    pub(crate) async fn unpin(&self, topic: Option<String>) -> Result<Option<usize>, ClientError> {
+        let subject = topic
+            .as_ref()
+            .map_or("all topics".to_owned(), |it| format!("topic {it}"));
+        self.change_balance(BalanceChange::Unpin { topic }, &subject)
+            .await
+    }
+
+    async fn change_balance<T: DeserializeOwned>(
+        &self,
+        change: BalanceChange,
+        subject: &str,
+    ) -> Result<Option<T>, ClientError> {
         let request = &AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(millis(self.client.options().request_timeout))
             .with_unknown_tagged_fields(to_tags(&change));
-        let is_supported = self.read(|| async move {
+        let result = self.read(|| async move {
             let response = self.call_controller(request).await?;
-            let subject = || format!("broker {}", change.node_id);
+            let subject = || subject.to_owned();
             CallError::check(response.error_code, subject, text(&response.error_message))?;
-            Ok(from_tags::<()>(&response.unknown_tagged_fields).is_some())
+            Ok(from_tags(&response.unknown_tagged_fields).and_then(Result::ok))
         });
-        Ok(is_supported.await?)
+        Ok(result.await?)
     }
 }

@@ -373,7 +373,10 @@ impl Disk {
     pub(crate) async fn origin(&self, path: &Path) -> Origin {
         match &self.reactor.side {
             Side::Uring(handle) => handle.origin(path).await,
-            Side::Sim(_) => Origin::default(),
+            Side::Sim(handle) => Origin {
+                disk: handle.serial_number(),
+                ..Origin::default()
+            },
         }
     }
 
@@ -382,6 +385,11 @@ impl Disk {
         let (disk, path) = (self.clone(), path.to_owned());
         self.reactor
             .spawn(async move { on_disk!(disk, handle => handle.space(&path).await) })
+    }
+
+    /// Returns the free bytes of a file system that are reserved for root.
+    pub(crate) async fn reserved_size(&self, path: &Path) -> Result<u64> {
+        on_disk!(self, handle => handle.reserved_size(path).await)
     }
 
     /// Opens a file for flushes of the device. It was made by [`Disk::write_file`] and is never

@@ -74,6 +74,9 @@ pub(crate) struct PartitionExtra {
     pub(crate) unclean_epoch: Option<LeaderEpoch>,
     /// Set while the reassignment in progress is the balancer's.
     pub(crate) move_reason: Option<MoveReason>,
+    /// An operator has chosen the replicas, so the balancer does not move them for load or racks.
+    /// Needs release 0.4.0 to be finalized.
+    pub(crate) is_pinned: bool,
 }
 
 impl PartitionExtra {

@@ -9,7 +9,7 @@ use crate::types::{Monotonic, NodeId, Offset};
 
 /// How long a follower that is about to join the ISR holds back the high watermark without
 /// fetching again.
-const JOIN_TIME_MAX: Duration = Duration::from_secs(1);
+pub(crate) const JOIN_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// What the metadata says about a partition's replicas.
 #[derive(Clone, Copy, Debug)]

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | ListPartitionReassignments | `null` | A [`BalanceView`] |
 //! | AlterPartitionReassignments | A [`WithdrawalChange`] | `null` |
+//! | AlterPartitionReassignments | A [`BalanceChange::Unpin`] | The number of partitions |
 //!
 //! Kafka and older releases skip the field, so their responses lack it.
 
@@ -27,6 +28,15 @@ pub(crate) fn from_tags<T: DeserializeOwned>(
     tags: &BTreeMap<i32, Bytes>,
 ) -> Option<serde_json::Result<T>> {
     Some(serde_json::from_slice(tags.get(&TAG)?))
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum BalanceChange {
+    /// Unpins some partitions of a topic, or of all topics. Repeat it until the response is 0.
+    Unpin { topic: Option<String> },
+    #[serde(untagged)]
+    Withdrawal(WithdrawalChange),
 }
 
 /// Starts or ends a drain or maintenance. A repetition changes nothing.
@@ -86,7 +96,8 @@ pub struct MoveView {
     pub from: Vec<NodeId>,
     /// Empty if the move is impossible.
     pub to: Vec<NodeId>,
-    /// `drain`, `dead-broker`, `rack`, `disk`, `load`, or `operator` for a manual reassignment.
+    /// `drain`, `dead-broker`, `rack`, `disk`, `load`, `log-dir` for a move within one broker, or
+    /// `operator` for a manual move.
     pub reason: String,
     pub is_running: bool,
     /// The bytes to copy, including `copied_bytes`.

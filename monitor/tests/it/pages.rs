@@ -1,7 +1,10 @@
 //! Topics, messages, SQL, consumers and outages, against a real broker.
 
 use std::collections::BTreeSet;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 
+use ringlog::cli::LocalCluster;
 use ringlog::client::{Client, ClientOptions, Producer, ProducerOptions, ProducerRecord};
 use ringlog::io::ReactorOptions;
 use serde_json::{Value, json};
@@ -411,6 +414,7 @@ async fn pages_report_an_outage_and_recover_from_it() {
         "/brokers",
         "/brokers/balance",
         "/brokers/transactions",
+        "/brokers/mirrors",
         "/topics",
         "/topics/t",
         "/messages?topic=t",
@@ -481,7 +485,7 @@ async fn formatted_text_matches_and_the_match_is_shown() {
 }
 
 #[tokio::test]
-async fn the_balance_page_shows_the_load_that_the_controller_knows() {
+async fn the_balance_page_shows_the_load_and_the_moves_that_the_controller_knows() {
     let mut site = Site::start().await;
     let (admin, page) = (site.admin().await, format!("{CLUSTER}/brokers/balance"));
     fill(&site, &admin, EPOCH, 3, 0).await;
@@ -493,4 +497,25 @@ async fn the_balance_page_shows_the_load_that_the_controller_knows() {
         "advise"
     );
     assert!(admin.html(&page).await.contains("No moves are planned"));
+
+    let mut drain = Command::new(env!("CARGO_BIN_EXE_ringlog-monitor"));
+    drain.arg0(LocalCluster::PROGRAM_NAME);
+    drain.args([
+        "cluster",
+        "drain",
+        "1",
+        "--no-wait",
+        "-b",
+        site.bootstrap_server(),
+    ]);
+    let output = drain.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let cause = "no other broker can take a replica";
+    let is_planned = |it: &Value| it["balancer"]["moves"][0]["blocked_by"] == cause;
+    let plan = admin.json_when(&page, is_planned).await;
+    let html = admin.html(&page).await;
+    let row_count = html.matches(r#"<td lang="en">drain</td>"#).count();
+    assert_eq!(plan["balancer"]["move_count"], row_count, "{html}");
+    assert!(html.contains(&format!("Waits: {cause}")), "{html}");
+    assert!(!html.contains("No moves are planned"));
 }

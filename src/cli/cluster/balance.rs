@@ -1,15 +1,14 @@
-//! `ringlog cluster balance`, `drain` and `maintenance`. The controller does the work.
+//! `ringlog cluster balance`, `drain`, `maintenance` and `unpin`. The controller does the work.
 
 use std::io::Write;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use futures_lite::future::or;
 
 use super::confirm::{counted, size_text};
 use super::layout::id_list;
-use super::mover::tell;
+use super::mover::{tell, until_stopped};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::escapes::escape_control;
@@ -23,6 +22,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The moves that the table lists.
 const ROWS_MAX: usize = 40;
+
+/// The most requests of `unpin`, each for up to 1,000 partitions.
+const UNPIN_REQUESTS_MAX: usize = 10_000;
 
 const UNSUPPORTED: &str = "this command needs a cluster whose nodes run Ringlog 0.4.0 or later, \
                            and does not apply to a single node";
@@ -52,6 +54,18 @@ pub(super) struct WithdrawArgs {
     /// Exit at once instead of showing the progress
     #[arg(long, conflicts_with = "cancel")]
     no_wait: bool,
+}
+
+#[derive(Args, Clone, Debug)]
+pub(super) struct UnpinArgs {
+    /// Topic whose partitions the balancer may move again
+    #[arg(required_unless_present = "all")]
+    topic: Option<String>,
+    /// Unpin the partitions of all topics
+    #[arg(long, conflicts_with = "topic")]
+    all: bool,
+    #[command(flatten)]
+    server: ServerArgs,
 }
 
 pub(super) fn show(args: &BalanceArgs) -> Result<()> {
@@ -166,6 +180,25 @@ fn status(one: &MoveView) -> String {
     }
 }
 
+pub(super) fn unpin(args: &UnpinArgs) -> Result<()> {
+    let properties = args.server.load(&PropertyArgs::default(), &[])?;
+    let topic = args.topic.clone();
+    session::run(&properties, ClientRole::Admin, move |session| {
+        let topic = topic.clone();
+        async move {
+            let (admin, mut total) = (Admin::new(&session.client), 0_usize);
+            for _ in 0..UNPIN_REQUESTS_MAX {
+                match admin.unpin(topic.clone()).await?.context(UNSUPPORTED)? {
+                    0 => break,
+                    count => total = total.saturating_add(count),
+                }
+            }
+            tell(&format!("Unpinned {}.", counted(total, "partition")));
+            Ok(())
+        }
+    })
+}
+
 pub(super) fn withdraw(args: &WithdrawArgs, withdrawal: Withdrawal) -> Result<()> {
     let properties = args.server.load(&PropertyArgs::default(), &[])?;
     let (id, name, waits) = (
@@ -192,16 +225,9 @@ pub(super) fn withdraw(args: &WithdrawArgs, withdrawal: Withdrawal) -> Result<()
         if !waits {
             return Ok(());
         }
-        let stopped = async {
-            session.reactor.stopped(&session.stop).await;
-            let rest =
-                format!("but the {name} continues; `ringlog cluster {name} {id} --cancel` ends it");
-            session
-                .signal
-                .stopped(rest)
-                .map_or(Ok(()), |it| Err(it.into()))
-        };
-        or(follow(&session, id, withdrawal), stopped).await
+        let rest =
+            format!("but the {name} continues; `ringlog cluster {name} {id} --cancel` ends it");
+        until_stopped(&session, &rest, follow(&session, id, withdrawal)).await
     })
 }
 

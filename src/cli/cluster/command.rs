@@ -5,13 +5,14 @@ use std::io::Write;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
-use super::balance::{self, BalanceArgs, WithdrawArgs};
+use super::balance::{self, BalanceArgs, UnpinArgs, WithdrawArgs};
 use super::decommission::{self, DecommissionArgs};
 use super::features::{self, FeaturesArgs, FinalizeArgs};
 use super::local::{self, LocalArgs};
 use super::rebalance::{self, RebalanceArgs};
 use super::recover::{self, RecoverArgs};
 use super::status::{self, StatusArgs};
+use super::time_plan::{self, TimePlanArgs};
 use crate::cli::format::random_cluster_id;
 use crate::types::Withdrawal;
 
@@ -31,6 +32,8 @@ enum ClusterCommand {
     Drain(WithdrawArgs),
     /// Have the controller move a broker's leaders away, and not replace it while it is down
     Maintenance(WithdrawArgs),
+    /// Let the balancer move partitions that were reassigned manually
+    Unpin(UnpinArgs),
     /// Spread replicas and leaders evenly over the brokers and racks
     Rebalance(RebalanceArgs),
     /// Move a node's replicas to other brokers and remove it from the cluster
@@ -45,6 +48,9 @@ enum ClusterCommand {
     Local(LocalArgs),
     /// Print a new cluster ID for `ringlog format --cluster-id`
     RandomUuid,
+    /// Time the balancer's plan for a generated cluster, without any broker
+    #[command(hide = true)]
+    TimePlan(TimePlanArgs),
 }
 
 pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
@@ -53,6 +59,8 @@ pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
         ClusterCommand::Balance(args) => balance::show(args),
         ClusterCommand::Drain(args) => balance::withdraw(args, Withdrawal::Drain),
         ClusterCommand::Maintenance(args) => balance::withdraw(args, Withdrawal::Maintenance),
+        ClusterCommand::Unpin(args) => balance::unpin(args),
+        ClusterCommand::TimePlan(args) => time_plan::run(args),
         ClusterCommand::Rebalance(args) => rebalance::run(args),
         ClusterCommand::Decommission(args) => decommission::run(args),
         ClusterCommand::Features(args) => features::show(args),

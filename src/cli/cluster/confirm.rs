@@ -125,7 +125,7 @@ pub(super) fn copy_size(sizes: &Sizes, one: &Move) -> u64 {
     partition_size(sizes, one) * one.adding().count() as u64
 }
 
-pub(super) fn size_text(size: u64) -> String {
+pub(in crate::cli) fn size_text(size: u64) -> String {
     let units = [("TiB", 40), ("GiB", 30), ("MiB", 20), ("KiB", 10)];
     match units.into_iter().find(|(_, shift)| size >> shift > 0) {
         Some((unit, shift)) => format!("{:.1} {unit}", size as f64 / (1_u64 << shift) as f64),
@@ -134,6 +134,6 @@ pub(super) fn size_text(size: u64) -> String {
 }
 
 /// Formats a count with its noun, such as `1 partition` or `2 partitions`.
-pub(super) fn counted(count: usize, noun: &str) -> String {
+pub(in crate::cli) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::confirm::ConfirmArgs;
 use super::layout::{Layout, Scope};
-use super::mover::{Mover, POLL_INTERVAL, tell, until_stopped};
+use super::mover::{MOVES_CONTINUE, Mover, POLL_INTERVAL, tell, until_stopped};
 use super::throttles::parse_rate;
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
@@ -37,7 +37,7 @@ pub(super) fn run(args: &DecommissionArgs) -> Result<()> {
     let args = args.clone();
     session::run(&properties, ClientRole::Admin, move |session| {
         let args = args.clone();
-        async move { until_stopped(&session, decommission(&session, &args)).await }
+        async move { until_stopped(&session, MOVES_CONTINUE, decommission(&session, &args)).await }
     })
 }
 

@@ -15,8 +15,11 @@ mod rebalance;
 mod recover;
 mod status;
 mod throttles;
+mod time_plan;
 
 pub(super) use command::{ClusterArgs, run};
+pub(super) use confirm::{counted, size_text};
 pub use local_files::LocalOptions;
 pub use local_nodes::LocalCluster;
+pub(super) use mover::tell;
 pub(super) use throttles::parse_rate;

@@ -31,6 +31,9 @@ const METADATA_LAG_MAX: Duration = Duration::from_secs(10);
 /// Sizes are only shown, so the command does not wait long for them.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(5);
 
+pub(super) const MOVES_CONTINUE: &str = "but reassignments in progress continue; run the command \
+    again to finish, or `ringlog cluster rebalance --cancel` to cancel them";
+
 pub(super) struct Mover<'a> {
     pub(super) session: &'a Session,
     pub(super) admin: Admin,
@@ -250,22 +253,21 @@ pub(super) fn all_changed(changes: PartitionChanges) -> Result<()> {
 }
 
 /// Prints a line of progress to standard error.
-pub(super) fn tell(line: &str) {
+pub(in crate::cli) fn tell(line: &str) {
     let _ = LogOutput.write_all(format!("{}\n", escape_control(line)).as_bytes());
 }
 
-/// Runs a command until it ends or a signal stops it.
+/// Runs a command until it ends or a signal stops it. `rest` then says what continues.
 pub(super) async fn until_stopped(
     session: &Session,
+    rest: &str,
     command: impl Future<Output = Result<()>>,
 ) -> Result<()> {
     let stopped = async {
         session.reactor.stopped(&session.stop).await;
-        let done = "but reassignments in progress continue; run the command again to finish, or \
-                    `ringlog cluster rebalance --cancel` to cancel them";
         session
             .signal
-            .stopped(done.to_owned())
+            .stopped(rest.to_owned())
             .map_or(Ok(()), |it| Err(it.into()))
     };
     or(command, stopped).await

@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::confirm::{ConfirmArgs, Plan, counted};
 use super::layout::{Layout, Move, Scope};
-use super::mover::{BATCH_SIZE_MAX, Mover, all_changed, tell, until_stopped};
+use super::mover::{BATCH_SIZE_MAX, MOVES_CONTINUE, Mover, all_changed, tell, until_stopped};
 use super::throttles::{Unused, parse_rate};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
@@ -40,7 +40,7 @@ pub(super) fn run(args: &RebalanceArgs) -> Result<()> {
     let args = args.clone();
     session::run(&properties, ClientRole::Admin, move |session| {
         let args = args.clone();
-        async move { until_stopped(&session, act(&session, &args)).await }
+        async move { until_stopped(&session, MOVES_CONTINUE, act(&session, &args)).await }
     })
 }
 

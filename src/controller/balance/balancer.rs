@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::conditions::{BrokerCondition, Conditions, Member};
 use super::history::History;
-use super::report::LoadReport;
+use super::report::{DirectoryMove, LoadReport};
 use super::round::Round;
 use super::schedule::{Schedule, Start};
 use crate::config::{BalanceMode, BalanceSettings};
@@ -114,6 +114,7 @@ impl Balancer {
     fn discard_plan(&mut self) {
         self.round = None;
         self.schedule.starts.clear();
+        self.schedule.directory_moves.clear();
         self.is_outdated = true;
     }
 
@@ -135,15 +136,19 @@ impl Balancer {
         self.settings().interval
     }
 
-    /// Takes a heartbeat's report, and returns the request for the next one once that is due.
+    /// Takes a heartbeat's report. Returns the request for the next one once that is due, and the
+    /// moves that the broker must start first.
     pub(in crate::controller) fn exchange(
         &mut self,
         now: Monotonic,
         id: NodeId,
         report: Option<LoadReport>,
-    ) -> Option<u64> {
+    ) -> (Option<u64>, Vec<DirectoryMove>) {
         let (interval, is_enabled) = (self.interval(), self.is_enabled());
-        let watch = self.watches.get_mut(&id).filter(|_| is_enabled)?;
+        let has_recent_plan = self.has_recent_plan(now);
+        let Some(watch) = self.watches.get_mut(&id).filter(|_| is_enabled) else {
+            return (None, Vec::new());
+        };
         watch
             .asked_at
             .take_if(|at| now.since(*at) >= self.report_age_max);
@@ -151,8 +156,24 @@ impl Balancer {
             self.is_outdated |= watch.report_within(now, self.report_age_max).is_none();
             (watch.asked_at, watch.report) = (None, Some(Arc::new(report)));
         }
+        // A broker that is still measuring would ignore the moves.
+        let can_start = has_recent_plan && watch.asked_at.is_none();
+        let moves = self
+            .schedule
+            .directory_moves
+            .extract_if(.., |it| can_start && it.0 == id);
+        let moves: Vec<DirectoryMove> = moves.map(|it| it.1).collect();
+        for one in &moves {
+            self.history.record_departure(now, one);
+            (watch.report, self.round) = (None, None);
+        }
         let is_due = watch.report_within(now, interval).is_none();
-        is_due.then(|| watch.asked_at.get_or_insert(now).0)
+        (is_due.then(|| watch.asked_at.get_or_insert(now).0), moves)
+    }
+
+    fn has_recent_plan(&self, now: Monotonic) -> bool {
+        self.planned_at
+            .is_some_and(|at| now.since(at) < self.report_age_max)
     }
 
     /// Returns the bytes per second that are written to the partitions that a broker is copying.
@@ -188,7 +209,9 @@ impl Balancer {
                 ..Member::default()
             }
         });
-        self.round = Some(Round::new(now, image, self.settings().clone(), members));
+        let mut round = Round::new(now, image, self.settings().clone(), members);
+        round.count_directory_moves(&mut self.history);
+        self.round = Some(round);
         self.is_outdated = false;
     }
 
@@ -207,10 +230,7 @@ impl Balancer {
     pub(in crate::controller) fn take_starts(&mut self, now: Monotonic) -> Vec<Start> {
         let mut starts = std::mem::take(&mut self.schedule.starts);
         self.is_outdated |= !starts.is_empty();
-        starts.retain(|_| {
-            self.planned_at
-                .is_some_and(|at| now.since(at) < self.report_age_max)
-        });
+        starts.retain(|_| self.has_recent_plan(now));
         starts
     }
 

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::planner::Imbalance;
-use super::report::LeaderTraffic;
+use super::report::{DirectoryMove, LeaderTraffic};
 use crate::types::{DirectoryId, Monotonic, TopicId, TopicIdPartition};
 
 /// The window stops doubling here, where it covers a daily cycle.
@@ -115,6 +115,11 @@ impl History {
         let since = |it: Imbalance| (it, self.uneven_since.get(&it).copied().unwrap_or(now));
         self.uneven_since = found.into_iter().map(since).collect();
         Some(now.since(*self.uneven_since.values().min()?))
+    }
+
+    pub(super) fn record_departure(&mut self, now: Monotonic, one: &DirectoryMove) {
+        self.departures
+            .insert((one.of, one.from), (one.total_bytes as f64, now));
     }
 
     pub(super) fn may_move(&self, of: TopicIdPartition) -> bool {

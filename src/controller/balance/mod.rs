@@ -15,6 +15,8 @@
 mod balancer;
 mod conditions;
 pub(crate) mod counts;
+mod directories;
+mod generated;
 mod history;
 mod planner;
 mod report;
@@ -23,5 +25,6 @@ mod schedule;
 
 pub(super) use balancer::Balancer;
 pub(super) use conditions::{BrokerCondition, Conditions};
-pub(crate) use report::{DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
+pub(crate) use generated::GeneratedCluster;
+pub(crate) use report::{DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
 pub(super) use schedule::Start;

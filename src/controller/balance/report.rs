@@ -14,11 +14,26 @@ pub(crate) struct LoadReport {
     /// Nanoseconds on the broker's clock.
     pub(super) measured_at: u64,
     pub(super) disks: Vec<DiskLoad>,
+    /// Those in progress, including an operator's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) directory_moves: Vec<DirectoryMove>,
     /// Sorted by topic and partition.
     topics: Vec<(TopicId, Vec<(PartitionIndex, ReplicaLoad)>)>,
 }
 
-/// A file system. Its sizes exclude `log.disk.reserve.bytes`.
+/// A move of a replica between two log directories of its broker.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct DirectoryMove {
+    pub(crate) of: TopicIdPartition,
+    pub(crate) from: DirectoryId,
+    pub(crate) to: DirectoryId,
+    pub(crate) total_bytes: u64,
+    pub(crate) copied_bytes: u64,
+    /// It is the balancer's.
+    pub(crate) is_automatic: bool,
+}
+
+/// A file system. Its sizes exclude `log.disk.reserve.bytes` and the blocks reserved for root.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct DiskLoad {
     pub(crate) directories: Vec<DirectoryId>,
@@ -52,6 +67,7 @@ impl LoadReport {
             request,
             measured_at,
             disks,
+            directory_moves: Vec::new(),
             topics: topics.collect(),
         }
     }

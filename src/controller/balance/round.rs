@@ -9,7 +9,7 @@ use super::planner::{Broker, Disk, Mobility, Partition, Planner, Replica, Standi
 use super::report::ReplicaLoad;
 use super::schedule::Schedule;
 use crate::config::{BalanceMode, BalanceSettings};
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
+use crate::metadata::{MetadataImage, TopicImage};
 use crate::types::{
     DirectoryId, Monotonic, MoveReason, NodeId, PartitionIndex, TopicIdPartition, Withdrawal,
 };
@@ -37,7 +37,7 @@ pub(super) struct Round {
     pub(super) open: Vec<Vec<DirectoryId>>,
     pub(super) schedule: Schedule,
     pub(super) indexes: BTreeMap<NodeId, usize>,
-    disks: BTreeMap<DirectoryId, usize>,
+    pub(super) disks: BTreeMap<DirectoryId, usize>,
     topics: Vec<Arc<TopicImage>>,
     phase: Phase,
 }
@@ -192,11 +192,11 @@ impl Round {
             }
         }
         let (rates, extra) = (*rates, self.image.partition_extra(of));
-        let mut partition = Partition {
+        let partition = Partition {
             size: size.unwrap_or(0) as f64,
             written: rates.written,
             consumed: rates.consumed,
-            mobility: self.mobility(topic, state, size.is_some(), history.may_move(of)),
+            mobility: self.mobility(topic, of, size.is_some(), history),
             slots: 0..state.isr.len(),
             reason: None,
         };
@@ -221,8 +221,8 @@ impl Round {
                 copied = copied.saturating_add(own_size);
             }
         }
+        self.schedule.pinned_count += usize::from(extra.is_pinned);
         if extra.is_reassigning() {
-            partition.mobility = Mobility::Moving;
             self.count_running(of, partition.size, copied, rates);
         }
         if !target.is_empty() {
@@ -234,18 +234,29 @@ impl Round {
     fn mobility(
         &self,
         topic: &TopicImage,
-        state: &PartitionImage,
+        of: TopicIdPartition,
         has_size: bool,
-        may_move: bool,
+        history: &History,
     ) -> Mobility {
+        let state = &topic.partitions[of.partition as usize];
+        let extra = self.image.partition_extra(of);
+        // A replica is moving to another directory, or its move has recently failed.
+        let is_departing = state
+            .directories
+            .iter()
+            .any(|it| history.departures.contains_key(&(of, *it)));
         let excluded = &self.planner.settings.excluded_topics;
-        if state.leader < 0 {
+        if extra.is_reassigning() {
+            Mobility::Moving
+        } else if state.leader < 0 {
             Mobility::Blocked("it has no leader to copy from")
         } else if !has_size {
             Mobility::Blocked("its size has not been reported")
-        } else if excluded.iter().any(|name| **name == *topic.name) {
+        } else if is_departing || excluded.iter().any(|name| **name == *topic.name) {
             Mobility::UpTo(MoveReason::DeadBroker)
-        } else if state.isr.len() < state.replicas.len() || !may_move {
+        } else if extra.is_pinned {
+            Mobility::Pinned
+        } else if state.isr.len() < state.replicas.len() || !history.may_move(of) {
             Mobility::UpTo(MoveReason::Disk)
         } else {
             Mobility::UpTo(MoveReason::Load)

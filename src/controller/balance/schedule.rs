@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use super::history::{History, Rates};
 use super::planner::{Mobility, Replica};
+use super::report::DirectoryMove;
 use super::round::Round;
+use crate::controller::cluster::without;
 use crate::protocol::balance::{BrokerLoadView, MoveView};
 use crate::types::{DirectoryId, MoveReason, NodeId, Release, TopicIdPartition};
 
@@ -12,7 +14,7 @@ use crate::types::{DirectoryId, MoveReason, NodeId, Release, TopicIdPartition};
 const LISTED_MAX: usize = 200;
 
 /// The most moves that one round starts. This also limits the leader changes at one moment.
-const STARTS_MAX: usize = 100;
+pub(super) const STARTS_MAX: usize = 100;
 
 /// A move that may start if its partition has not changed.
 #[derive(Debug)]
@@ -30,6 +32,9 @@ pub(in crate::controller) struct Start {
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     pub(super) starts: Vec<Start>,
+    /// Each starts with its broker's next heartbeat.
+    pub(super) directory_moves: Vec<(NodeId, DirectoryMove)>,
+    pub(super) pinned_count: usize,
     /// The bytes per second that are written to the partitions that each broker is copying.
     pub(super) inflows: BTreeMap<NodeId, f64>,
     pub(super) loads: BTreeMap<NodeId, BrokerLoadView>,
@@ -43,13 +48,13 @@ pub(super) struct Schedule {
     has_load_moves: bool,
     /// Whether the load is within the tolerance, or as even as moves can make it.
     ignores_load: bool,
-    delays: BTreeMap<MoveReason, String>,
+    pub(super) delays: BTreeMap<MoveReason, String>,
     /// The number of moves that each broker sends or receives.
     busy: BTreeMap<NodeId, usize>,
 }
 
 impl Schedule {
-    fn list(&mut self, view: MoveView) {
+    pub(super) fn list(&mut self, view: MoveView) {
         self.move_count += 1;
         let remaining = view.total_bytes.saturating_sub(view.copied_bytes);
         self.remaining_bytes = self.remaining_bytes.saturating_add(remaining);
@@ -63,17 +68,16 @@ impl Schedule {
         }
     }
 
-    fn count_copy(&mut self, leader: NodeId, to: NodeId, rates: Option<Rates>) {
-        for id in [leader, to] {
-            *self.busy.entry(id).or_default() += 1;
-        }
+    pub(super) fn count_copy(&mut self, leader: NodeId, to: NodeId, rates: Option<Rates>) {
+        *self.busy.entry(leader).or_default() += 1;
+        *self.busy.entry(to).or_default() += usize::from(to != leader);
         let inflow = rates.map_or(0.0, |it| it.written.max(it.recently_written));
         *self.inflows.entry(to).or_default() += inflow;
     }
 }
 
 impl Round {
-    fn view(&self, of: TopicIdPartition, reason: Option<MoveReason>) -> MoveView {
+    pub(super) fn view(&self, of: TopicIdPartition, reason: Option<MoveReason>) -> MoveView {
         let topic = self
             .image
             .topic(of.topic_id)
@@ -98,14 +102,12 @@ impl Round {
         let extra = self.image.partition_extra(of);
         let state = self.image.partition(of).expect("the round has read it");
         let mut view = self.view(of, extra.move_reason);
-        view.to = view.from.clone();
-        view.to.retain(|id| !extra.removing.contains(id));
-        view.from.retain(|id| !extra.adding.contains(id));
+        view.to = without(&state.replicas, &extra.removing);
+        view.from = without(&state.replicas, &extra.adding);
         view.is_running = true;
         view.total_bytes = (size * extra.adding.len() as f64) as u64;
         view.copied_bytes = copied.min(view.total_bytes);
-        let mut copying = extra.adding.clone();
-        copying.retain(|id| !state.isr.contains(id));
+        let copying = without(&extra.adding, &state.isr);
         view.blocked_by = if state.leader < 0 {
             Some("it has no leader to copy from".to_owned())
         } else if let Some(id) = copying.iter().find(|id| !self.image.is_active(**id)) {
@@ -197,6 +199,7 @@ impl Round {
     /// Schedules the partition at this position of the planner's changes.
     pub(super) fn schedule_change(&mut self, position: usize, history: &History) {
         let index = self.planner.changed[position];
+        self.schedule_directory_moves(index, history);
         let (of, partition) = (self.keys[index], &self.planner.partitions[index]);
         let mut view = self.view(of, partition.reason);
         if let Mobility::Blocked(cause) = partition.mobility {
@@ -243,10 +246,14 @@ impl Round {
         if assumes_copies || schedule.starts.len() == STARTS_MAX {
             return Some("other moves go first".to_owned());
         }
-        let limit = self.planner.settings.move_count_max;
         let mut involved = start.added.iter().flat_map(|(id, _)| [*id, leader]);
-        let id = involved.find(|id| schedule.busy.get(id).is_some_and(|it| *it >= limit))?;
-        Some(format!("broker {id} is busy with other moves"))
+        involved.find_map(|id| self.overload(id))
+    }
+
+    /// Says why a broker cannot take part in another copy.
+    pub(super) fn overload(&self, id: NodeId) -> Option<String> {
+        let is_busy = *self.schedule.busy.get(&id)? >= self.planner.settings.move_count_max;
+        is_busy.then(|| format!("broker {id} is busy with other moves"))
     }
 
     pub(super) fn finish(mut self, history: &mut History) -> Schedule {
@@ -277,6 +284,12 @@ impl Round {
         if self.planner.stays_uneven() && !self.schedule.has_load_moves {
             let note = "The load stays uneven, because no permitted move improves it enough.";
             self.schedule.notes.push(note.to_owned());
+        }
+        if let count @ 1.. = self.schedule.pinned_count {
+            self.schedule.notes.push(format!(
+                "Partitions pinned by a manual reassignment: {count}. `ringlog cluster unpin` lets \
+                 them move for load and racks."
+            ));
         }
         self.schedule
     }

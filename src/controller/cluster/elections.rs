@@ -137,17 +137,23 @@ impl Controller {
         allows_unclean_election(self.dynamic().settings(), set.map_or(&none, |set| &**set))
     }
 
-    /// Moves leadership to preferred replicas. Returns whether it has covered every partition.
-    pub(super) fn rebalance_leaders(&self, draft: &mut Draft) -> bool {
-        let mut imbalanced = all_partitions(&self.image).filter(|(_, state)| {
-            let preferred = state.replicas.first();
-            preferred
-                .is_some_and(|id| *id != state.leader && self.can_lead(&self.image, state, *id))
+    /// Moves leadership to the preferred replicas on the chosen brokers. Returns whether it has
+    /// covered every partition.
+    pub(super) fn rebalance_leaders(
+        &self,
+        draft: &mut Draft,
+        is_chosen: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        let imbalanced = all_partitions(&self.image).filter(|(_, state)| {
+            state.replicas.first().is_some_and(|&id| {
+                id != state.leader && is_chosen(id) && self.can_lead(&draft.image, state, id)
+            })
         });
-        for (of, _) in imbalanced.by_ref().take(REBALANCE_ELECTIONS_MAX) {
-            draft.change(of, |change, image| change.elect_preferred(image));
+        let elections = Vec::from_iter(imbalanced.take(REBALANCE_ELECTIONS_MAX));
+        for (of, _) in &elections {
+            draft.change(*of, |change, image| change.elect_preferred(image));
         }
-        imbalanced.next().is_none()
+        elections.len() < REBALANCE_ELECTIONS_MAX
     }
 
     pub(super) fn elect_leaders(

@@ -39,7 +39,7 @@ impl Controller {
         self.recover_all(draft);
         if let Some(interval) = settings.rebalance_interval
             && now.since(self.soft.last_rebalance) >= interval
-            && self.rebalance_leaders(draft)
+            && self.rebalance_leaders(draft, |_| true)
         {
             self.soft.last_rebalance = now;
         }
@@ -124,16 +124,17 @@ impl Controller {
         self.replace_unreachable_leaders(draft, &heartbeat.health.unreachable);
         self.take_reports(draft, &heartbeat);
         self.record_cordon(draft, &heartbeat)?;
+        let balancer = &mut self.soft.balancer;
+        let (load_request, directory_moves) = balancer.exchange(draft.now, node_id, heartbeat.load);
         Ok(ClusterReply::Heartbeat {
             is_fenced: next == BrokerState::Fenced,
             should_shut_down: match shutdown_index {
                 Some(index) => self.have_active_brokers_applied(draft, index),
                 None => heartbeat.wants_shutdown || heartbeat.is_stopping,
             },
-            load_request: self
-                .soft
-                .balancer
-                .exchange(draft.now, node_id, heartbeat.load),
+            load_request,
+            directory_moves,
+            is_auto: self.soft.balancer.settings().is_auto(),
             inflow: self.soft.balancer.inflow(node_id),
         })
     }

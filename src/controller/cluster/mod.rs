@@ -36,6 +36,7 @@ mod withdrawals;
 #[cfg(test)]
 mod tests;
 
+pub(super) use reassignment::without;
 pub(crate) use request::{
     BrokerHealth, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
     LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault,

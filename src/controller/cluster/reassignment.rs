@@ -9,7 +9,12 @@ use super::request::{ClusterReply, PartitionResult, Rejection};
 use crate::controller::Controller;
 use crate::controller::placement::Refusal;
 use crate::metadata::MetadataImage;
-use crate::types::{DirectoryId, KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
+use crate::types::{
+    DirectoryId, KafkaErrorCode, NodeId, PartitionIndex, Release, TopicIdPartition,
+};
+
+/// The most partitions that one request unpins.
+const UNPINNED_COUNT_MAX: usize = 1000;
 
 impl Controller {
     pub(super) fn alter_reassignments(
@@ -34,6 +39,9 @@ impl Controller {
                 Some(target) => {
                     self.check_target(change, &target, allows_factor_change)?;
                     change.start_reassignment(target, |id| placer.next(id));
+                    if self.cluster.is_some() && !change.extra.is_reassigning() {
+                        change.pin(image);
+                    }
                     Ok(())
                 }
                 None => change.cancel_reassignment(image, name, self.allows_unclean(of.topic_id)),
@@ -45,6 +53,27 @@ impl Controller {
             PartitionResult::new(&name, partition, alter(&name, partition, target))
         });
         ClusterReply::Partitions(results.collect())
+    }
+
+    /// Returns pinned partitions of `topic`, or of any topic, to the balancer, and lists them.
+    pub(super) fn unpin(
+        &self,
+        draft: &mut Draft,
+        topic: Option<&str>,
+    ) -> Result<ClusterReply, Rejection> {
+        self.cluster_settings()?;
+        if topic.is_some_and(|name| self.image.topic_by_name(name).is_none()) {
+            let code = KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+            return Err(Rejection::of(code, "The topic does not exist."));
+        }
+        let pinned = self.image.partition_extras().filter(|(_, it)| it.is_pinned);
+        let named = pinned.filter_map(|(of, _)| Some((of, &*self.image.topic(of.topic_id)?.name)));
+        let chosen = named.filter(|(_, name)| topic.is_none_or(|it| it == *name));
+        let results = chosen.take(UNPINNED_COUNT_MAX).map(|(of, name)| {
+            draft.change(of, |change, _| change.extra.is_pinned = false);
+            PartitionResult::new(name, of.partition, Ok(()))
+        });
+        Ok(ClusterReply::Partitions(results.collect()))
     }
 
     fn check_target(
@@ -113,7 +142,13 @@ impl PartitionChange {
         self.end_reassignment(target);
         if is_move {
             self.elect_preferred(image);
+        } else {
+            self.pin(image);
         }
+    }
+
+    fn pin(&mut self, image: &MetadataImage) {
+        self.extra.is_pinned = image.finalized_release() >= Release::V0_4;
     }
 
     fn cancel_reassignment(
@@ -171,7 +206,7 @@ impl PartitionChange {
     }
 }
 
-pub(super) fn without(list: &[NodeId], excluded: &[NodeId]) -> Vec<NodeId> {
+pub(in crate::controller) fn without(list: &[NodeId], excluded: &[NodeId]) -> Vec<NodeId> {
     let kept = list.iter().filter(|id| !excluded.contains(id));
     kept.copied().collect()
 }

@@ -1,6 +1,6 @@
 //! What the active controller knows but does not replicate: sessions and log end reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::request::{BrokerHealth, LogEvidence};
@@ -29,6 +29,8 @@ pub(in crate::controller) struct SoftState {
     /// The release of each voter and observer; `None` for a silent voter.
     pub(super) node_releases: BTreeMap<NodeId, Option<Release>>,
     pub(super) balancer: Balancer,
+    /// The brokers whose maintenance has ended, until they have their leaders back.
+    pub(super) returning: BTreeSet<NodeId>,
 }
 
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use crate::types::{KafkaErrorCode, NodeId, Release, Withdrawal};
 
 impl Controller {
     pub(super) fn withdraw(
-        &self,
+        &mut self,
         draft: &mut Draft,
         change: WithdrawalChange,
     ) -> Result<(), Rejection> {
@@ -47,13 +47,7 @@ impl Controller {
             withdrawal.name()
         ));
         if current == Some(Withdrawal::Maintenance) {
-            for (of, state) in all_partitions(&self.image) {
-                if state.replicas.first() == Some(&node_id)
-                    && self.can_lead(&draft.image, state, node_id)
-                {
-                    draft.change(of, |change, image| change.elect_preferred(image));
-                }
-            }
+            self.soft.returning.insert(node_id);
         }
         self.move_leaders_for_maintenance(draft);
         Ok(())
@@ -71,8 +65,13 @@ impl Controller {
             && !state.isr.iter().any(|from| self.cannot_reach(*from, id))
     }
 
-    /// A broker in maintenance keeps the partitions that no other broker can lead.
-    pub(super) fn move_leaders_for_maintenance(&self, draft: &mut Draft) {
+    /// Returns leaders to brokers whose maintenance has ended, and takes them from brokers in
+    /// maintenance. Those keep the partitions that no other broker can lead.
+    pub(super) fn move_leaders_for_maintenance(&mut self, draft: &mut Draft) {
+        let returning = &self.soft.returning;
+        if !returning.is_empty() && self.rebalance_leaders(draft, |id| returning.contains(&id)) {
+            self.soft.returning.clear();
+        }
         let ids = draft.image.brokers().map(|broker| broker.node_id);
         let ids = ids.filter(|id| draft.image.is_in_maintenance(*id) && draft.image.is_active(*id));
         let ids: Vec<NodeId> = ids.collect();

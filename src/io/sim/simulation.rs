@@ -409,6 +409,11 @@ impl Simulation {
             .push(rule);
     }
 
+    /// Gives a disk a serial number, by which a broker can tell it from a copy.
+    pub(crate) fn set_disk_serial_number(&self, machine: MachineId, number: &str) {
+        self.world.lock().machine(machine).disk.serial_number = Some(number.to_owned());
+    }
+
     /// Makes every operation of a disk take this many times as long; 1 is usual.
     pub fn set_disk_slowness(&self, machine: MachineId, factor: u64) {
         self.world.lock().machine(machine).disk.slow_factor = factor;

@@ -59,6 +59,16 @@ impl Handle {
         let path = path.to_owned();
         self.blocking(move || space_of(&path)).await
     }
+
+    pub(in crate::io) async fn reserved_size(&self, path: &Path) -> Result<u64> {
+        let path = path.to_owned();
+        self.blocking(move || reserved_size_of(&path)).await
+    }
+}
+
+fn reserved_size_of(path: &Path) -> Result<u64> {
+    let space = statvfs::statvfs(path)?;
+    Ok(space.blocks_free().saturating_sub(space.blocks_available()) * space.fragment_size())
 }
 
 fn space_of(path: &Path) -> Result<DiskSpace> {

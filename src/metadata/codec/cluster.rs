@@ -22,7 +22,10 @@ pub(super) const WITHDRAWAL: u64 = 22;
 const EXTRA_VERSION_UNCLEAN: u64 = 1;
 
 /// The version that has an unclean epoch or -1, and then the reason of a move.
-pub(super) const EXTRA_VERSION_MOVE: u64 = 2;
+const EXTRA_VERSION_MOVE: u64 = 2;
+
+/// The version whose reason may be 0, and is followed by whether the partition is pinned.
+pub(super) const EXTRA_VERSION_PIN: u64 = 3;
 
 pub(super) const FIRST_KIND: u64 = REGISTER;
 pub(super) const LAST_KIND: u64 = LATEST_EPOCH;
@@ -61,6 +64,33 @@ pub(crate) fn split_entry(entry: &[u8]) -> Result<Vec<&[u8]>, RecordError> {
 }
 
 impl Writer {
+    fn partition_extra(&mut self, of: TopicIdPartition, extra: &PartitionExtra) {
+        let version = if extra.is_pinned {
+            EXTRA_VERSION_PIN
+        } else if extra.move_reason.is_some() {
+            EXTRA_VERSION_MOVE
+        } else {
+            extra.unclean_epoch.map_or(0, |_| EXTRA_VERSION_UNCLEAN)
+        };
+        self.kind_and_version(PARTITION_EXTRA, version);
+        self.id(&of.topic_id.0);
+        self.signed(i64::from(of.partition));
+        self.nodes(&extra.elr);
+        self.nodes(&extra.last_known_elr);
+        self.nodes(&extra.adding);
+        self.nodes(&extra.removing);
+        self.unsigned(u64::from(extra.has_unclean_history));
+        if version >= EXTRA_VERSION_UNCLEAN {
+            self.signed(i64::from(extra.unclean_epoch.unwrap_or(-1)));
+        }
+        if version >= EXTRA_VERSION_MOVE {
+            self.unsigned(extra.move_reason.map_or(0, |it| it as u64));
+        }
+        if version >= EXTRA_VERSION_PIN {
+            self.unsigned(u64::from(extra.is_pinned));
+        }
+    }
+
     fn directories(&mut self, directories: &[DirectoryId]) {
         self.unsigned(directories.len() as u64);
         directories.iter().for_each(|id| self.id(&id.0));
@@ -100,24 +130,7 @@ impl Writer {
                 self.signed(i64::from(*node_id));
                 self.unsigned(withdrawal.map_or(0, |it| it as u64));
             }
-            ClusterRecord::PartitionExtra(of, extra) => {
-                let version = extra.unclean_epoch.map_or(0, |_| EXTRA_VERSION_UNCLEAN);
-                let version = extra.move_reason.map_or(version, |_| EXTRA_VERSION_MOVE);
-                self.kind_and_version(PARTITION_EXTRA, version);
-                self.id(&of.topic_id.0);
-                self.signed(i64::from(of.partition));
-                self.nodes(&extra.elr);
-                self.nodes(&extra.last_known_elr);
-                self.nodes(&extra.adding);
-                self.nodes(&extra.removing);
-                self.unsigned(u64::from(extra.has_unclean_history));
-                if version >= EXTRA_VERSION_UNCLEAN {
-                    self.signed(i64::from(extra.unclean_epoch.unwrap_or(-1)));
-                }
-                if let Some(reason) = extra.move_reason {
-                    self.unsigned(reason as u64);
-                }
-            }
+            ClusterRecord::PartitionExtra(of, extra) => self.partition_extra(*of, extra),
             ClusterRecord::DeletedTopic(topic_id) => {
                 self.kind(DELETED_TOPIC);
                 self.id(&topic_id.0);
@@ -191,10 +204,25 @@ impl Reader<'_> {
         }
     }
 
-    fn move_reason(&mut self) -> Result<MoveReason, RecordError> {
+    fn move_reason(&mut self, version: u64) -> Result<Option<MoveReason>, RecordError> {
+        if version < EXTRA_VERSION_MOVE {
+            return Ok(None);
+        }
         let number = self.unsigned()?;
-        let found = MoveReason::ALL.into_iter().find(|it| *it as u64 == number);
-        found.ok_or(RecordError::Invalid("move_reason"))
+        match MoveReason::ALL.into_iter().find(|it| *it as u64 == number) {
+            None if number > 0 || version < EXTRA_VERSION_PIN => {
+                Err(RecordError::Invalid("move_reason"))
+            }
+            found => Ok(found),
+        }
+    }
+
+    fn zero_or_one(&mut self, field: &'static str) -> Result<bool, RecordError> {
+        match self.unsigned()? {
+            0 => Ok(false),
+            1 => Ok(true),
+            _ => Err(RecordError::Invalid(field)),
+        }
     }
 
     fn partition_extra(&mut self, version: u64) -> Result<PartitionExtra, RecordError> {
@@ -203,18 +231,13 @@ impl Reader<'_> {
             last_known_elr: self.nodes()?,
             adding: self.nodes()?,
             removing: self.nodes()?,
-            has_unclean_history: match self.unsigned()? {
-                0 => false,
-                1 => true,
-                _ => return Err(RecordError::Invalid("has_unclean_history")),
-            },
+            has_unclean_history: self.zero_or_one("has_unclean_history")?,
             unclean_epoch: (version >= EXTRA_VERSION_UNCLEAN)
                 .then(|| self.signed("unclean_epoch"))
                 .transpose()?
                 .filter(|epoch| *epoch >= 0),
-            move_reason: (version >= EXTRA_VERSION_MOVE)
-                .then(|| self.move_reason())
-                .transpose()?,
+            move_reason: self.move_reason(version)?,
+            is_pinned: version >= EXTRA_VERSION_PIN && self.zero_or_one("is_pinned")?,
         })
     }
 }
@@ -248,10 +271,13 @@ mod tests {
             (Some(3), None, 1, &[6]),
             (None, Some(MoveReason::Drain), 2, &[1, 1]),
             (Some(3), Some(MoveReason::Load), 2, &[6, 5]),
+            (None, None, 3, &[1, 0, 1]),
+            (Some(3), Some(MoveReason::Disk), 3, &[6, 4, 1]),
         ] {
             let extra = PartitionExtra {
                 unclean_epoch,
                 move_reason,
+                is_pinned: version == 3,
                 ..PartitionExtra::default()
             };
             let record = AnyRecord::Cluster(ClusterRecord::PartitionExtra(of, extra));

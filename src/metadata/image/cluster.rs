@@ -24,6 +24,7 @@ static NO_EXTRA: PartitionExtra = PartitionExtra {
     has_unclean_history: false,
     unclean_epoch: None,
     move_reason: None,
+    is_pinned: false,
 };
 
 /// The partitions of one topic whose [`PartitionExtra`] is not the default.

@@ -84,7 +84,7 @@ fn add_moves(described: &mut [DescribedLogDir], moves: Vec<MoveProgress>) -> Vec
     let open: BTreeMap<_, _> = logs
         .map(|it| (it.partition.clone(), it.directory))
         .collect();
-    for MoveProgress { source, future } in moves {
+    for MoveProgress { source, future, .. } in moves {
         match open.get(&source.partition) {
             Some(&directory) if directory == future.directory => continue,
             Some(_) => {}

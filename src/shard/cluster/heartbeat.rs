@@ -104,14 +104,17 @@ async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> 
         should_shut_down,
         load_request,
         inflow,
+        directory_moves,
+        is_auto,
     } = reply
     else {
         return false;
     };
-    core.replication.throttles.set_inflow(inflow.unwrap_or(0));
+    let throttles = &core.replication.throttles;
+    throttles.set_balancer(inflow.unwrap_or(0), is_auto);
     if let Some(request) = load_request.filter(|_| !is_fenced && node.phase.get() == Phase::Running)
     {
-        load::measure(core, node, request);
+        load::measure(core, node, request, directory_moves);
     }
     // This heartbeat may itself have unfenced a broker that was cut off.
     let was_cut_off = node.health.condition.borrow().is_isolated && node.has_lost_controller(core);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::node::ClusterNode;
-use crate::controller::{DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
+use crate::controller::{DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
 use crate::shard::core::Core;
 use crate::shard::message::{Command, Reply};
 use crate::types::TopicIdPartition;
@@ -26,15 +26,24 @@ impl LoadMeter {
     }
 }
 
-/// Prepares a report for a later heartbeat, unless one is under way.
-pub(super) fn measure(core: &Rc<Core>, node: &Rc<ClusterNode>, request: u64) {
+/// Starts `moves` and prepares a report for a later heartbeat, unless one is under way.
+pub(super) fn measure(
+    core: &Rc<Core>,
+    node: &Rc<ClusterNode>,
+    request: u64,
+    moves: Vec<DirectoryMove>,
+) {
     if !node.load.is_busy.replace(true) {
-        let measuring = report(Rc::clone(core), Rc::clone(node), request);
+        let measuring = report(Rc::clone(core), Rc::clone(node), request, moves);
         core.reactor.spawn(measuring).detach();
     }
 }
 
-async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64) {
+async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<DirectoryMove>) {
+    core.start_directory_moves(moves).await;
+    let Some(directory_moves) = core.directory_moves().await else {
+        return;
+    };
     let (measured_at, mut replicas) = (core.reactor.now(), Vec::new());
     for reply in core.ask_all(|| Command::ReplicaLoads) {
         let Some(Reply::ReplicaLoads(of_shard)) = reply.await else {
@@ -42,25 +51,29 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64) {
         };
         replicas.extend(of_shard);
     }
-    // Disks come second, so that bytes that arrive in between count twice instead of never.
+    // Disks come last, so that bytes that arrive in between count twice instead of never.
     let mut disks: BTreeMap<u64, DiskLoad> = BTreeMap::new();
     for (id, directory) in core.online_directories() {
-        if let Ok(space) = directory.current_space(&core.reactor.disk()).await {
+        if let Ok(space) = directory.current_space(&core.reactor.disk()).await
+            && let Ok(for_root) = core.reactor.disk().reserved_size(directory.path()).await
+        {
+            let usable = space.total_bytes.saturating_sub(for_root);
             let (device, reserve) = (space.directory.0, directory.space_budget().reserve());
             let disk = disks.entry(device).or_insert(DiskLoad {
                 directories: Vec::new(),
-                used_bytes: space.total_bytes.saturating_sub(space.free_bytes),
-                total_bytes: space.total_bytes.saturating_sub(reserve),
+                used_bytes: usable.saturating_sub(space.free_bytes),
+                total_bytes: usable.saturating_sub(reserve),
             });
             disk.directories.push(id);
         }
     }
-    let report = LoadReport::new(
+    let mut report = LoadReport::new(
         request,
         measured_at.0,
         disks.into_values().collect(),
         replicas,
     );
+    report.directory_moves = directory_moves;
     node.load.report.set(Some(report));
 }
 

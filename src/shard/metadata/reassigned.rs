@@ -30,6 +30,11 @@ impl Core {
                 && let Some(state) = image.partition(partition)
                 && self.metadata.leaving.borrow_mut().insert(partition)
             {
+                if let Some(replica) = self.replica(&partition) {
+                    // `next` would otherwise fail the waiting requests before the task runs.
+                    replica.hand_over(self);
+                    replica.withdraw(self);
+                }
                 let directory = state.directory_of(self.config.node_id);
                 by_directory.entry(directory).or_default().push(partition);
             }

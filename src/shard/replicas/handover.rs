@@ -165,7 +165,7 @@ impl Handover {
         if leader < 0 || core.redirects_clients(&partition) {
             return None;
         }
-        // A reassigned replica is deleted before the shard gets the new image.
+        // A reassigned replica hands over before the shard gets the new image.
         if leader_epoch <= self.leader_epoch {
             return Some(Found::NoLeaderYet);
         }

@@ -8,7 +8,7 @@ use futures_lite::future;
 
 use super::moves::Move;
 use crate::controller::{ClusterReply, ClusterRequest, ControllerRequest};
-use crate::log::{COLD_READ_SIZE, FutureLog, Log, LogDirectory, LogError, ReplicateError};
+use crate::log::{COLD_READ_SIZE, Chunk, FutureLog, Log, LogDirectory, LogError, ReplicateError};
 use crate::shard::core::{Core, Shard};
 use crate::types::{DirectoryId, TopicIdPartition};
 
@@ -61,6 +61,9 @@ async fn copy(
     let is_over = || {
         let replica = core.replica(&job.partition);
         let is_open = replica.is_some_and(|it| future.is_copy_of(it.log()));
+        if job.is_automatic.get() && !suits_balancer(core, job) {
+            job.is_cancelled.set(true);
+        }
         job.is_cancelled.get() || source.is_closed() || !is_open || is_stopping(core)
     };
     let turn = async { Some(core.replicas.moves.copying.acquire(1).await) };
@@ -72,16 +75,10 @@ async fn copy(
         None
     };
     let _turn = future::or(turn, ended).await;
-    let throttle = &core.replication.throttles.log_dirs;
     while !is_over() {
-        let rate = core.dynamic().replication_rates().log_dirs;
-        let allowance = rate.map(|rate| throttle.allowance(core.reactor.now(), rate));
-        let Some(size_max) = allowance.unwrap_or(Some(COLD_READ_SIZE)) else {
-            core.reactor.sleep(RETRY_INTERVAL).await;
+        let Some(chunk) = read_throttled(core, job, future).await? else {
             continue;
         };
-        let chunk = future.read(size_max.min(COLD_READ_SIZE)).await?;
-        throttle.charge(rate.map_or(0, |_| chunk.records.len()));
         future.append(chunk.records).await?;
         core.reactor.yield_now().await;
         if !chunk.is_last {
@@ -106,6 +103,46 @@ async fn copy(
         }
     }
     Err(LogError::Closed.into())
+}
+
+fn suits_balancer(core: &Core, job: &Move) -> bool {
+    core.replication.throttles.allows_automatic_moves()
+        && !core.dynamic().is_cordoned(job.target.path())
+        && !job.target.is_low_on_space()
+}
+
+/// Reads the next chunk, or pauses and returns `None`. An operator's throttle replaces the
+/// balancer's.
+async fn read_throttled(
+    core: &Core,
+    job: &Move,
+    future: &FutureLog,
+) -> Result<Option<Chunk>, LogError> {
+    let (throttles, rates) = (&core.replication.throttles, core.replication.rates());
+    let now = core.reactor.now();
+    let reservation;
+    let (throttle, allowance) = if let Some(rate) = rates.log_dirs {
+        let allowance = throttles.log_dirs.allowance(now, rate);
+        (&throttles.log_dirs, allowance.ok_or(RETRY_INTERVAL))
+    } else if let Some(rate) = rates.balancer.filter(|_| job.is_automatic.get()) {
+        let rate = throttles.balancer_rate(rate);
+        reservation = throttles.balancer.reserve(now, rate, COLD_READ_SIZE);
+        let size = reservation.as_ref().map(|it| it.size);
+        (&throttles.balancer, size.map_err(|pause| *pause))
+    } else {
+        return future.read(COLD_READ_SIZE).await.map(Some);
+    };
+    match allowance {
+        Ok(size_max) => {
+            let chunk = future.read(size_max.min(COLD_READ_SIZE)).await?;
+            throttle.charge(chunk.records.len());
+            Ok(Some(chunk))
+        }
+        Err(pause) => {
+            core.reactor.sleep(pause).await;
+            Ok(None)
+        }
+    }
 }
 
 /// Closes the replica, and reopens it from the copy, or from the source after an error.

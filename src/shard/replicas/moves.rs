@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::describe::LogSize;
 use super::mover;
+use crate::controller::DirectoryMove;
 use crate::io::{Notify, Semaphore};
 use crate::log::{FutureLog, Log, LogDirectory};
 use crate::shard::core::{Core, ReplyTo, Shard};
@@ -20,8 +21,13 @@ const COPYING_COUNT_MAX: usize = 4;
 /// How long a request waits for a move to start, or for the one that it replaces to end.
 const REQUEST_WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// A partition, and the position in `log.dirs` of the directory that it should be in.
-pub(crate) type MoveRequest = (TopicIdPartition, usize);
+pub(crate) struct MoveRequest {
+    partition: TopicIdPartition,
+    /// The position in `log.dirs` of the directory that it should be in.
+    index: usize,
+    /// The balancer's request never replaces a running move.
+    is_automatic: bool,
+}
 
 /// The moves of one shard.
 pub(super) struct Moves {
@@ -42,6 +48,8 @@ pub(super) struct Move {
     pub(super) partition: TopicIdPartition,
     pub(super) target_id: DirectoryId,
     pub(super) target: LogDirectory,
+    /// It is the balancer's, and no operator has asked for it too.
+    pub(super) is_automatic: Cell<bool>,
     /// Present once the copy exists.
     pub(super) future: RefCell<Option<Rc<FutureLog>>>,
     /// It has no effect once the switch has begun.
@@ -64,6 +72,7 @@ pub(crate) struct MoveProgress {
     pub(crate) source: LogSize,
     /// Its lag is the number of offsets that are still to be copied.
     pub(crate) future: LogSize,
+    is_automatic: bool,
 }
 
 impl Shard {
@@ -71,11 +80,73 @@ impl Shard {
     /// Returns a result for each when the moves have started, or `None` when the broker stops.
     pub(crate) fn alter_replica_log_dirs(
         &self,
+        items: Vec<(TopicIdPartition, usize)>,
+    ) -> impl Future<Output = Option<Vec<KafkaErrorCode>>> + use<> {
+        let request = |(partition, index)| MoveRequest {
+            partition,
+            index,
+            is_automatic: false,
+        };
+        self.core
+            .request_moves(items.into_iter().map(request).collect())
+    }
+
+    /// Returns the moves of all shards. `None` when the broker stops.
+    pub(crate) async fn moves(&self) -> Option<Vec<(TopicIdPartition, MoveProgress)>> {
+        self.core.moves().await
+    }
+}
+
+impl Core {
+    /// Starts the balancer's moves, except those of replicas that have moved since its plan.
+    pub(in crate::shard) async fn start_directory_moves(
+        self: &Rc<Core>,
+        moves: Vec<DirectoryMove>,
+    ) {
+        let (image, ids) = (self.image(), self.online_directory_ids());
+        let requests = moves.iter().filter_map(|it| {
+            let current = image.partition(it.of)?.directory_of(self.config.node_id);
+            let index = ids.iter().position(|id| *id == Some(it.to))?;
+            (current == it.from).then_some(MoveRequest {
+                partition: it.of,
+                index,
+                is_automatic: true,
+            })
+        });
+        // The balancer plans a failed move again after a window.
+        self.request_moves(requests.collect()).await;
+    }
+
+    /// Returns the moves of all shards for a load report. `None` when the broker stops.
+    pub(in crate::shard) async fn directory_moves(self: &Rc<Core>) -> Option<Vec<DirectoryMove>> {
+        let ids = self.online_directory_ids();
+        let moves = self.moves().await?.into_iter().filter_map(|(of, it)| {
+            Some(DirectoryMove {
+                of,
+                from: ids[it.source.directory]?,
+                to: ids[it.future.directory]?,
+                total_bytes: it.source.size,
+                copied_bytes: it.future.size,
+                is_automatic: it.is_automatic,
+            })
+        });
+        Some(moves.collect())
+    }
+
+    /// Returns an entry for each of `log.dirs`.
+    fn online_directory_ids(&self) -> Vec<Option<DirectoryId>> {
+        let (online, paths) = (self.online_directories(), self.config.log_dirs.iter());
+        let ids = paths.map(|path| Some(online.iter().find(|(_, it)| it.path() == path)?.0));
+        ids.collect()
+    }
+
+    fn request_moves(
+        self: &Rc<Core>,
         items: Vec<MoveRequest>,
     ) -> impl Future<Output = Option<Vec<KafkaErrorCode>>> + use<> {
-        self.core.ask_owners(
+        self.ask_owners(
             items,
-            |item| item.0,
+            |item| item.partition,
             |items| Request::MoveReplicas { items },
             |reply| match reply {
                 Reply::ReplicasMoving(results) => Some(results),
@@ -84,11 +155,10 @@ impl Shard {
         )
     }
 
-    /// Returns the moves of all shards. `None` when the broker stops.
-    pub(crate) async fn moves(&self) -> Option<Vec<(TopicIdPartition, MoveProgress)>> {
-        let ask = |shard| self.core.ask(shard, Request::Moves);
+    async fn moves(self: &Rc<Core>) -> Option<Vec<(TopicIdPartition, MoveProgress)>> {
+        let ask = |shard| self.ask(shard, Request::Moves);
         let mut moves = Vec::new();
-        for reply in self.core.shard_ids().map(ask).collect::<Vec<_>>() {
+        for reply in self.shard_ids().map(ask).collect::<Vec<_>>() {
             match reply.await? {
                 Reply::Moves(of_shard) => moves.extend(of_shard),
                 _ => return None,
@@ -122,8 +192,9 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<MoveReque
     core.reactor.spawn(finish).detach();
 }
 
-async fn alter(core: &Rc<Core>, (partition, index): MoveRequest) -> Result<(), KafkaErrorCode> {
-    let path = core.config.log_dirs.get(index);
+async fn alter(core: &Rc<Core>, request: MoveRequest) -> Result<(), KafkaErrorCode> {
+    let partition = request.partition;
+    let path = core.config.log_dirs.get(request.index);
     let mut online = core.online_directories().into_iter();
     let found = online.find(|(_, it)| path.is_some_and(|path| it.path() == path));
     let (target_id, target) = found.ok_or(KafkaErrorCode::KAFKA_STORAGE_ERROR)?;
@@ -131,7 +202,11 @@ async fn alter(core: &Rc<Core>, (partition, index): MoveRequest) -> Result<(), K
     let started = loop {
         let running = moves.running.borrow().get(&partition).cloned();
         match running {
-            Some(same) if same.target_id == target_id && !same.is_cancelled.get() => break same,
+            Some(_) if request.is_automatic => return Ok(()),
+            Some(same) if same.target_id == target_id && !same.is_cancelled.get() => {
+                same.is_automatic.set(false);
+                break same;
+            }
             Some(other) => {
                 other.is_cancelled.set(true);
                 other.changed.notify_all();
@@ -155,6 +230,7 @@ async fn alter(core: &Rc<Core>, (partition, index): MoveRequest) -> Result<(), K
             partition,
             target_id,
             target,
+            is_automatic: Cell::new(request.is_automatic),
             future: RefCell::default(),
             is_cancelled: Cell::new(false),
             has_ended: Cell::new(false),
@@ -191,6 +267,7 @@ pub(in crate::shard) fn describe(core: &Core, to: ReplyTo) {
         let progress = MoveProgress {
             source: size(future.source(), 0)?,
             future: size(future.copy(), future.offset_lag())?,
+            is_automatic: it.is_automatic.get(),
         };
         Some((it.partition, progress))
     };

@@ -14,16 +14,17 @@ use futures_lite::future;
 use super::response::{self, Fetched};
 use super::session::{Position, Session};
 use super::state::BrokenReplication;
-use super::throttle::Throttle;
+use super::throttle::Reservation;
 use crate::client::Connection;
 use crate::io::Notify;
+use crate::partition::JOIN_TIME_MAX;
 use crate::protocol::messages::fetch_request::ReplicaState;
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::{Api, from_uuid};
 use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
 
 /// The first version of Fetch with the follower's broker epoch, and the last that followers use.
 const FETCH_VERSION_MIN: i16 = 15;
@@ -113,11 +114,35 @@ pub(super) struct Followed {
     failure_count: Cell<u32>,
     retry_at: Cell<Monotonic>,
     pushable_at: Cell<Monotonic>,
+    /// When it last entered a fetcher.
+    added_at: Cell<Monotonic>,
+    /// The leader's high watermark at two times at least [`JOIN_TIME_MAX`] apart, older first. Both
+    /// begin as that of the first response.
+    leader_marks: Cell<Option<[(Monotonic, Offset); 2]>>,
+    /// When it last had a share of the balancer's throttle.
+    copied_at: Cell<Monotonic>,
 }
 
 impl Followed {
     pub(super) fn can_be_pushed(&self, core: &Core) -> bool {
         self.failure_count.get() == 0 && self.pushable_at.get() <= core.reactor.recent()
+    }
+
+    /// Returns whether it lacks only the last moments' records. Its leader may then hold the high
+    /// watermark back until it joins the ISR, so a throttle would delay producers.
+    fn has_caught_up(&self) -> bool {
+        let end = self.replica.log().state().log_end_offset;
+        self.leader_marks
+            .get()
+            .is_some_and(|[older, _]| older.1 <= end)
+    }
+
+    fn record_high_watermark(&self, now: Monotonic, offset: Offset) {
+        self.leader_marks.update(|marks| match marks {
+            None => Some([(now, offset); 2]),
+            Some([_, newer]) if now.since(newer.0) >= JOIN_TIME_MAX => Some([newer, (now, offset)]),
+            recent => recent,
+        });
     }
 
     pub(super) fn succeeded(&self) {
@@ -164,6 +189,9 @@ impl Core {
             failure_count: Cell::new(0),
             retry_at: Cell::default(),
             pushable_at: Cell::default(),
+            added_at: Cell::default(),
+            leader_marks: Cell::new(None),
+            copied_at: Cell::default(),
         });
         let fetcher = self.add_to_fetcher(&followed, leader_id, self.reactor.now());
         fetcher.changed.notify_all();
@@ -199,6 +227,7 @@ impl Core {
             !replica.incoming_lane.is_open(),
             "a follower has one source"
         );
+        followed.added_at.set(self.reactor.now());
         let mut fetchers = self.replication.fetchers.running.borrow_mut();
         let fetcher = fetchers.entry(leader_id).or_insert_with(|| {
             let fetcher = Rc::new(Fetcher {
@@ -283,7 +312,11 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
         returned.await;
         core.reactor.sleep(RETURN_WAIT_MAX).await;
     });
-    let (wanted, wait) = positions(core, fetcher);
+    let Selection {
+        wanted,
+        wait,
+        reservation,
+    } = select(core, fetcher);
     if wanted.is_empty() {
         core.reactor.timeout(wait, changed).await;
         return Ok(());
@@ -310,6 +343,7 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
     let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
     let has_diverged = partitions.any(|it| it.diverging_epoch.end_offset >= 0);
     let appended = apply(core, fetcher, &link.session, response);
+    drop(reservation);
     if has_diverged {
         // That partition ignored the leader's offsets, and the session would not repeat them.
         link.session.restart();
@@ -332,48 +366,110 @@ async fn connect(core: &Core, leader_id: NodeId) -> Result<(Connection, i16), Ro
     }
 }
 
-/// Returns the partitions that can be fetched now, and how long the others allow a poll to wait.
-fn positions(core: &Core, fetcher: &Fetcher) -> (Vec<(TopicIdPartition, Position)>, Duration) {
-    let (replication, now) = (&core.replication, core.reactor.now());
-    let size_max = replication.config.replica_fetch_size_max;
-    let partitions = fetcher.partitions.borrow();
-    let mut wanted = Vec::with_capacity(partitions.len());
-    let mut wait = replication.config.replica_fetch_wait_max;
-    for (&partition, followed) in partitions.iter() {
-        let (replica, retry_at) = (&followed.replica, followed.retry_at.get());
-        let follower = replica.role.follower().expect("a leader has no fetcher");
-        let size_max = throttle_of(core, replica).map_or(Some(size_max), |(throttle, rate)| {
-            let allowance = throttle.allowance(now, rate)?;
-            Some(size_max.min(i32::try_from(allowance).unwrap_or(i32::MAX)))
-        });
-        if retry_at > now {
-            wait = wait.min(retry_at.since(now));
-        } else if let Some(size_max) = size_max.filter(|_| replica.has_stored_all(core)) {
-            let last_epoch = replica.log().last_record_epoch().unwrap_or(-1);
-            let state = replica.log().state();
-            let position = Position {
-                leader_epoch: follower.leader_epoch,
-                offset: state.log_end_offset,
-                last_epoch,
-                // A leader adds a follower to the ISR only if it knows its log start.
-                log_start_offset: if core.stays_out_of_isr(partition) {
-                    -1
-                } else {
-                    state.log_start_offset
-                },
-                size_max,
-            };
-            wanted.push((partition, position));
-        } else {
-            wait = wait.min(LEFT_OUT_INTERVAL);
-        }
-    }
-    (wanted, wait.max(Duration::from_millis(1)))
+/// The partitions of one request.
+struct Selection<'a> {
+    /// In the order of the partitions.
+    wanted: Vec<(TopicIdPartition, Position)>,
+    /// How long the partitions that are left out allow a poll to wait.
+    wait: Duration,
+    reservation: Option<Reservation<'a>>,
 }
 
-/// Returns a replica's throttle and its rate. An operator's throttle replaces the balancer's. An
-/// in-sync replica is never throttled, because producers wait for it.
-fn throttle_of<'a>(core: &'a Core, replica: &Replica) -> Option<(&'a Throttle, u64)> {
+fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
+    let (replication, now) = (&core.replication, core.reactor.now());
+    let partitions = fetcher.partitions.borrow();
+    let mut selection = Selection {
+        wanted: Vec::with_capacity(partitions.len()),
+        wait: replication.config.replica_fetch_wait_max,
+        reservation: None,
+    };
+    let (mut copies, mut copy_rate) = (Vec::new(), None);
+    for followed in partitions.values() {
+        let (replica, retry_at) = (&followed.replica, followed.retry_at.get());
+        if retry_at > now {
+            selection.wait_at_most(retry_at.since(now));
+            continue;
+        }
+        let size_max = match limit_of(core, replica) {
+            _ if !replica.has_stored_all(core) => {
+                // One that has just lost its lane needs a single flush, and producers wait for it.
+                selection.wait_at_most(now.since(followed.added_at.get()) / 4);
+                None
+            }
+            Some(Limit::Operator(rate)) => replication.throttles.follower.allowance(now, rate),
+            Some(Limit::Balancer(rate)) if !followed.has_caught_up() => {
+                copies.push(&**followed);
+                copy_rate = Some(rate);
+                None
+            }
+            _ => Some(usize::MAX),
+        };
+        match size_max {
+            Some(size_max) => selection.add(core, replica, size_max),
+            None => selection.wait_at_most(LEFT_OUT_INTERVAL),
+        }
+    }
+    if let Some(rate) = copy_rate {
+        selection.add_copies(core, copies, rate);
+    }
+    selection.wait = selection.wait.max(Duration::from_millis(1));
+    selection
+}
+
+impl<'a> Selection<'a> {
+    fn wait_at_most(&mut self, time: Duration) {
+        self.wait = self.wait.min(time);
+    }
+
+    fn add(&mut self, core: &Core, replica: &Replica, size_max: usize) {
+        let follower = replica.role.follower().expect("a leader has no fetcher");
+        let last_epoch = replica.log().last_record_epoch().unwrap_or(-1);
+        let (partition, state) = (replica.partition(), replica.log().state());
+        let size_max = i32::try_from(size_max).unwrap_or(i32::MAX);
+        let position = Position {
+            leader_epoch: follower.leader_epoch,
+            offset: state.log_end_offset,
+            last_epoch,
+            // A leader adds a follower to the ISR only if it knows its log start.
+            log_start_offset: if core.stays_out_of_isr(partition) {
+                -1
+            } else {
+                state.log_start_offset
+            },
+            size_max: size_max.min(core.replication.config.replica_fetch_size_max),
+        };
+        self.wanted.push((partition, position));
+    }
+
+    /// Gives one reservation to the balancer's copies that have waited longest. Each gets as much
+    /// as it can take, because every file costs a flush.
+    fn add_copies(&mut self, core: &'a Core, mut copies: Vec<&Followed>, rate: u64) {
+        let (replication, now) = (&core.replication, core.reactor.now());
+        let share = replication.config.replica_fetch_size_max.max(1) as usize;
+        let throttle = &replication.throttles.balancer;
+        let reservation = match throttle.reserve(now, rate, share * copies.len()) {
+            Ok(reservation) => reservation,
+            Err(time) => return self.wait_at_most(time),
+        };
+        copies.sort_by_key(|it| it.copied_at.get());
+        for copy in copies.iter().take((reservation.size / share).max(1)) {
+            copy.copied_at.set(now);
+            self.add(core, &copy.replica, reservation.size);
+        }
+        self.wanted.sort_by_key(|(partition, _)| *partition);
+        self.reservation = Some(reservation);
+    }
+}
+
+/// The throttle of a replica, with its bytes per second.
+enum Limit {
+    Operator(u64),
+    Balancer(u64),
+}
+
+/// Returns a replica's throttle. An operator's replaces the balancer's. An in-sync replica is never
+/// throttled, because producers wait for it.
+fn limit_of(core: &Core, replica: &Replica) -> Option<Limit> {
     if replica.role.follower()?.is_in_sync {
         return None;
     }
@@ -382,13 +478,13 @@ fn throttle_of<'a>(core: &'a Core, replica: &Replica) -> Option<(&'a Throttle, u
         .follower
         .filter(|_| replica.role.throttled().as_follower)
     {
-        return Some((&throttles.follower, rate));
+        return Some(Limit::Operator(rate));
     }
     let image = core.image();
     let extra = image.partition_extra(replica.partition());
     let is_moving = extra.move_reason.is_some() && extra.adding.contains(&core.config.node_id);
     let rate = rates.balancer.filter(|_| is_moving)?;
-    Some((&throttles.balancer, throttles.balancer_rate(rate)))
+    Some(Limit::Balancer(throttles.balancer_rate(rate)))
 }
 
 fn complete(core: &Core, request: FetchRequest, wait: Duration) -> FetchRequest {
@@ -422,9 +518,14 @@ fn apply(
                 continue;
             };
             let replica = Rc::clone(&followed.replica);
-            if let Some((throttle, _)) = throttle_of(core, &replica) {
-                let size = data.records.as_ref().map_or(0, |it| it.len());
-                throttle.charge(size);
+            let size = data.records.as_ref().map_or(0, |it| it.len());
+            match limit_of(core, &replica) {
+                Some(Limit::Operator(_)) => core.replication.throttles.follower.charge(size),
+                Some(Limit::Balancer(_)) => core.replication.throttles.balancer.charge(size),
+                None => {}
+            }
+            if data.error_code == 0 && data.high_watermark >= 0 {
+                followed.record_high_watermark(core.reactor.recent(), data.high_watermark);
             }
             response::apply(
                 core,

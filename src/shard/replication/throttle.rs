@@ -1,12 +1,21 @@
 //! The replication throttles of a broker, shared by its shards (KIP-73).
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use crate::types::Monotonic;
 
 /// One transfer is limited to a second's bytes divided by this, so that the rate is even.
 const TRANSFERS_PER_SECOND: u64 = 4;
+
+/// A reservation has the bytes of at least this time. At the balancer's default rate, that is a
+/// write that bypasses the journal but does not hold up a flush for long.
+const RESERVED_TIME_MIN: Duration = Duration::from_millis(16);
+
+/// Reservations grow up to the bytes of this time when transfers are slow, which keeps the rate.
+const RESERVED_TIME_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Default)]
 pub(in crate::shard) struct Throttles {
@@ -14,25 +23,40 @@ pub(in crate::shard) struct Throttles {
     pub(in crate::shard) follower: Throttle,
     /// For moves between log directories.
     pub(in crate::shard) log_dirs: Throttle,
-    /// For the replicas that the balancer adds to this broker.
-    pub(super) balancer: Throttle,
+    /// For the replicas that the balancer adds to this broker or moves within it.
+    pub(in crate::shard) balancer: Throttle,
     /// The bytes per second that are written to those replicas' partitions.
     inflow: Arc<AtomicU64>,
+    /// Whether the active controller's balancer is in the mode `auto`.
+    is_auto: Arc<AtomicBool>,
+    mirrors: Arc<Mutex<BTreeMap<Arc<str>, Throttle>>>,
 }
 
 impl Throttles {
-    pub(in crate::shard) fn set_inflow(&self, rate: u64) {
-        self.inflow.store(rate, Ordering::Relaxed);
+    pub(in crate::shard) fn of_mirror(&self, name: &Arc<str>) -> Throttle {
+        let mut mirrors = self.mirrors.lock().unwrap_or_else(PoisonError::into_inner);
+        mirrors.retain(|_, it| Arc::strong_count(&it.0) > 1);
+        mirrors.entry(Arc::clone(name)).or_default().clone()
+    }
+
+    /// Takes the balancer's state from a heartbeat response.
+    pub(in crate::shard) fn set_balancer(&self, inflow: u64, is_auto: bool) {
+        self.inflow.store(inflow, Ordering::Relaxed);
+        self.is_auto.store(is_auto, Ordering::Relaxed);
+    }
+
+    pub(in crate::shard) fn allows_automatic_moves(&self) -> bool {
+        self.is_auto.load(Ordering::Relaxed)
     }
 
     /// Returns the rate at which the balancer's copies gain `configured` on their leaders.
-    pub(super) fn balancer_rate(&self, configured: u64) -> u64 {
+    pub(in crate::shard) fn balancer_rate(&self, configured: u64) -> u64 {
         configured.saturating_add(self.inflow.load(Ordering::Relaxed))
     }
 }
 
-/// A token bucket that holds one second of its rate. Transfers are charged afterwards, so it can
-/// be overdrawn; the next transfer then waits until the debt is paid.
+/// A token bucket. Transfers are charged afterwards, so it can be overdrawn; the next transfer then
+/// waits until the debt is paid.
 #[derive(Clone, Default)]
 pub(in crate::shard) struct Throttle(Arc<Mutex<Bucket>>);
 
@@ -42,13 +66,55 @@ struct Bucket {
     filled_at: Monotonic,
 }
 
+impl Bucket {
+    fn fill(&mut self, now: Monotonic, rate: u64, held_time: Duration) {
+        let earned = now.since(self.filled_at).as_secs_f64() * rate as f64;
+        self.bytes = (self.bytes + earned).min(held_time.as_secs_f64() * rate as f64);
+        self.filled_at = self.filled_at.max(now);
+    }
+}
+
+/// Bytes that no other transfer can use. Drop it after the transfer has been charged.
+pub(in crate::shard) struct Reservation<'a> {
+    throttle: &'a Throttle,
+    pub(in crate::shard) size: usize,
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.throttle.bucket().bytes += self.size as f64;
+    }
+}
+
 impl Throttle {
-    /// Returns the size limit of the next transfer at `rate` bytes per second; `None` to wait.
+    /// Reserves up to `size_max` bytes, or returns how long to wait. Concurrent transfers thus take
+    /// turns instead of adding up to a burst.
+    pub(in crate::shard) fn reserve(
+        &self,
+        now: Monotonic,
+        rate: u64,
+        size_max: usize,
+    ) -> Result<Reservation<'_>, Duration> {
+        let mut bucket = self.bucket();
+        bucket.fill(now, rate, RESERVED_TIME_MAX);
+        let size_min = (RESERVED_TIME_MIN.as_secs_f64() * rate as f64).min(size_max as f64);
+        if bucket.bytes < size_min {
+            let wait_ms = ((size_min - bucket.bytes) * 1000.0 / rate as f64).ceil();
+            return Err(Duration::from_millis(wait_ms as u64).min(RESERVED_TIME_MAX));
+        }
+        let size = (bucket.bytes as usize).min(size_max).max(1);
+        bucket.bytes -= size as f64;
+        Ok(Reservation {
+            throttle: self,
+            size,
+        })
+    }
+
+    /// Returns the size limit of the next transfer at `rate` bytes per second; `None` to wait. It
+    /// allows a burst of one second's bytes.
     pub(in crate::shard) fn allowance(&self, now: Monotonic, rate: u64) -> Option<usize> {
         let mut bucket = self.bucket();
-        let earned = now.since(bucket.filled_at).as_secs_f64() * rate as f64;
-        bucket.bytes = (bucket.bytes + earned).min(rate as f64);
-        bucket.filled_at = bucket.filled_at.max(now);
+        bucket.fill(now, rate, Duration::from_secs(1));
         let size = usize::try_from(rate / TRANSFERS_PER_SECOND).unwrap_or(usize::MAX);
         (bucket.bytes > 0.0).then_some(size.max(1))
     }
@@ -64,8 +130,6 @@ impl Throttle {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn transferred(rate: u64, batch_size: usize, seconds: u64) -> u64 {
@@ -87,5 +151,24 @@ mod tests {
             assert!((97_000_000..=103_000_000).contains(&total), "{total}");
         }
         assert_eq!(transferred(0, 1, 10), 0);
+    }
+
+    #[test]
+    fn reservations_take_turns_and_keep_the_rate_with_slow_or_partial_transfers() {
+        for (step_ms, batch_size, size_max) in [(1, 1, 17_000), (1, 9_000, 17_000), (80, 1, 80_001)]
+        {
+            let (throttle, mut total) = (Throttle::default(), 0);
+            for time_ms in (0..10_000).step_by(step_ms) {
+                let now = Monotonic(0) + Duration::from_millis(time_ms);
+                if let Ok(reserved) = throttle.reserve(now, 1_000_000, usize::MAX) {
+                    assert!(reserved.size <= size_max, "{}", reserved.size);
+                    assert!(throttle.reserve(now, 1_000_000, usize::MAX).is_err());
+                    let size = reserved.size / batch_size * batch_size;
+                    throttle.charge(size);
+                    total += size;
+                }
+            }
+            assert!((9_900_000..=10_000_000).contains(&total), "{total}");
+        }
     }
 }

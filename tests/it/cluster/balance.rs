@@ -1,12 +1,17 @@
 //! The balancer on real processes, with the commands of `docs/cluster.md`.
 
+use std::process::Command;
+
 use serde_json::Value;
 
 use crate::broker::TestBroker;
+use crate::cluster::admin::reassign;
 use crate::cluster::replication::{MIN_ISR_2, with_own_controller};
 use crate::cluster_harness::{Roles, TestCluster, wait_for};
 use crate::commands::cluster::{finish, spawn};
+use crate::program::{Ran, ringlog};
 use crate::records::batch;
+use crate::small_disk::{SmallDisk, runs};
 use crate::topics::values;
 
 const GUIDE: &str = include_str!("../../../docs/cluster.md");
@@ -28,6 +33,42 @@ fn wait_for_view(cluster: &TestCluster, id: i32, what: &str, holds: impl Fn(&Val
     wait_for(what, || {
         let view = serde_json::from_str(&run(cluster, id, "balance --json")).unwrap();
         holds(&view).then_some(())
+    });
+}
+
+/// Changes a setting of all brokers, through broker 1.
+fn set(cluster: &TestCluster, setting: &str) {
+    let mut command = ringlog();
+    command.args([
+        "config", "alter", "--broker", "default", "--set", setting, "-b",
+    ]);
+    Ran::from(
+        command
+            .arg(cluster.address(1).to_string())
+            .output()
+            .unwrap(),
+    )
+    .done();
+}
+
+fn wait_for_counts(cluster: &TestCluster, id: i32, counts: &[u64]) {
+    wait_for_view(cluster, id, &format!("{counts:?}"), |it| {
+        replica_counts(it) == counts
+    });
+}
+
+/// Waits until broker 1 has reported its data, and no write rate adds to the balancer's throttle.
+fn wait_until_idle(cluster: &TestCluster, size_min: u64) {
+    wait_for_view(cluster, 1, "an idle leader", |it| {
+        let broker = &it["brokers"][0];
+        broker["size_bytes"].as_u64() > Some(size_min) && broker["bytes_per_second"] == 0
+    });
+}
+
+fn wait_for_one_copied_batch(cluster: &TestCluster, batch_size: u64) {
+    wait_for_view(cluster, 1, "one copied batch", |it| {
+        let copied = it["moves"][0]["copied_bytes"].as_u64();
+        copied.is_some_and(|size| size / batch_size == 1)
     });
 }
 
@@ -67,11 +108,8 @@ fn the_guide_adds_drains_and_loses_a_broker() {
         let text = run(cluster, 111, commands.next().unwrap());
         assert!(text.contains(expected), "{text}");
     };
-    let wait_for_counts = |cluster: &TestCluster, counts: [u64; 4]| {
-        wait_for_view(cluster, 111, &format!("{counts:?}"), |it| {
-            replica_counts(it) == counts
-        });
-    };
+    let wait_for_counts =
+        |cluster: &TestCluster, counts: [u64; 4]| wait_for_counts(cluster, 111, &counts);
 
     cluster.add_node(444, Roles::Broker);
     cluster.format_and_start(&[444]);
@@ -108,22 +146,12 @@ fn a_throttled_drain_shows_its_progress_and_outlives_the_controller() {
     for _ in 0..4 {
         cluster.produce(&topic, 0, &batch(&[&"x".repeat(100_000)]));
     }
-    let is_idle =
-        |it: &Value| it["size_bytes"].as_u64() > Some(400_000) && it["bytes_per_second"] == 0;
-    wait_for_view(&cluster, 1, "an idle leader", |it| {
-        is_idle(&it["brokers"][0])
-    });
+    wait_until_idle(&cluster, 400_000);
     run(&cluster, 1, "drain 2 --no-wait");
     cluster.restart(9);
-    wait_for_view(&cluster, 1, "one copied batch", |it| {
-        it["moves"][0]["copied_bytes"]
-            .as_u64()
-            .is_some_and(|size| size / 100_000 == 1)
-    });
+    wait_for_one_copied_batch(&cluster, 100_000);
     run(&cluster, 1, "drain 2 --cancel");
-    wait_for_view(&cluster, 1, "the cancellation", |it| {
-        replica_counts(it) == [1, 1, 0]
-    });
+    wait_for_counts(&cluster, 1, &[1, 1, 0]);
     let error = finish(spawn(cluster.address(1), "drain 7", ""), 1);
     assert!(error.contains("not currently registered"), "{error}");
 }
@@ -131,8 +159,156 @@ fn a_throttled_drain_shows_its_progress_and_outlives_the_controller() {
 #[test]
 fn a_single_node_has_no_balancer() {
     let broker = TestBroker::start(&[]);
-    for arguments in ["balance", "balance --mode auto", "drain 1", "maintenance 1"] {
+    for arguments in [
+        "balance",
+        "balance --mode auto",
+        "drain 1",
+        "maintenance 1",
+        "unpin --all",
+    ] {
         let error = finish(spawn(broker.address(), arguments, ""), 1);
         assert!(error.contains("single node"), "{error}");
     }
+}
+
+#[test]
+fn an_operators_throttle_replaces_the_balancers_whether_it_is_lower_or_higher() {
+    let cluster = with_own_controller(&QUICK);
+    let throttled = ("follower.replication.throttled.replicas", "*");
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[throttled]);
+    for _ in 0..4 {
+        cluster.produce(&topic, 0, &batch(&[&"x".repeat(100_000)]));
+    }
+    set(&cluster, "follower.replication.throttled.rate=1");
+    wait_until_idle(&cluster, 400_000);
+    run(&cluster, 1, "drain 2 --no-wait");
+    wait_for_one_copied_batch(&cluster, 100_000);
+    set(&cluster, "cluster.balance.max.bytes.per.second=1");
+    set(&cluster, "follower.replication.throttled.rate=10000000");
+    cluster.wait_for_isr(&topic, 0, &[1, 3]);
+}
+
+#[test]
+fn a_copy_that_has_caught_up_joins_the_isr_without_waiting_for_the_throttle() {
+    let slow = ["cluster.balance.max.bytes.per.second=1"];
+    let cluster = with_own_controller(&[&QUICK[..], &slow].concat());
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[]);
+    cluster.produce(&topic, 0, &batch(&[&"x".repeat(100_000)]));
+    wait_until_idle(&cluster, 100_000);
+    run(&cluster, 1, "drain 2 --no-wait");
+    cluster.wait_for_isr(&topic, 0, &[1, 3]);
+}
+
+#[test]
+fn a_manual_reassignment_stays_until_it_is_unpinned() {
+    let mut cluster = with_own_controller(&QUICK);
+    let topic = cluster.create_topic("t", &[&[1], &[2], &[3]], &[]);
+    for index in 0..3 {
+        cluster.produce(&topic, index, &batch(&[&"x".repeat(100_000)]));
+        assert_eq!(reassign(&mut cluster.connect(1), "t", index, Some(&[1])), 0);
+    }
+    wait_for_counts(&cluster, 1, &[3, 0, 0]);
+    run(&cluster, 1, "balance --mode auto");
+    cluster.restart(9);
+    wait_for_view(&cluster, 1, "a plan without moves", |it| {
+        let notes = it["notes"].to_string();
+        notes.contains("stays uneven") && notes.contains("manual reassignment: 3.")
+    });
+    wait_for_counts(&cluster, 1, &[3, 0, 0]);
+    let error = finish(spawn(cluster.address(1), "unpin other", ""), 1);
+    assert!(error.contains("does not exist"), "{error}");
+    assert!(run(&cluster, 1, "unpin t").contains("Unpinned 3 partitions."));
+    assert!(run(&cluster, 1, "unpin --all").contains("Unpinned 0 partitions."));
+    wait_for_counts(&cluster, 1, &[1, 1, 1]);
+}
+
+#[test]
+fn a_drain_and_the_mode_outlast_a_restore_and_a_quorum_recovery() {
+    let more = [
+        "cluster.balance.dead.broker.timeout.ms=2000",
+        "controlled.shutdown.enable=false",
+    ];
+    let mut cluster = TestCluster::start(2, &[&QUICK[..], &more].concat());
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[]);
+    cluster.produce(&topic, 0, &batch(&["a"]));
+    run(&cluster, 1, "balance --mode auto");
+    run(&cluster, 1, "drain 1 --no-wait");
+    (1..=2).for_each(|id| cluster.kill(id));
+    let (data, backup) = (cluster.data(1), cluster.data(1).with_extension("backup"));
+    std::fs::rename(&data, &backup).unwrap();
+    assert!(runs(Command::new("cp").arg("-a").args([backup, data])));
+    Ran::from(
+        cluster
+            .command(1, "cluster recover --yes")
+            .output()
+            .unwrap(),
+    )
+    .done();
+
+    cluster.start_nodes(&[1]);
+    (3..=4).for_each(|id| cluster.add_node(id, Roles::Broker));
+    cluster.format_and_start(&[3, 4]);
+    // The drain replaces broker 1, and `auto` the lost broker 2.
+    wait_for_counts(&cluster, 1, &[0, 1, 1]);
+    cluster.wait_for_isr(&topic, 0, &[3, 4]);
+    assert_eq!(values(&mut cluster.leader(&topic, 0), &topic, 0), ["a"]);
+}
+
+#[test]
+fn a_replica_moves_from_a_nearly_full_disk_to_another_of_its_broker() {
+    // The second disk would be above the limit if its reserved blocks counted as used.
+    let first = SmallDisk::mount(128 << 20);
+    let Some((first, second)) = first.zip(SmallDisk::make(512 << 20, &["-m", "50"], "loop")) else {
+        return;
+    };
+    let [full, spare] = [&first, &second].map(|it| it.path().join("log"));
+    let more = [
+        "cluster.balance.disk.max.percent=40",
+        "cluster.balance.max.bytes.per.second=1",
+    ];
+    let nodes = [(9, Roles::Controller), (1, Roles::Broker)];
+    let mut cluster = TestCluster::new(&nodes, &[&QUICK[..], &more].concat());
+    cluster.configure(
+        1,
+        &format!("log.dirs={},{}", full.display(), spare.display()),
+    );
+    cluster.configure(1, &format!("cordoned.log.dirs={}", spare.display()));
+    cluster.format_and_start(&[9, 1]);
+    let (topic, value) = (cluster.create_topic("t", &[&[1]], &[]), "x".repeat(100_000));
+    for _ in 0..4 {
+        cluster.produce(&topic, 0, &batch(&[&value]));
+    }
+    std::fs::write(first.path().join("ballast"), vec![0; 45 << 20]).unwrap();
+    cluster.configure(1, "cordoned.log.dirs=");
+    cluster.restart(1);
+    wait_until_idle(&cluster, 400_000);
+    wait_for_view(&cluster, 1, "the advice", |it| {
+        let advice = &it["moves"][0];
+        advice["reason"] == "log-dir" && advice["blocked_by"] == "the mode is not auto"
+    });
+
+    run(&cluster, 1, "balance --mode auto");
+    wait_for_one_copied_batch(&cluster, 100_000);
+    run(&cluster, 1, "balance --mode off");
+    cluster.wait_for_log(1, "cancelled the move of the replica");
+    assert!(full.join("t-0").exists());
+
+    set(
+        &cluster,
+        "replica.alter.log.dirs.io.max.bytes.per.second=10000000",
+    );
+    run(&cluster, 1, "balance --mode auto");
+    cluster.wait_for_log(1, "moved the replica");
+    wait_for_view(&cluster, 1, "no further move", |it| it["move_count"] == 0);
+    assert!(spare.join("t-0").exists() && !full.join("t-0").exists());
+    assert!(values(&mut cluster.leader(&topic, 0), &topic, 0) == [&*value; 4]);
+}
+
+#[test]
+fn a_plan_can_be_timed_without_a_cluster() {
+    let arguments = ["cluster", "time-plan", "--brokers=10", "--topics=1"];
+    let text = Ran::from(ringlog().args(arguments).output().unwrap()).done();
+    let rest = text.strip_prefix("10 brokers, 2001 replicas: ").unwrap();
+    let move_count: usize = rest.split(' ').next().unwrap().parse().unwrap();
+    assert!(move_count > 200, "the drain alone has a ninth: {text}");
 }

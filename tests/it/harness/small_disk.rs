@@ -113,11 +113,16 @@ impl SmallDisk {
     }
 
     pub(crate) fn mount_with(size: u64, options: &'static str) -> Option<SmallDisk> {
+        SmallDisk::make(size, &[], options)
+    }
+
+    /// Takes the options of `mkfs.ext4` and of `mount`.
+    pub(crate) fn make(size: u64, format: &[&str], options: &'static str) -> Option<SmallDisk> {
         let disk = SmallDisk {
             directory: directory(),
             options,
         };
-        let is_mounted = make_ext4(&disk.image(), size, &[]) && disk.mount_again();
+        let is_mounted = make_ext4(&disk.image(), size, format) && disk.mount_again();
         if !is_mounted {
             skipped();
         }

@@ -56,6 +56,8 @@ pub(crate) enum Mobility {
     Blocked(&'static str),
     /// It may move for this reason and for more urgent ones.
     UpTo(MoveReason),
+    /// An operator has placed it, so it does not move for racks or load.
+    Pinned,
 }
 
 #[derive(Clone, Debug)]
@@ -78,8 +80,12 @@ impl Partition {
     }
 
     pub(super) fn may_move(&self, reason: MoveReason) -> bool {
-        matches!(self.mobility, Mobility::UpTo(last) if reason <= last)
-            && self.reason.is_none_or(|own| own == reason)
+        let is_allowed = match self.mobility {
+            Mobility::Moving | Mobility::Blocked(_) => false,
+            Mobility::UpTo(last) => reason <= last,
+            Mobility::Pinned => !matches!(reason, MoveReason::Rack | MoveReason::Load),
+        };
+        is_allowed && self.reason.is_none_or(|own| own == reason)
     }
 }
 
@@ -203,9 +209,19 @@ impl Planner {
         if let Some(existing) = original.find(|it| it.broker == broker) {
             return (reason == MoveReason::Load).then_some(*existing);
         }
+        self.emptiest_disk(partition.size, broker, reason)
+    }
+
+    /// Returns the open disk of `broker` that has the most space for `size` more bytes, if any has.
+    pub(super) fn emptiest_disk(
+        &self,
+        size: f64,
+        broker: usize,
+        reason: MoveReason,
+    ) -> Option<Replica> {
         let is_optional = reason > MoveReason::DeadBroker;
         let limit = self.disk_limit() - if is_optional { DISK_MARGIN } else { 0.0 };
-        let share = |it: usize| (self.disks[it].used + partition.size) / self.disks[it].total;
+        let share = |it: usize| (self.disks[it].used + size) / self.disks[it].total;
         let disks = self.brokers[broker].disks.clone();
         let disks = disks.filter(|&it| self.disks[it].is_open && share(it) <= limit);
         let disk = Some(disks.min_by(|&a, &b| share(a).total_cmp(&share(b)))?);

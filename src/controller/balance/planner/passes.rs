@@ -145,10 +145,18 @@ impl Planner {
     fn relieve_disks(&mut self, index: usize) {
         for slot in self.partitions[index].slots.clone() {
             let (partition, replica) = (&self.partitions[index], self.planned[slot]);
-            if partition.size > 0.0
-                && partition.may_move(MoveReason::Disk)
-                && replica.disk.is_some_and(|disk| self.is_overfull(disk))
+            let is_overfull = replica.disk.is_some_and(|disk| self.is_overfull(disk));
+            if !(is_overfull && partition.size > 0.0 && partition.may_move(MoveReason::Disk)) {
+                continue;
+            }
+            // Another disk of the same broker needs no network and keeps the assignment.
+            if self.brokers[replica.broker].standing == Standing::Ready
+                && let Some(own) =
+                    self.emptiest_disk(partition.size, replica.broker, MoveReason::Disk)
             {
+                self.mark(index, MoveReason::Disk);
+                self.replace(index, slot, own);
+            } else {
                 let crowding = self.crowding(index, slot, replica.broker);
                 self.relocate(index, slot, MoveReason::Disk, crowding);
             }

@@ -85,6 +85,7 @@ fn troubled_cluster(random: &mut Rng) -> Planner {
         add(&mut planner, random, among, factor);
         let rare = [
             Mobility::Moving,
+            Mobility::Pinned,
             Mobility::Blocked("test"),
             Mobility::UpTo(MoveReason::DeadBroker),
         ];
@@ -135,7 +136,8 @@ fn no_plan_does_harm() {
                 "{seed}"
             );
             if old == new {
-                let has_excuse = !matches!(partition.mobility, Mobility::UpTo(_));
+                let has_excuse =
+                    !matches!(partition.mobility, Mobility::UpTo(_) | Mobility::Pinned);
                 assert!(has_excuse || !old.iter().any(leaves), "{seed}");
                 continue;
             }

@@ -15,10 +15,14 @@ struct Loaded {
     written: BTreeMap<PartitionIndex, u64>,
     capacities: BTreeMap<NodeId, u64>,
     silent: Option<NodeId>,
-    cordoned: Option<NodeId>,
+    cordoned: Option<DirectoryId>,
     /// Whether replicas catch up.
     copies: bool,
     started: Vec<String>,
+    /// The moves between directories that broker 1 was told to start. They never end.
+    ordered: Vec<DirectoryMove>,
+    /// An empty second disk of broker 1.
+    spare: Option<DiskLoad>,
 }
 
 impl Loaded {
@@ -61,6 +65,8 @@ impl Loaded {
             cordoned: None,
             copies: true,
             started: Vec::new(),
+            ordered: Vec::new(),
+            spare: None,
         }
     }
 
@@ -79,19 +85,33 @@ impl Loaded {
             used_bytes: own.len() as u64 * SIZE,
             total_bytes: self.capacities.get(&id).copied().unwrap_or(1 << 40),
         };
-        LoadReport::new(request, self.cluster.now.0, vec![disk], own)
+        let disks = [disk]
+            .into_iter()
+            .chain(self.spare.clone().filter(|_| id == 1));
+        let mut report = LoadReport::new(request, self.cluster.now.0, disks.collect(), own);
+        report
+            .directory_moves
+            .extend(self.ordered.iter().filter(|_| id == 1));
+        report
     }
 
     /// Returns the controller's request for a report.
     fn beat(&mut self, id: NodeId, load: Option<LoadReport>) -> Option<u64> {
-        let cordoned = Vec::from_iter(self.cordoned.map(|it| directory(it, 1)));
+        let cordoned = Vec::from_iter(self.cordoned);
         let heartbeat = Heartbeat {
             load,
             cordoned,
             ..self.cluster.heartbeat(id)
         };
         match self.cluster.send(ClusterRequest::Heartbeat(heartbeat)) {
-            ClusterReply::Heartbeat { load_request, .. } => load_request,
+            ClusterReply::Heartbeat {
+                load_request,
+                directory_moves,
+                ..
+            } => {
+                self.ordered.extend(directory_moves);
+                load_request
+            }
             reply => panic!("{reply:?}"),
         }
     }
@@ -366,7 +386,7 @@ fn a_move_whose_destination_dies_goes_elsewhere() {
 #[test]
 fn an_operators_cordon_exclusion_and_reassignment_are_respected() {
     let mut it = Loaded::new("auto", 4);
-    (it.cordoned, it.copies) = (Some(4), false);
+    (it.cordoned, it.copies) = (Some(directory(4, 1)), false);
     assert_eq!(it.run(30), 0);
     it.cordoned = None;
     it.set("excluded.topics", "t");
@@ -424,39 +444,75 @@ fn nothing_is_stored_before_the_upgrade_is_finalized() {
     );
     assert_eq!(it.run(30), 0);
     it.expect("the upgrade is not finalized");
+    assert_eq!(it.cluster.reassign(Some(&[3, 2, 1])).0, 0);
+    assert_eq!(it.cluster.image().partition_extras().count(), 0);
 }
 
-/// Ten of the brokers are new, and one is draining.
 #[test]
-#[ignore = "a measurement, for a release build"]
-#[expect(
-    clippy::print_stderr,
-    clippy::disallowed_methods,
-    reason = "it prints a time"
-)]
-fn a_plan_for_100_brokers_and_200_000_replicas() {
-    let mut it = Loaded::new("auto", 90);
-    it.rate = |index, _| (index as u64 % 31).pow(2);
-    for number in 0..100 {
-        it.cluster.create(&format!("t{number}"), |topic| {
-            (topic.partition_count, topic.replication_factor) = (667, 3)
-        });
-    }
-    (91..=100).for_each(|id| it.cluster.restart(id, &[]));
-    it.run(2);
-    it.withdraw(1, Withdrawal::Drain, false);
-    it.advance();
-    let (mut steps, mut is_planning) = (Vec::new(), true);
-    while is_planning {
-        let began = std::time::Instant::now();
-        is_planning = it.cluster.controller.step_balancer(it.cluster.now);
-        steps.push(began.elapsed());
-    }
-    let (count, total) = (it.view().move_count, steps.iter().sum::<Duration>());
-    assert!(it.replica_counts().iter().sum::<usize>() > 200_000 && count > 10_000);
-    let longest = steps.iter().max().unwrap();
-    eprintln!(
-        "{count} moves in {total:?} and {} steps of up to {longest:?}",
-        steps.len()
-    );
+fn leaders_return_from_maintenance_in_bounded_steps() {
+    let mut it = Loaded::with("off", 2, 1001, |_| vec![1, 2]);
+    it.withdraw(1, Withdrawal::Maintenance, false);
+    it.run(1);
+    assert_eq!(it.leader_counts(), [0, 1001]);
+    it.withdraw(1, Withdrawal::Maintenance, true);
+    assert_eq!(it.leader_counts(), [1000, 1]);
+    it.run(1);
+    assert_eq!(it.leader_counts(), [1001, 0]);
+}
+
+#[test]
+fn pinned_partitions_move_for_a_full_disk_or_a_dead_broker_but_not_for_racks_or_load() {
+    let mut it = Loaded::new("auto", 4);
+    it.cluster.send(ClusterRequest::AlterReassignments {
+        allows_factor_change: false,
+        partitions: Vec::from_iter((0..12).map(|it| ("t".to_owned(), it, Some(vec![1, 2, 4])))),
+    });
+    it.set_racks(&["a", "a", "b", "c"]);
+    it.cluster.fail_over();
+    assert_eq!((it.run(60), it.replica_counts()), (0, vec![12, 12, 0, 12]));
+    it.capacities = [(1, 12 * SIZE)].into();
+    assert_eq!((it.run(40), it.replica_counts()), (2, vec![10, 12, 2, 12]));
+    it.capacities.clear();
+    it.cluster.kill(2);
+    it.run(80);
+    assert_eq!(it.replica_counts(), [12, 0, 12, 12]);
+    it.expect("pinned by a manual reassignment: 12.");
+}
+
+#[test]
+fn a_cancelled_reassignment_pins_nothing() {
+    let mut it = Loaded::new("auto", 4);
+    assert_eq!(it.cluster.reassign(Some(&[1, 2, 4])).0, 0);
+    assert_eq!(it.cluster.reassign(None).0, 0);
+    assert_eq!(it.cluster.image().partition_extras().count(), 0);
+}
+
+#[test]
+fn moves_between_directories_respect_cordons_the_limit_and_the_targets_space() {
+    let mut it = Loaded::new("auto", 3);
+    let mut registration = it.cluster.registration(1);
+    registration.directories.push(directory(1, 2));
+    it.cluster.start(registration);
+    it.spare = Some(DiskLoad {
+        directories: vec![directory(1, 2)],
+        used_bytes: 0,
+        total_bytes: 8 * SIZE,
+    });
+    (it.capacities, it.cordoned) = ([(1, 12 * SIZE)].into(), Some(directory(1, 2)));
+    it.set("disk.max.percent", "50");
+    it.run(20);
+    assert!(it.ordered.is_empty());
+    it.cordoned = None;
+    it.run(30);
+    assert_eq!(it.ordered.len(), 2);
+    it.expect("broker 1 is busy");
+    // A new controller counts the running moves, also an operator's, against the target.
+    it.ordered[0].is_automatic = false;
+    it.cluster.fail_over();
+    it.set("max.moves.per.broker", "100");
+    it.run(30);
+    let targets = BTreeMap::from_iter(it.ordered.iter().map(|it| (it.of, it.to)));
+    assert_eq!(it.ordered.len(), 3);
+    assert_eq!(Vec::from_iter(targets.into_values()), [directory(1, 2); 3]);
+    it.expect("stays above");
 }

@@ -213,6 +213,16 @@ impl Handle {
         })
     }
 
+    /// A simulated file system reserves no blocks.
+    pub(in crate::io) async fn reserved_size(&self, path: &Path) -> Result<u64> {
+        self.space(path).await.map(|_| 0)
+    }
+
+    pub(in crate::io) fn serial_number(&self) -> Option<String> {
+        let mut world = self.world().lock();
+        world.machine(self.machine()).disk.serial_number.clone()
+    }
+
     pub(in crate::io) async fn facts(&self, path: &Path) -> Result<DiskFacts> {
         let space = self.space(path).await?;
         let mut world = self.world().lock();

@@ -77,6 +77,7 @@ pub(in crate::io::sim) struct DiskState {
     pub(in crate::io::sim) mounts: Vec<PathBuf>,
     pub(in crate::io::sim) fail_rules: Vec<FailRule>,
     pub(in crate::io::sim) slow_factor: u64,
+    pub(in crate::io::sim) serial_number: Option<String>,
     /// No sync flushes the device; how its facts tell so.
     pub(in crate::io::sim) syncs_alone: Option<fn(&mut DiskFacts)>,
     /// The sync of a file that was made before so many changes of the disk flushes no device.
@@ -108,6 +109,7 @@ impl DiskState {
             mounts: Vec::new(),
             fail_rules: Vec::new(),
             slow_factor: 1,
+            serial_number: None,
             syncs_alone: None,
             sync_age_max: None,
             delays: Vec::new(),
