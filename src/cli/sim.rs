@@ -33,14 +33,17 @@ pub(super) struct SimArgs {
     /// Simulate an operator who moves, omits, restores and clones a broker's files
     #[arg(long, conflicts_with_all = ["without", "cluster", "transactions", "tiered"])]
     operator: bool,
+    /// Simulate two clusters and a mirror between them
+    #[arg(long, conflicts_with_all = ["without", "cluster", "transactions", "operator"])]
+    mirror: bool,
     /// Run transactional clients and check the guarantees of transactions
     #[arg(long)]
     transactions: bool,
     /// Skip the seeds without tiered topics
     #[arg(long)]
     tiered: bool,
-    /// Client operations or transactions per seed (default: 600), or faults per seed with --cluster
-    /// or --operator (default: 20)
+    /// Client operations or transactions per seed (default: 600), or faults per seed with
+    /// --cluster, --mirror or --operator (default: 20)
     #[arg(long, value_name = "M")]
     steps: Option<u64>,
     /// Fault classes to disable, separated by commas
@@ -93,7 +96,7 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
     if args.trace.is_some() && args.seeds != 1 {
         bail!("--trace requires a single seed; remove --seeds");
     }
-    if args.cluster || args.operator {
+    if args.cluster || args.mirror || args.operator {
         return cluster::run(args);
     }
     let mut tally = Tally::default();

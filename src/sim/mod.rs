@@ -57,6 +57,7 @@ mod transactions;
 mod wire;
 
 pub use checker::{Invariant, Violation};
+pub(crate) use cluster::run_mirror_seed;
 pub use cluster::{ClusterOptions, ClusterOutcome, run_cluster_seed};
 pub(crate) use operator::{OperatorOptions, run_operator_seed};
 pub use run::{Outcome, SeedOptions, faults_of, run_seed, run_transaction_seed};

@@ -1,4 +1,4 @@
-//! `ringlog sim --cluster` and `--operator`: the simulations whose steps are faults.
+//! `ringlog sim --cluster`, `--mirror` and `--operator`: the simulations whose steps are faults.
 
 use std::io::Write;
 
@@ -7,7 +7,8 @@ use anyhow::{Context, Result, bail};
 use super::{SimArgs, print_error};
 use crate::cli::terminal::output::Output;
 use crate::sim::{
-    ClusterOptions, ClusterOutcome, OperatorOptions, Tally, run_cluster_seed, run_operator_seed,
+    ClusterOptions, ClusterOutcome, OperatorOptions, Tally, run_cluster_seed, run_mirror_seed,
+    run_operator_seed,
 };
 
 /// Runs the seeds until one fails.
@@ -20,9 +21,10 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
         options.has_transactions = args.transactions;
         options.has_balancer = args.balance;
         options.keep_trace = args.trace.is_some();
-        let command = if args.operator {
+        let command = if !args.cluster {
+            let mode = if args.mirror { "mirror" } else { "operator" };
             format!(
-                "ringlog sim --operator --seed {seed} --steps {}",
+                "ringlog sim --{mode} --seed {seed} --steps {}",
                 options.steps
             )
         } else {
@@ -41,6 +43,8 @@ pub(super) fn run(args: &SimArgs) -> Result<()> {
                 keep_trace: options.keep_trace,
                 broken: None,
             })
+        } else if args.mirror {
+            run_mirror_seed(&options)
         } else {
             run_cluster_seed(&options)
         };

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::driver::{Limits, attempt};
@@ -13,11 +13,18 @@ use crate::types::{ShardId, TopicIdPartition};
 
 /// Counts the attempts of all processes that share it.
 #[derive(Clone, Default)]
-pub(crate) struct RandomMoves(Arc<[AtomicU64; 2]>);
+pub(crate) struct RandomMoves {
+    counts: Arc<[AtomicU64; 2]>,
+    is_suspended: Arc<AtomicBool>,
+}
 
 impl RandomMoves {
     pub(crate) fn count(&self, has_moved: bool) -> u64 {
-        self.0[usize::from(has_moved)].load(Ordering::Relaxed)
+        self.counts[usize::from(has_moved)].load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_suspended(&self, is_suspended: bool) {
+        self.is_suspended.store(is_suspended, Ordering::Relaxed);
     }
 
     pub(super) async fn run(self, core: Rc<Core>) {
@@ -28,13 +35,16 @@ impl RandomMoves {
             reactor
                 .sleep(Duration::from_micros(reactor.random() % interval_us))
                 .await;
+            if self.is_suspended.load(Ordering::Relaxed) {
+                continue;
+            }
             let limits = Limits {
                 preparation: Duration::from_millis(100),
                 pause: Duration::from_micros(500 << (reactor.random() % 9)),
             };
             if let Some(chosen) = choose(&core) {
                 let has_moved = attempt(&core, chosen, limits).await.is_ok();
-                self.0[usize::from(has_moved)].fetch_add(1, Ordering::Relaxed);
+                self.counts[usize::from(has_moved)].fetch_add(1, Ordering::Relaxed);
             }
         }
     }

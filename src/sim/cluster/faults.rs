@@ -17,7 +17,7 @@ use crate::types::{NodeId, TopicIdPartition};
 const RECOVERY_WAIT: Duration = Duration::from_secs(4);
 
 /// Longer than a killed process's writes stay in flight, even on a slow disk.
-const LATE_WRITE_WAIT: Duration = Duration::from_millis(1_100);
+pub(super) const LATE_WRITE_WAIT: Duration = Duration::from_millis(1_100);
 
 const STOP_TIME_MAX: Duration = Duration::from_secs(120);
 const ENDINGS: [Ending; 3] = [Ending::Stop, Ending::Kill, Ending::PowerLoss];
@@ -64,7 +64,7 @@ impl Cluster {
     }
 
     /// A random duration below one of some limits in milliseconds.
-    fn up_to(&self, limits_ms: &[u64]) -> Duration {
+    pub(super) fn up_to(&self, limits_ms: &[u64]) -> Duration {
         Duration::from_micros(self.shared.below(self.shared.pick(limits_ms) * 1_000))
     }
 
@@ -73,7 +73,7 @@ impl Cluster {
     }
 
     /// Returns `None` if the fault is not possible now.
-    fn inject(&mut self, fault: Event) -> Option<()> {
+    pub(super) fn inject(&mut self, fault: Event) -> Option<()> {
         let id = self.shared.pick(&self.shared.plan.ids());
         let session_timeout = self.shared.plan.session_timeout;
         match fault {
@@ -314,15 +314,20 @@ impl Cluster {
         self.wait_for_redundancy()?;
         self.end_for_removal(id, None);
         self.log(format_args!("replacing node {id}'s disk"));
-        self.erase_disks(id);
+        self.replace_files(id, &[]);
         self.format(id);
         self.restart_after(id, self.outage());
         Some(())
     }
 
-    fn erase_disks(&self, id: NodeId) {
+    /// Leaves only these files in a node's log directories.
+    pub(super) fn replace_files(&self, id: NodeId, files: &[(PathBuf, Vec<u8>)]) {
         for root in self.shared.plan.directories {
             self.sim.remove_directory(self.machine(id), Path::new(root));
+        }
+        for (path, contents) in files {
+            let put = self.sim.put_file(self.machine(id), path, contents);
+            put.expect("the disk has space");
         }
     }
 
@@ -349,12 +354,7 @@ impl Cluster {
             files.retain(|(path, _)| !path.starts_with(&metadata));
             files.extend(self.read_tree(id, &metadata));
         }
-        self.erase_disks(id);
-        for (path, contents) in files {
-            self.sim
-                .put_file(self.machine(id), &path, &contents)
-                .expect("the disk has space");
-        }
+        self.replace_files(id, &files);
         self.is_rebuilding = true;
         for history in self.shared.metadata().partitions.values_mut() {
             history.loss.lost(id, DataLoss::Delayed);

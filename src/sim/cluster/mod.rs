@@ -16,6 +16,7 @@
 //! | `checker/` | Invariants of records and metadata, and the rules for permissible loss |
 //! | `transactions` | Adds the transactional clients |
 //! | `tiering` | The conditions that tiered partitions must meet after the faults |
+//! | `mirror/` | A separate simulation of two clusters and a mirror between them |
 //! | `shared`, `event` | State shared by the driver and the clients; the tally's counters |
 //!
 //! # Non-obvious
@@ -30,6 +31,7 @@ mod event;
 mod faults;
 mod liveness;
 mod majority;
+mod mirror;
 mod nodes;
 mod plan;
 mod recovery;
@@ -40,4 +42,5 @@ mod tests;
 mod tiering;
 mod transactions;
 
+pub(crate) use mirror::run_mirror_seed;
 pub use run::{ClusterOptions, ClusterOutcome, run_cluster_seed};

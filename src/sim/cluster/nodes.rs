@@ -62,7 +62,7 @@ pub(super) struct Corruption {
 }
 
 pub(super) struct Cluster {
-    pub(super) sim: Simulation,
+    pub(super) sim: Rc<Simulation>,
     pub(super) shared: Rc<Shared>,
     pub(super) client_machine: MachineId,
     pub(super) nodes: BTreeMap<NodeId, Node>,
@@ -78,7 +78,11 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn new(sim: Simulation, shared: Shared, broken: Option<BrokenReplication>) -> Self {
+    pub(super) fn new(
+        sim: Rc<Simulation>,
+        shared: Shared,
+        broken: Option<BrokenReplication>,
+    ) -> Self {
         let nodes = shared.plan.ids().into_iter();
         Cluster {
             client_machine: sim.add_machine(),

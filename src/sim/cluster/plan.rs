@@ -1,5 +1,6 @@
 //! What a seed selects before it starts: nodes, settings, topics and faults.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -63,6 +64,20 @@ const FAULTS: [Event; 26] = [
     Event::FailedDisk,
     Event::DiskErrors,
     Event::MajorityReturns,
+];
+
+/// The faults that destroy no flushed data, end by themselves, and suit a single node too.
+const TRANSIENT_FAULTS: [Event; 10] = [
+    Event::Kill,
+    Event::KillAll,
+    Event::Stop,
+    Event::InterruptedStart,
+    Event::Pause,
+    Event::LongPause,
+    Event::ConnectionReset,
+    Event::SlowDisk,
+    Event::PowerLoss,
+    Event::PowerLossAll,
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -137,6 +152,7 @@ pub(super) enum GroupProtocol {
 
 #[derive(Debug)]
 pub(super) struct Plan {
+    pub(super) cluster_id: Cell<&'static str>,
     /// Node IDs start at 1 and follow this order.
     pub(super) nodes: Vec<NodePlan>,
     /// Node 1 first runs alone, and is then converted.
@@ -191,6 +207,7 @@ impl Plan {
             faults.push(Event::Kill);
         }
         let mut plan = Plan {
+            cluster_id: Cell::new(CLUSTER_ID),
             nodes: nodes.collect(),
             starts_as_single_node,
             directories: &[LOG_DIRECTORY, SECOND_DIRECTORY]
@@ -214,6 +231,65 @@ impl Plan {
             sim.mount(node.machine, Path::new("/second"));
         }
         plan.complete(sim, random, has_transactions);
+        plan
+    }
+
+    /// Plans a single node or a cluster that must lose nothing, on new machines. The last of
+    /// `topics` is `__consumer_offsets`.
+    pub(super) fn power_safe(
+        sim: &Simulation,
+        random: &mut Random,
+        node_count: NodeId,
+        topics: &[(&'static str, Cleanup)],
+        has_tiering: bool,
+    ) -> Plan {
+        let nodes = (1..=node_count).map(|id| NodePlan {
+            id,
+            machine: sim.add_machine(),
+            is_broker: true,
+            is_controller: true,
+        });
+        let topics = topics.iter().map(|&(name, cleanup)| TopicPlan {
+            name,
+            cleanup,
+            partition_count: 1,
+            replication_factor: node_count as usize,
+            min_isr: node_count.min(2) as usize,
+            is_power_safe: true,
+            allows_unclean_election: false,
+            local_retention: None,
+        });
+        let mut plan = Plan {
+            cluster_id: Cell::new(CLUSTER_ID),
+            nodes: nodes.collect(),
+            starts_as_single_node: node_count == 1,
+            directories: &[LOG_DIRECTORY],
+            group_protocol: None,
+            topics: topics.collect(),
+            transactions: None,
+            transactional_topics: Vec::new(),
+            has_tiering,
+            has_balancer: false,
+            faults: Vec::new(),
+            background_faults: draw_background_faults(random),
+            session_timeout: Duration::from_millis(random.between(1_000, 1_500)),
+            segment_size: random.between(8 << 10, 24 << 10),
+            fetching_node: 0,
+            settings: Vec::new(),
+        };
+        plan.complete(sim, random, false);
+        plan.settings
+            .push(format!("default.replication.factor={node_count}"));
+        plan.settings
+            .push("transaction.state.log.num.partitions=1".to_owned());
+        plan.faults = TRANSIENT_FAULTS.to_vec();
+        if node_count > 1 {
+            plan.faults.extend([
+                Event::Partition,
+                Event::OneWayPartition,
+                Event::BridgingPartition,
+            ]);
+        }
         plan
     }
 
@@ -351,10 +427,7 @@ impl Plan {
             ("auto.create.topics.enable", false),
         ];
         let path = ["auto", "sendfile", "splice", "direct"][random.below(4) as usize];
-        let mut settings = vec![
-            format!("cluster.id={CLUSTER_ID}"),
-            format!("fetch.path={path}"),
-        ];
+        let mut settings = vec![format!("fetch.path={path}")];
         settings.extend(numbers.map(|(key, value)| format!("{key}={value}")));
         settings.extend(switches.map(|(key, value)| format!("{key}={value}")));
         settings
@@ -386,6 +459,7 @@ impl Plan {
         }
         settings.extend(GROUP_SETTINGS.map(|(key, value)| format!("group.{key}={value}")));
         settings.push(format!("log.dirs={}", self.directories.join(",")));
+        settings.push(format!("cluster.id={}", self.cluster_id.get()));
         settings.push(format!("node.id={id}"));
         settings.push(format!("replica.push.enable={}", id != self.fetching_node));
         settings.push(format!("listeners={}", listeners.join(",")));

@@ -207,7 +207,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn compare_replicas(&self, history: &PartitionHistory) -> Verdict {
+    pub(super) fn compare_replicas(&self, history: &PartitionHistory) -> Verdict {
         let leader_id = history.latest.leader;
         if leader_id < 0 {
             return Err("there is no leader".to_owned());

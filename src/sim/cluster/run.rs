@@ -103,7 +103,7 @@ pub(super) fn run_script(
     tracing::info!("{plan:?}");
     let store = plan.has_tiering.then(|| Store::new(sim.random("store")));
     let shared = Shared::new(plan, sim.random("cluster"), store);
-    let mut cluster = Cluster::new(sim, shared, options.broken);
+    let mut cluster = Cluster::new(Rc::new(sim), shared, options.broken);
     let workload = cluster.sim.start(cluster.client_machine, 1, |reactor| {
         run_workload(reactor, Rc::clone(&cluster.shared))
     });

@@ -229,6 +229,11 @@ impl MetadataChecker {
         Ok(())
     }
 
+    /// Returns the current image of each running shard.
+    pub(in crate::sim::cluster) fn images(&self) -> impl Iterator<Item = &Arc<MetadataImage>> {
+        self.views.values()
+    }
+
     pub(in crate::sim::cluster) fn is_removed(&self, topic_id: TopicId) -> bool {
         self.removed.contains(&topic_id)
     }

@@ -27,8 +27,8 @@ pub(super) struct Route {
 }
 
 pub(in crate::sim::cluster) struct Link {
-    pub(super) reactor: Reactor,
-    pub(super) shared: Rc<Shared>,
+    pub(in crate::sim::cluster) reactor: Reactor,
+    pub(in crate::sim::cluster) shared: Rc<Shared>,
     connections: Connections,
 }
 
@@ -56,7 +56,7 @@ impl Link {
         })
     }
 
-    pub(super) async fn call<R: Request>(
+    pub(in crate::sim::cluster) async fn call<R: Request>(
         &mut self,
         node: NodeId,
         version: i16,
@@ -120,7 +120,7 @@ impl Link {
         false
     }
 
-    pub(super) async fn sleep_up_to(&self, ms: u64) {
+    pub(in crate::sim::cluster) async fn sleep_up_to(&self, ms: u64) {
         let duration = Duration::from_micros(self.shared.below(ms * 1_000));
         self.reactor.sleep(duration).await;
     }

@@ -1,0 +1,38 @@
+//! The faults, changes and checks that the mirror's simulation counts.
+
+use crate::sim::tally::events;
+
+events! {
+    SingleNode, "destination: one node";
+    ThreeNodes, "destination: three nodes";
+    Tiered, "destination: tiered";
+    SourceFault, "fault: in the source";
+    DestinationFault, "fault: in the destination";
+    Disconnected, "fault: partition between the clusters";
+    Paused, "operator: pause";
+    GapsAccepted, "operator: gaps accepted";
+    CopiedAgain, "operator: topic deleted and copied again";
+    NodeRestored, "operator: backup restored after the promotion";
+    TopicAdded, "source: topic added";
+    PartitionAdded, "source: partition added";
+    Trimmed, "source: records deleted";
+    Truncated, "surprise: truncation";
+    Deleted, "surprise: deletion";
+    Recreated, "surprise: recreation";
+    OtherCluster, "surprise: another cluster";
+    RecordsExpired, "surprise: expired records";
+    TombstonesExpired, "surprise: expired tombstones";
+    Promoted, "promotion: verified";
+    Forced, "promotion: forced";
+    Interrupted, "promotion: interrupted";
+    WrittenLate, "promotion: late write noticed";
+    AbortedByPromotion, "promotion: open transaction aborted";
+    ProducerIdReused, "promotion: producer ID of the source reused";
+    Compared, "check: copy equals source";
+    StartInsideBatch, "check: log start inside a batch";
+    Gap, "check: copy with gaps";
+    Aborted, "check: copy with an aborted transaction";
+    Open, "check: copy with an open transaction";
+    OffsetBounded, "check: group offset within the copy";
+    WriteRejected, "check: write rejected";
+}

@@ -1,0 +1,245 @@
+//! The promotion, writes after it, and a restored backup.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::contents::{Contents, Kind};
+use super::event::Event;
+use super::history::check_complete;
+use super::pair::{Backup, MIRROR, PLAIN, Pair, Partition, Side, TRANSACTIONAL, Verdict, id_of};
+use super::writer::{Batch, Session};
+use crate::batch::Producer;
+use crate::client::MirrorPromotion;
+use crate::sim::cluster::nodes::Ending;
+
+/// A restored node that resumed the mirror would have copied records after this time.
+const RESUME_WAIT: Duration = Duration::from_secs(3);
+
+impl Pair {
+    pub(super) fn promote(&mut self) -> Verdict {
+        self.check_stored_stops();
+        let is_forced = self.histories.values().any(|it| it.stop.is_some()) || self.below(4) == 0;
+        let is_written_late = !is_forced && self.below(4) == 0;
+        let down = if is_forced && self.below(3) > 0 {
+            self.source.shared.plan.ids()
+        } else {
+            Vec::new()
+        };
+        down.iter()
+            .for_each(|&id| self.source.end_and_wait(id, Ending::PowerLoss));
+        if !is_forced {
+            self.make_last_changes()?;
+        }
+        self.eventually("start the promotion", |it| it.request_promotion(is_forced))?;
+        self.count(if is_forced {
+            Event::Forced
+        } else {
+            Event::Promoted
+        });
+        self.suspend_shard_moves(false);
+        if is_written_late {
+            self.append((PLAIN, 0), 1)?;
+        }
+        for _ in 0..self.below(3) {
+            self.run_for(self.source.up_to(&[5, 300]));
+            self.count(Event::Interrupted);
+            self.inject(Side::Destination);
+        }
+        self.run_for(self.source.up_to(&[1_000]));
+        self.suspend_shard_moves(true);
+        self.eventually("finish the promotion", |pair| {
+            let view = pair.describe()?;
+            if view.phase == "promoted" {
+                return Ok(());
+            }
+            if view.needs_force && is_written_late {
+                pair.count(Event::WrittenLate);
+                pair.request_promotion(true)?;
+            } else if pair.below(8) == 0 {
+                pair.request_promotion(is_forced)?;
+            }
+            Err(format!("{view:?}"))
+        })?;
+        down.iter().for_each(|&id| self.source.start(id));
+        self.heal()?;
+        if is_forced {
+            let shared = &self.destination.shared;
+            self.histories
+                .retain(|of, it| it.copy.end > 0 || id_of(shared, *of).is_ok());
+        }
+        for partition in self.partitions() {
+            let may_lack_records = is_forced || (is_written_late && partition == (PLAIN, 0));
+            let goal = format!("match the promoted {partition:?}");
+            self.eventually(&goal, |it| it.check_promoted(partition, may_lack_records))?;
+        }
+        if !is_forced && !is_written_late {
+            self.eventually("match the promoted offsets", Pair::compare_offsets)?;
+        }
+        self.write_promoted()
+    }
+
+    /// Leaves the source quiet, with changes that the mirror has had no time to notice.
+    fn make_last_changes(&mut self) -> Verdict {
+        self.heal()?;
+        if self.below(3) == 0 {
+            self.disconnect();
+        }
+        if self.below(3) == 0 {
+            self.grow()?;
+        }
+        self.append(self.source.shared.pick(&self.partitions()), 1)?;
+        self.eventually("commit offsets", |it| it.commit_offsets(0))
+    }
+
+    fn request_promotion(&mut self, is_forced: bool) -> Verdict {
+        let outcome = self.admin(Side::Destination, move |it| async move {
+            it.promote_mirror(MIRROR, is_forced).await
+        })?;
+        let MirrorPromotion::NotReady(reason) = outcome else {
+            return Ok(());
+        };
+        if self.may_be_paused && self.describe()?.phase == "paused" {
+            self.resume(false)?;
+        }
+        Err(reason)
+    }
+
+    /// Succeeds if the partition has a prefix of the source's records, and no open transaction.
+    fn check_promoted(&mut self, partition: Partition, may_lack_records: bool) -> Verdict {
+        let mut copy = self.read(Side::Destination, partition)?;
+        let mut end = self.history(partition).copy.end.max(copy.start);
+        if copy.stable_end < copy.end || copy.end < end {
+            return Err(format!(
+                "it is stable up to {} of {}, and had {end}",
+                copy.stable_end, copy.end
+            ));
+        }
+        let source = match self.history(partition).stop {
+            Some(_) => Contents::default(),
+            None => self.observe(Side::Source, partition)?,
+        };
+        for (offset, entry) in &copy.records {
+            let may_be_own = matches!(
+                entry.kind,
+                Kind::Marker { is_commit: false } | Kind::OtherControl
+            );
+            if !may_be_own || source.records.get(offset) == Some(entry) {
+                end = end.max(offset + 1);
+            }
+        }
+        let own = copy.records.split_off(&end);
+        copy.end = own.keys().next().copied().unwrap_or(copy.end);
+        if own.values().any(|it| it.kind != Kind::OtherControl) {
+            self.count(Event::AbortedByPromotion);
+        }
+        let verdict = self.history(partition).observe_copy(&copy);
+        self.require(partition, verdict);
+        if may_lack_records {
+            return Ok(());
+        }
+        let of = id_of(&self.destination.shared, partition)?;
+        let epoch = self.destination.shared.metadata().partitions[&of]
+            .latest
+            .leader_epoch;
+        if epoch <= source.last_epoch {
+            return Err(format!(
+                "leader epoch {epoch} is not above {}",
+                source.last_epoch
+            ));
+        }
+        check_complete(&source, &copy)
+    }
+
+    /// Requires a transaction to work, and each of the source's producer IDs to start afresh.
+    fn write_promoted(&mut self) -> Verdict {
+        if self.below(2) == 0 {
+            // The producer state is then rebuilt from the log.
+            self.inject(Side::Destination);
+            self.heal()?;
+        }
+        for partition in self.partitions() {
+            if partition.0 == TRANSACTIONAL {
+                self.commit_transaction(partition)?;
+                continue;
+            }
+            let copy = self.history(partition).copy.clone();
+            let ids =
+                BTreeSet::from_iter(copy.records.values().map(|it| it.producer_id).chain([-1]));
+            for id in ids {
+                let producer = (id >= 0).then_some(Producer {
+                    id,
+                    epoch: 0,
+                    base_sequence: 0,
+                });
+                let batch = Batch {
+                    producer,
+                    ..Batch::of_one(0, Some(8))
+                };
+                let goal = format!("write {partition:?} as producer {id}");
+                let offset =
+                    self.eventually(&goal, |it| it.send(Side::Destination, partition, &batch))?;
+                if offset < copy.end {
+                    return Err(format!(
+                        "cannot {goal}: it counts as a retry of offset {offset}"
+                    ));
+                }
+                self.tally
+                    .add(Event::ProducerIdReused.name(), producer.is_some().into());
+            }
+        }
+        Ok(())
+    }
+
+    fn commit_transaction(&mut self, partition: Partition) -> Verdict {
+        let end = self.eventually("commit a transaction", |pair| {
+            pair.call(Side::Destination, |mut link| async move {
+                let mut session = Session::begin(&mut link, Some("promoted")).await?;
+                let end = session.write(&mut link, partition).await?;
+                session.end(&mut link, true).await.map(|()| end)
+            })
+        })?;
+        self.eventually("read the transaction", |pair| {
+            let contents = pair.read(Side::Destination, partition)?;
+            let is_visible = contents.stable_end > end && !contents.aborted.contains(&(end - 1));
+            is_visible
+                .then_some(())
+                .ok_or_else(|| format!("{partition:?} hides offset {}", end - 1))
+        })
+    }
+
+    /// Takes one node back to before the promotion. It must not copy the source's new records.
+    pub(super) fn restore_node(&mut self, mut backup: Backup) -> Verdict {
+        let (partition, is_clustered) = ((PLAIN, 0), backup.len() > 1);
+        self.heal()?;
+        if is_clustered {
+            self.eventually("complete the quorum", |it| it.destination.check_quorum())?;
+        }
+        let read = |pair: &mut Pair| pair.read(Side::Destination, partition);
+        let before = self.eventually("read", read)?;
+        self.append(partition, 3)?;
+        let restored = self.source.shared.pick(&self.destination.shared.plan.ids());
+        backup.retain(|id, _| *id == restored);
+        self.count(Event::NodeRestored);
+        // A single node cannot tell a snapshot that is rolled back in place from a restart.
+        if !is_clustered || self.below(2) == 0 {
+            let machine = self.destination.machine(restored);
+            self.destination.sim.set_disk_serial_number(machine, "copy");
+        }
+        self.destination.restore(backup);
+        self.heal()?;
+        self.run_for(RESUME_WAIT);
+        let after = self.eventually("read the restored partition", read)?;
+        let mut kept = after.records.range(before.start..);
+        let is_prefix = kept.all(|(offset, it)| before.records.get(offset) == Some(it));
+        // A single node has lost all that came after its backup, including the promotion.
+        let expected = if is_clustered { "promoted" } else { "paused" };
+        let phase = self.eventually("describe", Pair::describe)?.phase;
+        if !is_prefix || phase != expected || (is_clustered && after.end != before.end) {
+            let [before, after] = [before, after].map(|it| it.start..it.end);
+            return Err(format!(
+                "after a restore the mirror is {phase}, and offsets {before:?} became {after:?}"
+            ));
+        }
+        Ok(())
+    }
+}

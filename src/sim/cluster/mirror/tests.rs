@@ -1,0 +1,28 @@
+//! A sample of seeds, and proof that the checks notice a mirror that ignores a truncation.
+
+use super::run_mirror_seed;
+use super::surprises::SURPRISES;
+use crate::shard::BrokenReplication;
+use crate::sim::ClusterOptions;
+
+fn violation(seed: u64, broken: Option<BrokenReplication>) -> Option<String> {
+    run_mirror_seed(&ClusterOptions {
+        steps: 4,
+        broken,
+        ..ClusterOptions::new(seed)
+    })
+    .violation
+}
+
+#[test]
+fn the_invariants_hold_with_each_surprise() {
+    for seed in 0..SURPRISES.len() as u64 {
+        assert_eq!(violation(seed, None), None, "seed {seed}");
+    }
+}
+
+#[test]
+fn ignoring_a_truncation_is_caught() {
+    let violation = violation(0, Some(BrokenReplication::MirrorTrustsSource)).unwrap();
+    assert!(violation.contains("Truncated"), "{violation}");
+}
