@@ -19,6 +19,9 @@ const RECOVERY_WAIT: Duration = Duration::from_secs(4);
 /// Longer than a killed process's writes stay in flight, even on a slow disk.
 pub(super) const LATE_WRITE_WAIT: Duration = Duration::from_millis(1_100);
 
+/// The longest `replica.lag.time.max.ms` of a seed, plus the interval at which leaders check it.
+const SHRINK_DELAY_MAX: Duration = Duration::from_secs(3);
+
 const STOP_TIME_MAX: Duration = Duration::from_secs(120);
 const ENDINGS: [Ending; 3] = [Ending::Stop, Ending::Kill, Ending::PowerLoss];
 
@@ -88,7 +91,12 @@ impl Cluster {
                 self.delay_flushes(id);
                 self.restart_all(Ending::PowerLoss);
             }
-            Event::MajorityReturns => self.return_without(id, self.shared.pick(&ENDINGS[1..]))?,
+            Event::MajorityReturns => {
+                // An ISR shrink that is in the metadata log at the crash is applied afterwards, and
+                // may leave too few candidates. Earlier faults must have had all their effects.
+                self.without_other_faults(|cluster| cluster.run_for(SHRINK_DELAY_MAX));
+                self.return_without(id, self.shared.pick(&ENDINGS[1..]))?;
+            }
             Event::RollingRestart => self.roll()?,
             Event::InterruptedStart => {
                 let has_power_loss = self.shared.plan.faults.contains(&Event::PowerLoss);
