@@ -61,6 +61,9 @@ pub(crate) struct MirrorCursor {
     is_compared: bool,
     /// There was a sign of truncation, so only a match lets the copy continue.
     is_suspect: bool,
+    /// The next fetch only asks whether the source's log reaches `end`. One from the offset before
+    /// it succeeds even if the last record is gone.
+    is_probing: bool,
     shorter_since: Option<Monotonic>,
     source_start: Offset,
     source_end: Option<Offset>,
@@ -83,6 +86,7 @@ impl MirrorCursor {
             last_epoch: NO_LEADER_EPOCH,
             is_compared: false,
             is_suspect: false,
+            is_probing: false,
             shorter_since: None,
             source_start: 0,
             source_end: None,
@@ -123,7 +127,7 @@ impl MirrorCursor {
         if self.end == 0 {
             return (self.source_start, NO_LEADER_EPOCH);
         }
-        let overlaps = !self.is_compared && self.source_start < self.end;
+        let overlaps = !self.is_compared && !self.is_probing && self.source_start < self.end;
         (self.end - Offset::from(overlaps), self.last_epoch)
     }
 
@@ -170,6 +174,9 @@ impl MirrorCursor {
             self.last_epoch = NO_LEADER_EPOCH;
             return Ok(CopyStep::FetchAgain);
         }
+        if std::mem::take(&mut self.is_probing) {
+            return Ok(CopyStep::FetchAgain);
+        }
         let offset = self.position().0;
         let mut batches = BatchIter::new(fetch.records, CrcCheck::Skip);
         let first = batches.next().map(|it| *it.header());
@@ -182,6 +189,7 @@ impl MirrorCursor {
         if !self.is_compared {
             // A new leader's high watermark lags, which is no sign of truncation.
             if fetch.high_watermark < self.end {
+                self.is_probing = offset < self.end;
                 return Err(CopyFault::Shorter);
             }
             if first.is_none() && offset < self.end {

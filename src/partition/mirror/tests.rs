@@ -132,3 +132,30 @@ fn an_old_message_format_stops_the_copy() {
     let step = MirrorCursor::new(0, None, 0, 0).fetched(response(&old, 1), None);
     assert_eq!(step, Err(MirrorStop::OldFormat.into()));
 }
+
+/// From seed 66 of the mirror's simulation.
+#[test]
+fn the_loss_of_one_record_is_told_from_a_lagging_high_watermark() {
+    let probing = || {
+        let mut cursor = new_leader_at_10();
+        assert_eq!(
+            cursor.fetched(response(&[], 9), None),
+            Err(CopyFault::Shorter)
+        );
+        cursor.reconnected();
+        assert_eq!(cursor.position().0, 10);
+        cursor
+    };
+    let mut lost = probing();
+    assert_eq!(lost.out_of_range(0, Monotonic(0)), Err(CopyFault::Shorter));
+    assert_eq!(
+        lost.out_of_range(0, Monotonic(0) + SHORTER_TIME_MAX),
+        Err(TRUNCATED)
+    );
+    let mut lagged = probing();
+    assert_eq!(
+        lagged.fetched(response(&batch(10, "c"), 11), None),
+        Ok(CopyStep::FetchAgain)
+    );
+    assert_eq!(lagged.position().0, 9);
+}

@@ -25,7 +25,7 @@ pub(in crate::shard) struct Role {
     pub(super) policy: Cell<LeaderPolicy>,
     throttled: Cell<Throttled>,
     /// Only its mirror appends.
-    pub(super) is_mirrored: Cell<bool>,
+    pub(in crate::shard) is_mirrored: Cell<bool>,
     /// An operation of the follower is changing the log.
     is_busy: Cell<bool>,
     /// The replica does not fetch, because a fault of its log is being reported.

@@ -69,8 +69,10 @@ impl Leadership {
             log.roll_if_idle(now, |appended_at| policy.local.is_too_old(appended_at, now));
             // A segment that is uploaded in part counts in full, since it takes that much disk.
             let uncopied_size = log.size_after(manifest.end_offset());
-            start =
-                start.max(manifest.released_end(policy.local, local.clone(), uncopied_size, now));
+            // A mirror's next leader compares the last batch with the source's.
+            let releasable =
+                local.start..local.end - Offset::from(self.replica.role.is_mirrored.get());
+            start = start.max(manifest.released_end(policy.local, releasable, uncopied_size, now));
         }
         Some((start.filter(|&it| it > local.start)?, manifest))
     }

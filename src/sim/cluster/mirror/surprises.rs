@@ -99,14 +99,8 @@ impl Pair {
             self.pause_all()?;
         }
         self.source.restore(backup);
-        // A new leader cannot compare a last batch that has left the local disks.
-        let count_max = if self.destination.shared.store.is_some() {
-            2
-        } else {
-            8
-        };
         self.heal()?;
-        self.append(AFFECTED, self.below(count_max + 1)).map(drop)
+        self.append(AFFECTED, self.below(9)).map(drop)
     }
 
     /// Runs another cluster at the source's addresses, and then the source again.
