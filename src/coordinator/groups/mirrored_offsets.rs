@@ -12,6 +12,10 @@ use crate::types::{KafkaErrorCode, Timestamp};
 /// An unchanged offset is rewritten at this age, so that it does not expire before the source's.
 const REFRESH_AGE_MS: Timestamp = 3_600_000;
 
+/// A consumer that assigns its own partitions is no member. It counts as active for this long
+/// after a commit, which is the default of `max.poll.interval.ms`.
+const ACTIVE_TIME_MS: Timestamp = 300_000;
+
 impl Group {
     /// Stores offsets if their mirror still has `mirror_epoch`. Fails with NON_EMPTY_GROUP if the
     /// group is in use here.
@@ -35,6 +39,9 @@ impl Group {
             }
             let old = self.offsets.get(topic, index);
             if old.is_none_or(|old| replaces(new, old, context.now.wall)) {
+                if old.is_some_and(|old| is_in_use(old, context.now.wall)) {
+                    return Err(KafkaErrorCode::NON_EMPTY_GROUP.into());
+                }
                 growth += self.offsets.growth(None, topic, index, &new.metadata);
                 changes.push((topic, index, new));
             }
@@ -70,6 +77,10 @@ fn topic_name<'a>(image: &'a MetadataImage, epoch: u64, of: &MirroredOffset) -> 
         .partition(of.partition)
         .filter(|_| mirror.epoch == epoch)?;
     Some(&image.topic(topic_id)?.name)
+}
+
+fn is_in_use(old: &Committed, now: Timestamp) -> bool {
+    !old.is_mirrored && now.saturating_sub(old.commit_timestamp) < ACTIVE_TIME_MS
 }
 
 /// A consumer that has moved here may be restarting, or never join: its commits are not rewound.

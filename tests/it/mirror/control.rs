@@ -306,6 +306,10 @@ fn offsets_follow_but_spare_groups_that_have_moved() {
     pair.wait_for("the active group", |it| {
         it["active_local_groups"] == json!(["active"])
     });
+    // A consumer without membership has just committed here, and must not skip records.
+    commit(&pair.source, "moved", "t", 4);
+    wait_for_round(&pair, "t");
+    assert_eq!(committed(&mut wire, "moved"), Some(3));
 
     // A late request of a supervisor changes nothing after the promotion.
     promote(&mut wire, true).unwrap();
