@@ -90,10 +90,10 @@ impl Replica {
         self.segments.last().map_or(0, Segment::end_offset)
     }
 
-    /// The batches that start at or after an offset.
+    /// The batches that end at or after an offset.
     pub(super) fn batches_from(&self, start: Offset) -> Vec<&[u8]> {
         let batches = self.segments.iter().flat_map(Segment::batches);
-        let batches = batches.filter(|batch| batch.header().base_offset >= start);
+        let batches = batches.filter(|batch| batch.header().last_offset() >= start);
         batches.map(|batch| batch.bytes()).collect()
     }
 

@@ -11,7 +11,7 @@ use super::plan::{Cleanup, LOG_DIRECTORY};
 use crate::log_state::MetaProperties;
 use crate::metadata::SHARE_GROUP_STATE_TOPIC;
 use crate::sim::segments::Replica;
-use crate::types::{DirectoryId, NodeId, TopicIdPartition};
+use crate::types::{DirectoryId, NodeId, Offset, TopicIdPartition};
 
 /// How long the healed cluster may take to meet one condition.
 pub(super) const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
@@ -201,13 +201,18 @@ impl Cluster {
             }
         }
         for (_, history) in metadata.live() {
-            self.compare_replicas(history)
+            self.compare_replicas(history, 0)
                 .map_err(|text| format!("{}: {text}", history.name))?;
         }
         Ok(())
     }
 
-    pub(super) fn compare_replicas(&self, history: &PartitionHistory) -> Verdict {
+    /// Batches that end below `log_start` may differ: a follower truncates no further than that.
+    pub(super) fn compare_replicas(
+        &self,
+        history: &PartitionHistory,
+        log_start: Offset,
+    ) -> Verdict {
         let leader_id = history.latest.leader;
         if leader_id < 0 {
             return Err("there is no leader".to_owned());
@@ -230,7 +235,10 @@ impl Cluster {
                 || history.topic.local_retention.is_some();
             let is_equal = match cleanup {
                 Cleanup::Compaction => leader.latest_values() == follower.latest_values(),
-                _ => leader.batches_from(start) == follower.batches_from(start),
+                _ => {
+                    leader.batches_from(start.max(log_start))
+                        == follower.batches_from(start.max(log_start))
+                }
             };
             let [ours, theirs] = [&follower, &leader].map(|it| it.start_offset()..it.end_offset());
             if !is_equal || ours.end != theirs.end || (start > 0 && !may_start_later) {

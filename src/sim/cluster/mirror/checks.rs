@@ -251,8 +251,10 @@ impl Pair {
         self.destination.check_in_sync()?;
         let metadata = self.destination.shared.metadata();
         // The victim's cleanup policy depends on the surprise.
-        for (_, history) in metadata.live().filter(|(_, it)| it.topic.name != VICTIM) {
-            let verdict = self.destination.compare_replicas(history);
+        for (of, history) in metadata.live().filter(|(_, it)| it.topic.name != VICTIM) {
+            let read = self.histories.get(&(history.topic.name, of.partition));
+            let log_start = read.map_or(0, |it| it.copy.start);
+            let verdict = self.destination.compare_replicas(history, log_start);
             verdict.map_err(|text| format!("{}: {text}", history.name))?;
         }
         Ok(())

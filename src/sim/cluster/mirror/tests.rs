@@ -26,3 +26,15 @@ fn ignoring_a_truncation_is_caught() {
     let violation = violation(0, Some(BrokenReplication::MirrorTrustsSource)).unwrap();
     assert!(violation.contains("Truncated"), "{violation}");
 }
+
+/// In 66 the source loses one record. In 287 replicas differ below the log start offset.
+#[test]
+fn seeds_that_have_failed_pass() {
+    for seed in [66, 287] {
+        let options = ClusterOptions {
+            steps: 20,
+            ..ClusterOptions::new(seed)
+        };
+        assert_eq!(run_mirror_seed(&options).violation, None, "seed {seed}");
+    }
+}
