@@ -93,6 +93,8 @@ pub(crate) struct TopicSettings {
     pub(crate) segment_ms: i64,
     pub(crate) throttled_replicas: ThrottledReplicas,
     pub(crate) tiering: TieringConfig,
+    /// Set by the shards, from the metadata.
+    pub(crate) is_mirrored: bool,
 }
 
 impl TopicSettings {
@@ -220,6 +222,7 @@ impl TopicSettings {
             segment_ms: settings.number("segment.ms"),
             throttled_replicas: ThrottledReplicas::of(settings),
             tiering,
+            is_mirrored: false,
         }
     }
 

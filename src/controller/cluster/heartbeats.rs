@@ -125,7 +125,8 @@ impl Controller {
         self.take_reports(draft, &heartbeat);
         self.record_cordon(draft, &heartbeat)?;
         let balancer = &mut self.soft.balancer;
-        let (load_request, directory_moves) = balancer.exchange(draft.now, node_id, heartbeat.load);
+        let (load_request, directory_moves) =
+            balancer.exchange(draft.now, node_id, heartbeat.load.map(|it| *it));
         Ok(ClusterReply::Heartbeat {
             is_fenced: next == BrokerState::Fenced,
             should_shut_down: match shutdown_index {

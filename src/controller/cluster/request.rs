@@ -124,7 +124,7 @@ pub(crate) struct Heartbeat {
     pub(crate) health: BrokerHealth,
     /// Set once after a response has asked for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) load: Option<LoadReport>,
+    pub(crate) load: Option<Box<LoadReport>>,
 }
 
 /// What keeps a running broker from replicating. The default stands for a release that reports

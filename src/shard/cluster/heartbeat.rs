@@ -86,7 +86,7 @@ fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
         cordoned,
         leaderless: Vec::new(),
         health: node.health.reported.borrow().clone(),
-        load: node.load.take(),
+        load: node.load.take().map(Box::new),
     }
 }
 

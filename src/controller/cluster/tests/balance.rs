@@ -99,7 +99,7 @@ impl Loaded {
     fn beat(&mut self, id: NodeId, load: Option<LoadReport>) -> Option<u64> {
         let cordoned = Vec::from_iter(self.cordoned);
         let heartbeat = Heartbeat {
-            load,
+            load: load.map(Box::new),
             cordoned,
             ..self.cluster.heartbeat(id)
         };
