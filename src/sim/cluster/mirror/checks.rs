@@ -8,7 +8,7 @@ use super::history::{check_complete, check_isolation};
 use super::pair::{Pair, Partition, Side, VICTIM, Verdict, id_of};
 use super::writer::Batch;
 use crate::client::GroupOffset;
-use crate::io::sim::FaultPlan;
+use crate::io::sim::{FaultPlan, PACKET_DELAY_MAX};
 use crate::protocol::mirror::MirrorView;
 use crate::types::{KafkaErrorCode, Offset, TopicPartition};
 
@@ -157,6 +157,11 @@ impl Pair {
             .iter()
             .for_each(|it| it.heal());
         self.writers.is_enabled.set(false);
+        // A request that its producer gives up must not reach the source later.
+        let delayed_count = self.source.sim.fault_counts().delayed_packets;
+        if std::mem::replace(&mut self.delayed_count, delayed_count) < delayed_count {
+            self.run_for(PACKET_DELAY_MAX);
+        }
         self.eventually("recover", |pair| {
             pair.writers
                 .is_idle

@@ -69,6 +69,8 @@ pub(super) struct Pair {
     pub(super) histories: BTreeMap<Partition, History>,
     /// A request to pause was sent, and may take effect at any later time.
     pub(super) may_be_paused: bool,
+    /// The delayed packets that are known to have arrived.
+    pub(super) delayed_count: u64,
     pub(super) tally: Tally,
 }
 
@@ -96,6 +98,7 @@ impl Pair {
             writers: Rc::default(),
             histories: BTreeMap::new(),
             may_be_paused: false,
+            delayed_count: 0,
             tally,
         }
     }

@@ -10,7 +10,6 @@ use super::pair::{Backup, MIRROR, PLAIN, Pair, Partition, Side, TRANSACTIONAL, V
 use super::writer::{Batch, Session};
 use crate::batch::Producer;
 use crate::client::MirrorPromotion;
-use crate::io::sim::PACKET_DELAY_MAX;
 use crate::sim::cluster::nodes::Ending;
 
 /// A restored node that resumed the mirror would have copied records after this time.
@@ -82,8 +81,6 @@ impl Pair {
     /// Leaves the source quiet, with changes that the mirror has had no time to notice.
     fn make_last_changes(&mut self) -> Verdict {
         self.heal()?;
-        // A request that its producer has given up may still be on its way.
-        self.run_for(PACKET_DELAY_MAX);
         if self.below(3) == 0 {
             self.disconnect();
         }
