@@ -50,7 +50,7 @@ pub(super) enum SourceError {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FileFault {
-    #[error("{0}; the file must exist and be readable on every broker")]
+    #[error("{0}; every broker must be able to read this file")]
     Unreadable(ErrorKind),
     #[error(
         "a property or key store is invalid; for details, run `ringlog topic list \
