@@ -128,9 +128,23 @@ def check_acknowledged(report, numbers):
     return findings
 
 
+def spoilable(stored):
+    """Returns the positions of a record and of its producer's next one. The first is not the first
+    of its partition, so its loss leaves a gap even if it was never acknowledged."""
+    pairs, latest = [], {}
+    for place, record in enumerate(stored):
+        owner = record.value.split(b" ", 1)[0]
+        before = latest.get(owner)
+        if before and stored[before - 1].partition == record.partition:
+            if stored[before].value != record.value:
+                pairs.append((before, place))
+        latest[owner] = place
+    return pairs[len(pairs) // 2]
+
+
 def watch_broken(stored, may_repeat=False):
     """Pairs of a name and what a reader would see: each must be a fault."""
-    middle = len(stored) // 2
+    middle, _ = spoilable(stored)
     record = stored[middle]
     changed = Stored(record.partition, record.offset, record.value + b"!")
     again = Stored(record.partition, record.offset + 1, record.value)
@@ -159,14 +173,8 @@ def watched(stored, partitions, may_repeat=False):
 
 def broken(stored, may_repeat=False):
     """What was read, spoilt in each way that the check must see: pairs of a name and a list."""
-    middle = len(stored) // 2
+    middle, other = spoilable(stored)
     record = stored[middle]
-    # The next one of the same producer, for the swap.
-    owner = record.value.split(b" ")[0]
-    other = next(
-        place for place in range(middle + 1, len(stored))
-        if stored[place].value.split(b" ")[0] == owner
-    )
     lost = stored[:middle] + stored[middle + 1 :]
     doubled = stored[: middle + 1] + [record] + stored[middle + 1 :]
     at_end = Stored(record.partition, stored[-1].offset + 1, record.value)
