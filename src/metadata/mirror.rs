@@ -28,8 +28,20 @@ pub(crate) struct MirrorImage {
     pub(crate) gaps_accepted_at: Timestamp,
     /// The wrapping sum of the source's end offsets when a promotion began, unless it is forced.
     pub(crate) verified_end_sum: Option<u64>,
-    /// It was paused because the metadata may be a backup from before its promotion.
+    /// The metadata may be a backup from before its promotion, so the logs may have records that
+    /// were written here. It lasts until all of them match the source, or the mirror is promoted.
     pub(crate) is_restored: bool,
+}
+
+impl MirrorImage {
+    /// Returns whether a restore of the metadata must be recorded in this mirror.
+    pub(crate) fn is_changed_by_restore(&self) -> bool {
+        match self.phase {
+            MirrorPhase::Running => true,
+            MirrorPhase::Paused | MirrorPhase::Promoting => !self.is_restored,
+            MirrorPhase::Promoted => false,
+        }
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

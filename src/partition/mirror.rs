@@ -61,6 +61,9 @@ pub(crate) struct MirrorCursor {
     is_compared: bool,
     /// There was a sign of truncation, so only a match lets the copy continue.
     is_suspect: bool,
+    /// The log may have records of its own, so only an identical last batch lets the copy continue.
+    needs_proof: bool,
+    is_proven: bool,
     /// The next fetch only asks whether the source's log reaches `end`. One from the offset before
     /// it succeeds even if the last record is gone.
     is_probing: bool,
@@ -86,6 +89,8 @@ impl MirrorCursor {
             last_epoch: NO_LEADER_EPOCH,
             is_compared: false,
             is_suspect: false,
+            needs_proof: false,
+            is_proven: end == 0,
             is_probing: false,
             shorter_since: None,
             source_start: 0,
@@ -131,6 +136,24 @@ impl MirrorCursor {
         (self.end - Offset::from(overlaps), self.last_epoch)
     }
 
+    /// Sets whether the log may have been written after a promotion that the metadata lacks.
+    pub(crate) fn set_needs_proof(&mut self, needs_proof: bool) {
+        self.needs_proof = needs_proof;
+    }
+
+    fn lacks_proof(&self) -> bool {
+        self.needs_proof && !self.is_proven
+    }
+
+    /// The remedy of `stop` deletes the topic, which is safe only for a copy.
+    fn unless_unconfirmed(&self, stop: MirrorStop) -> MirrorStop {
+        if self.lacks_proof() {
+            MirrorStop::Unconfirmed
+        } else {
+            stop
+        }
+    }
+
     /// The next fetch goes to another broker or connection.
     pub(crate) fn reconnected(&mut self) {
         self.is_compared = false;
@@ -140,7 +163,7 @@ impl MirrorCursor {
     /// The source, which starts at `start`, has responded with OFFSET_OUT_OF_RANGE.
     pub(crate) fn out_of_range(&mut self, start: Offset, now: Monotonic) -> Result<(), CopyFault> {
         if self.end > 0 && start > self.end {
-            return Err(MirrorStop::RecordsExpired.into());
+            return Err(self.unless_unconfirmed(MirrorStop::RecordsExpired).into());
         }
         if self.end > 0 && start <= self.position().0 {
             // A source that does not know the epoch responds in the same way.
@@ -154,7 +177,7 @@ impl MirrorCursor {
     fn is_shorter(&mut self, now: Monotonic) -> CopyFault {
         (self.is_compared, self.is_suspect) = (false, true);
         if now.since(*self.shorter_since.get_or_insert(now)) >= SHORTER_TIME_MAX {
-            return MirrorStop::Truncated.into();
+            return self.unless_unconfirmed(MirrorStop::Truncated).into();
         }
         CopyFault::Shorter
     }
@@ -167,7 +190,7 @@ impl MirrorCursor {
     ) -> Result<CopyStep, CopyFault> {
         if let Some(end) = fetch.diverging_end {
             if end < self.end {
-                return Err(MirrorStop::Truncated.into());
+                return Err(self.unless_unconfirmed(MirrorStop::Truncated).into());
             }
             // Either the logs differ, or compaction has erased the epoch on this broker.
             (self.is_compared, self.is_suspect) = (false, true);
@@ -208,6 +231,11 @@ impl MirrorCursor {
     fn compare(&mut self, theirs: Option<BatchHeader>) -> Result<(), MirrorStop> {
         let pair = self.last.zip(theirs);
         let pair = pair.filter(|(ours, theirs)| ours.record_count > 0 && theirs.record_count > 0);
+        self.is_proven |=
+            pair.is_some_and(|(ours, theirs)| ours.crc == theirs.crc && is_same(&ours, &theirs));
+        if self.lacks_proof() {
+            return Err(MirrorStop::Unconfirmed);
+        }
         if !pair.map_or(!self.is_suspect, |(ours, theirs)| is_same(&ours, &theirs)) {
             return Err(MirrorStop::Truncated);
         }
@@ -250,6 +278,7 @@ impl MirrorCursor {
         if self.end == 0 {
             self.complete_at = sent_at;
         }
+        self.is_proven = true;
         (self.end, self.last) = (last.next_offset(), Some(last));
         // A cleaner's empty batch may carry an earlier epoch than its offset had.
         let has_epoch = last.record_count > 0;

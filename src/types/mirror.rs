@@ -31,10 +31,12 @@ pub(crate) enum MirrorStop {
     TombstonesExpired = 5,
     #[error("the source has records in a message format from before Kafka 0.11")]
     OldFormat = 6,
+    #[error("after a restore, the source does not confirm that the last records here are its own")]
+    Unconfirmed = 7,
 }
 
 impl MirrorStop {
-    pub(crate) const ALL: [MirrorStop; 7] = [
+    pub(crate) const ALL: [MirrorStop; 8] = [
         MirrorStop::Truncated,
         MirrorStop::Deleted,
         MirrorStop::Recreated,
@@ -42,6 +44,7 @@ impl MirrorStop {
         MirrorStop::RecordsExpired,
         MirrorStop::TombstonesExpired,
         MirrorStop::OldFormat,
+        MirrorStop::Unconfirmed,
     ];
 
     /// Returns whether the stop is stored, and lasts until `mirror resume`. The others end with
@@ -69,6 +72,10 @@ impl MirrorStop {
             MirrorStop::TombstonesExpired => {
                 "raise the source's delete.retention.ms and delete the topic here to copy it \
                  again, or accept that deleted keys may remain with `mirror resume --accept-gaps`"
+            }
+            MirrorStop::Unconfirmed => {
+                "keep the records with `mirror promote --force`; only if the mirror was never \
+                 promoted, continue with `mirror resume --accept-gaps`"
             }
             MirrorStop::OldFormat => {
                 "delete those records at the source, then delete the topic here to copy it again"

@@ -38,7 +38,8 @@ enum Action {
     Resume {
         /// Name of the mirror
         name: String,
-        /// Accept that compacted topics may keep keys that the source has deleted
+        /// Accept that compacted topics may keep keys that the source has deleted, and copies that
+        /// the source could not confirm after a restore
         #[arg(long)]
         accept_gaps: bool,
     },

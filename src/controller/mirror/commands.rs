@@ -9,7 +9,7 @@ use crate::metadata::{
     AnyRecord, MirrorImage, MirrorRecord, can_be_mirrored, mirror_pattern, validate_topic_name,
 };
 use crate::protocol::MirrorSpec;
-use crate::types::{KafkaErrorCode, MirrorPhase, Release, Timestamp};
+use crate::types::{KafkaErrorCode, MirrorPhase, MirrorStop, Release, Timestamp};
 
 const MIRRORS_MAX: usize = 32;
 
@@ -137,14 +137,16 @@ impl Controller {
         }
     }
 
-    /// Returns the records that pause all running mirrors, for metadata that may be outdated.
+    /// Returns the records that mark mirrors as restored, and pause those that run.
     pub(crate) fn pause_restored_mirrors(&self) -> Vec<AnyRecord> {
-        let running = self
-            .image
-            .mirrors()
-            .filter(|it| it.phase == MirrorPhase::Running);
-        let pause = |it: &mut MirrorImage| (it.phase, it.is_restored) = (MirrorPhase::Paused, true);
-        running.map(|mirror| successor(mirror, pause)).collect()
+        let changed = self.image.mirrors().filter(|it| it.is_changed_by_restore());
+        let pause = |it: &mut MirrorImage| {
+            it.is_restored = true;
+            if it.phase == MirrorPhase::Running {
+                it.phase = MirrorPhase::Paused;
+            }
+        };
+        changed.map(|mirror| successor(mirror, pause)).collect()
     }
 
     fn create_mirror(&self, new: MirrorImage, topics: &[String]) -> Decided {
@@ -226,8 +228,12 @@ impl Controller {
     }
 
     fn resume_mirror(&self, mirror: &MirrorImage, accepted: Option<Timestamp>) -> Vec<AnyRecord> {
-        let mut records = Vec::new();
+        let (mut records, mut is_unconfirmed) = (Vec::new(), false);
         for (topic, mirrored) in self.image.topics_of_mirror(&mirror.name) {
+            is_unconfirmed |= mirrored
+                .stops
+                .values()
+                .any(|it| *it == MirrorStop::Unconfirmed);
             if !mirrored.stops.is_empty() {
                 let mut cleared = mirrored.clone();
                 cleared.stops.clear();
@@ -239,7 +245,9 @@ impl Controller {
         }
         if mirror.phase == MirrorPhase::Paused || accepted.is_some() || !records.is_empty() {
             records.push(successor(mirror, |it| {
-                (it.phase, it.is_restored) = (MirrorPhase::Running, false);
+                it.phase = MirrorPhase::Running;
+                // The operator can waive the comparison only after it has failed.
+                it.is_restored &= !(is_unconfirmed && accepted.is_some());
                 it.gaps_accepted_at = accepted.unwrap_or(it.gaps_accepted_at);
             }));
         }
@@ -266,7 +274,7 @@ fn force_promotion(mirror: &MirrorImage) -> Vec<AnyRecord> {
         return Vec::new();
     }
     vec![successor(mirror, |it| {
-        (it.phase, it.verified_end_sum, it.is_restored) = (MirrorPhase::Promoting, None, false);
+        (it.phase, it.verified_end_sum) = (MirrorPhase::Promoting, None);
     })]
 }
 

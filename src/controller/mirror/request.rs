@@ -56,6 +56,8 @@ pub(crate) enum MirrorStep {
     Acls(Vec<(Acl, bool)>),
     Stop(TopicIdPartition, MirrorStop),
     SourceEpoch(LeaderEpoch),
+    /// After a restore, every partition has matched the source.
+    ConfirmCopies,
     BeginPromotion {
         /// The partitions that were found complete, in order.
         verified: Vec<TopicIdPartition>,

@@ -83,6 +83,7 @@ impl Controller {
                 let record = MirrorRecord::SourceEpoch(Arc::clone(&mirror.name), epoch);
                 Ok(Vec::from_iter(is_new.then_some(AnyRecord::Mirror(record))))
             }
+            MirrorStep::ConfirmCopies => Ok(vec![successor(mirror, |it| it.is_restored = false)]),
             MirrorStep::BeginPromotion { verified, end_sum } => {
                 self.begin_promotion(mirror, verified, end_sum)
             }
@@ -268,7 +269,9 @@ impl Controller {
                 .led_in(of, latest.saturating_add(1));
             Some(MetadataRecord::Partition(record))
         }));
-        records.push(successor(mirror, |it| it.phase = MirrorPhase::Promoted));
+        records.push(successor(mirror, |it| {
+            (it.phase, it.is_restored) = (MirrorPhase::Promoted, false);
+        }));
         records
     }
 }

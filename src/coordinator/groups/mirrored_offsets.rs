@@ -72,7 +72,7 @@ impl Group {
 /// Returns `None` unless a mirror with this epoch has the partition.
 fn topic_name<'a>(image: &'a MetadataImage, epoch: u64, of: &MirroredOffset) -> Option<&'a str> {
     let topic_id = of.partition.topic_id;
-    let mirror = image.mirror(&image.mirrored_topic(topic_id)?.mirror)?;
+    let mirror = image.mirror_of(topic_id)?;
     image
         .partition(of.partition)
         .filter(|_| mirror.epoch == epoch)?;

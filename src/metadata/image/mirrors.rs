@@ -48,6 +48,11 @@ impl MetadataImage {
         self.mirrors.topics.get(&topic_id)
     }
 
+    /// Returns the mirror that makes a topic read-only.
+    pub(crate) fn mirror_of(&self, topic_id: TopicId) -> Option<&MirrorImage> {
+        self.mirror(&self.mirrored_topic(topic_id)?.mirror)
+    }
+
     pub(crate) fn mirrored_topics(&self) -> impl Iterator<Item = (TopicId, &MirroredTopic)> {
         self.mirrors.topics.iter().map(|(id, topic)| (*id, topic))
     }

@@ -159,3 +159,26 @@ fn the_loss_of_one_record_is_told_from_a_lagging_high_watermark() {
     );
     assert_eq!(lagged.position().0, 9);
 }
+
+#[test]
+fn after_a_restore_only_an_identical_last_batch_continues_the_copy() {
+    let unconfirmed = CopyFault::Stop(MirrorStop::Unconfirmed);
+    let restored = || {
+        let mut cursor = new_leader_at_10();
+        cursor.set_needs_proof(true);
+        cursor
+    };
+    for records in [batch(11, "c"), gap_batch(8..10, 0).to_vec(), batch(8, "xy")] {
+        let mut cursor = restored();
+        assert_eq!(
+            cursor.fetched(response(&records, 12), None),
+            Err(unconfirmed)
+        );
+        assert_eq!(cursor.start_to_follow(), None);
+    }
+    assert_eq!(restored().out_of_range(11, Monotonic(0)), Err(unconfirmed));
+    let mut cursor = restored();
+    assert!(cursor.fetched(response(&batch(8, "ab"), 12), None).is_ok());
+    cursor.reconnected();
+    assert!(cursor.fetched(response(&batch(11, "c"), 12), None).is_ok());
+}

@@ -147,6 +147,11 @@ impl Starting<'_> {
             health::start(core, node);
             return Ok(0);
         }
+        // The broker is still fenced, so it has copied nothing.
+        if opened.has_outdated_mirror && restore::must_pause(core, &node.loader.image(), true).await
+        {
+            self.control(ClusterRequest::PauseRestoredMirrors).await?;
+        }
         spawn(Box::pin(heartbeat::measure_spaces(
             Rc::clone(core),
             Rc::clone(node),

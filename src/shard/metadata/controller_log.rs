@@ -26,6 +26,7 @@ use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
 use crate::shard::error::ShardError;
 use crate::shard::message::{Command, Reply, Request};
+use crate::shard::mirror::restore::must_pause;
 use crate::types::{KafkaErrorCode, LeaderEpoch, Release, ShardId, TopicId};
 
 /// Bytes of the records of one request, hence of one batch of the metadata log: what one read of it
@@ -159,6 +160,18 @@ impl ControllerDriver {
         for some in records.chunks(RECORDS_PER_REQUEST_MAX) {
             self.commit(some).await?;
         }
+        Ok(())
+    }
+
+    /// Pauses the mirrors after the logs have opened, and always publishes an image.
+    pub(in crate::shard) async fn pause_outdated_mirrors(&mut self) -> Result<(), ShardError> {
+        let mut delta = MetadataDelta::default();
+        if must_pause(&self.core, self.controller.image(), true).await {
+            delta = self
+                .commit_any(&self.controller.pause_restored_mirrors())
+                .await?;
+        }
+        self.publish(delta).await.ended().await;
         Ok(())
     }
 

@@ -22,6 +22,7 @@ use crate::metadata::{
 };
 use crate::shard::core::Core;
 use crate::shard::error::ShardError;
+use crate::shard::mirror::restore::has_newer_log;
 use crate::shard::replicas::replica::Replica;
 use crate::types::{DirectoryId, ShardId, TopicId, TopicIdPartition, TopicPartition};
 
@@ -43,11 +44,14 @@ pub(in crate::shard) struct OpenedLogs {
     /// Partitions that it owns, offline ones too.
     pub(in crate::shard) partition_count: usize,
     pub(in crate::shard) ahead: LogsAhead,
+    /// A mirrored log is newer than the metadata.
+    pub(in crate::shard) has_outdated_mirror: bool,
 }
 
 impl OpenedLogs {
     pub(in crate::shard) fn merge(&mut self, of_shard: OpenedLogs) {
         self.partition_count += of_shard.partition_count;
+        self.has_outdated_mirror |= of_shard.has_outdated_mirror;
         let (all, ahead) = (&mut self.ahead, of_shard.ahead);
         all.next_producer_id = all.next_producer_id.max(ahead.next_producer_id);
         all.leader_epochs.extend(ahead.leader_epochs);
@@ -71,19 +75,28 @@ impl Core {
         let opened = OpenedLogs {
             partition_count: mine.len(),
             ahead: self.logs_ahead(&image),
+            has_outdated_mirror: has_newer_log(self, &image),
         };
-        self.set_image(image);
+        self.store_image(image);
+        // Otherwise the copies start with the next image, which pauses them.
+        if !opened.has_outdated_mirror {
+            self.review_copies();
+        }
         self.assign_roles(mine);
         self.load_coordinators();
         Ok(opened)
     }
 
     fn set_image(self: &Rc<Core>, image: Arc<MetadataImage>) {
+        self.store_image(image);
+        self.review_copies();
+    }
+
+    fn store_image(&self, image: Arc<MetadataImage>) {
         if let Some(log) = &self.image_log {
             log.push(self.config.node_id, self.reactor.shard(), &image);
         }
         *self.metadata.image.borrow_mut() = image;
-        self.review_copies();
     }
 
     fn logs_ahead(&self, image: &MetadataImage) -> LogsAhead {

@@ -29,8 +29,7 @@ impl Core {
         stop: MirrorStop,
     ) -> bool {
         let image = self.image();
-        let mirrored = image.mirrored_topic(of.topic_id);
-        let Some(mirror) = mirrored.and_then(|it| image.mirror(&it.mirror)) else {
+        let Some(mirror) = image.mirror_of(of.topic_id) else {
             return false;
         };
         self.submit_mirror_step(mirror, MirrorStep::Stop(of, stop))

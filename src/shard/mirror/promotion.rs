@@ -71,6 +71,11 @@ impl Followed {
             round.list_groups(node).await?;
         }
         let statuses = self.all_in(CopyState::Copying).await?;
+        if self.mirror.is_restored {
+            return Err(MirrorRejection::not_ready(
+                "the settings have not followed since the restore",
+            ));
+        }
         let ends = round.confirmed_ends().await?;
         if !ends.keys().eq(statuses.keys()) {
             let message = "the source's partitions differ from those that are mirrored";

@@ -2,13 +2,12 @@
 //!
 //! A node with mirrors records the disk and the creation time of its metadata log's directory. A
 //! copy of the files has another creation time, and a copy of the volume another disk. A snapshot
-//! that is rolled back in place has neither, and so looks like a restart.
+//! that is rolled back in place has neither, and only a log with a later leader epoch reveals it.
 
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use crate::shard::core::Core;
-use crate::types::MirrorPhase;
 
 const FILE: &str = "ringlog-mirror-origin";
 const SIZE_MAX: usize = 4096;
@@ -16,6 +15,9 @@ const SIZE_MAX: usize = 4096;
 pub(super) const RESTORED: &str = "the mirror was paused because the metadata may have been \
     restored from a backup; if it was promoted since, run `mirror promote --force`, and otherwise \
     `mirror resume`";
+
+pub(super) const COMPARING: &str = "the metadata may have been restored from a backup, so topic \
+    settings do not follow until every partition has matched the source";
 
 /// `None` is unknown, and matches any value.
 #[derive(Serialize, Deserialize)]
@@ -62,22 +64,29 @@ async fn is_copy(core: &Core) -> bool {
         .any(|(recorded, current)| recorded != current)
 }
 
-/// At startup: returns whether running mirrors must be paused before any log opens, and logs
+/// At startup: returns whether one of this shard's mirrored logs was written after `image`.
+pub(in crate::shard) fn has_newer_log(core: &Core, image: &MetadataImage) -> bool {
+    core.replicas.all().into_iter().any(|replica| {
+        let of = replica.partition();
+        let known = image.mirrored_topic(of.topic_id).and(image.partition(of));
+        // A single node's registration has just begun an epoch, which cannot have records yet.
+        let latest = known.map(|it| it.leader_epoch - i32::from(!core.is_cluster()));
+        latest.is_some() && replica.log().last_record_epoch() > latest
+    })
+}
+
+/// At startup: returns whether mirrors must be paused before they copy anything, and logs
 /// them. `is_outdated` is the caller's own evidence of a restore.
 pub(in crate::shard) async fn must_pause(
     core: &Core,
     image: &MetadataImage,
     is_outdated: bool,
 ) -> bool {
-    let running = || {
-        image
-            .mirrors()
-            .filter(|it| it.phase == MirrorPhase::Running)
-    };
-    if running().next().is_none() || !(is_outdated || is_copy(core).await) {
+    let changed = || image.mirrors().filter(|it| it.is_changed_by_restore());
+    if changed().next().is_none() || !(is_outdated || is_copy(core).await) {
         return false;
     }
-    for mirror in running() {
+    for mirror in changed() {
         tracing::warn!(mirror = %mirror.name, "{RESTORED}");
     }
     true

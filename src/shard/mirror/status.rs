@@ -1,7 +1,7 @@
 //! Describes the cluster's mirrors.
 
 use super::brokers::Reports;
-use super::restore::RESTORED;
+use super::restore::{COMPARING, RESTORED};
 use crate::metadata::{MetadataImage, MirrorImage};
 use crate::protocol::mirror::{MirrorOrigin, MirrorPartitionView, MirrorView};
 use crate::shard::core::Shard;
@@ -47,8 +47,10 @@ fn mirror_view(image: &MetadataImage, mirror: &MirrorImage, reports: &Reports) -
         .get(&*mirror.name)
         .cloned()
         .unwrap_or_default();
-    if mirror.is_restored {
-        report.add_problem(RESTORED);
+    match mirror.phase {
+        MirrorPhase::Paused if mirror.is_restored => report.add_problem(RESTORED),
+        MirrorPhase::Running if mirror.is_restored => report.add_problem(COMPARING),
+        _ => {}
     }
     let partitions = image.partitions_of_mirror(&mirror.name);
     let mut partitions: Vec<_> = partitions

@@ -103,6 +103,10 @@ impl Followed {
             if mirror.phase == MirrorPhase::Running {
                 let outcome = self.run_round(&mut source, None).await;
                 core.record_round(mirror, outcome.map(|it| it.0).map_err(Into::into));
+                if mirror.is_restored && self.all_in(CopyState::Copying).await.is_ok() {
+                    // The next round repeats it after a failure.
+                    self.submit(MirrorStep::ConfirmCopies).await.ok();
+                }
                 core.reactor.sleep(interval).await;
             } else {
                 core.reactor.sleep(pause).await;

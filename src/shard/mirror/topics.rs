@@ -128,6 +128,10 @@ impl Round<'_> {
                 .submit(MirrorStep::Grow(topic.topic_id, partition_count))
                 .await?;
         }
+        if followed.mirror.is_restored {
+            // The source's settings could compact or expire records that were written here.
+            return Ok(());
+        }
         let current = image.config(&ConfigResource::topic(topic.name.clone()));
         let changes = self.config_changes(source, &current.cloned().unwrap_or_default())?;
         if changes.is_empty() {

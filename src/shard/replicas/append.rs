@@ -145,8 +145,10 @@ impl Core {
     /// Returns why a batch cannot be appended now, if it cannot.
     fn refusal(&self, replica: &Replica, append: &Append) -> Option<Rejection> {
         let (log, batch) = (replica.log(), &append.batch);
+        // `markers` decides which of them a mirrored log takes.
+        let is_marker = matches!(append.origin, Origin::Marker { .. });
         // The leader rejects batches for a log that is closed or has failed.
-        let rejection = if replica.role.is_mirrored.get() {
+        let rejection = if replica.role.is_mirrored.get() && !is_marker {
             Some(self.mirror_refusal(replica))
         } else if let Some(rejection) = self.cluster_refusal(replica, append) {
             Some(rejection)
@@ -172,11 +174,10 @@ impl Core {
 
     /// Another broker may already have told the operator that the promotion is complete.
     #[cold]
-    fn mirror_refusal(&self, replica: &Replica) -> Rejection {
+    pub(super) fn mirror_refusal(&self, replica: &Replica) -> Rejection {
         let image = self.image();
-        let topic = image.mirrored_topic(replica.partition().topic_id);
-        match topic
-            .and_then(|it| image.mirror(&it.mirror))
+        match image
+            .mirror_of(replica.partition().topic_id)
             .map(|it| it.phase)
         {
             Some(MirrorPhase::Running | MirrorPhase::Paused) => MIRRORED,

@@ -90,9 +90,30 @@ fn append(
 ) -> Result<bool, KafkaErrorCode> {
     let status = replica.transaction_status(marker.producer_id)?;
     let is_needed = replica.admit_marker(&marker, status);
-    // A local transaction has no batch in a mirrored log, and its coordinator must be able to end
-    // it. An administrator's marker is rejected like any other batch.
-    if (replica.role.is_mirrored.get() && marker.coordinator_epoch >= 0) || !is_needed? {
+    if replica.role.is_mirrored.get() {
+        if marker.coordinator_epoch < 0 {
+            // An administrator's marker is rejected like any other batch.
+            return if is_needed? {
+                Err(core.mirror_refusal(replica).0)
+            } else {
+                Ok(false)
+            };
+        }
+        // A local transaction has no batch in a copy, and its coordinator must be able to end it.
+        if !(marker.is_commit && status.is_open && is_needed == Ok(true)) {
+            return Ok(false);
+        }
+        // After a restore, the open transaction may be this one. The coordinator retries until the
+        // restore is noticed, or the source's transaction with this producer ID ends.
+        let image = core.image();
+        if !image
+            .mirror_of(replica.partition().topic_id)
+            .is_some_and(|it| it.is_restored)
+        {
+            return Err(KafkaErrorCode::NOT_ENOUGH_REPLICAS);
+        }
+    }
+    if !is_needed? {
         return Ok(false);
     }
     let append = Append {

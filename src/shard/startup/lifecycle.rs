@@ -347,6 +347,9 @@ async fn start_single_node(
     let image = Arc::new(driver.controller().image().clone());
     let opened = open_on_all_shards(core, Arc::clone(&image), missing, None).await?;
     core.publish(image);
+    if opened.has_outdated_mirror {
+        driver.pause_outdated_mirrors().await?;
+    }
     driver.catch_up(opened.ahead).await?;
     if let Some(epoch) = driver.controller().latest_epoch() {
         latest_epoch::note(core, epoch).await;

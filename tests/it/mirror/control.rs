@@ -76,7 +76,7 @@ fn assert_rejected(outcome: Result<(), String>, expected: &str) {
 }
 
 /// Mirrors `t.*`, and returns the source's topic `t` once its five records are copied.
-fn mirror_five(pair: &Pair) -> Topic {
+pub(super) fn mirror_five(pair: &Pair) -> Topic {
     let topic = create(&mut pair.source.connect(), "t", 1, &[]);
     produce(&mut pair.source.connect(), &topic, 0, &batch(&["x"; 5]));
     create_mirror(
@@ -89,7 +89,7 @@ fn mirror_five(pair: &Pair) -> Topic {
     topic
 }
 
-fn wait_for_problem(pair: &Pair, problem: &str) -> Value {
+pub(super) fn wait_for_problem(pair: &Pair, problem: &str) -> Value {
     pair.wait_for(problem, |it| it["problems"].to_string().contains(problem))
 }
 
@@ -127,7 +127,7 @@ fn wait_for_round(pair: &Pair, topic: &str) {
     }
 }
 
-fn setting(wire: &mut Wire, key: &str) -> String {
+pub(super) fn setting(wire: &mut Wire, key: &str) -> String {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(TOPIC)
         .with_resource_name(text("t"))
@@ -143,7 +143,7 @@ fn setting(wire: &mut Wire, key: &str) -> String {
         .to_owned()
 }
 
-fn set(wire: &mut Wire, key: &str, value: &str) {
+pub(super) fn set(wire: &mut Wire, key: &str, value: &str) {
     let config = AlterableConfig::default()
         .with_name(text(key))
         .with_value(Some(text(value)));
@@ -178,7 +178,7 @@ fn add_acl(wire: &mut Wire, resource_type: i8, name: &str, operation: i8, permis
     assert_eq!(response.results[0].error_code, 0);
 }
 
-fn copy_directory(from: &Path, to: &Path) {
+pub(super) fn copy_directory(from: &Path, to: &Path) {
     assert!(
         Command::new("cp")
             .arg("-aT")

@@ -5,3 +5,4 @@ mod control;
 mod copy;
 mod fixture;
 mod guide;
+mod restore;

@@ -77,7 +77,6 @@ impl Link {
     }
 
     pub(super) fn add(&self, copy: &Rc<PartitionCopy>, source_epoch: LeaderEpoch) {
-        copy.link(source_epoch);
         self.members
             .borrow_mut()
             .insert(copy.id, (Rc::clone(copy), source_epoch));

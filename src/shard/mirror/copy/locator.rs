@@ -87,6 +87,7 @@ impl Source {
                 .map_err(Setback::clone)
                 .and_then(|(client, view)| {
                     let (address, epoch) = leader_of(copy, view)?;
+                    copy.link(epoch, self.mirror.is_restored);
                     let start = || Link::start(core, self, client.clone(), address.clone());
                     let mut links = self.links.borrow_mut();
                     links

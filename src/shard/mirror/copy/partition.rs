@@ -146,7 +146,17 @@ impl PartitionCopy {
             self.setback.replace(Some(stop.into()));
             self.is_stop_stored.set(true);
         }
-        self.leader().is_some() && stop.is_some() == self.is_stop_stored.get()
+        // After a restore, a local transaction's marker can extend the log.
+        let is_busy = self.is_appending.get() || self.is_in_upkeep.get();
+        let end = self
+            .cursor
+            .borrow()
+            .as_ref()
+            .filter(|_| !is_busy)
+            .map(MirrorCursor::end);
+        let is_at_end =
+            |it: Rc<Replica>| end.is_none_or(|end| end == it.log().state().log_end_offset);
+        self.leader().is_some_and(is_at_end) && stop.is_some() == self.is_stop_stored.get()
     }
 
     pub(super) fn retire(&self) {
@@ -154,9 +164,7 @@ impl PartitionCopy {
     }
 
     pub(super) fn phase(&self, core: &Core) -> Option<MirrorPhase> {
-        let image = core.image();
-        image.mirrored_topic(self.id.topic_id)?;
-        Some(image.mirror(&self.mirror)?.phase)
+        Some(core.image().mirror_of(self.id.topic_id)?.phase)
     }
 
     /// Returns the stop that lasts until `mirror resume`.
@@ -176,7 +184,10 @@ impl PartitionCopy {
             && self.lasting_stop().is_none()
     }
 
-    pub(super) fn link(&self, source_epoch: LeaderEpoch) {
+    pub(super) fn link(&self, source_epoch: LeaderEpoch, is_restored: bool) {
+        let start = self.leader().and_then(|it| it.readable_start());
+        let has_records = start < Some(self.cursor().end());
+        self.cursor().set_needs_proof(is_restored && has_records);
         self.is_linked.set(true);
         self.retry_at.set(None);
         self.source_epoch.update(|it| it.max(source_epoch));
@@ -350,11 +361,15 @@ impl PartitionCopy {
         let state = match (self.phase(core)?, self.setback.borrow().clone()) {
             (MirrorPhase::Promoting, _) if self.is_sealed() && is_committed => CopyState::Sealed,
             (MirrorPhase::Promoting | MirrorPhase::Promoted, _) => CopyState::Sealing,
-            (_, Some(Setback::Stop(stop))) => CopyState::Stopped(stop),
+            // `mirror resume` clears only what is stored, so it must not be invited earlier.
+            (_, Some(Setback::Stop(stop))) if !stop.is_stored() || self.is_stop_stored.get() => {
+                CopyState::Stopped(stop)
+            }
             (MirrorPhase::Paused, _) => CopyState::Paused,
             _ if replica.leader().is_under_min_isr() => {
                 CopyState::Retrying("the partition has too few in-sync replicas here".into())
             }
+            (_, Some(Setback::Stop(stop))) => CopyState::Retrying(stop.to_string()),
             (_, Some(Setback::Retry(reason))) => CopyState::Retrying(reason),
             _ if self.is_linked.get() && cursor.is_some_and(MirrorCursor::is_compared) => {
                 CopyState::Copying
