@@ -55,6 +55,32 @@ impl Session {
         request
     }
 
+    /// Builds a request that changes only these partitions, in their order, and drops those without
+    /// a position. Returns `None` if the request must be a full one.
+    pub(in crate::shard) fn request_changes(
+        &mut self,
+        changes: impl Iterator<Item = (TopicIdPartition, Option<Position>)>,
+    ) -> Option<FetchRequest> {
+        if self.epoch == 0 {
+            return None;
+        }
+        let mut request = FetchRequest::default()
+            .with_session_id(self.id)
+            .with_session_epoch(self.epoch);
+        for (partition, position) in changes {
+            match position {
+                Some(new) if self.positions.insert(partition, new) != position => {
+                    add(&mut request.topics, partition, new)
+                }
+                None if self.positions.remove(&partition).is_some() => {
+                    forget(&mut request.forgotten_topics_data, partition)
+                }
+                _ => {}
+            }
+        }
+        Some(request)
+    }
+
     pub(in crate::shard) fn position(&self, partition: &TopicIdPartition) -> Option<Position> {
         self.positions.get(partition).copied()
     }
@@ -130,6 +156,23 @@ mod tests {
     fn listed(request: &FetchRequest) -> Vec<i32> {
         let partitions = request.topics.iter().flat_map(|it| &it.partitions);
         partitions.map(|it| it.partition).collect()
+    }
+
+    #[test]
+    fn changes_give_the_same_request_as_all_positions() {
+        let (mut whole, mut partial) = (Session::default(), Session::default());
+        assert!(partial.request_changes(std::iter::empty()).is_none());
+        for session in [&mut whole, &mut partial] {
+            session.request(&[at(0, 5), at(1, 5), at(2, 5), at(3, 5)]);
+            session.responded(9);
+        }
+        let kept = [at(1, 5), at(2, 6)].map(|it| (it.0, Some(it.1)));
+        let dropped = [at(3, 0), at(4, 0)].map(|it| (it.0, None));
+        assert_eq!(
+            partial.request_changes(kept.into_iter().chain(dropped)),
+            Some(whole.request(&[at(0, 5), at(1, 5), at(2, 6)]))
+        );
+        assert_eq!(partial.positions, whole.positions);
     }
 
     #[test]

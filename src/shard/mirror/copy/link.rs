@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use super::fetch_set::{FetchSet, Members};
 use super::locator::Source;
 use super::partition::{PartitionCopy, Setback};
 use crate::client::{BrokerAddress, Client, Connection};
@@ -19,7 +20,7 @@ use crate::shard::replication::session::{Position, Session};
 use crate::types::{KafkaErrorCode, LeaderEpoch, Timestamp, TopicId, TopicIdPartition};
 
 /// The records in one response, unless its first batch is larger.
-const RESPONSE_SIZE_MAX: usize = 4 << 20;
+pub(super) const RESPONSE_SIZE_MAX: usize = 4 << 20;
 
 /// The last version of Fetch that names topics. It is the newest of Kafka 2.8.
 const FETCH_BY_NAME: i16 = 12;
@@ -37,8 +38,7 @@ const EARLIEST_TIMESTAMP: i64 = -2;
 
 #[derive(Default)]
 pub(super) struct Link {
-    /// With the source's leader epochs.
-    members: RefCell<BTreeMap<TopicIdPartition, (Rc<PartitionCopy>, LeaderEpoch)>>,
+    members: RefCell<Members>,
     has_new_members: Cell<bool>,
 }
 
@@ -102,9 +102,6 @@ impl Link {
 /// How Fetch identifies a source topic. Depending on the version, one part is empty.
 type WireTopic = (TopicName, Uuid);
 
-/// The partitions of one request.
-type Asked = BTreeMap<TopicIdPartition, (Rc<PartitionCopy>, Position)>;
-
 struct Fetcher {
     core: Rc<Core>,
     source: Rc<Source>,
@@ -125,13 +122,18 @@ impl Fetcher {
         self.source
             .check_cluster(&connection.describe_topics(&[]).await?)?;
         let mut short_wait = WAIT_MIN;
+        let mut asked = FetchSet::default();
         loop {
-            let asked = self.ready_members();
+            if self.link.has_new_members.take() {
+                self.restart_session(&connection)?;
+                asked = FetchSet::default();
+            }
+            asked.review(&self.core, &mut self.link.members.borrow_mut());
             let member_count = self.link.members.borrow().len();
             if member_count == 0 {
                 return Ok(());
             }
-            let wait = if asked.len() < member_count {
+            let wait = if asked.ready.len() < member_count {
                 short_wait
             } else {
                 WAIT_MAX
@@ -141,12 +143,9 @@ impl Fetcher {
                 continue;
             };
             short_wait = (short_wait * 2).min(WAIT_MAX);
-            if asked.is_empty() {
+            if asked.ready.is_empty() {
                 reactor.sleep(wait).await;
                 continue;
-            }
-            if self.link.has_new_members.take() {
-                self.restart_session(&connection)?;
             }
             let request = self.request(&asked, wait, size_max);
             let (sent_at, timeout) = (
@@ -164,7 +163,11 @@ impl Fetcher {
                 }
                 error => Err(error)?,
             }
-            if self.apply(&connection, &asked, response, sent_at).await? > 0 {
+            if self
+                .apply(&connection, &mut asked, response, sent_at)
+                .await?
+                > 0
+            {
                 short_wait = WAIT_MIN;
             }
         }
@@ -179,24 +182,6 @@ impl Fetcher {
             .throttle
             .allowance(self.core.reactor.now(), rate)?;
         Some(size.min(RESPONSE_SIZE_MAX))
-    }
-
-    fn ready_members(&self) -> Asked {
-        let mut members = self.link.members.borrow_mut();
-        let leaving = members.extract_if(.., |_, (copy, _)| copy.must_unlink());
-        leaving.for_each(|(_, (copy, _))| copy.unlink());
-        let ready = members.iter().filter_map(|(&id, (copy, leader_epoch))| {
-            let (offset, last_epoch) = copy.next_fetch(&self.core)?;
-            let position = Position {
-                leader_epoch: *leader_epoch,
-                offset,
-                last_epoch,
-                log_start_offset: -1,
-                size_max: RESPONSE_SIZE_MAX as i32,
-            };
-            Some((id, (Rc::clone(copy), position)))
-        });
-        ready.collect()
     }
 
     fn restart_session(&mut self, connection: &Connection) -> Result<(), Setback> {
@@ -226,9 +211,8 @@ impl Fetcher {
         Ok(())
     }
 
-    fn request(&mut self, asked: &Asked, wait: Duration, size_max: usize) -> FetchRequest {
-        let positions = Vec::from_iter(asked.iter().map(|(&id, (_, position))| (id, *position)));
-        let mut request = self.session.request(&positions);
+    fn request(&mut self, asked: &FetchSet, wait: Duration, size_max: usize) -> FetchRequest {
+        let mut request = asked.request(&mut self.session);
         // A source that grants no session serves the partitions in the order of the request.
         let rotation = |count: usize| self.core.reactor.random() as usize % count.max(1);
         let first = rotation(request.topics.len());
@@ -251,17 +235,25 @@ impl Fetcher {
     async fn apply(
         &self,
         connection: &Connection,
-        asked: &Asked,
+        asked: &mut FetchSet,
         response: FetchResponse,
         sent_at: Timestamp,
     ) -> Result<usize, Setback> {
         let (core, is_throttled) = (&self.core, response.throttle_time_ms > 0);
         let (mut size, mut appends, mut out_of_range) = (0, Vec::new(), Vec::new());
-        for (id, data) in self.partitions_of(response) {
+        let partitions = self.partitions_of(response);
+        let listed = Vec::from_iter(partitions.keys().copied());
+        for (id, data) in partitions {
             size += data.records.as_ref().map_or(0, |it| it.len());
-            let Some((copy, position)) = asked.get(&id).filter(|it| self.link.has(&it.0)) else {
+            let Some((copy, position)) = asked.ready.get(&id).filter(|it| self.link.has(&it.0))
+            else {
                 continue;
             };
+            debug_assert!(
+                copy.next_fetch(core)
+                    .is_none_or(|it| it.0 == position.offset),
+                "only a response moves a position"
+            );
             match KafkaErrorCode::from_code(data.error_code) {
                 KafkaErrorCode::NONE => appends.extend(copy.fetched(core, data, sent_at)),
                 KafkaErrorCode::OFFSET_OUT_OF_RANGE => out_of_range.push((copy, position)),
@@ -278,14 +270,13 @@ impl Fetcher {
             }
         };
         core.reactor.timeout(APPEND_WAIT_MAX, appended).await;
-        for (copy, position) in out_of_range {
-            self.find_start(connection, copy, position.leader_epoch)
-                .await?;
+        if !out_of_range.is_empty() {
+            self.find_starts(connection, &out_of_range).await?;
         }
         // A session omits unchanged partitions, but a throttled response omits all.
-        for (copy, _) in asked
-            .values()
-            .filter(|it| !is_throttled && self.link.has(&it.0))
+        for copy in asked
+            .responded(&listed, size)
+            .filter(|it| !is_throttled && self.link.has(it))
         {
             copy.confirmed(sent_at);
         }
@@ -313,28 +304,41 @@ impl Fetcher {
     }
 
     /// Kafka leaves the log start offset out of a response with an error.
-    async fn find_start(
+    async fn find_starts(
         &self,
         connection: &Connection,
-        copy: &Rc<PartitionCopy>,
-        leader_epoch: LeaderEpoch,
+        copies: &[(&Rc<PartitionCopy>, &Position)],
     ) -> Result<(), Setback> {
-        let partition = ListOffsetsPartition::default()
-            .with_partition_index(copy.id.partition)
-            .with_current_leader_epoch(leader_epoch)
-            .with_timestamp(EARLIEST_TIMESTAMP);
-        let topic = ListOffsetsTopic::default().with_name(topic_name(copy));
+        let by_topic = copies.chunk_by(|a, b| a.0.id.topic_id == b.0.id.topic_id);
+        let topics = by_topic.map(|copies| {
+            let partitions = copies.iter().map(|(copy, position)| {
+                ListOffsetsPartition::default()
+                    .with_partition_index(copy.id.partition)
+                    .with_current_leader_epoch(position.leader_epoch)
+                    .with_timestamp(EARLIEST_TIMESTAMP)
+            });
+            ListOffsetsTopic::default()
+                .with_name(topic_name(copies[0].0))
+                .with_partitions(partitions.collect())
+        });
         let request = ListOffsetsRequest::default()
             .with_replica_id((-1).into())
-            .with_topics(vec![topic.with_partitions(vec![partition])]);
+            .with_topics(topics.collect());
         let version = connection.api_version(Api::ListOffsets, 6)?;
         let response = connection.call(version, &request).await?;
-        let found = response.topics.first().and_then(|it| it.partitions.first());
-        let found = found.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-        match KafkaErrorCode::from_code(found.error_code) {
-            _ if !self.link.has(copy) => {}
-            KafkaErrorCode::NONE => copy.out_of_range(&self.core, found.offset.max(0)),
-            error => copy.set_back(&self.core, error.into()),
+        let results = BTreeMap::from_iter(response.topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|it| ((topic.name.as_str(), it.partition_index), it))
+        }));
+        for (copy, _) in copies.iter().filter(|it| self.link.has(it.0)) {
+            let found = results.get(&(&*copy.name.topic, copy.id.partition));
+            let found = found.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+            match KafkaErrorCode::from_code(found.error_code) {
+                KafkaErrorCode::NONE => copy.out_of_range(&self.core, found.offset.max(0)),
+                error => copy.set_back(&self.core, error.into()),
+            }
         }
         Ok(())
     }

@@ -5,9 +5,11 @@
 //! | `registry` | Which partitions and mirrors the shard works on |
 //! | `locator` | Finds each partition's leader at the source |
 //! | `link` | Fetches from one source broker |
+//! | `fetch_set` | Which partitions a link asks for |
 //! | `partition` | One partition's state and appends |
 //! | `upkeep` | Its log start, its stored stop and the markers of a promotion |
 
+mod fetch_set;
 mod link;
 mod locator;
 mod partition;

@@ -93,6 +93,8 @@ pub(super) struct PartitionCopy {
     pub(super) is_stop_stored: Cell<bool>,
     pub(super) is_in_upkeep: Cell<bool>,
     pub(super) is_appending: Cell<bool>,
+    /// When to try again to raise the log start offset.
+    pub(super) raise_at: Cell<Option<Monotonic>>,
     setback: RefCell<Option<Setback>>,
     /// When to look for the source's leader; `None` while a link fetches without a setback.
     retry_at: Cell<Option<Monotonic>>,
@@ -119,6 +121,7 @@ impl PartitionCopy {
             is_stop_stored: Cell::new(stop.is_some()),
             is_in_upkeep: Cell::new(false),
             is_appending: Cell::new(false),
+            raise_at: Cell::new(None),
             setback: RefCell::new(stop.map(Setback::Stop)),
             retry_at: Cell::new(None),
             backoff: RefCell::new(Backoff::new(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX)),

@@ -106,10 +106,7 @@ fn review_sources(core: &Rc<Core>, image: &MetadataImage) {
 /// Divides the rate limit evenly among the brokers that lead the mirror's partitions.
 fn broker_rate(image: &MetadataImage, mirror: &MirrorImage) -> Option<u64> {
     let limit = mirror.spec.rate_limit?;
-    let topics = image
-        .mirrored_topics()
-        .filter(|(_, it)| it.mirror == mirror.name);
-    let topics = topics.filter_map(|(id, _)| image.topic(id));
+    let topics = image.topics_of_mirror(&mirror.name).map(|it| it.0);
     let leaders = topics.flat_map(|it| &it.partitions).map(|it| it.leader);
     let count = BTreeSet::from_iter(leaders.filter(|&id| id >= 0)).len();
     Some(limit.div_ceil(count.max(1) as u64))

@@ -18,12 +18,15 @@ use crate::types::{MirrorPhase, Offset, Timestamp};
 /// How long a new log start waits for the object store.
 const STORE_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// The pause after a failure to raise the log start offset.
+const RAISE_PAUSE: Duration = Duration::from_secs(30);
+
 impl PartitionCopy {
     pub(super) fn start_upkeep(self: &Rc<Self>, core: &Rc<Core>) {
         let Some(replica) = self.leader() else { return };
         let has_work = self.cursor.borrow().is_none()
             || (self.lasting_stop().is_some() && !self.is_stop_stored.get())
-            || self.higher_start(&replica).is_some()
+            || self.higher_start(core, &replica).is_some()
             || self.must_seal(core);
         if !has_work || self.is_in_upkeep.replace(true) {
             return;
@@ -45,9 +48,11 @@ impl PartitionCopy {
             let cursor = MirrorCursor::new(end, last, self.created_at, core.reactor.wall_clock());
             self.cursor.replace(Some(cursor));
         }
-        if let Some(start) = self.higher_start(replica) {
+        if let Some(start) = self.higher_start(core, replica) {
             // It logs its failures, which hold up neither copying nor a promotion.
-            raise_start(core, replica, start, STORE_WAIT_MAX).await.ok();
+            let raised = raise_start(core, replica, start, STORE_WAIT_MAX).await;
+            self.raise_at
+                .set(raised.is_err().then(|| core.reactor.now() + RAISE_PAUSE));
         }
         if self.must_seal(core) {
             let now = core.reactor.wall_clock();
@@ -62,7 +67,14 @@ impl PartitionCopy {
         Ok(())
     }
 
-    fn higher_start(&self, replica: &Replica) -> Option<Offset> {
+    fn higher_start(&self, core: &Core, replica: &Replica) -> Option<Offset> {
+        if self
+            .raise_at
+            .get()
+            .is_some_and(|it| core.reactor.now() < it)
+        {
+            return None;
+        }
         self.leader().filter(|_| self.lasting_stop().is_none())?;
         let start = self.cursor.borrow().as_ref()?.start_to_follow()?;
         let start = start.min(replica.high_watermark());
