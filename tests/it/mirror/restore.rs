@@ -62,7 +62,9 @@ impl Promoted {
     }
 
     fn assert_resuming_stops(&self, options: &str) {
-        self.pair.mirror(&format!("resume m {options}")).done();
+        self.pair
+            .mirror(format!("resume m {options}").trim_end())
+            .done();
         let view = self.pair.wait_for("a verdict", |it| {
             column(it, "state") == ["stopped"] || column(it, "state") == ["copying"]
         });
