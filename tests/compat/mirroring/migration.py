@@ -28,6 +28,7 @@ from mirroring.load import (
     partitions_of,
 )
 from mirroring.source import USER, Source
+from mirroring.surprises import Surprises
 from secure.tokens import password
 from transaction.programs import CONFLUENT, JAVA, Producer, Program
 from transaction.reading import read_all
@@ -257,6 +258,8 @@ class Migration:
         self.ringlog("mirror", "delete", NAME)
         if part.is_secure:
             self.check_secret()
+        elif not part.is_tiered:
+            Surprises(self.source, self.nodes, self.ringlog).run()
 
 
 def run(nodes: Nodes, part: Part, rounds: int, rng: random.Random) -> None:
