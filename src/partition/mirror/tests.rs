@@ -133,7 +133,6 @@ fn an_old_message_format_stops_the_copy() {
     assert_eq!(step, Err(MirrorStop::OldFormat.into()));
 }
 
-/// From seed 66 of the mirror's simulation.
 #[test]
 fn the_loss_of_one_record_is_told_from_a_lagging_high_watermark() {
     let probing = || {

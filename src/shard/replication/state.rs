@@ -34,6 +34,9 @@ pub(crate) enum BrokenReplication {
     CountsPushedAsStored,
     /// A mirror continues after its source has truncated.
     MirrorTrustsSource,
+    /// A mirror takes a batch without timestamps for an old message format, which Ringlog as a
+    /// source cannot store.
+    MirrorSeesOldFormat,
 }
 
 pub(in crate::shard) struct Replication {

@@ -283,7 +283,9 @@ impl Plan {
         plan.settings
             .push("transaction.state.log.num.partitions=1".to_owned());
         plan.faults = TRANSIENT_FAULTS.to_vec();
-        if node_count > 1 {
+        if node_count == 1 {
+            plan.settings.extend(OPEN_AUTHORIZER.map(str::to_owned));
+        } else {
             plan.faults.extend([
                 Event::Partition,
                 Event::OneWayPartition,
@@ -504,6 +506,11 @@ impl Plan {
         topics.find(|topic| topic.name == name)
     }
 }
+
+const OPEN_AUTHORIZER: [&str; 2] = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found=true",
+];
 
 fn draw_balancer_settings(random: &mut Random) -> [String; 6] {
     let numbers = [

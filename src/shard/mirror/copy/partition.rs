@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::batch::{BatchHeader, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
+use crate::batch::{
+    BatchHeader, BatchIter, CrcCheck, HEAD_SIZE, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch,
+};
 use crate::client::{Backoff, ClientError};
 use crate::io::Task;
 use crate::log::ReplicateError;
@@ -275,7 +277,13 @@ impl PartitionCopy {
         data: PartitionData,
         sent_at: Timestamp,
     ) -> Option<Task<()>> {
-        let records = data.records.unwrap_or_default();
+        let mut records = data.records.unwrap_or_default();
+        if core
+            .replication
+            .breaks(BrokenReplication::MirrorSeesOldFormat)
+        {
+            records = imitate_old_format(&records);
+        }
         let fetch = SourceFetch {
             records: &records,
             high_watermark: data.high_watermark,
@@ -392,4 +400,17 @@ impl PartitionCopy {
             open_transaction_count: log.producers.transactions.open_count(),
         })
     }
+}
+
+/// Gives magic 0 to the batches without timestamps.
+#[cold]
+fn imitate_old_format(records: &[u8]) -> Bytes {
+    let (mut changed, mut position) = (records.to_vec(), 0);
+    for batch in BatchIter::new(records, CrcCheck::Skip) {
+        if batch.record_count > 0 && batch.max_timestamp == NO_TIMESTAMP {
+            changed[position + HEAD_SIZE] = 0;
+        }
+        position += batch.size_in_bytes();
+    }
+    changed.into()
 }

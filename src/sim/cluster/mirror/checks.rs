@@ -212,7 +212,7 @@ impl Pair {
         Ok(())
     }
 
-    fn compare(&mut self, partition: Partition) -> Verdict {
+    pub(super) fn compare(&mut self, partition: Partition) -> Verdict {
         let copy = self.observe(Side::Destination, partition)?;
         let history = &self.histories[&partition];
         if copy.end < history.copy.end {

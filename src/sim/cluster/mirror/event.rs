@@ -9,6 +9,9 @@ events! {
     SourceFault, "fault: in the source";
     DestinationFault, "fault: in the destination";
     Disconnected, "fault: partition between the clusters";
+    Denied, "fault: access denied";
+    NodeMoved, "operator: node moved to another disk";
+    MetadataRestored, "operator: metadata restored after the promotion";
     Paused, "operator: pause";
     GapsAccepted, "operator: gaps accepted";
     CopiedAgain, "operator: topic deleted and copied again";
@@ -22,6 +25,7 @@ events! {
     OtherCluster, "surprise: another cluster";
     RecordsExpired, "surprise: expired records";
     TombstonesExpired, "surprise: expired tombstones";
+    OldFormat, "surprise: old message format";
     Promoted, "promotion: verified";
     Forced, "promotion: forced";
     Interrupted, "promotion: interrupted";

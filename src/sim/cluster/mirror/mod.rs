@@ -7,7 +7,8 @@
 //! | `run` | The phases of a seed, and the faults and changes that must not stop a partition |
 //! | `pair` | The two clusters, their topics, and requests to them |
 //! | `surprises` | Changes of the source that must stop a partition, and their remedies |
-//! | `promotion` | The promotion, writes after it, and a restored backup |
+//! | `promotion` | The promotion, and writes after it |
+//! | `restores` | Moved nodes and restored backups |
 //! | `checks` | Checks during the faults, and the conditions that a healed mirror must meet |
 //! | `contents` | A partition as a consumer reads it |
 //! | `history` | The invariants of a partition's records |
@@ -24,6 +25,7 @@ mod event;
 mod history;
 mod pair;
 mod promotion;
+mod restores;
 mod run;
 mod surprises;
 #[cfg(test)]

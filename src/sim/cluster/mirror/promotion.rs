@@ -1,7 +1,6 @@
-//! The promotion, writes after it, and a restored backup.
+//! The promotion, and writes after it.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::contents::{Contents, Kind};
 use super::event::Event;
@@ -12,11 +11,9 @@ use crate::batch::Producer;
 use crate::client::MirrorPromotion;
 use crate::sim::cluster::nodes::Ending;
 
-/// A restored node that resumed the mirror would have copied records after this time.
-const RESUME_WAIT: Duration = Duration::from_secs(3);
-
 impl Pair {
-    pub(super) fn promote(&mut self) -> Verdict {
+    /// Returns a backup from just before the promotion.
+    pub(super) fn promote(&mut self) -> Verdict<Backup> {
         self.check_stored_stops();
         let is_forced = self.histories.values().any(|it| it.stop.is_some()) || self.below(4) == 0;
         let is_written_late = !is_forced && self.below(4) == 0;
@@ -30,6 +27,7 @@ impl Pair {
         if !is_forced {
             self.make_last_changes()?;
         }
+        let backup = self.destination.back_up();
         self.eventually("start the promotion", |it| it.request_promotion(is_forced))?;
         self.count(if is_forced {
             Event::Forced
@@ -75,7 +73,7 @@ impl Pair {
         if !is_forced && !is_written_late {
             self.eventually("match the promoted offsets", Pair::compare_offsets)?;
         }
-        self.write_promoted()
+        self.write_promoted().map(|()| backup)
     }
 
     /// Leaves the source quiet, with changes that the mirror has had no time to notice.
@@ -91,7 +89,7 @@ impl Pair {
         self.eventually("commit offsets", |it| it.commit_offsets(0))
     }
 
-    fn request_promotion(&mut self, is_forced: bool) -> Verdict {
+    pub(super) fn request_promotion(&mut self, is_forced: bool) -> Verdict {
         let outcome = self.admin(Side::Destination, move |it| async move {
             it.promote_mirror(MIRROR, is_forced).await
         })?;
@@ -205,41 +203,5 @@ impl Pair {
                 .then_some(())
                 .ok_or_else(|| format!("{partition:?} hides offset {}", end - 1))
         })
-    }
-
-    /// Takes one node back to before the promotion. It must not copy the source's new records.
-    pub(super) fn restore_node(&mut self, mut backup: Backup) -> Verdict {
-        let (partition, is_clustered) = ((PLAIN, 0), backup.len() > 1);
-        self.heal()?;
-        if is_clustered {
-            self.eventually("complete the quorum", |it| it.destination.check_quorum())?;
-        }
-        let read = |pair: &mut Pair| pair.read(Side::Destination, partition);
-        let before = self.eventually("read", read)?;
-        self.append(partition, 3)?;
-        let restored = self.source.shared.pick(&self.destination.shared.plan.ids());
-        backup.retain(|id, _| *id == restored);
-        self.count(Event::NodeRestored);
-        // A single node cannot tell a snapshot that is rolled back in place from a restart.
-        if !is_clustered || self.below(2) == 0 {
-            let machine = self.destination.machine(restored);
-            self.destination.sim.set_disk_serial_number(machine, "copy");
-        }
-        self.destination.restore(backup);
-        self.heal()?;
-        self.run_for(RESUME_WAIT);
-        let after = self.eventually("read the restored partition", read)?;
-        let mut kept = after.records.range(before.start..);
-        let is_prefix = kept.all(|(offset, it)| before.records.get(offset) == Some(it));
-        // A single node has lost all that came after its backup, including the promotion.
-        let expected = if is_clustered { "promoted" } else { "paused" };
-        let phase = self.eventually("describe", Pair::describe)?.phase;
-        if !is_prefix || phase != expected || (is_clustered && after.end != before.end) {
-            let [before, after] = [before, after].map(|it| it.start..it.end);
-            return Err(format!(
-                "after a restore the mirror is {phase}, and offsets {before:?} became {after:?}"
-            ));
-        }
-        Ok(())
     }
 }

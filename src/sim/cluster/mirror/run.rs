@@ -11,6 +11,7 @@ use super::pair::{
 use super::surprises::SURPRISES;
 use crate::io::sim::{SimOptions, Simulation};
 use crate::protocol::mirror::MirrorSpec;
+use crate::shard::BrokenReplication;
 use crate::sim::cluster::clients::Link;
 use crate::sim::cluster::{ClusterOptions, ClusterOutcome};
 use crate::types::Offset;
@@ -26,7 +27,12 @@ pub(crate) fn run_mirror_seed(options: &ClusterOptions) -> ClusterOutcome {
         keep_trace: options.keep_trace,
         ..SimOptions::with_seed(options.seed)
     }));
-    let mut pair = Pair::new(&sim, options.broken);
+    let mut pair = Pair::new(
+        &sim,
+        options
+            .broken
+            .or(Some(BrokenReplication::MirrorSeesOldFormat)),
+    );
     let verdict = pair.run(options);
     pair.destination.shard_moves.add_to(&mut pair.tally);
     ClusterOutcome {
@@ -48,6 +54,14 @@ impl Pair {
         self.run_steps(options.steps / 2)?;
         self.settle()?;
         self.eventually("copy the offsets", Pair::compare_offsets)?;
+        if self.source.nodes.len() == 1 && self.below(3) == 0 {
+            self.deny_access()?;
+        }
+        // A copy of a tiered node is a matter for the operator simulation.
+        let is_local = self.destination.shared.store.is_none();
+        if is_local && self.below(3) == 0 {
+            self.move_node()?;
+        }
         self.count(event);
         self.surprise(stop)?;
         self.run_steps(options.steps / 4)?;
@@ -58,9 +72,11 @@ impl Pair {
         }
         let backup = self.destination.back_up();
         self.run_steps(options.steps / 4)?;
-        self.promote()?;
+        let recent = self.promote()?;
         if self.below(2) == 0 {
             self.restore_node(backup)?;
+        } else if is_local && recent.len() == 1 {
+            self.restore_metadata(recent)?;
         }
         self.eventually("match the replicas", Pair::compare_replicas)
     }

@@ -2,20 +2,25 @@
 
 use super::event::Event;
 use super::history::History;
-use super::pair::{Pair, Partition, SOURCE_ID, Side, VICTIM, Verdict};
+use super::pair::{PLAIN, Pair, Partition, SOURCE_ID, Side, VICTIM, Verdict};
 use super::run::COMPACTION;
 use super::writer::Batch;
-use crate::client::{ConfigEdit, ConfigTarget};
+use crate::batch::NO_TIMESTAMP;
+use crate::client::{
+    AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
+    AclResourceType, ConfigEdit, ConfigTarget,
+};
 use crate::types::{MirrorStop, Offset};
 
 /// Consecutive seeds take these in turn.
-pub(super) const SURPRISES: [(Event, MirrorStop); 6] = [
+pub(super) const SURPRISES: [(Event, MirrorStop); 7] = [
     (Event::Truncated, MirrorStop::Truncated),
     (Event::Deleted, MirrorStop::Deleted),
     (Event::Recreated, MirrorStop::Recreated),
     (Event::OtherCluster, MirrorStop::OtherCluster),
     (Event::RecordsExpired, MirrorStop::RecordsExpired),
     (Event::TombstonesExpired, MirrorStop::TombstonesExpired),
+    (Event::OldFormat, MirrorStop::OldFormat),
 ];
 
 const OTHER_ID: &str = "c2ltdWxhdGVkLW90aGVyIQ";
@@ -66,7 +71,15 @@ impl Pair {
                 self.eventually("delete records", |it| it.delete_records(AFFECTED, end))?;
             }
             MirrorStop::TombstonesExpired => self.expire_tombstone()?,
-            MirrorStop::OldFormat => unreachable!("Ringlog stores no old message formats"),
+            MirrorStop::OldFormat => {
+                let batch = Batch {
+                    timestamp: Some(NO_TIMESTAMP),
+                    ..Batch::of_one(0, Some(8))
+                };
+                self.eventually("write", |it| it.send(Side::Source, AFFECTED, &batch))?;
+                self.append(AFFECTED, self.below(3))?;
+            }
+            MirrorStop::Unconfirmed => unreachable!("only a restore causes it"),
         }
         self.history(AFFECTED).stop = Some(stop);
         if stop != MirrorStop::Deleted {
@@ -76,6 +89,37 @@ impl Pair {
             self.eventually("resume", |it| it.resume(false))?;
         }
         Ok(())
+    }
+
+    /// Denies access to one topic for a while. Another must go on, and then both.
+    pub(super) fn deny_access(&mut self) -> Verdict {
+        self.count(Event::Denied);
+        let topic = AclResource::new(AclResourceType::Topic, VICTIM, AclPatternType::Literal);
+        let operation = self
+            .source
+            .shared
+            .pick(&[AclOperation::Read, AclOperation::All]);
+        let acl = AclBinding::new(topic, "User:*", operation, AclPermission::Deny);
+        self.eventually("deny access", |pair| {
+            let acls = [acl.clone()];
+            pair.admin(Side::Source, move |it| async move {
+                it.create_acls(&acls).await?.remove(0)
+            })
+        })?;
+        self.eventually("notice the denial", |pair| {
+            let mut all = pair.describe()?.partitions.into_iter();
+            let other = all.find(|it| (it.topic == VICTIM) != (it.state == "retrying"));
+            other.map_or(Ok(()), |it| Err(format!("{it:?}")))
+        })?;
+        self.append((PLAIN, 0), 1)?;
+        self.eventually("copy another topic", |it| it.compare((PLAIN, 0)))?;
+        self.eventually("allow access", |pair| {
+            pair.admin(Side::Source, |it| async move {
+                it.delete_acls(&[AclFilter::default()]).await
+            })
+        })?;
+        self.append(SIBLING, 1)?;
+        self.settle()
     }
 
     fn pause_all(&mut self) -> Verdict {
@@ -147,6 +191,10 @@ impl Pair {
                     it.alter_configs(&topic, &edits, false).await
                 })
             })?;
+        }
+        if stop == MirrorStop::OldFormat {
+            let end = self.append(AFFECTED, 1)? - 1;
+            self.eventually("delete records", |it| it.delete_records(AFFECTED, end))?;
         }
         self.delete_topic(Side::Destination, VICTIM)?;
         self.histories.retain(|it, _| it.0 != VICTIM);

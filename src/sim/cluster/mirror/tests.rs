@@ -27,7 +27,11 @@ fn ignoring_a_truncation_is_caught() {
     assert!(violation.contains("Truncated"), "{violation}");
 }
 
-/// In 66 the source loses one record. In 287 replicas differ below the log start offset.
+#[test]
+fn resuming_on_restored_metadata_keeps_the_promoted_records() {
+    assert_eq!(violation(9, None), None);
+}
+
 #[test]
 fn seeds_that_have_failed_pass() {
     for seed in [66, 287] {

@@ -12,7 +12,7 @@ use crate::protocol::messages::{
 };
 use crate::sim::cluster::clients::Link;
 use crate::sim::wire::{text, topic_name};
-use crate::types::{NodeId, Offset};
+use crate::types::{NodeId, Offset, Timestamp};
 
 const KEY_COUNT: u64 = 24;
 
@@ -24,6 +24,7 @@ pub(super) struct Batch {
     /// Each record's key, and the size of its value unless it is a tombstone.
     pub(super) records: Vec<(u64, Option<u64>)>,
     pub(super) producer: Option<Producer>,
+    pub(super) timestamp: Option<Timestamp>,
     pub(super) transactional_id: Option<TransactionalId>,
 }
 
@@ -53,7 +54,7 @@ impl Batch {
         let mut builder = BatchBuilder::new(options, 1 << 10);
         for (key, size) in self.records {
             let value = size.map(|it| link.reactor.random().to_be_bytes().repeat(it as usize / 8));
-            let now = link.reactor.wall_clock();
+            let now = self.timestamp.unwrap_or(link.reactor.wall_clock());
             builder.append(now, Some(&key.to_be_bytes()), value.as_deref(), &[]);
         }
         let data = PartitionProduceData::default()
@@ -130,6 +131,7 @@ impl Session {
         });
         let sequence = self.sequences.entry(partition).or_default();
         let batch = Batch {
+            timestamp: None,
             records: records.collect(),
             producer: Some(Producer {
                 base_sequence: *sequence,
