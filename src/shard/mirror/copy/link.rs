@@ -124,11 +124,15 @@ impl Fetcher {
         let mut short_wait = WAIT_MIN;
         let mut asked = FetchSet::default();
         loop {
-            if self.link.has_new_members.take() {
-                self.restart_session(&connection)?;
+            let has_new_members = self.link.has_new_members.take();
+            if has_new_members {
                 asked = FetchSet::default();
             }
             asked.review(&self.core, &mut self.link.members.borrow_mut());
+            // The review has removed a deleted copy, which has the same source as its successor.
+            if has_new_members {
+                self.restart_session(&connection)?;
+            }
             let member_count = self.link.members.borrow().len();
             if member_count == 0 {
                 return Ok(());
