@@ -27,6 +27,9 @@ const NAMES_PER_STEP: usize = 64;
 /// That of Kafka 2.8.
 const LIST_OFFSETS_VERSION: i16 = 6;
 
+/// Makes ListOffsets see the whole log, and needs no further permission.
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
 /// One source broker's metadata, which may be stale.
 #[derive(PartialEq, Eq, Default)]
 pub(super) struct Listing {
@@ -185,7 +188,8 @@ impl Source {
         Ok(described.collect())
     }
 
-    /// Returns the high watermark of every listed partition, from its leader in the listed epoch.
+    /// Returns the log end offset of every listed partition, from its leader in the listed epoch.
+    /// The high watermark would hide records that were acknowledged with `acks=1`.
     pub(super) async fn ends(
         &self,
         listing: &Listing,
@@ -220,7 +224,7 @@ impl Source {
                     .with_partitions(partitions)
             });
             let request = ListOffsetsRequest::default()
-                .with_replica_id((-1).into())
+                .with_replica_id(DEBUGGING_REPLICA_ID.into())
                 .with_topics(topics.collect());
             let connection = self.connection(leader).await?;
             for topic in call(&connection, LIST_OFFSETS_VERSION, &request)

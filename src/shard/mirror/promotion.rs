@@ -82,8 +82,12 @@ impl Followed {
             return Err(MirrorRejection::not_ready(message));
         }
         if let Some((key, (_, status))) = statuses.iter().find(|(key, it)| it.1.end != ends[*key]) {
+            let hint = match status.source_end == Some(status.end) {
+                true => "; if that lasts, check the source's in-sync replicas",
+                false => "",
+            };
             return Err(MirrorRejection::not_ready(format!(
-                "{key} ends at offset {} here and at {} at the source",
+                "{key} ends at offset {} here and at {} at the source{hint}",
                 status.end, ends[key]
             )));
         }

@@ -110,7 +110,8 @@ class Source:
             check_equal(len(metadata["Brokers"]), len(self.nodes), "the source's brokers")
             for topic in metadata["Topics"]:
                 for each in topic["Partitions"]:
-                    is_in_sync = each["LeaderId"] > 0 and len(each["IsrNodes"]) == len(self.nodes)
+                    is_complete = len(each["IsrNodes"]) == len(each["ReplicaNodes"])
+                    is_in_sync = each["LeaderId"] > 0 and is_complete
                     check(is_in_sync, f"the source has {topic['Name']} as {each}")
 
     def client_file(self, name: str, secret: str | None = None) -> Path:

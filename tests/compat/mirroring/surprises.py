@@ -1,19 +1,20 @@
-"""Changes on real Kafka that must stop a partition, and leave its copy as it is."""
+"""Changes on real Kafka that must stop a partition or hold a promotion, and lose nothing."""
 
 import json
 import shutil
+import subprocess
 from collections.abc import Callable
 
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewTopic
 
 from driver.cluster import TIMEOUT_S, Connection, eventually
-from driver.nodes import Nodes
+from driver.nodes import Node, Nodes
 from driver.records import check, check_equal
 from mirroring.source import Source
 from transaction.reading import read_all
 
-NAME = "surprised"
+NAME, HELD = "surprised", "held"
 # Each topic is named after a word in the reason of its stop.
 DELETED, RECREATED, EXPIRED, TRUNCATED, FORMAT = (
     f"stop.{word}" for word in ("deleted", "recreated", "expired", "truncated", "format")
@@ -32,8 +33,8 @@ class Surprises:
         eventually(lambda: self.kafka.admin.create_topics([new])[topic].result())
         self.write(topic, 3)
 
-    def write(self, topic: str, count: int) -> None:
-        producer, errors = self.kafka.producer({"enable.idempotence": False}), []
+    def write(self, topic: str, count: int, acks: int = -1) -> None:
+        producer, errors = self.kafka.producer({"enable.idempotence": False, "acks": acks}), []
         for number in range(count):
             producer.produce(topic, str(number), on_delivery=lambda it, _: errors.append(it))
         producer.flush(TIMEOUT_S)
@@ -47,7 +48,36 @@ class Surprises:
 
         eventually(all_hold)
 
+    def stop_broker(self, index: int) -> Node:
+        broker = self.source.nodes[index]
+        broker.process.terminate()
+        broker.process.wait(TIMEOUT_S)
+        return broker
+
+    def hold_the_high_watermark(self) -> None:
+        """Below min.insync.replicas, Kafka acknowledges acks=1 but hides the records."""
+        new = NewTopic(HELD, 1, replica_assignment=[[1, 2]])
+        self.kafka.admin.create_topics([new])[HELD].result()
+        self.write(HELD, 3)
+        self.ringlog("mirror", "create", HELD, "--from", self.source.bootstrap, "--topics", HELD)
+        follower = self.stop_broker(1)
+        self.write(HELD, 2, acks=1)
+        promote = ("mirror", "promote", HELD, "--quiet-ms", "500")
+        command = ["timeout", str(TIMEOUT_S), self.nodes.binary, *promote]
+        command += ["-b", self.nodes.bootstrap]
+        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as running:
+            has_waited = any("at 5 at the source" in line for line in running.stderr)
+            running.terminate()
+        check(has_waited, f"the promotion did not wait, and exited with {running.returncode}")
+        self.source.launch(follower)
+        self.ringlog(*promote)
+        check_equal(len(read_all(self.nodes.bootstrap, [(HELD, 0)])[HELD, 0]), 5, "the records")
+        self.ringlog("mirror", "delete", HELD)
+        print("the promotion waited for records above the source's high watermark")
+
     def run(self) -> None:
+        if len(self.source.nodes) > 1:
+            self.hold_the_high_watermark()
         topics = [DELETED, RECREATED, EXPIRED, TRUNCATED]
         for topic in topics:
             self.create(topic)
@@ -67,9 +97,7 @@ class Surprises:
         if self.source.zookeeper:
             self.create(FORMAT, {"message.format.version": "0.10.2"})
             topics.append(FORMAT)
-        broker = self.source.nodes[0]
-        broker.process.terminate()
-        broker.process.wait(TIMEOUT_S)
+        broker = self.stop_broker(0)
         shutil.rmtree(broker.partition_directory((TRUNCATED, 0)))
         self.source.launch(broker)
         self.write(TRUNCATED, 5)
