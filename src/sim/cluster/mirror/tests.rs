@@ -32,7 +32,7 @@ fn resuming_on_restored_metadata_keeps_the_promoted_records() {
     assert_eq!(violation(9, None), None);
 }
 
-/// In 1950 the source has records above its high watermark. In 2426 a topic is copied again at once.
+/// In 1950 the source has records above its high watermark. In 2426 a topic is copied again.
 #[test]
 fn seeds_that_have_failed_pass() {
     for seed in [66, 287, 1950, 2426] {
