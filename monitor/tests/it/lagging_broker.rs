@@ -82,7 +82,12 @@ async fn a_scram_user_that_one_broker_does_not_know_yet_is_not_replaced() {
     let first = start_node(directory.path(), 1, &first);
     let second = start_node(directory.path(), 2, &second);
     let cluster = ClusterConfig::new("test", &lagging);
-    let site = Site::start_with(|config| config.clusters = vec![cluster]).await;
+    let site = Site::start_with(|config| {
+        config.clusters = vec![cluster];
+        // A poll behind the closed gate would block the connection with its call to the controller.
+        config.interval_seconds = 300.0;
+    })
+    .await;
     let admin = site.admin().await;
     admin
         .json_when("/clusters/test", |it| it["totals"]["brokers_up"] == 2)
