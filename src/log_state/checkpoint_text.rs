@@ -6,8 +6,9 @@ use std::fmt::Write;
 use super::FormatError;
 use super::first_quorum::FirstQuorum;
 use super::format_version::{
-    CLUSTER_FORMAT_VERSION, DATA_FORMAT_KEY, FIRST_LEVEL_KEY, FORMAT_KEY, INITIAL_FORMAT_VERSION,
-    JOURNAL_FORMAT_VERSION, RELEASE, RELEASE_KEY, data_format_version, has_journal, value_under,
+    CLUSTER_FORMAT_VERSION, DATA_FORMAT_KEY, FORMAT_KEY, INITIAL_FORMAT_VERSION,
+    JOURNAL_FORMAT_VERSION, RELEASE, RELEASE_KEY, data_format_version, has_journal,
+    requested_release, requested_release_line,
 };
 use crate::config::properties;
 use crate::types::{DirectoryId, NodeId, Offset, Release, TopicId, TopicPartition};
@@ -185,22 +186,20 @@ impl MetaProperties {
         data_format: u32,
         has_journal: bool,
     ) -> Result<String, FormatError> {
-        let first_level = value_under(FIRST_LEVEL_KEY, text);
-        MetaProperties::rewrite(text, data_format, has_journal, first_level)
+        MetaProperties::rewrite(text, data_format, has_journal, requested_release(text))
     }
 
-    /// Returns `text` with an earlier release's metadata version as the initial one.
+    /// Returns `text` with an earlier release's feature levels as the initial ones.
     pub(crate) fn for_release(text: &str, release: Release) -> Result<String, FormatError> {
         let format = data_format_version(text)?;
-        let level = release.metadata_level().to_string();
-        MetaProperties::rewrite(text, format, has_journal(text), Some(&level))
+        MetaProperties::rewrite(text, format, has_journal(text), Some(release))
     }
 
     fn rewrite(
         text: &str,
         data_format: u32,
         has_journal: bool,
-        first_level: Option<&str>,
+        requested: Option<Release>,
     ) -> Result<String, FormatError> {
         let (mut format, mut more_lines) = (data_format, String::new());
         if has_journal {
@@ -208,7 +207,7 @@ impl MetaProperties {
             more_lines = format!("{DATA_FORMAT_KEY}={data_format}\n");
         }
         more_lines += &FirstQuorum::read(text)?.line();
-        more_lines.extend(first_level.map(|level| format!("{FIRST_LEVEL_KEY}={level}\n")));
+        more_lines.extend(requested.map(requested_release_line));
         Ok(MetaProperties::decode(text)?.encode_with(format, &more_lines))
     }
 

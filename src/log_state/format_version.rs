@@ -32,7 +32,11 @@ pub(super) const RELEASE_KEY: &str = "ringlog.release";
 pub(super) const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
 /// The key with which `ringlog format` asks for this metadata version and no `ringlog.version`.
-pub(super) const FIRST_LEVEL_KEY: &str = "ringlog.initial.metadata.version";
+const FIRST_LEVEL_KEY: &str = "ringlog.initial.metadata.version";
+
+/// The key with which `ringlog format` asks for this `ringlog.version`. It replaces
+/// [`FIRST_LEVEL_KEY`], which release 0.4.0 would read as a request for level 0.
+const FIRST_RINGLOG_LEVEL_KEY: &str = "ringlog.initial.ringlog.version";
 
 /// The version that a `meta.properties` names, whatever else is in it. `None`: it was formatted by
 /// Kafka, or by us before there was the key.
@@ -70,9 +74,25 @@ pub(crate) fn writing_release(meta_properties: &str) -> Option<Release> {
 
 /// Returns the release by which or for which a directory was formatted.
 pub(crate) fn first_release(meta_properties: &str) -> Release {
-    let level = value_under(FIRST_LEVEL_KEY, meta_properties).and_then(|it| it.parse().ok());
-    let wanted = level.map_or(Release::CURRENT, |level| Release::with_levels(level, 0));
+    let wanted = requested_release(meta_properties).unwrap_or(Release::CURRENT);
     wanted.min(writing_release(meta_properties).unwrap_or(Release::CURRENT))
+}
+
+/// Returns the earlier release whose feature levels `ringlog format` has asked for.
+pub(super) fn requested_release(meta_properties: &str) -> Option<Release> {
+    let level = |key: &str| value_under(key, meta_properties).and_then(|it| it.parse::<i16>().ok());
+    match level(FIRST_LEVEL_KEY) {
+        Some(metadata_level) => Some(Release::with_levels(metadata_level, 0)),
+        None => level(FIRST_RINGLOG_LEVEL_KEY).map(|it| Release::with_levels(i16::MAX, it)),
+    }
+}
+
+/// Returns the line that [`requested_release`] reads.
+pub(super) fn requested_release_line(release: Release) -> String {
+    match release.ringlog_level() {
+        0 => format!("{FIRST_LEVEL_KEY}={}\n", release.metadata_level()),
+        level => format!("{FIRST_RINGLOG_LEVEL_KEY}={level}\n"),
+    }
 }
 
 pub(super) fn value_under<'a>(wanted: &str, meta_properties: &'a str) -> Option<&'a str> {
@@ -104,6 +124,7 @@ mod tests {
             ("", "", Release::V0_2),
             ("0.3.0", "", Release::V0_3),
             ("0.3.0", "27", Release::V0_2),
+            ("0.4.0", "", Release::V0_4),
             (RELEASE, "33", Release::V0_3),
             (RELEASE, "", Release::CURRENT),
             ("0.10.1", "", Release::CURRENT),
@@ -111,6 +132,13 @@ mod tests {
             let text =
                 format!("{FORMAT_KEY}=3\n{RELEASE_KEY}={release}\n{FIRST_LEVEL_KEY}={level}");
             assert_eq!(first_release(&text), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn every_release_can_be_requested() {
+        for release in Release::ALL {
+            assert_eq!(first_release(&requested_release_line(release)), release);
         }
     }
 

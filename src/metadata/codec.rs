@@ -39,6 +39,7 @@ fn feature_version(release: Release) -> u64 {
         Release::V0_2 => RECORD_VERSION,
         Release::V0_3 => 1,
         Release::V0_4 => 2,
+        Release::V0_5 => 3,
     }
 }
 

@@ -12,19 +12,22 @@ pub(crate) enum Release {
     V0_2,
     V0_3,
     V0_4,
+    V0_5,
 }
 
 impl Release {
-    pub(crate) const CURRENT: Release = Release::V0_4;
+    pub(crate) const CURRENT: Release = Release::V0_5;
 
     /// Oldest first.
-    pub(crate) const ALL: [Release; 3] = [Release::V0_2, Release::V0_3, Release::V0_4];
+    pub(crate) const ALL: [Release; 4] =
+        [Release::V0_2, Release::V0_3, Release::V0_4, Release::V0_5];
 
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Release::V0_2 => "0.2.0",
             Release::V0_3 => "0.3.0",
             Release::V0_4 => "0.4.0",
+            Release::V0_5 => "0.5.0",
         }
     }
 
@@ -36,7 +39,7 @@ impl Release {
     pub(crate) const fn metadata_level(self) -> i16 {
         match self {
             Release::V0_2 => 27,
-            Release::V0_3 | Release::V0_4 => 33,
+            Release::V0_3 | Release::V0_4 | Release::V0_5 => 33,
         }
     }
 
@@ -45,6 +48,7 @@ impl Release {
         match self {
             Release::V0_2 | Release::V0_3 => 0,
             Release::V0_4 => 1,
+            Release::V0_5 => 2,
         }
     }
 

@@ -28,7 +28,8 @@ const REMEDY: &str = "`ringlog cluster finalize`";
 /// The levels of `metadata.version`, `share.version`, `streams.version` and `ringlog.version`.
 const RELEASE_0_2: [i16; 4] = [27, 1, 0, 0];
 const RELEASE_0_3: [i16; 4] = [33, 2, 1, 0];
-const FINALIZED: [i16; 4] = [33, 2, 1, 1];
+const RELEASE_0_4: [i16; 4] = [33, 2, 1, 1];
+const FINALIZED: [i16; 4] = [33, 2, 1, 2];
 
 fn levels(wire: &mut Wire) -> [i16; 4] {
     let request = ApiVersionsRequest::default()
@@ -81,7 +82,7 @@ fn only_a_complete_and_confirmed_request_finalizes_a_single_node() {
     for updates in [
         &[(METADATA, 30, 1)][..],
         &[(METADATA, 34, 1)],
-        &[(RINGLOG, 2, 1)],
+        &[(RINGLOG, 3, 1)],
         &[(RINGLOG, -1, 1)],
         &[(RINGLOG, 1, 1), (METADATA, 27, 1)],
         &[(METADATA, 33, 2)],
@@ -177,6 +178,8 @@ fn a_cluster_is_finalized_only_while_every_node_runs() {
     assert_eq!(update(&mut cluster.connect(2), &[(METADATA, 33, 1)]), 0);
     assert_eq!(levels(&mut cluster.connect(2)), RELEASE_0_3);
     assert_eq!(update(&mut cluster.connect(2), &[(RINGLOG, 1, 1)]), 0);
+    assert_eq!(levels(&mut cluster.connect(2)), RELEASE_0_4);
+    assert_eq!(update(&mut cluster.connect(2), &[(RINGLOG, 2, 1)]), 0);
     assert_eq!(levels(&mut cluster.connect(2)), FINALIZED);
     wait_for("node 1 to apply the change", || {
         (levels(&mut cluster.connect(1)) == FINALIZED).then_some(())
@@ -184,25 +187,31 @@ fn a_cluster_is_finalized_only_while_every_node_runs() {
 }
 
 #[test]
-fn a_cluster_formatted_for_the_previous_release_has_its_features() {
+fn a_cluster_formatted_for_an_earlier_release_has_its_features() {
+    check_formatted_with("ringlog.version=0", RELEASE_0_3);
+    check_formatted_with("ringlog.version=1", RELEASE_0_4);
+}
+
+fn check_formatted_with(feature: &str, expected: [i16; 4]) {
     let mut cluster = TestCluster::new(&[(1, Roles::Combined)], &[]);
-    let output = cluster.try_format(1, &["-t", CLUSTER_ID, "--feature", "ringlog.version=0"]);
+    let output = cluster.try_format(1, &["-t", CLUSTER_ID, "--feature", feature]);
     assert!(output.status.success(), "{output:?}");
     cluster.start_nodes(&[1]);
     let wire = &mut cluster.connect(1);
-    assert_eq!(levels(wire), RELEASE_0_3);
+    assert_eq!(levels(wire), expected);
     set(wire, (BROKER, ""), "max.decompressed.message.bytes", "1000");
     run(cluster.address(1), "finalize --yes", 0);
     assert_eq!(levels(wire), FINALIZED);
 }
 
-/// Release 0.2.0 knows only version 0 of the record, and 0.3.0 also version 1.
+/// Release 0.2.0 knows only version 0 of the record, and each later release one more.
 #[test]
 fn the_finalizing_record_has_its_own_version() {
     for (name, level, bytes) in [
         (METADATA, 27, &b"\x01\x07\x00\x10metadata.version\x36"[..]),
         (METADATA, 33, b"\x01\x07\x01\x10metadata.version\x42"),
         (RINGLOG, 1, b"\x01\x07\x02\x0fringlog.version\x02"),
+        (RINGLOG, 2, b"\x01\x07\x03\x0fringlog.version\x04"),
     ] {
         let name = name.into();
         let record = MetadataRecord::Feature(FeatureRecord { name, level });
