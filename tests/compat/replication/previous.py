@@ -8,8 +8,8 @@ from pathlib import Path
 
 from driver.broker import ROOT
 
-COMMITS = {"0.2.0": "a8649cc", "0.3.0": "b7c00b5"}
-LATEST = "0.3.0"
+COMMITS = {"0.2.0": "a8649cc", "0.3.0": "b7c00b5", "0.4.0": "1c41743"}
+LATEST = "0.4.0"
 PROGRAMS = ROOT / "target" / "releases"
 
 
