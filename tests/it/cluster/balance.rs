@@ -1,5 +1,8 @@
 //! The balancer on real processes, with the commands of `docs/cluster.md`.
 
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
@@ -7,14 +10,20 @@ use serde_json::Value;
 use crate::broker::TestBroker;
 use crate::cluster::admin::reassign;
 use crate::cluster::replication::{MIN_ISR_2, with_own_controller};
-use crate::cluster_harness::{Roles, TestCluster, wait_for};
+use crate::cluster_harness::{Roles, TestCluster, reserve_host, wait_for};
 use crate::commands::cluster::{finish, spawn};
 use crate::program::{Ran, ringlog};
 use crate::records::batch;
 use crate::small_disk::{SmallDisk, runs};
+use crate::storage::formats;
 use crate::topics::values;
 
 const GUIDE: &str = include_str!("../../../docs/cluster.md");
+
+const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-3-drain");
+
+/// The nodes' host in the sample's metadata.
+const SAMPLE_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 4, 2);
 
 /// The disk limit is off, because other programs use the same file system.
 const QUICK: [&str; 5] = [
@@ -157,6 +166,38 @@ fn a_throttled_drain_shows_its_progress_and_outlives_the_controller() {
 }
 
 #[test]
+fn a_drain_of_release_0_4_continues() {
+    let _reservation = reserve_host(SAMPLE_HOST);
+    let nodes = [(1, Roles::Combined), (2, Roles::Broker), (3, Roles::Broker)];
+    let mut cluster = TestCluster::on_host(SAMPLE_HOST, &nodes, &QUICK);
+    let sample = |id: i32| Path::new(SAMPLE).join(format!("node-{id}"));
+    for id in 1..=3 {
+        formats::copy(&sample(id), &cluster.data(id));
+    }
+    cluster.start_nodes(&[1, 2, 3]);
+    wait_for_view(&cluster, 1, "the stored drain", |it| {
+        it["brokers"][1]["withdrawal"] == "drain" && it["moves"][0]["is_running"] == true
+    });
+    set(&cluster, "cluster.balance.max.bytes.per.second=10000000");
+    wait_for_counts(&cluster, 1, &[2, 0, 2]);
+    let topic = formats::topic(&mut cluster.connect(1), "t", 2);
+    let expected = ["a", "b", "c", "d"].map(|it| it.repeat(10_000));
+    for index in 0..2 {
+        cluster.wait_for_isr(&topic, index, &[1, 3]);
+        assert!(values(&mut cluster.leader(&topic, index), &topic, index) == expected);
+    }
+    cluster.stop(3);
+    for index in 0..2 {
+        let segment = format!("t-{index}/00000000000000000000.log");
+        let copied = fs::read(cluster.data(3).join(&segment)).unwrap();
+        assert!(
+            copied == fs::read(sample(1).join(&segment)).unwrap(),
+            "{segment}"
+        );
+    }
+}
+
+#[test]
 fn a_single_node_has_no_balancer() {
     let broker = TestBroker::start(&[]);
     for arguments in [
@@ -235,7 +276,7 @@ fn a_drain_and_the_mode_outlast_a_restore_and_a_quorum_recovery() {
     run(&cluster, 1, "drain 1 --no-wait");
     (1..=2).for_each(|id| cluster.kill(id));
     let (data, backup) = (cluster.data(1), cluster.data(1).with_extension("backup"));
-    std::fs::rename(&data, &backup).unwrap();
+    fs::rename(&data, &backup).unwrap();
     assert!(runs(Command::new("cp").arg("-a").args([backup, data])));
     Ran::from(
         cluster
@@ -278,7 +319,7 @@ fn a_replica_moves_from_a_nearly_full_disk_to_another_of_its_broker() {
     for _ in 0..4 {
         cluster.produce(&topic, 0, &batch(&[&value]));
     }
-    std::fs::write(first.path().join("ballast"), vec![0; 45 << 20]).unwrap();
+    fs::write(first.path().join("ballast"), vec![0; 45 << 20]).unwrap();
     cluster.configure(1, "cordoned.log.dirs=");
     cluster.restart(1);
     wait_until_idle(&cluster, 400_000);

@@ -36,6 +36,9 @@ const CLIENT_PORT: u16 = 19_000;
 const CONTROLLER_PORT: u16 = 19_100;
 const METRICS_PORT: u16 = 19_200;
 
+/// Bound by the test that has reserved a host.
+const RESERVATION_PORT: u16 = 19_300;
+
 /// Keeps a node small.
 pub(crate) const SMALL: [&str; 5] = [
     "shards=1",
@@ -65,6 +68,14 @@ pub(crate) fn random_loopback_host() -> Ipv4Addr {
         fastrand::u8(..),
         fastrand::u8(1..255),
     )
+}
+
+/// Waits until no test of any process uses `host`, and reserves it until the result is dropped.
+/// Samples need that, because their metadata has fixed addresses in 127.0.0.0/16.
+pub(crate) fn reserve_host(host: Ipv4Addr) -> TcpListener {
+    wait_for("the sample's address", || {
+        TcpListener::bind((host, RESERVATION_PORT)).ok()
+    })
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -116,6 +127,15 @@ impl TestCluster {
             let host = random_loopback_host();
             TcpListener::bind((host, CLIENT_PORT)).ok().map(|_| host)
         });
+        TestCluster::on_host(host, nodes, settings)
+    }
+
+    /// Works like [`TestCluster::new`], on a host that the caller has reserved.
+    pub(crate) fn on_host(
+        host: Ipv4Addr,
+        nodes: &[(i32, Roles)],
+        settings: &[&str],
+    ) -> TestCluster {
         let voters = (CONTROLLER_PORT..).zip(nodes);
         let voters = voters.filter(|(_, (_, roles))| *roles != Roles::Broker);
         let voters = voters.map(|(port, (id, _))| format!("{id}@{host}:{port}"));

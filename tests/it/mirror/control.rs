@@ -93,7 +93,7 @@ pub(super) fn wait_for_problem(pair: &Pair, problem: &str) -> Value {
     pair.wait_for(problem, |it| it["problems"].to_string().contains(problem))
 }
 
-fn commit(broker: &TestBroker, group: &str, topic: &str, offset: i64) {
+pub(super) fn commit(broker: &TestBroker, group: &str, topic: &str, offset: i64) {
     let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
     let topic = OffsetCommitRequestTopic::default()
         .with_name(topic_name(topic))
@@ -109,7 +109,7 @@ fn commit(broker: &TestBroker, group: &str, topic: &str, offset: i64) {
 }
 
 /// Returns the group's only offset.
-fn committed(wire: &mut Wire, group: &str) -> Option<i64> {
+pub(super) fn committed(wire: &mut Wire, group: &str) -> Option<i64> {
     let request = OffsetFetchRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_topics(None);

@@ -6,3 +6,4 @@ mod copy;
 mod fixture;
 mod guide;
 mod restore;
+mod sample;
