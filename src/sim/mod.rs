@@ -41,6 +41,8 @@ mod clients;
 mod cluster;
 mod compaction;
 mod damage;
+#[cfg(test)]
+mod default_cluster;
 mod group_plan;
 mod ledger;
 mod lives;

@@ -45,6 +45,7 @@ pub use faults::{
 pub use handle::Handle;
 pub use ids::{MachineId, ProcessId};
 pub use mesh::{SimMesh, SimMeshBuilder};
+pub(crate) use network::PortFault;
 pub use network::{SimCloser, SimListener, SimReader, SimSocket, SimStream, SimWriter};
 pub use options::SimOptions;
 pub use random::Random;

@@ -3,13 +3,14 @@
 use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::io::Write;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::executor::{Executor, TaskKey};
 use super::faults::{DiskFault, FailRule, FaultCounts, FaultPlan};
-use super::network::Network;
+use super::network::{Network, PortFault};
 use super::options::SimOptions;
 use super::random::Random;
 use super::trace::Step;
@@ -599,6 +600,11 @@ impl Simulation {
     /// Holds back everything from one machine to another.
     pub fn partition_one_way(&self, from: MachineId, to: MachineId) {
         self.world.lock().network.set_blocked(from, to, true);
+    }
+
+    /// Sets or ends the fault of the connections from a machine to an address.
+    pub(crate) fn set_port_fault(&self, from: MachineId, to: SocketAddr, fault: Option<PortFault>) {
+        self.world.lock().network.ports.set(from, to, fault);
     }
 
     /// Ends a partition in one direction.

@@ -26,6 +26,9 @@ events! {
     HungDisk, "fault: hung disk";
     Isolation, "fault: node cut off from the other nodes";
     OneWayIsolation, "fault: node cut off in one direction";
+    BlockedPort, "fault: broker's port blocked for the other nodes";
+    NoNewConnections, "fault: no new connections between brokers";
+    SlowLinks, "fault: slow links between brokers";
     Outage, "fault: node down until the others work";
     FailedDisk, "fault: disk failed until the others work";
     DiskErrors, "fault: disk errors";

@@ -130,7 +130,9 @@ impl Cluster {
             | Event::FailedDisk
             | Event::Isolation
             | Event::OneWayIsolation
+            | Event::BlockedPort
             | Event::Outage => self.outlast(id, fault)?,
+            Event::NoNewConnections | Event::SlowLinks => self.restrict_all_ports(fault)?,
             Event::ReplicaRemoved => self.remove_replica()?,
             Event::ReplicaCorrupted => self.corrupt_replica()?,
             other => unreachable!("{other:?} is not a fault"),

@@ -1,4 +1,4 @@
-//! Faults of one node that last until the others work without it.
+//! Faults that last until the work has resumed, where necessary without the faulty node.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,7 +10,7 @@ use super::faults::DiskErrors;
 use super::nodes::{Cluster, Ending};
 use super::plan::LOG_DIRECTORY;
 use super::shared::Activity;
-use crate::io::sim::{DiskFault, FaultPlan};
+use crate::io::sim::{DiskFault, FaultPlan, PortFault};
 use crate::shard::transactions::MARKER_TIMEOUT;
 use crate::sim::tiering::TieringEvent;
 use crate::types::{Monotonic, NodeId, Offset, TopicIdPartition};
@@ -24,19 +24,25 @@ const LONG_FAULT_TIME: Duration = Duration::from_secs(12);
 /// The fault is renewed at this interval, each time for twice as long.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Brokers replace the connections that earlier faults have broken within this time.
+const RECONNECT_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Stands for the faulty node when all nodes must keep working.
+const NO_NODE: NodeId = 0;
+
 /// Returns whether a partition has enough replicas to commit without node `id`.
 fn can_do_without(history: &PartitionHistory, id: NodeId) -> bool {
     let others = history.latest.isr.iter().filter(|it| **it != id);
     others.count() >= history.topic.min_isr
 }
 
-/// A fault of one node.
 #[derive(Clone, Copy, Debug)]
 enum Lasting {
     HungDisk(&'static str),
     FailedDisk(&'static str),
     CutOff { inbound: bool, outbound: bool },
     Down,
+    Port(PortFault),
 }
 
 impl Cluster {
@@ -71,6 +77,7 @@ impl Cluster {
                 inbound,
                 outbound: !inbound,
             },
+            Event::BlockedPort => Lasting::Port(PortFault::Blocked),
             _ => Lasting::Down,
         };
         self.without_other_faults(|cluster| {
@@ -92,6 +99,9 @@ impl Cluster {
                     cluster.await_resumption(id, fault);
                     cluster.restart_after(id, Duration::ZERO);
                 }
+                Lasting::Port(port) => {
+                    cluster.with_port_fault(&[id], port, |it| it.await_resumption(id, fault));
+                }
                 Lasting::HungDisk(_) if cluster.shared.one_in(4) => cluster.prolong(id, fault),
                 _ => cluster.await_resumption(id, fault),
             }
@@ -101,6 +111,47 @@ impl Cluster {
             }
             Some(())
         })
+    }
+
+    /// Requires all work to continue while connections between brokers are scarce or slow.
+    pub(super) fn restrict_all_ports(&mut self, event: Event) -> Option<()> {
+        self.without_other_faults(|cluster| {
+            cluster.wait_for_redundancy()?;
+            let fault = if event == Event::SlowLinks {
+                PortFault::Slow(1 << cluster.shared.random().between(16, 19))
+            } else {
+                cluster.run_for(RECONNECT_TIME_MAX);
+                PortFault::NoNewConnections
+            };
+            cluster.log(format_args!("{fault:?} between all brokers"));
+            cluster.with_port_fault(&cluster.shared.plan.brokers(), fault, |cluster| {
+                cluster.run_for(cluster.up_to(&[1_000, 5_000]));
+                cluster.await_resumption(NO_NODE, Lasting::Port(fault));
+            });
+            Some(())
+        })
+    }
+
+    /// Runs `body` while the nodes' connections to these brokers have a fault.
+    fn with_port_fault(
+        &mut self,
+        ids: &[NodeId],
+        fault: PortFault,
+        body: impl FnOnce(&mut Cluster),
+    ) {
+        let set = |cluster: &Cluster, fault| {
+            let plan = &cluster.shared.plan;
+            for from in &plan.nodes {
+                for &id in ids {
+                    cluster
+                        .sim
+                        .set_port_fault(from.machine, plan.address(id), fault);
+                }
+            }
+        };
+        set(self, Some(fault));
+        body(self);
+        set(self, None);
     }
 
     /// Requires the work to continue after a fault has outlasted the broker's own timeouts.
@@ -185,7 +236,7 @@ impl Cluster {
                     }
                 }
             }
-            Lasting::FailedDisk(_) | Lasting::Down => {}
+            Lasting::FailedDisk(_) | Lasting::Down | Lasting::Port(_) => {}
         }
     }
 
@@ -198,10 +249,18 @@ impl Cluster {
         };
         let metadata = self.shared.metadata();
         for (_, history) in metadata.live() {
-            if history.latest.isr.contains(&id)
-                && can_do_without(history, id)
-                && is_affected(history)
-            {
+            let state = &history.latest;
+            let must_change = match fault {
+                // Only two followers can depose it, and it may go on following.
+                Lasting::Port(PortFault::Blocked) => {
+                    state.leader == id && state.replicas.len() > 2 && history.topic.min_isr == 2
+                }
+                Lasting::Port(_) => {
+                    state.isr.len() < history.topic.min_isr.min(state.replicas.len())
+                }
+                _ => state.isr.contains(&id) && can_do_without(history, id) && is_affected(history),
+            };
+            if must_change {
                 return Err(format!("{} still has {:?}", history.name, history.latest));
             }
         }

@@ -66,6 +66,13 @@ const FAULTS: [Event; 26] = [
     Event::MajorityReturns,
 ];
 
+/// Drawn separately, so that known seeds keep their nodes, topics and settings.
+const PORT_FAULTS: [Event; 3] = [
+    Event::BlockedPort,
+    Event::NoNewConnections,
+    Event::SlowLinks,
+];
+
 /// The faults that destroy no flushed data, end by themselves, and suit a single node too.
 const TRANSIENT_FAULTS: [Event; 10] = [
     Event::Kill,
@@ -203,6 +210,8 @@ impl Plan {
         });
         let mut faults = FAULTS.to_vec();
         faults.retain(|_| random.coin());
+        let ports = &mut sim.random("port faults");
+        faults.extend(PORT_FAULTS.into_iter().filter(|_| ports.below(3) == 0));
         if faults.is_empty() {
             faults.push(Event::Kill);
         }

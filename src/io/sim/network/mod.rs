@@ -10,10 +10,12 @@
 //! - A connection whose process was killed ends either in order or by a reset, as it does in a
 //!   kernel that finds unread bytes or not.
 
+mod ports;
 mod state;
 mod stream;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use ports::PortFault;
 pub(super) use state::{Network, NetworkEvent};
 pub use stream::{SimCloser, SimListener, SimReader, SimSocket, SimStream, SimWriter};

@@ -13,6 +13,7 @@ use super::super::random::Random;
 use super::super::trace::Step;
 use super::super::world::World;
 use super::super::{MachineId, ProcessId};
+use super::ports::{PortFault, PortFaults};
 
 /// Connections that a listener holds until they are accepted; more are refused.
 const ACCEPT_BACKLOG_COUNT_MAX: usize = 1024;
@@ -126,6 +127,7 @@ pub(in crate::io::sim) struct Network {
     connections: BTreeMap<u64, Box<[End; 2]>>,
     listeners: BTreeMap<u64, ListenerState>,
     blocked: BTreeSet<(MachineId, MachineId)>,
+    pub(in crate::io::sim) ports: PortFaults,
     next_id: u64,
     next_port: u16,
     window_size: usize,
@@ -153,6 +155,7 @@ impl Network {
             connections: BTreeMap::new(),
             listeners: BTreeMap::new(),
             blocked: BTreeSet::new(),
+            ports: PortFaults::default(),
             next_id: 1,
             next_port: FIRST_EPHEMERAL_PORT,
             window_size,
@@ -226,6 +229,11 @@ impl Network {
 
     pub(super) fn is_blocked(&self, from: MachineId, to: MachineId) -> bool {
         !self.blocked.is_empty() && self.blocked.contains(&(from, to))
+    }
+
+    fn port_fault(&self, of: EndId) -> Option<PortFault> {
+        let [client, server] = &**self.connections.get(&of.connection)?;
+        self.ports.get(client.machine, server.address)
     }
 
     /// How long a packet takes from one machine to another.
@@ -333,8 +341,12 @@ impl Network {
             latency += network.random.below(PACKET_DELAY_MAX.as_nanos() as u64);
             world.counts.delayed_packets += 1;
         }
+        let transmission = match (&packet, network.port_fault(to)) {
+            (Packet::Data(bytes), Some(fault)) => fault.transmission_nanos(bytes.len()),
+            _ => 0,
+        };
         let end = network.end(to).expect("just seen");
-        let arrives_at = (world.now + latency).max(end.last_arrival);
+        let arrives_at = (world.now + latency).max(end.last_arrival) + transmission;
         end.last_arrival = arrives_at;
         end.in_transit.push_back(packet);
         world
@@ -353,7 +365,7 @@ impl Network {
             world.counts.answers_reset += u64::from(from.is_accepted());
             Network::reset_connection(world, from.connection);
         }
-        let window_size = world.network.window_size;
+        let (window_size, fault) = (world.network.window_size, world.network.port_fault(from));
         let Some(end) = world.network.end(from) else {
             return Poll::Ready(Err(reset()));
         };
@@ -370,7 +382,8 @@ impl Network {
             end.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let size = room.min(bytes.len());
+        let size_max = fault.map_or(usize::MAX, PortFault::packet_size_max);
+        let size = room.min(bytes.len()).min(size_max);
         peer.unread_size += size;
         Network::send_packet(world, from.peer(), Packet::Data(bytes.slice(..size)));
         Poll::Ready(Ok(size))
@@ -526,7 +539,9 @@ impl Network {
             return;
         };
         let (from, machine) = (ends[1 - to.side].machine, ends[to.side].machine);
-        if world.network.is_blocked(from, machine) {
+        if world.network.is_blocked(from, machine)
+            || world.network.port_fault(to) == Some(PortFault::Blocked)
+        {
             world.counts.held_deliveries += 1;
             let again = world.now + RETRANSMIT_INTERVAL;
             world

@@ -53,6 +53,7 @@ impl Handle {
             let target = target.filter(|target| {
                 !world.network.is_blocked(machine, *target)
                     && !world.network.is_blocked(*target, machine)
+                    && world.network.ports.can_connect(machine, address)
             });
             let there = world
                 .network

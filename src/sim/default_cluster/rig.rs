@@ -1,0 +1,253 @@
+//! Starts the nodes, and sends them requests.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::protocol::Request;
+
+use crate::batch::{BatchBuilder, BatchOptions};
+use crate::config::BrokerConfig;
+use crate::io::sim::{MachineId, PortFault, ProcessId, SimOptions, Simulation};
+use crate::io::{Reactor, StopSignal};
+use crate::protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic,
+};
+use crate::protocol::messages::metadata_request::MetadataRequestTopic;
+use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use crate::protocol::messages::*;
+use crate::server::{BrokerPlan, run_shard};
+use crate::shard::{RandomMoves, Shard};
+use crate::sim::wire::{Wire, topic_name};
+use crate::types::NodeId;
+
+pub(super) const PRODUCE_VERSION: i16 = 9;
+pub(super) const SECOND: Duration = Duration::from_secs(1);
+const METRICS_PORT: u16 = 9404;
+
+/// Combined nodes with two shards each and IDs from 1, or a single node.
+pub(super) struct Rig {
+    pub(super) sim: Simulation,
+    /// Suspended at first.
+    pub(super) moves: RandomMoves,
+    pub(super) nodes: Vec<Node>,
+}
+
+pub(super) struct Node {
+    pub(super) machine: MachineId,
+    pub(super) process: ProcessId,
+    pub(super) stop: StopSignal,
+}
+
+fn config(machines: &[MachineId], id: NodeId, more: &[&str]) -> BrokerConfig {
+    let ip = machines[id as usize - 1].address();
+    let mut listeners = format!("listeners=PLAINTEXT://{ip}:9092");
+    let mut settings = vec![
+        format!("node.id={id}"),
+        format!("metrics.listener={ip}:{METRICS_PORT}"),
+        "log.dirs=/data".to_owned(),
+        "log.retention.ms=-1".to_owned(),
+        "shard.journal.bytes=262144".to_owned(),
+    ];
+    if machines.len() > 1 {
+        listeners += &format!(",CONTROLLER://{ip}:9093");
+        let voters = (1..).zip(machines);
+        let voters = Vec::from_iter(voters.map(|(id, it)| format!("{id}@{}:9093", it.address())));
+        settings.extend([
+            format!("controller.quorum.voters={}", voters.join(",")),
+            "process.roles=broker,controller".to_owned(),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            "cluster.id=c".to_owned(),
+            "min.insync.replicas=2".to_owned(),
+        ]);
+    }
+    settings.push(listeners);
+    settings.extend(more.iter().map(|it| it.to_string()));
+    BrokerConfig::load(None, &settings).unwrap()
+}
+
+impl Rig {
+    pub(super) fn start(seed: u64, node_count: usize, settings: &[&str]) -> Rig {
+        let (sim, moves) = (
+            Simulation::new(SimOptions::with_seed(seed)),
+            RandomMoves::default(),
+        );
+        moves.set_suspended(true);
+        let machines = Vec::from_iter((0..node_count).map(|_| sim.add_machine()));
+        let (ready, started) = mpsc::channel();
+        let nodes = Vec::from_iter((1..).zip(&machines).map(|(id, &machine)| {
+            let formatted = config(&machines, id, settings);
+            sim.run(machine, |reactor| async move {
+                Shard::format(&reactor, &formatted).await.unwrap();
+            });
+            let (ready, stop) = (ready.clone(), StopSignal::new());
+            let report = Arc::new(move |result: Result<_, _>| ready.send(result.is_ok()).unwrap());
+            let plan = BrokerPlan::new(config(&machines, id, settings), 2, stop.clone(), report)
+                .with_random_moves(Some(moves.clone()));
+            let process = sim.start(machine, 2, |reactor| {
+                let plan = plan.clone();
+                async move { run_shard(reactor, plan).await.unwrap() }
+            });
+            Node {
+                machine,
+                process,
+                stop,
+            }
+        }));
+        for _ in &nodes {
+            sim.run_until(|_| started.try_recv() == Ok(true));
+        }
+        sim.run_for(2 * SECOND);
+        Rig { sim, moves, nodes }
+    }
+
+    pub(super) fn node(&self, id: NodeId) -> &Node {
+        &self.nodes[id as usize - 1]
+    }
+
+    pub(super) fn address(&self, id: NodeId) -> SocketAddr {
+        SocketAddr::new(self.node(id).machine.address(), 9092)
+    }
+
+    /// Sets or ends a fault of the other nodes' connections to these brokers.
+    pub(super) fn set_port_fault(&self, ids: &[NodeId], fault: Option<PortFault>) {
+        for from in &self.nodes {
+            for &id in ids {
+                self.sim
+                    .set_port_fault(from.machine, self.address(id), fault);
+            }
+        }
+    }
+
+    pub(super) fn call<R: Request + 'static>(
+        &self,
+        id: NodeId,
+        version: i16,
+        request: R,
+    ) -> R::Response {
+        let address = self.address(id);
+        self.sim.run(MachineId::FIRST, |reactor| async move {
+            let mut wire = connect(&reactor, address).await;
+            wire.call(version, &request).await.unwrap().unwrap()
+        })
+    }
+
+    /// Sends a request, and does not wait for the response.
+    pub(super) fn send<R: Request + Clone + 'static>(&self, id: NodeId, version: i16, request: R) {
+        let address = self.address(id);
+        self.sim.start(MachineId::FIRST, 1, |reactor| {
+            let request = request.clone();
+            async move {
+                drop(
+                    connect(&reactor, address)
+                        .await
+                        .call(version, &request)
+                        .await,
+                )
+            }
+        });
+    }
+
+    pub(super) fn create(&self, name: &str, partition_count: i32, replicas: &[NodeId]) {
+        let response = self.call(replicas[0], 7, creation(name, partition_count, replicas));
+        assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+    }
+
+    /// Returns the leader of a topic's first partition, as the last node knows it.
+    pub(super) fn leader(&self, name: &str) -> Option<NodeId> {
+        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
+        let request = MetadataRequest::default()
+            .with_topics(Some(vec![topic]))
+            .with_allow_auto_topic_creation(false);
+        let response = self.call(self.nodes.len() as NodeId, 12, request);
+        Some(response.topics[0].partitions.first()?.leader_id.0)
+    }
+
+    /// Returns the offset of a record, if it is acknowledged within a second.
+    pub(super) fn produce(&self, id: NodeId, name: &str, index: i32) -> Option<i64> {
+        let request = production(name, index, 100).with_timeout_ms(1_000);
+        let response = self.call(id, PRODUCE_VERSION, request);
+        let result = &response.responses[0].partition_responses[0];
+        (result.error_code == 0).then_some(result.base_offset)
+    }
+
+    /// Returns the sum of a metric over the running nodes.
+    pub(super) fn metric(&self, name: &str) -> f64 {
+        let running = self
+            .nodes
+            .iter()
+            .filter(|it| self.sim.is_running(it.process));
+        let pages = running.map(|node| {
+            let address = SocketAddr::new(node.machine.address(), METRICS_PORT);
+            self.sim
+                .run(MachineId::FIRST, |reactor| scrape(reactor, address))
+        });
+        let (text, name) = (String::from_iter(pages), format!("ringlog_{name}"));
+        let lines = text
+            .lines()
+            .filter(|it| it.split(['{', ' ']).next() == Some(&name));
+        let values = lines.map(|it| it.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
+        values.reduce(|a, b| a + b).expect("the metric exists")
+    }
+
+    /// Requires `is_done` to hold within a simulated time.
+    #[track_caller]
+    pub(super) fn within(&self, limit: Duration, is_done: impl Fn() -> bool) {
+        let deadline = self.sim.now() + limit;
+        while !is_done() && self.sim.now() <= deadline {
+            self.sim.run_for(limit / 30);
+        }
+        assert!(self.sim.now() <= deadline, "not within {limit:?}");
+    }
+}
+
+async fn scrape(reactor: Reactor, address: SocketAddr) -> String {
+    let stream = reactor.connect(address, SECOND).await.unwrap();
+    let (mut reader, mut writer, _closer) = stream.split().unwrap();
+    let request = "GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+    writer.send(&[Bytes::from(request)]).await.unwrap();
+    let mut page = BytesMut::new();
+    while reader.read(&mut page, 1 << 16).await.unwrap() > 0 {}
+    String::from_utf8(page.into()).unwrap()
+}
+
+pub(super) async fn connect(reactor: &Reactor, address: SocketAddr) -> Wire {
+    let mut wire = Wire::connect(reactor, address).await.unwrap();
+    wire.answer_time_max = 600 * SECOND;
+    wire
+}
+
+pub(super) fn creation(
+    name: &str,
+    partition_count: i32,
+    replicas: &[NodeId],
+) -> CreateTopicsRequest {
+    let assignments = (0..partition_count).map(|index| {
+        CreatableReplicaAssignment::default()
+            .with_partition_index(index)
+            .with_broker_ids(replicas.iter().copied().map(BrokerId).collect())
+    });
+    let topic = CreatableTopic::default()
+        .with_name(topic_name(name))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments(assignments.collect());
+    CreateTopicsRequest::default().with_topics(vec![topic])
+}
+
+/// Returns a request for one record of `size` bytes, with the clients' default timeout.
+pub(super) fn production(name: &str, index: i32, size: usize) -> ProduceRequest {
+    let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
+    builder.append(0, None, Some(&vec![7; size]), &[]);
+    let data = PartitionProduceData::default()
+        .with_index(index)
+        .with_records(Some(builder.close()));
+    let topic = TopicProduceData::default()
+        .with_name(topic_name(name))
+        .with_partition_data(vec![data]);
+    ProduceRequest::default()
+        .with_acks(-1)
+        .with_timeout_ms(30_000)
+        .with_topic_data(vec![topic])
+}
