@@ -20,7 +20,8 @@ const INDEX_SIZE_DOC: &str =
 const PREALLOCATE_DOC: &str = "Whether Kafka preallocates new segment files.";
 const FLUSH_BEFORE_ACK_DOC: &str = "With `true` (power-safe), acks=all is acknowledged after the \
     records are flushed to the device, so they survive power loss. With `false` (kill-safe), it \
-    is acknowledged after the write completes, so they survive a broker crash but not power loss.";
+    is acknowledged after a copy into the page cache or a completed write, so they survive a \
+    broker crash but not power loss.";
 const FLUSH_MESSAGES_DOC: &str = "The number of records between two flushes of a kill-safe \
     partition. 1 makes the topic power-safe.";
 const FLUSH_MS_DOC: &str =
