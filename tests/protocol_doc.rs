@@ -34,6 +34,8 @@ in every version that Kafka 4.4 serves. [Unsupported APIs](#unsupported-apis) ar
 - Ringlog's own commands are JSON in tagged fields of ListPartitionReassignments and
   AlterPartitionReassignments: 10100 for the [balancer](../src/protocol/balance.rs), and 10101 for
   [mirrors](../src/protocol/mirror.rs).
+- A leader [pushes batches](replication.md#push-and-fetch) by sending its follower a Fetch with tag
+  10100, which switches the connection to a [stream](../src/protocol/replication_stream.rs).
 - `throttle_time_ms` is 0 unless the client exceeds a [quota](quotas.md).
 - On a SASL listener, any request other than ApiVersions, SaslHandshake and SaslAuthenticate closes
   the connection until the client has [authenticated](security.md#before-authentication).
