@@ -1,6 +1,7 @@
 //! One socket to one broker: pipelined requests, answers in order.
 
 mod authentication;
+mod liveness;
 mod setup;
 mod upgrade;
 
@@ -89,6 +90,9 @@ struct State {
     /// How many requests at the end of `in_flight` are still in `outgoing`.
     unwritten_count: usize,
     response_count: u64,
+    received_at: Monotonic,
+    /// A request's timeout restarts whenever bytes arrive.
+    waits_while_receiving: bool,
     session: Session,
     upgrade: Upgrade,
     /// Whether a task watches the deadlines.
@@ -198,6 +202,8 @@ impl Connection {
                 in_flight: VecDeque::new(),
                 unwritten_count: 0,
                 response_count: 0,
+                received_at: reactor.now(),
+                waits_while_receiving: false,
                 session: Session::default(),
                 upgrade: Upgrade::default(),
                 is_watched: false,
@@ -603,7 +609,7 @@ async fn read_loop(shared: Rc<Shared>, mut reader: Reader) {
         let size = missing.clamp(READ_SIZE_MIN, READ_SIZE_MAX);
         match reader.read(&mut buffer, size).await {
             Ok(0) => break shared.disconnected(None),
-            Ok(_) => {}
+            Ok(_) => shared.state.borrow_mut().received_at = shared.reactor.recent(),
             Err(error) => break shared.disconnected(Some(error)),
         }
         match shared.deliver(&mut buffer) {
@@ -663,7 +669,7 @@ async fn watch_deadlines(shared: Rc<Shared>) {
         let oldest = {
             let mut state = shared.state.borrow_mut();
             let oldest = state.in_flight.front();
-            let oldest = oldest.map(|request| (request.api, request.timeout, request.deadline));
+            let oldest = oldest.map(|it| (it.api, it.timeout, state.deadline_of(it)));
             state.is_watched = oldest.is_some();
             oldest
         };

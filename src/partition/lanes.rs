@@ -189,6 +189,10 @@ impl<T> Lanes<T> {
         if lane.sent.is_none_or(|sent| stored.end > sent.from) {
             return Err(LaneViolation::StoredUnsent);
         }
+        // Acknowledgements from the two owners of a moved partition can overtake each other.
+        if lane.stored.is_some_and(|known| known.end > stored.end) {
+            return Ok(());
+        }
         (lane.stored, lane.progressed_at) = (Some(stored), now);
         while let Some((_, size)) = lane.unstored.pop_front_if(|(end, _)| *end <= stored.end) {
             lane.unstored_size -= size;

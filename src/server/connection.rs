@@ -432,6 +432,7 @@ async fn read_requests(
         };
         let unanswered = state.unanswered.get();
         state.affinity.request_read(frame.len(), unanswered);
+        state.session.request_arrived.notify_all();
         let charge = RequestCharge::new(&state.memory, memory);
         let gone = frames.ended(reader);
         let client = (&state.session, &state.client);

@@ -47,7 +47,11 @@ impl FollowerMemory {
 fn is_follower(api: Api, client_id: &[u8]) -> bool {
     matches!(
         api,
-        Api::Fetch | Api::ApiVersions | Api::AddPartitionsToTxn | Api::WriteTxnMarkers
+        Api::Fetch
+            | Api::ApiVersions
+            | Api::SaslHandshake
+            | Api::AddPartitionsToTxn
+            | Api::WriteTxnMarkers
     ) && client_id == REPLICA_CLIENT_ID.as_bytes()
 }
 

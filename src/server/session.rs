@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use super::quotas::Throttle;
+use crate::io::Notify;
 use crate::protocol::Api;
 use crate::security::listener::{ANONYMOUS, ListenerSecurity};
 use crate::security::sasl::ServerExchange;
@@ -49,6 +50,8 @@ pub struct Session {
     frame_count: Cell<u32>,
     pub(super) throttle: Throttle,
     pub(super) share_connection: ShareConnection,
+    /// Notified before each request is dispatched.
+    pub(super) request_arrived: Notify,
     /// Set when the connection is to become a replication stream.
     pub(super) stream: Cell<Option<GrantedStream>>,
     /// The subscription that the last Fetch request left on the shard.
@@ -84,6 +87,7 @@ impl Session {
             frame_count: Cell::new(0),
             throttle: Throttle::default(),
             share_connection: ShareConnection::default(),
+            request_arrived: Notify::new(),
             stream: Cell::new(None),
             subscription_id: Cell::new(None),
         }
@@ -123,6 +127,11 @@ impl Session {
     /// Whether the session has a lifetime, which the client extends by authenticating again.
     pub(super) fn is_renewable(&self) -> bool {
         self.has_principal() && self.deadline.get().is_some()
+    }
+
+    /// Returns when an authenticated session expires, unless it is renewed.
+    pub(super) fn expires_at(&self) -> Option<Monotonic> {
+        self.deadline.get()
     }
 
     /// Whether the time for the first authentication has run out.

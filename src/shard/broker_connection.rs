@@ -36,7 +36,7 @@ pub(super) enum BrokerCallError {
     Client(#[from] ClientError),
     #[error("the response omits the partition")]
     MissingPartition,
-    #[error("the broker is fenced, or this one is stopping")]
+    #[error("the broker is fenced or unreachable, or this one is stopping")]
     Abandoned,
 }
 
@@ -71,6 +71,7 @@ impl Core {
         if self.broker_epoch_of(node_id) != Some(connection.features_epoch()) {
             return Err(BrokerCallError::WrongProcess { address, node_id });
         }
+        connection.wait_while_receiving();
         Ok(connection)
     }
 }

@@ -264,29 +264,31 @@ impl Core {
 }
 
 async fn receive_messages(core: Rc<Core>) {
-    loop {
+    while !core.has_ended() {
         let (from, message) = core.peers.receive().await;
-        match message {
-            Message::Request { call, request } => {
-                handle(
-                    &core,
-                    ReplyTo::There(ReturnAddress { shard: from, call }),
-                    from,
-                    request,
-                );
-            }
-            Message::Reply { call, reply } => core.peers.answered(call, reply),
-            Message::Wake { fetch } => core.fetches.wake(fetch),
-            Message::Stream(id, notice) => core.take_stream_notice(id, notice),
-            Message::Share(notice) => share::message::receive(&core, from, notice),
-            Message::Connection(incoming) => {
-                let server = core.server();
-                let server = server.expect("shard 0 accepts when every shard serves");
-                server(ServerEvent::Connection(incoming));
-            }
-            Message::DirectoryFailed => core.notice_failed_directories(),
-            Message::End => return core.end(),
+        receive(&core, from, message);
+    }
+}
+
+#[inline]
+pub(super) fn receive(core: &Rc<Core>, from: ShardId, message: Message) {
+    match message {
+        Message::Request { call, request } => {
+            let to = ReplyTo::There(ReturnAddress { shard: from, call });
+            handle(core, to, from, request);
         }
+        Message::Reply { call, reply } => core.peers.answered(call, reply),
+        Message::Wake { fetch } => core.fetches.wake(fetch),
+        Message::Stream(id, notice) => core.take_stream_notice(id, notice),
+        Message::CloseLane(lane) => core.replication.senders.close_former(&lane),
+        Message::Share(notice) => share::message::receive(core, from, notice),
+        Message::Connection(incoming) => {
+            let server = core.server();
+            let server = server.expect("shard 0 accepts when every shard serves");
+            server(ServerEvent::Connection(incoming));
+        }
+        Message::DirectoryFailed => core.notice_failed_directories(),
+        Message::End => core.end(),
     }
 }
 

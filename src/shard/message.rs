@@ -25,6 +25,7 @@ use super::replicas::moves::{MoveProgress, MoveRequest};
 use super::replicas::produce::Produced;
 use super::replication::condition::{NodeCondition, ShardReport};
 use super::replication::push::receiver::{StreamId, StreamNotice};
+use super::replication::push::sender::moves::FormerLane;
 use super::replication::status::ReplicaStatus;
 use super::share::message::{ShareNotice, ShareReply, ShareRequest};
 use super::startup::lifecycle::ServerStart;
@@ -59,6 +60,8 @@ pub(super) enum Message {
         fetch: u64,
     },
     Stream(StreamId, StreamNotice),
+    /// A lane of a partition that has left the receiving shard got no successor.
+    CloseLane(FormerLane),
     Share(ShareNotice),
     /// A connection for the receiving shard to serve.
     Connection(Incoming),

@@ -75,6 +75,7 @@ pub(crate) use replicas::list_offsets::OffsetQuery;
 pub(crate) use replicas::moves::MoveProgress;
 pub(crate) use replicas::replica::ProduceResult;
 pub(crate) use replication::BrokenReplication;
+pub(crate) use replication::push::access::FollowerAccess;
 pub(crate) use replication::push::receiver::GrantedStream;
 pub(crate) use share::message::{AcquireTerms, AcquiredRecords, Capacity};
 pub(crate) use share::session::{ShareConnection, ShareSession, ShareWait};

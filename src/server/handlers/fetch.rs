@@ -8,6 +8,7 @@
 //! A fetch returns early, with the records available, when:
 //!
 //! - the broker shuts down;
+//! - a follower sends another request on the connection;
 //! - other connections are waiting for memory that this connection's requests hold;
 //! - an owner shard reports an error for one of its partitions; or
 //! - a log has more records than the response can hold, so waiting would add nothing. Kafka's
@@ -70,6 +71,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     if let Some(greeting) = Greeting::from_tags(&request.unknown_tagged_fields) {
         return replication_stream::greet(&call, &request, greeting);
     }
+    let next_request = call.session.request_arrived.notified();
     Ok(Box::pin(async move {
         let (shard, version) = (&call.node.shard, call.header.api_version);
         let is_follower = is_follower(&call, &request);
@@ -97,7 +99,8 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             // Otherwise a client could evade its pause by reconnecting.
             return session_error(&call, KafkaErrorCode::NONE, NO_SESSION);
         }
-        let reading = read_enough(&call, &mut request, session).await?;
+        let interruption = is_follower.then_some(next_request);
+        let reading = read_enough(&call, &mut request, session, interruption).await?;
         let count = session.map_or(reading.reads.len(), |it| it.partition_count());
         call.set_subject(reading.first_partition(), count);
         answer(&call, request, reading, &context)

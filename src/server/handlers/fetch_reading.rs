@@ -1,12 +1,13 @@
 //! Reads the partitions of a Fetch request that have news, until there are enough records.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
 
 use crate::fetch_session::IncrementalFetch;
-use crate::io::Permit;
+use crate::io::{Notified, Permit};
 use crate::log::COLD_READ_SIZE;
 use crate::metrics::{RequestStage, ShardCounter};
 use crate::partition::Isolation;
@@ -17,8 +18,8 @@ use crate::server::answer::{WINDOW_SIZE_MAX, grant};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::shard::{
-    DELIVERED_SIZE_MAX, DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead,
-    Subscription, SubscriptionTerms, TopicView,
+    DELIVERED_SIZE_MAX, DiskPath, FetchQuery, FetchReader, FollowerAccess, PartitionQuery,
+    PartitionRead, Subscription, SubscriptionTerms, TopicView,
 };
 use crate::types::{KafkaErrorCode, ShardId, TopicIdPartition};
 
@@ -79,6 +80,7 @@ pub(super) async fn read_enough(
     call: &Call,
     request: &mut FetchRequest,
     session: Option<&IncrementalFetch>,
+    mut interruption: Option<Notified>,
 ) -> Result<Reading, CloseReason> {
     let (reactor, shard) = (&call.node.reactor, &call.node.shard);
     let deadline = reactor.recent() + wait_time(request);
@@ -104,7 +106,11 @@ pub(super) async fn read_enough(
             true
         };
         let must_end = async {
-            future::or(call.node.connections.stopping(), call.charge.wanted()).await;
+            let ended = future::or(call.node.connections.stopping(), call.charge.wanted());
+            match &mut interruption {
+                Some(interrupted) => future::or(ended, interrupted).await,
+                None => ended.await,
+            }
             false
         };
         let left = deadline.since(reactor.recent());
@@ -364,7 +370,7 @@ fn subscribe(
     }
     let terms = SubscriptionTerms {
         session_id: session.map(IncrementalFetch::session_id),
-        reader: reader_of(request, call.header.api_version),
+        reader: reader_of(call, request),
     };
     let mut subscription = shard.subscribe(id, terms);
     let news = subscription.take_news();
@@ -374,12 +380,26 @@ fn subscribe(
     subscription
 }
 
-fn reader_of(request: &FetchRequest, version: i16) -> FetchReader {
+/// Returns `None` if nothing can end the follower's access.
+fn follower_access(call: &Call) -> Option<Arc<FollowerAccess>> {
+    let (authorizer, expires_at) = (&call.node.acl_authorizer, call.session.expires_at());
+    (authorizer.is_some() || expires_at.is_some()).then(|| {
+        Arc::new(FollowerAccess {
+            authorizer: authorizer.clone(),
+            principal: call.session.principal().to_owned(),
+            ip: call.peer_ip(),
+            expires_at,
+        })
+    })
+}
+
+fn reader_of(call: &Call, request: &FetchRequest) -> FetchReader {
     // The id is in `replica_state` from version 15 on; the field that a version lacks is -1.
     let replica_id = request.replica_id.0.max(request.replica_state.replica_id.0);
     FetchReader {
         replica: (replica_id >= 0).then_some((replica_id, request.replica_state.replica_epoch)),
-        rack: (replica_id < 0 && version >= FOLLOWER_READ_VERSION_MIN)
+        access: (replica_id >= 0).then(|| follower_access(call)).flatten(),
+        rack: (replica_id < 0 && call.header.api_version >= FOLLOWER_READ_VERSION_MIN)
             .then(|| request.rack_id.as_str().into()),
         isolation: match request.isolation_level {
             READ_COMMITTED => Isolation::ReadCommitted,

@@ -9,9 +9,8 @@ use std::rc::Rc;
 use super::load::Meter;
 use super::random::RandomMoves;
 use crate::io::{OneshotReceiver, OneshotSender, oneshot};
-use crate::shard::core::{Core, Shard};
+use crate::shard::core::{Core, Shard, receive};
 use crate::shard::message::{Command, Message, Reply, Request};
-use crate::shard::share::message::{self as share, ShareNotice};
 use crate::types::{ShardId, TopicIdPartition};
 
 /// The route of a held partition. It stands for the owner at the end of the move.
@@ -26,14 +25,15 @@ pub(super) enum Hold {
 
 enum Held {
     Request(Box<Request>, OneshotSender<Reply>),
-    Notice(ShareNotice),
+    Notice(Box<Message>),
 }
 
 /// One shard's part in moves.
 #[derive(Default)]
 pub(in crate::shard) struct Balance {
     pub(super) hold: Cell<Option<(TopicIdPartition, Hold)>>,
-    /// In the order of sending. Like the mesh, it is bounded by the admitted requests.
+    /// In the order of sending. Like the mesh, it is bounded by the admitted requests and the
+    /// windows of the streams.
     held: RefCell<Vec<(ShardId, Held)>>,
     /// Each clone delays moves.
     delays: Rc<()>,
@@ -72,6 +72,11 @@ impl Balance {
             _ => {}
         }
         Some(self.delay_moves())
+    }
+
+    /// Returns whether all messages for a partition must wait for the end of its move.
+    pub(in crate::shard) fn is_held(&self, partition: TopicIdPartition) -> bool {
+        self.hold.get() == Some((partition, Hold::Everything))
     }
 
     fn holds_everything(&self) -> bool {
@@ -135,15 +140,15 @@ impl Core {
         receiver
     }
 
-    /// Sends a share session's notice, in order with its requests.
-    pub(in crate::shard) fn notify_between_moves(&self, to: ShardId, notice: ShareNotice) {
+    /// Sends a message without a reply, in order with the requests.
+    pub(in crate::shard) fn notify_between_moves(&self, to: ShardId, notice: Message) {
         if self.balance.holds_everything() {
             self.balance
                 .held
                 .borrow_mut()
-                .push((to, Held::Notice(notice)));
+                .push((to, Held::Notice(Box::new(notice))));
         } else {
-            self.peers.tell(to, Message::Share(notice));
+            self.peers.tell(to, notice);
         }
     }
 
@@ -157,8 +162,8 @@ impl Core {
             let to = if to == HELD { owner } else { to };
             match held {
                 Held::Request(request, reply) => self.send(to, *request, reply),
-                Held::Notice(notice) if to == here => share::receive(self, here, notice),
-                Held::Notice(notice) => self.peers.tell(to, Message::Share(notice)),
+                Held::Notice(notice) if to == here => receive(self, here, *notice),
+                Held::Notice(notice) => self.peers.tell(to, *notice),
             }
         }
     }

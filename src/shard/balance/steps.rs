@@ -89,6 +89,7 @@ pub(in crate::shard) fn start_step(core: &Rc<Core>, to: ReplyTo, step: Step) {
         Action::Resume { has_moved } => {
             if has_moved {
                 task.record_move();
+                core.replication.receivers.reroute(of.partition, of.to);
             } else if let Some(replica) = core.replica(&of.partition) {
                 replica.tier.is_leaving.set(false);
                 replica.log().cancel_leaving();

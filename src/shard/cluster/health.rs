@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_lite::future;
+
 use super::node::ClusterNode;
 use super::pace::Pace;
 use crate::controller::BrokerHealth;
@@ -38,7 +40,7 @@ enum Part {
 pub(super) struct Health {
     paces: RefCell<BTreeMap<Part, Pace>>,
     reports: RefCell<BTreeMap<ShardId, ShardReport>>,
-    /// Leaders that have fallen silent, and whether a new connection has failed too.
+    /// Brokers that have fallen silent, and whether a new connection has failed too.
     suspects: RefCell<BTreeMap<NodeId, bool>>,
     /// The shards' roles are outdated until they serve by this entry.
     pub(super) required_index: Cell<u64>,
@@ -126,10 +128,11 @@ async fn check_shard(core: Rc<Core>, node: Rc<ClusterNode>, shard: ShardId) {
         let Some(Reply::Health(report)) = asked.await else {
             return;
         };
-        for &leader in &report.silent_leaders {
-            if !health.suspects.borrow().contains_key(&leader) {
-                health.suspects.borrow_mut().insert(leader, false);
-                let checking = check_suspect(Rc::clone(&core), Rc::clone(&node), leader);
+        for suspect in report.silent_brokers.iter().filter(|it| it.is_suspect) {
+            let id = suspect.node_id;
+            if core.image().is_active(id) && !health.suspects.borrow().contains_key(&id) {
+                health.suspects.borrow_mut().insert(id, false);
+                let checking = check_suspect(Rc::clone(&core), Rc::clone(&node), id);
                 core.reactor.spawn(checking).detach();
             }
         }
@@ -139,19 +142,26 @@ async fn check_shard(core: Rc<Core>, node: Rc<ClusterNode>, shard: ShardId) {
     }
 }
 
-/// Connects until the broker responds or is fenced. It outlasts the fetchers, so that leadership
-/// does not return to a broker that is still unreachable.
+/// Dials a broker until it responds on a new connection or on those of all shards, or is fenced.
+/// Leadership does not return to it meanwhile.
 async fn check_suspect(core: Rc<Core>, node: Rc<ClusterNode>, id: NodeId) {
-    let suspects = &node.health.suspects;
-    while !node.is_stopped()
-        && core.image().is_active(id)
-        && let Err(reason) = core.connect_to_broker(id).await
-    {
+    let Health {
+        suspects, reports, ..
+    } = &node.health;
+    let is_silent = |report: &ShardReport| report.silent_brokers.iter().any(|it| it.node_id == id);
+    while !node.is_stopped() && core.image().is_active(id) {
+        // The silence may have been a pause of this node, so the shards report again first.
+        let next_reports = core.reactor.sleep(2 * check_interval(&core));
+        let (Err(reason), ()) = future::zip(core.connect_to_broker(id), next_reports).await else {
+            break;
+        };
+        if !reports.borrow().values().any(is_silent) {
+            break;
+        }
         if suspects.borrow_mut().insert(id, true) == Some(false) {
-            tracing::warn!(%reason, "cannot connect to broker {id}, which leads partitions");
+            tracing::warn!(%reason, "cannot connect to broker {id}, which has stopped responding");
             review(&core, &node);
         }
-        core.reactor.sleep(check_interval(&core)).await;
     }
     suspects.borrow_mut().remove(&id);
 }
@@ -183,6 +193,7 @@ pub(super) fn review(core: &Core, node: &ClusterNode) {
         && core.published_image().is_active(core.config.node_id);
     let condition = NodeCondition {
         impaired: reported.impaired.clone(),
+        unreachable: reported.unreachable.clone(),
         is_isolated: is_outdated || (node.has_lost_controller(core) && can_commit == Some(false)),
     };
     let before = health.condition.replace(condition.clone());

@@ -6,6 +6,7 @@ use super::query::{FetchReader, PartitionQuery, PartitionRead};
 use crate::partition::{FollowerFetch, Isolation};
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::{Replica, divergence};
+use crate::shard::replication::push::sender::offer_lane;
 use crate::types::{KafkaErrorCode, NodeId, Offset};
 
 pub(super) struct Access {
@@ -64,7 +65,7 @@ pub(super) fn access(
             .iter()
             .any(|it| it.node_id == sender.0)
     {
-        return replicate(core, replica, item, sender);
+        return replicate(core, replica, reader, item, sender);
     }
     let bounds = match replica.tier.is_enabled() {
         true => tiered_bounds(replica, item),
@@ -136,6 +137,7 @@ fn read_from_follower(
 fn replicate(
     core: &Rc<Core>,
     replica: &Rc<Replica>,
+    reader: &FetchReader,
     item: &PartitionQuery,
     (node_id, broker_epoch): (NodeId, i64),
 ) -> Access {
@@ -166,7 +168,7 @@ fn replicate(
     replica.follower_fetched(core, fetch);
     let is_in_sync = replica.has_in_isr(node_id);
     if is_in_sync && fetch.is_eligible {
-        core.offer_lane(replica, fetch);
+        offer_lane(core, replica, fetch, &reader.access);
     }
     let mut bounds = replica.offsets(&replica.log().state());
     tracing::trace!(partition = %replica.log().partition(), ?fetch, bounds.high_watermark, "fetch");

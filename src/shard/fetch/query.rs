@@ -10,6 +10,7 @@ use super::watch::Slot;
 use crate::log::FileRecords;
 use crate::log_state::AbortedTransaction;
 use crate::partition::Isolation;
+use crate::shard::FollowerAccess;
 use crate::shard::message::DivergingEpoch;
 use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
@@ -52,6 +53,7 @@ pub(crate) struct FetchReader {
     /// The broker that the request names as its sender, and its broker epoch. Only a follower of a
     /// partition reads above the high watermark.
     pub(crate) replica: Option<(NodeId, i64)>,
+    pub(crate) access: Option<Arc<FollowerAccess>>,
     /// The isolation level that the request asks for.
     pub(crate) isolation: Isolation,
     /// The rack of a consumer that can read from followers (KIP-392), which may be empty.

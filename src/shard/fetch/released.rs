@@ -158,6 +158,7 @@ impl Shard {
             taken_size_max: limits.taken_size_max,
             cold_size_max: limits.cold_size_max,
             reader: FetchReader {
+                access: None,
                 replica: None,
                 rack: None,
                 isolation: Isolation::ReadUncommitted,

@@ -97,6 +97,7 @@ impl Core {
             log.push(self.config.node_id, self.reactor.shard(), &image);
         }
         *self.metadata.image.borrow_mut() = image;
+        self.replication.brokers.changed.notify_all();
     }
 
     fn logs_ahead(&self, image: &MetadataImage) -> LogsAhead {

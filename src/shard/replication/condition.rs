@@ -1,6 +1,7 @@
 //! A shard's part in the node's health checks: it reports on its replicas, and follows what shard 0
 //! concludes from all reports.
 
+use super::brokers::SilentBroker;
 use crate::shard::core::{Core, Shard};
 use crate::types::{DirectoryId, NodeId, TopicIdPartition};
 
@@ -11,6 +12,8 @@ pub(in crate::shard) struct NodeCondition {
     pub(in crate::shard) is_isolated: bool,
     /// The log directories that are full or have stalled.
     pub(in crate::shard) impaired: Vec<DirectoryId>,
+    /// The brokers that are silent, and take no new connection.
+    pub(in crate::shard) unreachable: Vec<NodeId>,
 }
 
 /// What one shard sees of the other brokers.
@@ -19,7 +22,7 @@ pub(in crate::shard) struct ShardReport {
     /// Whether any partition that it leads hears from all of its in-sync followers. `None` if none
     /// has such followers.
     pub(in crate::shard) can_commit: Option<bool>,
-    pub(in crate::shard) silent_leaders: Vec<NodeId>,
+    pub(in crate::shard) silent_brokers: Vec<SilentBroker>,
     /// Each of its replicas in an ELR has been in the ISR since it was opened.
     pub(in crate::shard) is_verified: bool,
 }
@@ -83,7 +86,7 @@ impl Core {
         let is_eligible = |of| image.partition_extra(of).elr.contains(&self.config.node_id);
         ShardReport {
             can_commit: can_commit.max(),
-            silent_leaders: replication.fetchers.silent_leaders(now, silence_max),
+            silent_brokers: replication.brokers.silent(self),
             is_verified: replicas
                 .iter()
                 .all(|it| it.role.was_in_sync() || !is_eligible(it.partition())),

@@ -11,11 +11,13 @@ use std::time::Duration;
 
 use futures_lite::future;
 
+use super::brokers::Broker;
 use super::response::{self, Fetched};
 use super::session::{Position, Session};
+use super::standing::StandingConnection;
 use super::state::BrokenReplication;
 use super::throttle::Reservation;
-use crate::client::Connection;
+use crate::client::{ClientError, Connection};
 use crate::io::Notify;
 use crate::partition::JOIN_TIME_MAX;
 use crate::protocol::messages::fetch_request::ReplicaState;
@@ -51,27 +53,34 @@ const LOGGED_FAILURE: u32 = 30;
 #[derive(Debug, thiserror::Error)]
 enum RoundError {
     #[error(transparent)]
-    Call(#[from] BrokerCallError),
+    Connect(#[from] BrokerCallError),
+    #[error(transparent)]
+    Call(#[from] ClientError),
     #[error("{peer} does not support Fetch v{FETCH_VERSION_MIN}")]
     OldLeader { peer: String },
     #[error("{0}")]
     Rejected(KafkaErrorCode),
 }
 
+/// A shard's fetchers, by leader. They outlast the processes of their leaders.
 #[derive(Default)]
-pub(super) struct Fetchers {
-    running: RefCell<BTreeMap<NodeId, Rc<Fetcher>>>,
-    /// The sessions of fetchers that have ended. The next fetcher closes its leader's.
-    left_sessions: RefCell<BTreeMap<NodeId, Session>>,
-}
+pub(super) struct Fetchers(RefCell<BTreeMap<NodeId, Rc<Fetcher>>>);
 
 impl Fetchers {
+    fn of(&self, leader_id: NodeId) -> Rc<Fetcher> {
+        Rc::clone(self.0.borrow_mut().entry(leader_id).or_default())
+    }
+
     pub(super) fn partition_count(&self) -> usize {
-        let running = self.running.borrow();
-        running
+        let fetchers = self.0.borrow();
+        fetchers
             .values()
             .map(|it| it.partitions.borrow().len())
             .sum()
+    }
+
+    pub(super) fn has_partitions(&self, leader_id: NodeId) -> bool {
+        !self.of(leader_id).partitions.borrow().is_empty()
     }
 
     pub(super) fn followed(
@@ -79,28 +88,32 @@ impl Fetchers {
         leader_id: NodeId,
         of: &TopicIdPartition,
     ) -> Option<Rc<Followed>> {
-        let running = self.running.borrow();
-        running
-            .get(&leader_id)?
-            .partitions
-            .borrow()
-            .get(of)
-            .cloned()
+        self.of(leader_id).partitions.borrow().get(of).cloned()
     }
 
-    /// Returns the leaders that have not responded for longer than `silence_max`.
-    pub(super) fn silent_leaders(&self, now: Monotonic, silence_max: Duration) -> Vec<NodeId> {
-        let fetchers = self.running.borrow();
-        let silent = fetchers
-            .values()
-            .filter(|it| now.since(it.heard_at.get()) > silence_max);
-        silent.map(|it| it.leader_id).collect()
+    /// Takes back a follower whose lane has closed.
+    pub(super) fn resume(&self, now: Monotonic, followed: &Rc<Followed>, leader_id: NodeId) {
+        followed.pushable_at.set(now + PUSH_PAUSE);
+        self.add(now, followed, leader_id).returned.notify_all();
+    }
+
+    fn add(&self, now: Monotonic, followed: &Rc<Followed>, leader_id: NodeId) -> Rc<Fetcher> {
+        let (replica, fetcher) = (&followed.replica, self.of(leader_id));
+        assert!(
+            !replica.incoming_lane.is_open(),
+            "a follower has one source"
+        );
+        followed.added_at.set(now);
+        fetcher
+            .partitions
+            .borrow_mut()
+            .insert(replica.partition(), Rc::clone(followed));
+        fetcher
     }
 }
 
+#[derive(Default)]
 struct Fetcher {
-    leader_id: NodeId,
-    heard_at: Cell<Monotonic>,
     partitions: RefCell<BTreeMap<TopicIdPartition, Rc<Followed>>>,
     /// A partition was added or has a new leader epoch, or the last one was removed.
     changed: Notify,
@@ -124,6 +137,18 @@ pub(super) struct Followed {
 }
 
 impl Followed {
+    pub(super) fn new(replica: &Rc<Replica>) -> Rc<Followed> {
+        Rc::new(Followed {
+            replica: Rc::clone(replica),
+            failure_count: Cell::new(0),
+            retry_at: Cell::default(),
+            pushable_at: Cell::default(),
+            added_at: Cell::default(),
+            leader_marks: Cell::new(None),
+            copied_at: Cell::default(),
+        })
+    }
+
     pub(super) fn can_be_pushed(&self, core: &Core) -> bool {
         self.failure_count.get() == 0 && self.pushable_at.get() <= core.reactor.recent()
     }
@@ -159,7 +184,12 @@ impl Followed {
     pub(super) fn failed(&self, core: &Core, reason: impl std::fmt::Display) {
         let count = self.failure_count.get().saturating_add(1);
         self.failure_count.set(count);
-        self.retry_at.set(core.reactor.now() + backoff(core, count));
+        // Partitions that have failed at different times share their retries.
+        let pause = backoff(core, count);
+        let earliest = core.reactor.now() + pause / 2;
+        self.retry_at.set(Monotonic(
+            earliest.0.next_multiple_of(pause.as_nanos() as u64 / 2),
+        ));
         let partition = self.replica.log().partition();
         if count == LOGGED_FAILURE {
             tracing::warn!(%partition, %reason, "cannot replicate the partition; retrying");
@@ -169,7 +199,7 @@ impl Followed {
     }
 }
 
-fn backoff(core: &Core, failure_count: u32) -> Duration {
+pub(super) fn backoff(core: &Core, failure_count: u32) -> Duration {
     let longest = core.replication.config.replica_fetch_backoff;
     (BACKOFF_MIN * (1 << failure_count.min(16))).min(longest.max(BACKOFF_MIN))
 }
@@ -184,16 +214,8 @@ impl Core {
     ) {
         self.stop_following(replica, before);
         let Some(leader_id) = source else { return };
-        let followed = Rc::new(Followed {
-            replica: Rc::clone(replica),
-            failure_count: Cell::new(0),
-            retry_at: Cell::default(),
-            pushable_at: Cell::default(),
-            added_at: Cell::default(),
-            leader_marks: Cell::new(None),
-            copied_at: Cell::default(),
-        });
-        let fetcher = self.add_to_fetcher(&followed, leader_id, self.reactor.now());
+        let (followed, fetchers) = (Followed::new(replica), &self.replication.fetchers);
+        let fetcher = fetchers.add(self.reactor.now(), &followed, leader_id);
         fetcher.changed.notify_all();
         if self
             .replication
@@ -203,57 +225,10 @@ impl Core {
         }
     }
 
-    /// Takes back a follower whose lane has closed. Its stream last heard the leader at `heard_at`.
-    pub(super) fn resume_fetching(
-        self: &Rc<Core>,
-        followed: &Rc<Followed>,
-        leader_id: NodeId,
-        heard_at: Monotonic,
-    ) {
-        followed.pushable_at.set(self.reactor.recent() + PUSH_PAUSE);
-        self.add_to_fetcher(followed, leader_id, heard_at)
-            .returned
-            .notify_all();
-    }
-
-    fn add_to_fetcher(
-        self: &Rc<Core>,
-        followed: &Rc<Followed>,
-        leader_id: NodeId,
-        heard_at: Monotonic,
-    ) -> Rc<Fetcher> {
-        let replica = &followed.replica;
-        assert!(
-            !replica.incoming_lane.is_open(),
-            "a follower has one source"
-        );
-        followed.added_at.set(self.reactor.now());
-        let mut fetchers = self.replication.fetchers.running.borrow_mut();
-        let fetcher = fetchers.entry(leader_id).or_insert_with(|| {
-            let fetcher = Rc::new(Fetcher {
-                leader_id,
-                heard_at: Cell::new(heard_at),
-                partitions: RefCell::default(),
-                changed: Notify::new(),
-                returned: Notify::new(),
-            });
-            self.reactor
-                .spawn(run(Rc::clone(self), Rc::clone(&fetcher)))
-                .detach();
-            fetcher
-        });
-        fetcher
-            .partitions
-            .borrow_mut()
-            .insert(replica.partition(), Rc::clone(followed));
-        Rc::clone(fetcher)
-    }
-
     /// Closes a follower's lane, or removes it from the fetcher for `source`.
     pub(in crate::shard) fn stop_following(&self, replica: &Replica, source: Option<NodeId>) {
         replica.incoming_lane.close(self);
-        let fetchers = self.replication.fetchers.running.borrow();
-        if let Some(fetcher) = source.and_then(|id| fetchers.get(&id)) {
+        if let Some(fetcher) = source.map(|id| self.replication.fetchers.of(id)) {
             let mut partitions = fetcher.partitions.borrow_mut();
             if partitions.remove(&replica.partition()).is_some() && partitions.is_empty() {
                 fetcher.changed.notify_all();
@@ -262,53 +237,43 @@ impl Core {
     }
 }
 
-/// The fetcher's connection and session.
-#[derive(Default)]
-struct Link {
-    connection: Option<(Connection, i16)>,
-    session: Session,
-}
-
-async fn run(core: Rc<Core>, fetcher: Rc<Fetcher>) {
-    let (mut link, mut failure_count) = (Link::default(), 0_u32);
-    let fetchers = &core.replication.fetchers;
-    let left_session = fetchers
-        .left_sessions
-        .borrow_mut()
-        .remove(&fetcher.leader_id);
-    link.session = left_session.unwrap_or_default();
-    while !fetcher.partitions.borrow().is_empty() {
-        let Err(reason) = round(&core, &fetcher, &mut link).await else {
+/// Fetches from one process of a leader until the future is dropped.
+pub(super) async fn run(core: &Rc<Core>, leader: &Broker) {
+    let fetcher = core.replication.fetchers.of(leader.node_id);
+    let (mut session, mut failure_count) = (Session::default(), 0_u32);
+    loop {
+        let Err(reason) = round(core, &fetcher, &leader.for_fetches, &mut session).await else {
             failure_count = 0;
             continue;
         };
-        link.connection = None;
-        link.session.restart();
+        session.restart();
         failure_count = failure_count.saturating_add(1);
         if failure_count == LOGGED_FAILURE {
-            let leader = fetcher.leader_id;
-            tracing::warn!(leader, %reason, "cannot fetch from the leader; retrying");
+            let broker = leader.node_id;
+            tracing::warn!(broker, %reason, "cannot fetch from the broker; retrying");
         }
-        let pause = backoff(&core, failure_count);
+        let pause = backoff(core, failure_count);
         core.reactor
             .timeout(pause, fetcher.changed.notified())
             .await;
     }
-    link.session.restart();
-    fetchers
-        .left_sessions
-        .borrow_mut()
-        .insert(fetcher.leader_id, link.session);
-    fetchers.running.borrow_mut().remove(&fetcher.leader_id);
 }
 
-async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<(), RoundError> {
-    let Some((connection, version)) = link.connection.clone() else {
-        link.connection = Some(connect(core, fetcher.leader_id).await?);
-        return Ok(());
-    };
-    let returned = fetcher.returned.notified();
-    let changed = future::or(fetcher.changed.notified(), async {
+async fn round(
+    core: &Rc<Core>,
+    fetcher: &Fetcher,
+    standing: &StandingConnection,
+    session: &mut Session,
+) -> Result<(), RoundError> {
+    let connection = standing.open(core).await?;
+    let (changed, returned) = (fetcher.changed.notified(), fetcher.returned.notified());
+    if fetcher.partitions.borrow().is_empty() {
+        session.restart();
+        return Ok(standing
+            .idle(core, &connection, future::or(changed, returned))
+            .await?);
+    }
+    let changed = future::or(changed, async {
         returned.await;
         core.reactor.sleep(RETURN_WAIT_MAX).await;
     });
@@ -318,36 +283,28 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
         reservation,
     } = select(core, fetcher);
     if wanted.is_empty() {
-        core.reactor.timeout(wait, changed).await;
-        return Ok(());
+        let due = future::or(changed, core.reactor.sleep(wait));
+        return Ok(standing.idle(core, &connection, due).await?);
     }
-    let request = complete(core, link.session.request(&wanted), wait);
+    let request = complete(core, session.request(&wanted), wait);
     let timeout = wait + core.replication.config.replica_socket_timeout;
-    let responded = async { Some(connection.call_within(version, &request, timeout).await) };
-    // A new partition cannot wait for the long poll, and only a new connection ends that.
-    let interrupted = async {
+    let call = connection.call_within(fetch_version(&connection)?, &request, timeout);
+    let responded = async { standing.watch(core, call).await.map(Some) };
+    // A new partition cannot wait for the long poll, which ends when another request arrives.
+    let replaced = async {
         changed.await;
-        None
+        standing.ping(core, &connection).await.map(|()| None)
     };
-    let Some(response) = future::or(interrupted, responded).await else {
-        link.connection = None;
-        link.session.restart();
+    let Some(response) = future::or(responded, replaced).await? else {
+        session.restart();
         return Ok(());
     };
-    let response = response.map_err(BrokerCallError::from)?;
-    fetcher.heard_at.set(core.reactor.now());
     match KafkaErrorCode::from_code(response.error_code) {
-        KafkaErrorCode::NONE => link.session.responded(response.session_id),
+        KafkaErrorCode::NONE => session.responded(response.session_id),
         error => return Err(RoundError::Rejected(error)),
     }
-    let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
-    let has_diverged = partitions.any(|it| it.diverging_epoch.end_offset >= 0);
-    let appended = apply(core, fetcher, &link.session, response);
+    let appended = apply(core, fetcher, session, response);
     drop(reservation);
-    if has_diverged {
-        // That partition ignored the leader's offsets, and the session would not repeat them.
-        link.session.restart();
-    }
     if !appended.is_empty() {
         core.reactor
             .timeout(STORE_WAIT_MAX, stored(core, &appended))
@@ -356,10 +313,9 @@ async fn round(core: &Rc<Core>, fetcher: &Fetcher, link: &mut Link) -> Result<()
     Ok(())
 }
 
-async fn connect(core: &Core, leader_id: NodeId) -> Result<(Connection, i16), RoundError> {
-    let connection = core.connect_to_broker(leader_id).await?;
+fn fetch_version(connection: &Connection) -> Result<i16, RoundError> {
     match connection.api_version(Api::Fetch, FETCH_VERSION_MAX) {
-        Ok(version @ FETCH_VERSION_MIN..) => Ok((connection, version)),
+        Ok(version @ FETCH_VERSION_MIN..) => Ok(version),
         _ => Err(RoundError::OldLeader {
             peer: connection.peer().to_string(),
         }),
@@ -502,10 +458,10 @@ fn complete(core: &Core, request: FetchRequest, wait: Duration) -> FetchRequest 
 fn apply(
     core: &Rc<Core>,
     fetcher: &Fetcher,
-    session: &Session,
+    session: &mut Session,
     response: FetchResponse,
 ) -> Vec<Rc<Replica>> {
-    let mut storing = Vec::new();
+    let (mut storing, mut has_ignored_offsets) = (Vec::new(), false);
     for topic in response.responses {
         let topic_id = from_uuid(topic.topic_id);
         for data in topic.partitions {
@@ -515,6 +471,7 @@ fn apply(
             };
             let followed = fetcher.partitions.borrow().get(&partition).cloned();
             let (Some(followed), Some(position)) = (followed, session.position(&partition)) else {
+                has_ignored_offsets = true;
                 continue;
             };
             let replica = Rc::clone(&followed.replica);
@@ -527,6 +484,8 @@ fn apply(
             if data.error_code == 0 && data.high_watermark >= 0 {
                 followed.record_high_watermark(core.reactor.recent(), data.high_watermark);
             }
+            has_ignored_offsets |=
+                data.diverging_epoch.end_offset >= 0 || !response::is_at(&replica, position);
             response::apply(
                 core,
                 Fetched {
@@ -539,6 +498,10 @@ fn apply(
                 storing.push(replica);
             }
         }
+    }
+    if has_ignored_offsets {
+        // The session would not repeat them.
+        session.restart();
     }
     storing
 }

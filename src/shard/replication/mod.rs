@@ -4,6 +4,7 @@
 //! A follower without a lane (see `push`) is in its shard's fetcher for that leader. The leader
 //! serves a fetcher as it serves consumers, through the mesh.
 
+pub(super) mod brokers;
 pub(super) mod condition;
 mod directories;
 mod fetcher;
@@ -14,6 +15,7 @@ pub(super) mod push;
 mod repair;
 mod response;
 pub(super) mod session;
+mod standing;
 pub(super) mod state;
 pub(super) mod status;
 pub(super) mod throttle;

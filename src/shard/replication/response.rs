@@ -90,7 +90,7 @@ pub(super) fn start(core: &Core, operation: impl Future<Output = ()> + 'static) 
 
 /// Returns whether a response for `position` still applies. One from an earlier leader epoch must
 /// change nothing (KAFKA-7786).
-fn is_at(replica: &Replica, position: Position) -> bool {
+pub(super) fn is_at(replica: &Replica, position: Position) -> bool {
     replica.role.follows_in(position.leader_epoch)
         && !replica.role.is_busy()
         && replica.log().state().log_end_offset == position.offset

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::brokers::{self, Brokers};
 use super::condition::NodeCondition;
 use super::fetcher::Fetchers;
 use super::isr_changes::{self, IsrChanges};
@@ -17,6 +18,7 @@ use crate::metrics::{ShardGauge, ShardMetrics};
 use crate::shard::cluster::shutdown_record::RecordedEnds;
 use crate::shard::core::{Core, Shard};
 use crate::shard::gauges::gauge;
+use crate::types::NodeId;
 
 /// The longest pause between two checks of followers' lag and of logs' faults.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -49,9 +51,10 @@ pub(in crate::shard) struct Replication {
     broker_epoch: Cell<Option<i64>>,
     is_stopping: Cell<bool>,
     pub(super) condition: RefCell<NodeCondition>,
+    pub(in crate::shard) brokers: Brokers,
     pub(super) fetchers: Fetchers,
-    pub(super) senders: Senders,
-    pub(super) receivers: Receivers,
+    pub(in crate::shard) senders: Senders,
+    pub(in crate::shard) receivers: Receivers,
     pub(super) incoming_lanes: IncomingLanes,
     pub(super) isr_changes: IsrChanges,
     pub(super) repairs: Repairs,
@@ -72,6 +75,7 @@ impl Replication {
             broker_epoch: Cell::new(None),
             is_stopping: Cell::new(false),
             condition: RefCell::default(),
+            brokers: Brokers::default(),
             fetchers: Fetchers::default(),
             senders: Senders::default(),
             receivers: Receivers::default(),
@@ -88,6 +92,11 @@ impl Replication {
     /// A peer that sends nothing for longer than this counts as unreachable.
     pub(super) fn silence_max(&self) -> Duration {
         (self.config.session_timeout / 2).max(self.config.replica_fetch_wait_max * 2)
+    }
+
+    /// Returns whether this node reports to the controller that it cannot connect to a broker.
+    pub(in crate::shard) fn cannot_reach(&self, node_id: NodeId) -> bool {
+        self.condition.borrow().unreachable.contains(&node_id)
     }
 
     pub(in crate::shard) fn set_gauges(&self, metrics: &ShardMetrics) {
@@ -145,6 +154,9 @@ impl Core {
             .detach();
         self.reactor.spawn(repair::run(Rc::clone(self))).detach();
         self.reactor.spawn(check_replicas(Rc::clone(self))).detach();
+        if self.replication.config.is_broker {
+            self.reactor.spawn(brokers::run(Rc::clone(self))).detach();
+        }
         if self.has_several_directories() {
             let correcting = super::directories::run(Rc::clone(self));
             self.reactor.spawn(correcting).detach();
@@ -154,6 +166,7 @@ impl Core {
     /// Stops fetching, and waits until no operation is changing a log.
     pub(in crate::shard) async fn stop_replication(&self) {
         self.replication.is_stopping.set(true);
+        self.replication.brokers.changed.notify_all();
         self.stop_handovers();
         self.replication.repairs.ended().await;
         let replicas = self.replicas.all();

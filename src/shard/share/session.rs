@@ -16,6 +16,7 @@ use crate::coordinator::Failure;
 use crate::io::Notify;
 use crate::metadata::MetadataImage;
 use crate::shard::core::{Core, Shard};
+use crate::shard::message::Message;
 use crate::shard::message::{Reply, Request};
 use crate::share_partition::{
     Acknowledgement, Holder, SessionEnd, SessionIds, SessionKey, SessionRequest, ShareSessions,
@@ -127,7 +128,7 @@ impl Shard {
             let notice = ShareNotice::Joined(Arc::clone(&key.group_id), partition);
             match owner == here {
                 true => message::receive(core, here, notice),
-                false => core.notify_between_moves(owner, notice),
+                false => core.notify_between_moves(owner, Message::Share(notice)),
             }
         }
         Ok(ShareSession {
@@ -155,7 +156,7 @@ impl Shard {
 fn announce_closed(core: &Core, group_id: &Arc<str>, holder: Holder, end: SessionEnd) {
     for shard in core.shard_ids() {
         let notice = ShareNotice::Closed(Arc::clone(group_id), holder, end);
-        core.notify_between_moves(shard, notice);
+        core.notify_between_moves(shard, Message::Share(notice));
     }
 }
 
@@ -331,7 +332,7 @@ impl Drop for ShareWait<'_> {
         drop(state);
         for &owner in &self.watched {
             let notice = ShareNotice::Unwatch(self.fetch);
-            core.notify_between_moves(owner, notice);
+            core.notify_between_moves(owner, Message::Share(notice));
         }
     }
 }

@@ -2,17 +2,19 @@
 //!
 //! A connection carries one batch at a time, because responses return in order and a slow
 //! partition would hold up the requests behind it. Connections open on demand and close when idle.
+//! While one does not open, its batches use the spare connection that the shard always has.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
 use kafka_protocol::protocol::Request;
 
 use crate::client::Connection;
-use crate::io::{Notify, OneshotReceiver, OneshotSender, Reactor, oneshot};
+use crate::io::{Notify, OneshotReceiver, OneshotSender, Reactor, Task, oneshot};
 use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Core;
 use crate::types::NodeId;
@@ -24,7 +26,10 @@ const CALLS_PER_REQUEST_MAX: usize = 500;
 
 const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// How often a request in flight checks whether its broker has been fenced.
+/// How long a batch waits for a new connection if there is a spare one.
+const DIAL_WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// How often a request in flight checks whether its broker is fenced or unreachable.
 const FENCING_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// One element of a request to another broker.
@@ -134,12 +139,15 @@ impl<C: LinkCall> Links<C> {
 
 impl<C: LinkCall> Link<C> {
     async fn send_batches(self: Rc<Self>, core: Rc<Core>) {
-        let mut connection = None;
+        let mut own = OwnConnection::Closed;
         while self.wait_for_calls(&core).await {
             let count = self.queue.borrow().len().min(CALLS_PER_REQUEST_MAX);
             let (calls, waiters): (Vec<_>, Vec<_>) = self.queue.borrow_mut().drain(..count).unzip();
             self.busy_count.update(|count| count + 1);
-            let sent = self.send(&core, &mut connection, calls);
+            let sent = async {
+                let connection = own.or_spare(&core, self.node_id).await?;
+                C::exchange(&core.reactor, &connection, calls).await
+            };
             match future::or(sent, self.given_up(&core)).await {
                 Ok(outcomes) => {
                     let pairs = waiters.into_iter().zip(outcomes);
@@ -147,7 +155,7 @@ impl<C: LinkCall> Link<C> {
                 }
                 Err(reason) => {
                     tracing::debug!(broker = self.node_id, %reason, "a call to a broker failed");
-                    connection = None;
+                    own = OwnConnection::Closed;
                 }
             }
             self.busy_count.update(|count| count - 1);
@@ -171,26 +179,61 @@ impl<C: LinkCall> Link<C> {
         false
     }
 
-    async fn send(
-        &self,
-        core: &Core,
-        connection: &mut Option<Connection>,
-        calls: Vec<C>,
-    ) -> Result<Vec<C::Outcome>, BrokerCallError> {
-        let connection = match connection.take().filter(|it| it.ended().is_none()) {
-            Some(open) => connection.insert(open),
-            None => connection.insert(core.connect_to_broker(self.node_id).await?),
-        };
-        C::exchange(&core.reactor, connection, calls).await
-    }
-
     /// Ends when a response is no longer worth waiting for.
     async fn given_up<T>(&self, core: &Core) -> Result<T, BrokerCallError> {
+        let sent_by = core.image();
         loop {
             core.reactor.sleep(FENCING_CHECK_INTERVAL).await;
-            if self.is_stopped.get() || !core.image().is_unfenced(self.node_id) {
+            let image = core.image();
+            let may_be_deposed =
+                core.replication.cannot_reach(self.node_id) && !Arc::ptr_eq(&image, &sent_by);
+            if self.is_stopped.get() || !image.is_unfenced(self.node_id) || may_be_deposed {
                 return Err(BrokerCallError::Abandoned);
             }
         }
+    }
+}
+
+/// The connection of one sender.
+enum OwnConnection {
+    Closed,
+    Dialling(Task<Result<Connection, BrokerCallError>>),
+    Open(Connection),
+}
+
+impl OwnConnection {
+    async fn or_spare(
+        &mut self,
+        core: &Rc<Core>,
+        node_id: NodeId,
+    ) -> Result<Connection, BrokerCallError> {
+        if let OwnConnection::Open(connection) = self
+            && connection.ended().is_none()
+        {
+            return Ok(connection.clone());
+        }
+        let (mut dialling, wait) = match std::mem::replace(self, OwnConnection::Closed) {
+            OwnConnection::Dialling(task) => (task, Duration::ZERO),
+            _ => {
+                let own = Rc::clone(core);
+                let dial = async move { own.connect_to_broker(node_id).await };
+                (core.reactor.spawn(dial), DIAL_WAIT_MAX)
+            }
+        };
+        let replication = &core.replication;
+        let spare = replication.brokers.spare_connection(node_id);
+        let connection = match spare.filter(|_| !replication.cannot_reach(node_id)) {
+            None => dialling.await?,
+            Some(spare) => match core.reactor.timeout(wait, &mut dialling).await {
+                Some(Ok(connection)) => connection,
+                Some(Err(_)) => return Ok(spare),
+                None => {
+                    *self = OwnConnection::Dialling(dialling);
+                    return Ok(spare);
+                }
+            },
+        };
+        *self = OwnConnection::Open(connection.clone());
+        Ok(connection)
     }
 }

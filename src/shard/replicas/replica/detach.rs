@@ -12,6 +12,8 @@ use crate::shard::core::Core;
 use crate::shard::fetch::delivery::FetchedDeliveries;
 use crate::shard::replicas::refused_producers::RefusedProducers;
 use crate::shard::replicas::role::Role;
+use crate::shard::replication::push::follower::LaneAddress;
+use crate::shard::replication::push::sender::moves::FormerLane;
 use crate::shard::share::registry::detach::DetachedShares;
 use crate::shard::tiering::DetachedTier;
 use crate::types::{Monotonic, Offset, TopicIdPartition};
@@ -23,6 +25,8 @@ pub(in crate::shard) struct DetachedReplica {
     log_dir: Option<u16>,
     leader: Leader,
     role: Role,
+    outgoing_lanes: Vec<FormerLane>,
+    incoming_lane: Option<LaneAddress>,
     refused_producers: RefusedProducers,
     timer: Option<Monotonic>,
     noted_start: Offset,
@@ -60,13 +64,17 @@ impl Replica {
     }
 
     /// Removes the replica from this shard, unless a task still uses it. A follower stops
-    /// replicating either way, until [`Replica::take_role`].
+    /// fetching either way, until [`Replica::take_role`].
     pub(in crate::shard) fn try_detach(self: Rc<Self>, core: &Core) -> Option<DetachedReplica> {
-        if !self.role.is_busy() && self.role.follower().is_some_and(|it| it.source.is_some()) {
+        let has_source = self.role.follower().is_some_and(|it| it.source.is_some());
+        if has_source && !self.role.is_busy() && !self.incoming_lane.is_open() {
             self.stop_replicating(core);
         }
+        let lane_count = self.outgoing_lanes.count() + usize::from(self.incoming_lane.can_detach());
+        let log_end_offset = self.log.state().log_end_offset;
         // The other two references are `self` and the shard's.
-        let is_unused = Rc::strong_count(&self) == 2 + self.outgoing_lanes.count()
+        let is_unused = Rc::strong_count(&self) == 2 + lane_count
+            && self.outgoing_lanes.can_detach(log_end_offset)
             && !self.is_noted.get()
             && self.has_finished_appends()
             && self.log.can_detach()
@@ -74,7 +82,8 @@ impl Replica {
         if !is_unused {
             return None;
         }
-        self.outgoing_lanes.close();
+        let outgoing_lanes = self.outgoing_lanes.detach(core);
+        let incoming_lane = self.incoming_lane.detach(core);
         core.replicas.remove(&self.partition);
         core.cleaner.forget(&self.partition);
         let shares = DetachedShares::take(core, &self.partition);
@@ -88,6 +97,8 @@ impl Replica {
             log_dir: replica.log_dir,
             leader: replica.leader.into_inner(),
             role: replica.role,
+            outgoing_lanes,
+            incoming_lane,
             refused_producers: replica.refused_producers,
             timer: replica.timer.get(),
             noted_start: replica.noted_start.get(),
@@ -142,6 +153,12 @@ impl DetachedReplica {
         core.replicas.insert(Rc::clone(&replica));
         self.tier.resume(core, &replica);
         self.shares.attach(core);
+        for lane in self.outgoing_lanes {
+            lane.attach(core, &replica);
+        }
+        if let Some(lane) = self.incoming_lane {
+            lane.attach(core, &replica);
+        }
         if replica.is_leader() {
             core.send_isr_proposal(&replica);
         } else {

@@ -17,7 +17,7 @@ use crate::shard::message::Message;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::replication::fetcher::Followed;
 use crate::shard::replication::response::{self, ApplyError};
-use crate::types::{LeaderEpoch, Monotonic, TopicIdPartition};
+use crate::types::{LeaderEpoch, TopicIdPartition};
 
 /// The lanes of a shard's followers.
 #[derive(Default)]
@@ -40,6 +40,15 @@ struct Lane {
     waiting: RefCell<WaitingAppends>,
     is_applying: Cell<bool>,
     reported: Cell<Option<StoredOffsets>>,
+}
+
+/// What a lane keeps while its replica moves to another shard. The socket's shard holds the
+/// leader's messages meanwhile.
+#[derive(Clone, Copy)]
+pub(in crate::shard) struct LaneAddress {
+    stream: StreamId,
+    id: LaneId,
+    leader_epoch: LeaderEpoch,
 }
 
 /// Appends that arrived during an operation.
@@ -99,6 +108,35 @@ impl IncomingLane {
         }
     }
 
+    /// Returns whether a lane is open, and holds one reference to the replica that no task shares.
+    pub(in crate::shard) fn can_detach(&self) -> bool {
+        let lane = self.0.borrow();
+        lane.strong_count() == 1
+            && lane
+                .upgrade()
+                .is_some_and(|it| Rc::strong_count(&it.followed) == 1)
+    }
+
+    /// Takes the lane from this shard, without a message to the leader.
+    pub(in crate::shard) fn detach(&self, core: &Core) -> Option<LaneAddress> {
+        let Lane {
+            stream,
+            id,
+            leader_epoch,
+            ..
+        } = *self.0.take().upgrade()?;
+        core.replication
+            .incoming_lanes
+            .open
+            .borrow_mut()
+            .remove(&(stream, id));
+        Some(LaneAddress {
+            stream,
+            id,
+            leader_epoch,
+        })
+    }
+
     /// Closes the lane because the replica no longer follows its leader.
     pub(in crate::shard) fn close(&self, core: &Core) {
         if let Some(lane) = self.0.take().upgrade() {
@@ -144,36 +182,46 @@ pub(super) fn receive(core: &Rc<Core>, stream: StreamId, id: LaneId, message: La
                 leader_epoch,
             },
             None,
-        ) => match take_from_fetcher(core, stream, partition, leader_epoch) {
-            Some(followed) => Lane::accept(core, (stream, id), followed, leader_epoch),
+        ) => match take_from_source(core, stream, partition, leader_epoch) {
+            Some(followed) => LaneAddress {
+                stream,
+                id,
+                leader_epoch,
+            }
+            .accept(core, followed),
             None => send(core, stream, id, LaneMessage::Close),
         },
         (LaneMessage::Append(offsets, records), Some(lane)) => lane.append(core, offsets, records),
-        (_, Some(lane)) => lane.return_to_fetcher(core, core.reactor.recent()),
+        (_, Some(lane)) => lane.return_to_fetcher(core),
         (_, None) => {}
     }
 }
 
-pub(super) fn stream_ended(core: &Rc<Core>, stream: StreamId, heard_at: Monotonic) {
+pub(super) fn stream_ended(core: &Rc<Core>, stream: StreamId) {
     let open = core.replication.incoming_lanes.open.borrow();
     let lanes = open.range((stream, 0)..=(stream, LaneId::MAX));
     let lanes: Vec<_> = lanes.map(|(_, lane)| Rc::clone(lane)).collect();
     drop(open);
     for lane in lanes {
-        lane.return_to_fetcher(core, heard_at);
+        lane.return_to_fetcher(core);
     }
 }
 
-fn take_from_fetcher(
+/// Takes a partition from its fetcher, or from the lane of the shard that has led it so far.
+fn take_from_source(
     core: &Core,
     stream: StreamId,
     partition: TopicIdPartition,
     leader_epoch: LeaderEpoch,
 ) -> Option<Rc<Followed>> {
-    let followed = core
-        .replication
-        .fetchers
-        .followed(stream.leader_id, &partition)?;
+    let lane = core.replica(&partition)?.incoming_lane.0.borrow().upgrade();
+    let followed = match lane.filter(|it| it.stream.leader_id == stream.leader_id) {
+        Some(lane) => Rc::clone(&lane.followed),
+        None => core
+            .replication
+            .fetchers
+            .followed(stream.leader_id, &partition)?,
+    };
     let role = &followed.replica.role;
     if !role.follows_in(leader_epoch) || role.is_busy() || !followed.can_be_pushed(core) {
         return None;
@@ -182,32 +230,43 @@ fn take_from_fetcher(
     Some(followed)
 }
 
-impl Lane {
-    fn accept(
-        core: &Core,
-        (stream, id): (StreamId, LaneId),
-        followed: Rc<Followed>,
-        leader_epoch: LeaderEpoch,
-    ) {
+impl LaneAddress {
+    /// Continues a detached lane on this shard.
+    pub(in crate::shard) fn attach(self, core: &Core, replica: &Rc<Replica>) {
+        self.open(core, Followed::new(replica));
+    }
+
+    fn accept(self, core: &Core, followed: Rc<Followed>) {
         let replica = Rc::clone(&followed.replica);
+        self.open(core, followed);
+        let last_epoch = replica.log().last_record_epoch().unwrap_or(-1);
+        let end = replica.log().state().log_end_offset;
+        send(
+            core,
+            self.stream,
+            self.id,
+            LaneMessage::Accept { end, last_epoch },
+        );
+        replica.incoming_lane.report(core);
+    }
+
+    fn open(self, core: &Core, followed: Rc<Followed>) {
         let lane = Rc::new(Lane {
-            stream,
-            id,
+            stream: self.stream,
+            id: self.id,
             followed,
-            leader_epoch,
+            leader_epoch: self.leader_epoch,
             waiting: RefCell::default(),
             is_applying: Cell::new(false),
             reported: Cell::new(None),
         });
-        replica.incoming_lane.0.replace(Rc::downgrade(&lane));
+        lane.replica().incoming_lane.0.replace(Rc::downgrade(&lane));
         let open = &core.replication.incoming_lanes.open;
-        open.borrow_mut().insert((stream, id), lane);
-        let last_epoch = replica.log().last_record_epoch().unwrap_or(-1);
-        let end = replica.log().state().log_end_offset;
-        send(core, stream, id, LaneMessage::Accept { end, last_epoch });
-        replica.incoming_lane.report(core);
+        open.borrow_mut().insert((self.stream, self.id), lane);
     }
+}
 
+impl Lane {
     fn replica(&self) -> &Rc<Replica> {
         &self.followed.replica
     }
@@ -224,10 +283,11 @@ impl Lane {
         was_open
     }
 
-    fn return_to_fetcher(&self, core: &Rc<Core>, heard_at: Monotonic) {
+    fn return_to_fetcher(&self, core: &Rc<Core>) {
         if self.close(core) {
             core.metrics.count_one(ShardCounter::PushFallbacks);
-            core.resume_fetching(&self.followed, self.stream.leader_id, heard_at);
+            let (fetchers, now) = (&core.replication.fetchers, core.reactor.now());
+            fetchers.resume(now, &self.followed, self.stream.leader_id);
         }
     }
 
@@ -239,13 +299,13 @@ impl Lane {
                 .borrow_mut()
                 .push(offsets, records, window_size)
             {
-                self.return_to_fetcher(core, core.reactor.recent());
+                self.return_to_fetcher(core);
             }
             return;
         }
         Replica::prefetch_all(std::iter::once(self.replica()));
         if self.replica().role.is_busy() || core.has_too_much_unwritten(self.replica()) {
-            return self.return_to_fetcher(core, core.reactor.recent());
+            return self.return_to_fetcher(core);
         }
         self.is_applying.set(true);
         self.replica().begin_operation();
@@ -254,7 +314,7 @@ impl Lane {
             let core = &applying;
             if let Err(reason) = self.apply(core, (offsets, records)).await {
                 self.followed.failed(core, reason);
-                self.return_to_fetcher(core, core.reactor.recent());
+                self.return_to_fetcher(core);
             }
             self.is_applying.set(false);
             self.replica().end_operation(core);

@@ -1,4 +1,4 @@
-//! Pushed replication: each shard has one stream to each follower of the partitions that it leads.
+//! Pushed replication: each shard has one stream to each other broker.
 //!
 //! When an in-sync follower fetches from the tail cache, the leader offers it a lane. The follower
 //! stops fetching the partition and accepts with its log end, which the leader checks for a
@@ -7,7 +7,7 @@
 //!
 //! | Module | Runs on |
 //! |---|---|
-//! | `sender` | The leader's shard, which owns the partitions and the socket |
+//! | `sender`, `access` | The leader's shard, which owns the partitions and the socket |
 //! | `receiver` | The follower's shard that accepted the connection |
 //! | `follower` | The follower's shard that owns a partition |
 //! | `socket` | Both ends |
@@ -17,6 +17,7 @@
 //!   offsets in the same epoch: a log whose write has failed takes no more batches, and a restarted
 //!   broker leads only in a new epoch.
 
+pub(in crate::shard) mod access;
 pub(in crate::shard) mod follower;
 pub(in crate::shard) mod receiver;
 pub(in crate::shard) mod sender;

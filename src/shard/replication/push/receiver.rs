@@ -10,9 +10,10 @@ use super::follower;
 use super::socket::{End, Socket, StreamError, heartbeat_ms};
 use crate::io::{Closer, Reader, Writer};
 use crate::protocol::replication_stream::{Grant, Greeting, LaneId, LaneMessage};
+use crate::shard::balance::HELD;
 use crate::shard::core::{Core, Shard};
 use crate::shard::message::Message;
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, ShardId};
+use crate::types::{KafkaErrorCode, NodeId, ShardId, TopicIdPartition};
 
 const WINDOW_SIZE_MIN: usize = 1 << 20;
 
@@ -32,7 +33,7 @@ pub(in crate::shard) struct StreamId {
 pub(in crate::shard) enum StreamNotice {
     FromLeader(Vec<(LaneId, LaneMessage)>),
     ToLeader(Vec<(LaneId, LaneMessage)>),
-    Ended { heard_at: Monotonic },
+    Ended,
 }
 
 /// A stream that this node has agreed to.
@@ -53,7 +54,7 @@ pub(in crate::shard) struct Receivers {
 #[derive(Default)]
 struct Receiver {
     socket: Socket,
-    owners: RefCell<BTreeMap<LaneId, ShardId>>,
+    owners: RefCell<BTreeMap<LaneId, (TopicIdPartition, ShardId)>>,
 }
 
 impl Shard {
@@ -125,10 +126,8 @@ impl Shard {
         let reason = future::or(running, stopped).await;
         tracing::debug!(leader = id.leader_id, %reason, "the stream from a leader has ended");
         receivers.open.borrow_mut().remove(&id);
-        let heard_at = receiver.socket.heard_at.get();
         for owner in core.shard_ids() {
-            core.peers
-                .tell(owner, Message::Stream(id, StreamNotice::Ended { heard_at }));
+            core.notify_between_moves(owner, Message::Stream(id, StreamNotice::Ended));
         }
     }
 }
@@ -150,12 +149,22 @@ impl Core {
                     self.replication.receivers.send(id, lane, message);
                 }
             }
-            StreamNotice::Ended { heard_at } => follower::stream_ended(self, id, heard_at),
+            StreamNotice::Ended => follower::stream_ended(self, id),
         }
     }
 }
 
 impl Receivers {
+    /// Routes the lanes of a partition to the shard that it has moved to.
+    pub(in crate::shard) fn reroute(&self, partition: TopicIdPartition, to: ShardId) {
+        for receiver in self.open.borrow().values() {
+            let mut owners = receiver.owners.borrow_mut();
+            for (_, owner) in owners.values_mut().filter(|it| it.0 == partition) {
+                *owner = to;
+            }
+        }
+    }
+
     /// Sends a message to the leader, unless the stream has ended.
     pub(super) fn send(&self, id: StreamId, lane: LaneId, message: LaneMessage) {
         if let Some(receiver) = self.open.borrow().get(&id) {
@@ -176,10 +185,10 @@ struct Incoming<'a> {
 }
 
 impl Incoming<'_> {
-    /// Returns the shard that gets a message; `None` if its lane is closed.
+    /// Returns the route of a message; `None` if its lane is closed.
     fn route(&self, lane: LaneId, message: &LaneMessage) -> Result<Option<ShardId>, StreamError> {
         let mut owners = self.receiver.owners.borrow_mut();
-        Ok(match message {
+        let found = match message {
             LaneMessage::Append(..) => owners.get(&lane).copied(),
             LaneMessage::Close => owners.remove(&lane),
             LaneMessage::Offer { .. } if owners.len() >= LANE_COUNT_MAX => {
@@ -187,7 +196,7 @@ impl Incoming<'_> {
                 None
             }
             LaneMessage::Offer { partition, .. } => {
-                let owner = self.core.owner(*partition);
+                let owner = (*partition, self.core.owner(*partition));
                 if owners.insert(lane, owner).is_some() {
                     return Err(StreamError::ReusedLane);
                 }
@@ -196,7 +205,14 @@ impl Incoming<'_> {
             LaneMessage::Accept { .. } | LaneMessage::Stored(_) => {
                 return Err(StreamError::WrongDirection);
             }
-        })
+        };
+        Ok(found.map(|(of, owner)| {
+            if self.core.balance.is_held(of) {
+                HELD
+            } else {
+                owner
+            }
+        }))
     }
 }
 
@@ -217,10 +233,12 @@ impl End for Incoming<'_> {
             }
         }
         for (owner, messages) in by_owner {
-            let notice = StreamNotice::FromLeader(messages);
-            self.core
-                .peers
-                .tell(owner, Message::Stream(self.id, notice));
+            let message = Message::Stream(self.id, StreamNotice::FromLeader(messages));
+            if owner == HELD {
+                self.core.notify_between_moves(owner, message);
+            } else {
+                self.core.peers.tell(owner, message);
+            }
         }
         Ok(())
     }

@@ -47,8 +47,6 @@ pub(super) enum StreamError {
     ReusedLane,
     #[error("the leader's SASL session has expired, or it has lost CLUSTER_ACTION")]
     Unauthorized,
-    #[error("the ACLs have changed, so the follower must be authorized again")]
-    AclsChanged,
     #[error("the peer has restarted, or this broker is stopping")]
     Obsolete,
 }
@@ -74,7 +72,7 @@ pub(super) trait End {
 pub(super) struct Socket {
     pub(super) outbox: RefCell<Outbox>,
     pub(super) has_work: Notify,
-    pub(super) heard_at: Cell<Monotonic>,
+    heard_at: Cell<Monotonic>,
     has_heard: Cell<bool>,
 }
 
