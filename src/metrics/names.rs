@@ -97,6 +97,8 @@ metrics! {
         CleanerRemovedRecords, "cleaner_removed_records", Count, "Records removed by compaction.";
         ReplicatedBytes, "replicated_bytes", Bytes, "Batch bytes copied from leaders.";
         PushedBytes, "pushed_bytes", Bytes, "Batch bytes pushed to followers.";
+        ProducePauses, "produce_pauses", Count,
+            "Times that a connection's waiting Produce requests filled its window.";
         PushFallbacks, "push_fallbacks", Count, "Times that a pushed follower returned to Fetch.";
         ShardMoves, "shard_moves", Count, "Partitions moved to another shard.";
         ShardMovesAbandoned, "shard_moves_abandoned", Count,

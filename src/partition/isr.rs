@@ -11,6 +11,9 @@ use crate::types::{Monotonic, NodeId, Offset};
 /// fetching again.
 pub(crate) const JOIN_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// A follower that works off a burst may take this many times `replica.lag.time.max.ms` for it.
+const LAG_PERIODS_PER_BACKLOG_MAX: u32 = 8;
+
 /// What the metadata says about a partition's replicas.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Assignment<'a> {
@@ -69,6 +72,10 @@ pub(crate) struct FollowerProgress {
     /// An earlier such pair, which stays until the follower reaches it. With several appends in
     /// flight, it never reaches that of its last acknowledgement.
     target: Option<(Monotonic, Offset)>,
+    /// When `end` last rose.
+    advanced_at: Monotonic,
+    /// When it had used half of its time to catch up, and how many offsets it lacked then.
+    backlog: Option<(Monotonic, Offset)>,
     /// It keeps up but is not in the ISR yet. Under constant load it could never reach a high
     /// watermark that did not wait for it.
     is_joining: bool,
@@ -86,6 +93,8 @@ impl FollowerProgress {
             caught_up_at: now,
             last_fetch: None,
             target: None,
+            advanced_at: now,
+            backlog: None,
             is_joining: false,
             told_high_watermark: -1,
         }
@@ -96,6 +105,19 @@ impl FollowerProgress {
         self.last_fetch.map_or(self.caught_up_at, |(at, _)| at)
     }
 
+    /// Returns whether its backlog shrinks fast enough. Kafka would not have appended a pipelined
+    /// burst yet, so the burst alone must not remove a follower.
+    fn is_draining(&self, now: Monotonic, lag_max: Duration, leader_end: Offset) -> bool {
+        self.backlog
+            .zip(self.end)
+            .is_some_and(|((since, count), end)| {
+                let periods = now.since(since).div_duration_f64(lag_max);
+                let left = 1.0 - periods / f64::from(LAG_PERIODS_PER_BACKLOG_MAX);
+                ((leader_end - end) as f64) < left * count as f64
+                    && now.since(self.advanced_at) <= lag_max
+            })
+    }
+
     /// Records a fetch, and returns whether the follower keeps up with the leader.
     fn fetched(&mut self, now: Monotonic, fetch: FollowerFetch, leader_end: Offset) -> bool {
         if fetch.broker_epoch > self.broker_epoch {
@@ -104,7 +126,9 @@ impl FollowerProgress {
             (self.broker_epoch, self.log_start_offset) = (fetch.broker_epoch, -1);
         }
         // A fetch that still waits on an abandoned connection repeats an older offset.
-        self.end = self.end.max(Some(fetch.offset));
+        if self.end < Some(fetch.offset) {
+            (self.end, self.advanced_at) = (Some(fetch.offset), now);
+        }
         self.log_start_offset = self.log_start_offset.max(fetch.log_start_offset);
         let previous = self.last_fetch.replace((now, leader_end));
         let reached = self.target.take_if(|(_, end)| fetch.offset >= *end);
@@ -261,9 +285,15 @@ impl InSyncReplicas {
         for follower in &mut self.followers {
             let is_recent = |(at, _)| now.since(at) <= JOIN_TIME_MAX;
             follower.is_joining &= follower.last_fetch.is_some_and(is_recent);
+            let is_behind = now.since(follower.caught_up_at) > lag_max / 2;
+            let current = follower.end.map(|end| (now, leader_end - end));
+            follower.backlog = follower.backlog.or(current).filter(|_| is_behind);
         }
         let lags = |it: &FollowerProgress| {
-            it.is_in_sync && it.end < Some(leader_end) && now.since(it.caught_up_at) > lag_max
+            it.is_in_sync
+                && it.end < Some(leader_end)
+                && now.since(it.caught_up_at) > lag_max
+                && !it.is_draining(now, lag_max, leader_end)
         };
         if self.proposal.is_none() && self.followers.iter().any(lags) {
             self.propose(Vec::new(), |it| it.is_in_sync && !lags(it));

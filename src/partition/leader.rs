@@ -14,6 +14,9 @@ use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Times
 /// How often a batch with acks=0 that is not written in time looks whether its disk hangs.
 const HELD_BACK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How often an overdue batch with acks=all checks whether its followers still advance.
+const OVERDUE_INTERVAL: Duration = Duration::from_millis(100);
+
 /// How far a reader may see (`isolation.level`, and what followers read).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Isolation {
@@ -62,6 +65,7 @@ struct Waiter {
     acks: Acks,
     base_offset: Offset,
     log_append_time: Timestamp,
+    timeout: Duration,
 }
 
 impl Waiter {
@@ -100,6 +104,9 @@ pub struct Leader {
     pub(super) isr: InSyncReplicas,
     pub(super) progress: Progress,
     pub(super) high_watermark: Offset,
+    /// When a follower last raised the high watermark. That restarts the timeouts of acks=all,
+    /// because the retry of a batch that is only waiting its turn would duplicate it.
+    pub(super) replicated_at: Option<Monotonic>,
     /// Set only by simulations, which must detect it.
     pub(super) ignores_followers: bool,
     /// acks=0 and acks=1, by the `written_end` that they need.
@@ -128,6 +135,7 @@ impl Leader {
             isr: InSyncReplicas::default(),
             progress,
             high_watermark: log.log_start_offset,
+            replicated_at: None,
             ignores_followers: false,
             waiting_for_write: DelayedProduce::default(),
             waiting_for_commit: DelayedProduce::default(),
@@ -165,7 +173,7 @@ impl Leader {
                 batch,
                 acks,
                 deadline,
-            } => match self.append(ticket, &batch, acks, log, effects) {
+            } => match self.append(ticket, &batch, acks, deadline.since(now), log, effects) {
                 Ok((waiter, end)) => self.park(waiter, end, deadline, log, effects),
                 Err(outcome) => effects.push(LeaderEffect::Complete { ticket, outcome }),
             },
@@ -310,6 +318,7 @@ impl Leader {
         ticket: Ticket,
         batch: &BatchSummary,
         acks: Acks,
+        timeout: Duration,
         log: &mut LogState,
         effects: &mut Vec<LeaderEffect>,
     ) -> Result<(Waiter, Offset), ProduceResult> {
@@ -335,6 +344,7 @@ impl Leader {
                     let waiter = Waiter {
                         ticket,
                         acks,
+                        timeout,
                         base_offset: first_try.base_offset(),
                         log_append_time: match batch.log_append_time {
                             Some(_) => first_try.timestamp,
@@ -365,6 +375,7 @@ impl Leader {
             acks,
             base_offset,
             log_append_time: batch.log_append_time.unwrap_or(-1),
+            timeout,
         };
         Ok((waiter, last_offset + 1))
     }
@@ -477,6 +488,11 @@ impl Leader {
             let later = now + HELD_BACK_INTERVAL;
             self.waiting_for_write.postpone(now, later, is_held_back);
         }
+        if let Some(replicated_at) = self.replicated_at {
+            let is_advancing = |waiter: &Waiter| now.since(replicated_at) < waiter.timeout;
+            self.waiting_for_commit
+                .postpone(now, now + OVERDUE_INTERVAL, is_advancing);
+        }
         for queue in [&mut self.waiting_for_write, &mut self.waiting_for_commit] {
             for waiter in queue.expire(now) {
                 match waiter.acks {
@@ -523,7 +539,9 @@ impl Leader {
                 .epoch_for_offset(waiter.base_offset)
                 .unwrap_or(self.leader_epoch),
             outcome: waiter.success(log),
-            deadline,
+            deadline: self
+                .replicated_at
+                .map_or(deadline, |at| deadline.max(at + waiter.timeout)),
         });
         batches.collect()
     }

@@ -65,7 +65,11 @@ impl Leader {
             readable_end: self.progress.written_end,
         };
         self.isr.fetched(now, fetch, offsets);
+        let before = self.high_watermark;
         self.advance_high_watermark(log, effects);
+        if self.high_watermark > before {
+            self.replicated_at = Some(now);
+        }
     }
 
     /// Looks for followers that lag by more than `lag_max`. The driver calls it periodically.

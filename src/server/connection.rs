@@ -279,6 +279,19 @@ impl ConnectionState {
         }
     }
 
+    async fn room_for_request(&self, node: &Node) {
+        self.fewer_unanswered_than(REQUESTS_IN_FLIGHT_MAX).await;
+        let window = &self.session.produce_window;
+        let must_wait =
+            || !window.borrow_mut().has_room(node.reactor.recent()) && !self.stop_reading.get();
+        if must_wait() {
+            node.shard.metrics().count_one(ShardCounter::ProducePauses);
+            while must_wait() {
+                self.changed.notified().await;
+            }
+        }
+    }
+
     fn answered(&self, count: usize) {
         self.unanswered.set(self.unanswered.get() - count);
         self.changed.notify_all();
@@ -411,7 +424,7 @@ async fn read_requests(
     mut frames: FrameBuffer,
 ) -> Result<Option<(ShardId, Accepted)>, CloseReason> {
     loop {
-        state.fewer_unanswered_than(REQUESTS_IN_FLIGHT_MAX).await;
+        state.room_for_request(node).await;
         if frames.is_empty()
             && let Some(moved) = leave(node, counts, state, reader).await
         {

@@ -29,6 +29,7 @@ mod loggers;
 mod monitor;
 mod node;
 mod pages;
+mod produce_window;
 mod profiling;
 mod quotas;
 mod released;

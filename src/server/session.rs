@@ -4,6 +4,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use super::produce_window::ProduceWindow;
 use super::quotas::Throttle;
 use crate::io::Notify;
 use crate::protocol::Api;
@@ -49,6 +50,7 @@ pub struct Session {
     deadline: Cell<Option<Monotonic>>,
     frame_count: Cell<u32>,
     pub(super) throttle: Throttle,
+    pub(super) produce_window: RefCell<ProduceWindow>,
     pub(super) share_connection: ShareConnection,
     /// Notified before each request is dispatched.
     pub(super) request_arrived: Notify,
@@ -86,6 +88,7 @@ impl Session {
             deadline: Cell::new(has_sasl.then_some(deadline)),
             frame_count: Cell::new(0),
             throttle: Throttle::default(),
+            produce_window: RefCell::default(),
             share_connection: ShareConnection::default(),
             request_arrived: Notify::new(),
             stream: Cell::new(None),

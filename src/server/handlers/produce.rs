@@ -2,7 +2,7 @@
 //!
 //! The connection's shard validates the batches. Each partition's owner shard then checks the
 //! producer's sequence, assigns offsets, appends the batch, and responds once `acks` is satisfied.
-//! A slow disk applies backpressure to the producer. With `acks=0` there is no response, so an
+//! A slow disk or follower applies backpressure. With `acks=0` there is no response, so an
 //! error closes the connection. From v13, topics are identified by ID (KIP-516).
 //!
 //! From v10, NOT_LEADER_OR_FOLLOWER comes with the current leader and its address (KIP-951).
@@ -151,9 +151,26 @@ fn send(
     call.set_subject(items.0.first().map(|it| it.partition), items.0.len());
     call.lap(RequestStage::Validate);
     let (shard, clock) = (&call.node.shard, call.clock.get());
+    // Without a response there is no timeout, and only the request memory holds the client back.
+    let is_in_window = request.acks != ACKS_NONE;
+    if is_in_window {
+        let (now, time_max) = (
+            call.node.reactor.recent(),
+            timeout.min(shard.replica_lag_time_max()),
+        );
+        call.session
+            .produce_window
+            .borrow_mut()
+            .admit(now, items.1, time_max);
+    }
     let produced = shard.produce_in(transaction, items, request.acks, timeout, clock);
     Box::pin(async move {
         let produced = produced.await.ok_or(CloseReason::Stopping)?;
+        if is_in_window {
+            let is_acknowledged = produced.outcomes.iter().any(|it| !it.error.is_error());
+            let mut window = call.session.produce_window.borrow_mut();
+            window.complete(call.node.reactor.recent(), is_acknowledged);
+        }
         call.clock.set(produced.clock);
         add_log_start_offsets(&call, &mut slots).await?;
         let mut sent = produced.outcomes.into_iter().enumerate();

@@ -132,6 +132,10 @@ impl Shard {
     pub(crate) fn is_cluster(&self) -> bool {
         self.core.is_cluster()
     }
+
+    pub(crate) fn replica_lag_time_max(&self) -> Duration {
+        self.core.replication.config.replica_lag_time_max
+    }
 }
 
 impl Core {

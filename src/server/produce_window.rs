@@ -1,0 +1,106 @@
+//! Limits a connection's waiting Produce requests to what the broker can complete in time.
+//!
+//! A request's timeout and its followers' lag start when it is appended, so a request that cannot
+//! complete soon must stay in the socket. The window is the number of bytes that the connection has
+//! had acknowledged within the *horizon*. By Little's law no request then waits much longer than
+//! that, and on a fast path the window doubles with each round trip.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use crate::types::Monotonic;
+
+/// The window of a new or idle connection. One request is always admitted.
+const WINDOW_SIZE_MIN: usize = 128 << 10;
+
+/// The horizon is this part of the time that a request may take.
+const HORIZONS_PER_TIMEOUT: u32 = 8;
+const HORIZON_MIN: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(super) struct ProduceWindow {
+    /// When each waiting request was admitted, and its size, oldest first.
+    waiting: VecDeque<(Monotonic, usize)>,
+    waiting_size: usize,
+    horizon: Duration,
+    /// The bytes acknowledged in the half horizon before `period_start`, and since then.
+    acknowledged: [usize; 2],
+    period_start: Monotonic,
+}
+
+impl ProduceWindow {
+    /// Returns whether the connection may read another request. Only a completion makes room.
+    pub(super) fn has_room(&mut self, now: Monotonic) -> bool {
+        let Some(&(oldest, _)) = self.waiting.front() else {
+            return true;
+        };
+        self.advance(now);
+        let window_size = WINDOW_SIZE_MIN + self.acknowledged.iter().sum::<usize>();
+        self.waiting_size < window_size && now.since(oldest) <= self.horizon
+    }
+
+    pub(super) fn admit(&mut self, now: Monotonic, size: usize, timeout: Duration) {
+        self.horizon = (timeout / HORIZONS_PER_TIMEOUT).max(HORIZON_MIN);
+        self.waiting.push_back((now, size));
+        self.waiting_size += size;
+    }
+
+    /// Ends the oldest request. A rejection says nothing about the broker's pace.
+    pub(super) fn complete(&mut self, now: Monotonic, is_acknowledged: bool) {
+        let (_, size) = self.waiting.pop_front().expect("the request was admitted");
+        self.waiting_size -= size;
+        self.advance(now);
+        if is_acknowledged {
+            self.acknowledged[1] += size;
+        }
+    }
+
+    fn advance(&mut self, now: Monotonic) {
+        let age = now.since(self.period_start);
+        if age >= self.horizon {
+            (self.acknowledged, self.period_start) = ([0, 0], now);
+        } else if age >= self.horizon / 2 {
+            self.acknowledged = [self.acknowledged[1], 0];
+            self.period_start = self.period_start + self.horizon / 2;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SIZE: usize = 1 << 20;
+
+    /// Admits requests until the window is full, completes them, and returns their number.
+    fn round_trip(window: &mut ProduceWindow, at_ms: u64, is_acknowledged: bool) -> usize {
+        let now = Monotonic::default() + Duration::from_millis(at_ms);
+        while window.has_room(now) {
+            window.admit(now, SIZE, Duration::from_secs(30));
+        }
+        let count = window.waiting.len();
+        (0..count).for_each(|_| window.complete(now, is_acknowledged));
+        count
+    }
+
+    #[test]
+    fn the_window_doubles_with_each_round_trip_and_forgets_old_ones() {
+        let window = &mut ProduceWindow::default();
+        let counts = [0, 1, 2, 3, 2_000, 4_000, 9_000].map(|ms| round_trip(window, ms, true));
+        assert_eq!(counts, [1, 2, 4, 8, 16, 17, 1]);
+    }
+
+    #[test]
+    fn rejections_do_not_open_the_window() {
+        let window = &mut ProduceWindow::default();
+        assert_eq!([0, 1, 2].map(|ms| round_trip(window, ms, false)), [1; 3]);
+    }
+
+    #[test]
+    fn a_request_that_has_waited_for_the_horizon_closes_the_window() {
+        let (mut window, start) = (ProduceWindow::default(), Monotonic::default());
+        window.admit(start, 1, Duration::from_secs(8));
+        assert!(window.has_room(start + Duration::from_millis(1_000)));
+        assert!(!window.has_room(start + Duration::from_millis(1_001)));
+    }
+}
