@@ -48,7 +48,7 @@ const LOG_CHANGES_LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// Disk space of an empty partition after a clean stop: its directory and small files.
 const EMPTY_PARTITION_SIZE: u64 = 32 << 10;
 
-/// Whether logs are being made or deleted in a directory, by any shard. Clones are the same.
+/// Counts the work of all shards on the logs of a directory. Clones share the count.
 #[derive(Clone, Default)]
 pub(super) struct LogChanges {
     under_way: Arc<AtomicUsize>,
@@ -63,8 +63,8 @@ impl LogChanges {
         LogChange(self.clone())
     }
 
-    fn are_under_way(&self) -> bool {
-        self.under_way.load(Ordering::Acquire) > 0
+    fn count(&self) -> usize {
+        self.under_way.load(Ordering::Acquire)
     }
 }
 
@@ -85,7 +85,10 @@ pub(super) struct DirectoryPlan {
     pub(super) unwritten: UnwrittenBytes,
     disk_budget: Option<Arc<DiskBudget>>,
     pub(super) space: SpaceBudget,
-    pub(super) log_changes: LogChanges,
+    /// Deletions and moves.
+    log_changes: LogChanges,
+    /// One for each log that has yet to open.
+    openings: LogChanges,
     /// Why it could not be used at the start.
     pub(super) refused: Option<String>,
 }
@@ -116,6 +119,22 @@ pub(super) struct Directories {
     plans: Vec<DirectoryPlan>,
     /// `None`: offline since the start.
     open: Vec<Option<LogDirectory>>,
+}
+
+impl Directories {
+    fn plan(&self, id: DirectoryId) -> Option<&DirectoryPlan> {
+        self.plans.iter().find(|plan| plan.directory_id == Some(id))
+    }
+
+    /// Counts a log as unopened until the result is dropped.
+    pub(super) fn begin_opening(&self, id: DirectoryId) -> Option<LogChange> {
+        Some(self.plan(id)?.openings.begin())
+    }
+
+    /// Returns how many logs of this node will still take descriptors and disk space.
+    pub(super) fn unopened_count(&self) -> usize {
+        self.plans.iter().map(|plan| plan.openings.count()).sum()
+    }
 }
 
 /// What an operator sees of a log directory.
@@ -169,13 +188,10 @@ impl Core {
             .collect()
     }
 
-    /// Tells all shards that logs are being made or deleted in a directory, until what this gives
+    /// Tells all shards that logs are being moved or deleted in a directory, until what this gives
     /// is dropped.
     pub(super) fn begin_log_change(&self, id: DirectoryId) -> Option<LogChange> {
-        let directories = self.directories.borrow();
-        let mut plans = directories.plans.iter();
-        let plan = plans.find(|plan| plan.directory_id == Some(id))?;
-        Some(plan.log_changes.begin())
+        Some(self.directories.borrow().plan(id)?.log_changes.begin())
     }
 
     /// Returns the directories in `cordoned.log.dirs`, in the order of `log.dirs`.
@@ -246,6 +262,7 @@ impl Core {
                 disk_budget: DiskBudget::new(&self.config.io_budgets(), self.reactor.shard_count()),
                 space: self.space_budget(prepared, &mut claims),
                 log_changes: LogChanges::default(),
+                openings: LogChanges::default(),
                 refused: prepared.refused.clone(),
             };
             let mut open = None;
@@ -414,14 +431,18 @@ impl Core {
         )))
     }
 
-    /// The directories that take new partitions. Where logs of an earlier change are still being
-    /// made or deleted the disk hangs, and a deleted name may not be free.
+    /// Returns the directories that take new partitions. During a deletion, a name may not be free.
+    /// One that is still opening logs may hang, so the others are preferred.
     async fn free_directories(&self, excluded: &[DirectoryId]) -> Vec<(DirectoryId, LogDirectory)> {
         let accepts = |plan: &DirectoryPlan| {
             plan.accepts_partitions() && plan.directory_id.is_some_and(|id| !excluded.contains(&id))
         };
         loop {
-            let is_free = |plan: &DirectoryPlan| accepts(plan) && !plan.log_changes.are_under_way();
+            let is_free = |plan: &DirectoryPlan| accepts(plan) && plan.log_changes.count() == 0;
+            let idle = self.directories_that(|plan| is_free(plan) && plan.openings.count() == 0);
+            if !idle.is_empty() {
+                return idle;
+            }
             let free = self.directories_that(is_free);
             let accepting = self.directories_that(accepts);
             if !free.is_empty() || accepting.is_empty() {
@@ -469,7 +490,8 @@ impl Core {
             let reserve = directory.space_budget().reserve();
             Some(space.free_bytes.saturating_sub(reserve) / EMPTY_PARTITION_SIZE)
         });
-        fitting.sum()
+        let unopened_count = self.directories.borrow().unopened_count();
+        fitting.sum::<u64>().saturating_sub(unopened_count as u64)
     }
 
     /// Waits until all failed flushes are noted on disk: before the process ends.

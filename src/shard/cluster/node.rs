@@ -14,6 +14,7 @@ use crate::io::{Notify, Semaphore};
 use crate::metadata::MetadataImage;
 use crate::quorum::Quorum;
 use crate::shard::core::{Core, Shard};
+use crate::shard::metadata::log_work;
 use crate::types::{Monotonic, NodeId, TopicIdPartition};
 
 /// How long a broker that stops waits for its partitions' leadership to move.
@@ -160,6 +161,8 @@ impl Core {
         heartbeat::send_last(self, &node).await;
         node.quorum.stop().await;
         drop(node.publishing.acquire(1).await);
+        // At the next start, a replica that was never created would count as lost.
+        self.unless_it_hangs(log_work::finished(self)).await;
     }
 }
 

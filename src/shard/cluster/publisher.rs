@@ -11,6 +11,7 @@ use super::node::ClusterNode;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::shard::core::Core;
 use crate::shard::error::ShardError;
+use crate::shard::metadata::log_work;
 
 /// Runs until the node stops. The shards serve by `image`.
 pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>, mut image: Arc<MetadataImage>) {
@@ -24,7 +25,15 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>, mut image: Arc<Me
         let delta = MetadataDelta::between(&image, &next);
         // The delta does not list the settings of groups, ACLs, credentials or quotas.
         if !delta.is_empty() || next != image {
-            let settling = core.distribute(Arc::clone(&next), delta).await;
+            // Otherwise the delta itself may hold a change that must not wait for logs.
+            let is_alone = index == node.published_index.get() + 1
+                && delta
+                    .partitions_changed
+                    .iter()
+                    .all(|it| image.partition(*it).is_none());
+            let successor = node.applied(index + u64::from(is_alone));
+            let distributing = core.distribute(Arc::clone(&next), delta);
+            let settling = log_work::with_successor(&core, distributing, successor).await;
             let settled = core.reactor.spawn(settling.ended());
             core.unless_it_hangs(settled).await;
         }

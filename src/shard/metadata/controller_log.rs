@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::descriptors::{coordinator_partitions_left, partitions_left};
 use super::latest_epoch;
+use super::log_work;
 use super::metadata_log::MetadataLog;
 use crate::controller::{
     AlterConfigs, ClusterReply, ClusterRequest, ConfigAlteration, Controller, ControllerRequest,
@@ -57,14 +58,15 @@ pub(in crate::shard) struct ControllerQueue {
 }
 
 impl ControllerQueue {
-    async fn next(&self) -> (ReplyTo, Job) {
-        loop {
-            let changed = self.changed.notified();
-            if let Some(next) = self.waiting.borrow_mut().pop_front() {
-                return next;
-            }
-            changed.await;
+    async fn filled(&self) {
+        while self.waiting.borrow().is_empty() {
+            self.changed.notified().await;
         }
+    }
+
+    async fn next(&self) -> (ReplyTo, Job) {
+        self.filled().await;
+        self.waiting.borrow_mut().pop_front().expect("it is filled")
     }
 }
 
@@ -200,15 +202,16 @@ impl ControllerDriver {
                 .await;
             let (to, job) = queue.next().await;
             let failed = job.failed(KafkaErrorCode::KAFKA_STORAGE_ERROR);
-            match self.serve_job(job).await {
+            let core = Rc::clone(&self.core);
+            match log_work::with_successor(&core, self.serve_job(job), queue.filled()).await {
                 Ok((reply, None)) => self.core.answer(to, reply),
                 Ok((reply, Some(settling))) => {
-                    let core = Rc::clone(&self.core);
                     let answered = self.core.reactor.spawn(async move {
                         settling.ended().await;
                         core.answer(to, reply);
                     });
-                    self.core.unless_it_hangs(answered).await;
+                    let answered = log_work::briefly(&self.core, answered);
+                    log_work::with_successor(&self.core, answered, queue.filled()).await;
                 }
                 Err(error) => {
                     self.core.answer(to, failed);
@@ -535,6 +538,7 @@ impl Core {
         for &topic_id in delta.topics_deleted.keys() {
             self.sole_replicas().remove_topic(topic_id);
         }
+        log_work::list_late_logs(self);
         // A deletion must not need space before it frees any.
         if !delta.partitions_changed.is_empty() || !self.metadata_directory().is_low_on_space() {
             self.persist_sole_replicas().await;

@@ -31,14 +31,21 @@ pub(in crate::shard) fn sealed_files_max(reactor: &Reactor, directory_count: usi
 
 /// How many partitions may be made beside those in the image; `None` where nothing limits them.
 pub(in crate::shard) fn partitions_left(core: &Core, image: &MetadataImage) -> Option<usize> {
-    Some(left(core.reactor.descriptors()?, taken_by(core, image)))
+    Some(left(expected(core)?, taken_by(core, image)))
 }
 
 /// How many partitions a coordinator's topic may be created with. It is exempt from the partitions'
 /// share, so that groups and transactions also work on a broker whose topics have used that up.
 pub(super) fn coordinator_partitions_left(core: &Core, image: &MetadataImage) -> Option<usize> {
-    let descriptors = core.reactor.descriptors()?;
+    let descriptors = expected(core)?;
     Some(left(descriptors, taken_by(core, image)).max(left_beyond_share(descriptors)))
+}
+
+/// Returns the descriptors as they will be when all logs have opened.
+fn expected(core: &Core) -> Option<Descriptors> {
+    let mut descriptors = core.reactor.descriptors()?;
+    descriptors.open += PER_PARTITION * core.directories.borrow().unopened_count() as u64;
+    Some(descriptors)
 }
 
 /// Leaves what [`has_room`] requires at the next start.

@@ -1,17 +1,16 @@
 //! Making a metadata image true on one shard: opening, deleting and reconfiguring logs.
 //!
 //! # Non-obvious
-//! - Each shard has the images one after the other. With several log directories it has one also
-//!   when a disk hangs on which logs are to be opened or deleted: that goes on by itself, and the
-//!   change is answered when it is done. Until then such a partition is told as one that is led
-//!   elsewhere, and its directory takes no new ones.
+//! - Each shard has the images one after the other, but may take one before its logs are open or
+//!   deleted (see `log_work`). Until it is open, a partition responds as if it were led elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
+use super::log_work::{self, Removal, briefly};
+use super::opening::all_opened;
 use super::state::ResolvedTopic;
 use crate::config::{AckClass, BrokerConfig, Overrides, RemoteSettings, TopicSettings};
 use crate::controller::LogsAhead;
@@ -23,12 +22,9 @@ use crate::metadata::{
 use crate::shard::core::Core;
 use crate::shard::error::ShardError;
 use crate::shard::mirror::restore::has_newer_log;
+use crate::shard::replicas::produce::retire;
 use crate::shard::replicas::replica::Replica;
 use crate::types::{DirectoryId, ShardId, TopicId, TopicIdPartition, TopicPartition};
-
-/// How long later changes of the metadata wait for one that makes or deletes logs, twice: once for
-/// the logs that it opens, once for the others.
-const LOG_CHANGES_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// What happens to the directory of a partition that leaves this node.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -115,7 +111,7 @@ impl Core {
         ahead
     }
 
-    /// Opens what is new. The image is this shard's when that is done, but for what hangs.
+    /// Starts to open the new logs, waits briefly for them, and then serves by the image.
     pub(in crate::shard) async fn apply_image(
         self: &Rc<Core>,
         image: Arc<MetadataImage>,
@@ -136,15 +132,8 @@ impl Core {
             .filter(|partition| self.serves(&image, *partition))
             .filter(|partition| self.is_unopened(partition))
             .collect();
-        let opening = self.open_by_directory(&image, &opened);
-        let opening = async {
-            let mut outcome = Ok(());
-            for opened in opening {
-                outcome = outcome.and(opened.await);
-            }
-            outcome
-        };
-        let outcome = self.unless_it_hangs(opening).await.unwrap_or(Ok(()));
+        let opening = all_opened(self.open_by_directory(&image, &opened));
+        let outcome = briefly(self, opening).await.unwrap_or(Ok(()));
         for &partition in &delta.partitions_changed {
             self.list_if_sole(&image, partition);
         }
@@ -154,7 +143,7 @@ impl Core {
         self.update_coordinators(delta);
         if !deleting.is_empty() {
             // Deletions flush, so the new roles and the redirection of clients come first.
-            self.unless_it_hangs(all_ended(deleting)).await;
+            briefly(self, all_ended(deleting)).await;
         }
         outcome
     }
@@ -173,7 +162,7 @@ impl Core {
     /// In a cluster, before any shard applies the image.
     pub(in crate::shard) async fn delete_topics_first(self: &Rc<Core>, delta: &MetadataDelta) {
         let deleting = self.delete_topics(delta);
-        self.unless_it_hangs(all_ended(deleting)).await;
+        briefly(self, all_ended(deleting)).await;
     }
 
     pub(super) fn is_unopened(&self, partition: &TopicIdPartition) -> bool {
@@ -205,7 +194,12 @@ impl Core {
             false => self.delete_topics(delta),
         };
         let mut changed = self.topics_changed(image, delta);
-        for partition in &delta.partitions_changed {
+        // A single node responds after this, whereas a cluster node applies the next image.
+        for partition in delta
+            .partitions_changed
+            .iter()
+            .filter(|_| !self.is_cluster())
+        {
             if self.metadata.opening.ended(partition).await {
                 // Later changes of its settings have not found it.
                 changed.push(partition.topic_id);
@@ -229,7 +223,7 @@ impl Core {
         work: impl Future<Output = T>,
     ) -> Option<T> {
         match self.has_several_directories() {
-            true => self.reactor.timeout(LOG_CHANGES_WAIT_MAX, work).await,
+            true => self.reactor.timeout(log_work::WAIT_MAX, work).await,
             false => Some(work.await),
         }
     }
@@ -336,7 +330,12 @@ impl Core {
                 if self.owner(partition) == self.reactor.shard() {
                     let directory = state.directory_of(self.config.node_id);
                     let deleted = by_directory.entry(directory).or_default();
-                    deleted.push((Arc::clone(topic), partition));
+                    let removal = Removal::begin(self, topic, partition);
+                    deleted.push((Arc::clone(topic), partition, removal));
+                    // It must not go on replicating until its turn comes.
+                    if let Some(replica) = self.replica(&partition).filter(|_| self.is_cluster()) {
+                        retire(self, &replica);
+                    }
                 }
             }
             if !self.is_cluster() {
@@ -348,7 +347,7 @@ impl Core {
             let change = self.begin_log_change(directory);
             let core = Rc::clone(self);
             deleting.push(self.reactor.spawn(async move {
-                for (topic, partition) in deleted {
+                for (topic, partition, _removal) in deleted {
                     core.remove_partition(&topic, partition, Disposal::Delete)
                         .await;
                 }
@@ -381,7 +380,7 @@ impl Core {
                 replica.hand_over(self);
                 replica.withdraw(self);
             }
-            crate::shard::replicas::produce::retire(self, &replica);
+            retire(self, &replica);
             replica.operation_ended().await;
             match disposal {
                 Disposal::Delete => replica.log().delete().await,

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::image::log_config;
+use super::log_work;
 use crate::config::TopicSettings;
 use crate::controller::ReplicaFault;
 use crate::io::{Notify, Semaphore, Task};
@@ -13,7 +14,7 @@ use crate::log::{
     CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OnProgress, OpenError,
     OpenLog, RecoveryReport,
 };
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, is_internal_topic};
 use crate::metrics::BackgroundWork;
 use crate::partition::Event;
 use crate::shard::broken_promise::{self, BrokenPromise};
@@ -110,28 +111,11 @@ impl Core {
             let directory = state.directory_of(self.config.node_id);
             by_directory.entry(directory).or_default().push(partition);
         }
-        let mut opening = Vec::with_capacity(by_directory.len());
-        for (directory, partitions) in by_directory {
-            self.metadata
-                .opening
-                .partitions
-                .borrow_mut()
-                .extend(&partitions);
-            let change = self.begin_log_change(directory);
-            let (core, image) = (Rc::clone(self), Arc::clone(image));
-            opening.push(self.reactor.spawn(async move {
-                let outcome = core.open_partitions(&image, &partitions).await;
-                core.metadata.opening.end(&partitions);
-                // The image is already in place if the disk has hung.
-                core.assign_roles(partitions);
-                core.load_coordinators();
-                drop(change);
-                outcome
-            }));
-        }
-        opening
+        let start = |(directory, partitions)| start_opening(self, image, directory, partitions);
+        by_directory.into_iter().map(start).collect()
     }
 
+    /// Opens the logs at startup.
     pub(super) async fn open_partitions(
         self: &Rc<Core>,
         image: &Arc<MetadataImage>,
@@ -339,6 +323,68 @@ impl Core {
         self.replicas.mark_offline(partition);
         self.report_fault(partition, ReplicaFault::MayLackTail);
     }
+}
+
+/// Opens the logs of one change in one directory, those of small topics first. Changes take turns
+/// at the directory's permits, and each partition serves as soon as it is open.
+fn start_opening(
+    core: &Rc<Core>,
+    image: &Arc<MetadataImage>,
+    directory: DirectoryId,
+    mut partitions: Vec<TopicIdPartition>,
+) -> Task<Result<(), ShardError>> {
+    partitions.sort_by_key(|it| image.topic(it.topic_id).map(|topic| topic.partitions.len()));
+    core.metadata
+        .opening
+        .partitions
+        .borrow_mut()
+        .extend(&partitions);
+    let begin = |partition| {
+        (
+            partition,
+            core.directories.borrow().begin_opening(directory),
+        )
+    };
+    let partitions = Vec::from_iter(partitions.into_iter().map(begin));
+    let mut permits = core.metadata.opening_permits.borrow_mut();
+    let permits = permits
+        .entry(directory)
+        .or_insert_with(|| Semaphore::new(LOGS_OPENING_MAX))
+        .clone();
+    let (reactor, core, image) = (&core.reactor, Rc::clone(core), Arc::clone(image));
+    reactor.spawn(async move {
+        let mut opening = Vec::with_capacity(partitions.len());
+        for (partition, unopened) in partitions {
+            let topic = image.topic(partition.topic_id).expect("it is in its image");
+            log_work::path_free(&core, topic, partition).await;
+            let (permit, is_internal) = (permits.acquire(1).await, is_internal_topic(&topic.name));
+            let (reactor, core, image) = (&core.reactor, Rc::clone(&core), Arc::clone(&image));
+            opening.push(reactor.spawn(async move {
+                let outcome = core.open_partition(&image, partition).await;
+                core.metadata.opening.end(&[partition]);
+                // Otherwise the change still waits for its logs, and does this itself.
+                if core.serves(&core.image(), partition) {
+                    core.list_if_sole(&core.image(), partition);
+                    core.assign_roles([partition]);
+                    if is_internal {
+                        core.load_coordinators();
+                    }
+                }
+                drop((permit, unopened));
+                outcome
+            }));
+        }
+        all_opened(opening).await
+    })
+}
+
+/// Waits for all tasks, and returns the first error.
+pub(super) async fn all_opened(tasks: Vec<Task<Result<(), ShardError>>>) -> Result<(), ShardError> {
+    let mut outcome = Ok(());
+    for task in tasks {
+        outcome = outcome.and(task.await);
+    }
+    outcome
 }
 
 /// Explains why a partition whose only directory is absent stays offline.

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
+use super::log_work::LogWork;
 use super::sole_replicas::SoleReplicas;
 use crate::config::{BrokerConfig, DynamicBrokerConfig};
 use crate::metadata::MetadataImage;
@@ -14,6 +15,7 @@ use crate::metadata::MetadataImage;
 pub(in crate::shard) struct Published {
     now: Arc<RwLock<Metadata>>,
     pub(super) sole_replicas: SoleReplicas,
+    pub(super) log_work: Arc<LogWork>,
 }
 
 #[derive(Clone)]
@@ -31,6 +33,7 @@ impl Published {
         Published {
             now: Arc::new(RwLock::new(metadata)),
             sole_replicas: SoleReplicas::default(),
+            log_work: Arc::default(),
         }
     }
 

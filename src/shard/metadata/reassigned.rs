@@ -1,7 +1,7 @@
 //! Deletes the replicas that a reassignment takes away from this node, or keeps them as strays if
 //! the other replicas may lack their records.
 //!
-//! On a stalled disk a deletion can outlast later images, which may give the replica back. Until it
+//! On a slow disk a deletion can outlast later images, which may give the replica back. Until it
 //! is gone, such a replica takes no role, because it could join the ISR and then be deleted.
 
 use std::collections::BTreeMap;
@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::image::Disposal;
+use super::log_work::Removal;
 use crate::io::Task;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::shard::core::Core;
@@ -40,13 +41,19 @@ impl Core {
             }
         }
         let start = |removed: Vec<TopicIdPartition>| {
+            let begin =
+                |of: &TopicIdPartition| Removal::begin(self, image.topic(of.topic_id)?, *of);
+            let removals = Vec::from_iter(removed.iter().map(begin));
             let deleting = delete(
                 Rc::clone(self),
                 Arc::clone(&image),
                 Arc::clone(next),
                 removed,
             );
-            self.reactor.spawn(deleting)
+            self.reactor.spawn(async move {
+                deleting.await;
+                drop(removals);
+            })
         };
         by_directory.into_values().map(start).collect()
     }

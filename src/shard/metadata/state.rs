@@ -13,7 +13,7 @@ use crate::io::Semaphore;
 use crate::metadata::MetadataImage;
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, Shard};
-use crate::types::{LeaderEpoch, NodeId, TopicId, TopicIdPartition};
+use crate::types::{DirectoryId, LeaderEpoch, NodeId, TopicId, TopicIdPartition};
 
 pub(in crate::shard) struct MetadataState {
     /// Shared by all shards.
@@ -27,6 +27,8 @@ pub(in crate::shard) struct MetadataState {
     /// Partitions that were not found at startup, and must not be created again.
     pub(super) missing: RefCell<Arc<BTreeSet<TopicIdPartition>>>,
     pub(super) opening: Opening,
+    /// Limits the logs that open at the same time in each directory.
+    pub(super) opening_permits: RefCell<BTreeMap<DirectoryId, Semaphore>>,
     /// Partitions that are closed while their files are moved.
     pub(super) held: Opening,
     /// Replicas that a reassignment has taken away, until they are deleted.
@@ -67,6 +69,7 @@ impl MetadataState {
             topic_configs: RefCell::default(),
             missing: RefCell::default(),
             opening: Opening::default(),
+            opening_permits: RefCell::default(),
             held: Opening::default(),
             leaving: RefCell::default(),
             applying: Semaphore::new(1),

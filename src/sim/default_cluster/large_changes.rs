@@ -42,7 +42,14 @@ fn a_small_topic_overtakes_a_large_one_on_a_single_node() {
     rig.create("small", 1, &[1]);
     assert_eq!(rig.produce(1, "small", 0), Some(0));
     assert_eq!(rig.produce(1, "large", LARGE_COUNT - 1), None);
-    // A clean stop finishes the logs.
+}
+
+#[test]
+fn a_broker_creates_all_its_logs_before_it_stops() {
+    let rig = Rig::start(0, 3, &[]);
+    slow_down_disks(&rig);
+    rig.send(3, 7, creation("large", LARGE_COUNT, &[1]));
+    rig.sim.run_for(SECOND / 2);
     rig.node(1).stop.set();
     rig.sim.run_until(|it| !it.is_running(rig.node(1).process));
     let names = rig.sim.directories(rig.node(1).machine, "/data".as_ref());
