@@ -68,9 +68,8 @@ enum Action {
     DescribeProducers(DescribeProducersArgs),
     /// List the tiered topics in an object store, or recreate one from it
     ///
-    /// The restored topic takes over the stored objects: the old cluster can no longer upload or
-    /// delete them, and deleting the restored topic deletes them. Records that were never uploaded
-    /// are not restored.
+    /// The restored topic only reads the stored objects, unless --take-over is given. Records that
+    /// were never uploaded are not restored.
     Restore(RestoreArgs),
 }
 
