@@ -3,16 +3,11 @@
 use super::rig::{Rig, SECOND};
 use crate::io::sim::PortFault;
 use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use crate::protocol::messages::create_acls_request::AclCreation;
 use crate::protocol::messages::*;
 use crate::sim::wire::{text, topic_name};
 
 const ALL: &[i32] = &[1, 2, 3];
 const BOTH_WAYS: [&str; 2] = ["replica.push.enable=true", "replica.push.enable=false"];
-const AUTHORIZER: [&str; 2] = [
-    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "allow.everyone.if.no.acl.found=true",
-];
 
 /// Starts a cluster in which node 1 leads the topic `t`.
 fn start(settings: &[&str]) -> Rig {
@@ -100,33 +95,6 @@ fn moves_between_shards_cause_no_fallback() {
     assert!(rig.moves.count(true) > 15, "{}", rig.moves.count(true));
     assert_eq!(rig.metric("push_fallbacks_total"), 0.0);
     assert_eq!(rig.metric("pushed_replicas"), 2.0);
-}
-
-/// Allows or denies every operation on the cluster to the clients on a host.
-fn add_cluster_acl(rig: &Rig, host: &str, is_allowed: bool) {
-    let acl = AclCreation::default()
-        .with_resource_type(4)
-        .with_resource_name(text("kafka-cluster"))
-        .with_resource_pattern_type(3)
-        .with_principal(text("User:*"))
-        .with_host(text(host))
-        .with_operation(2)
-        .with_permission_type(if is_allowed { 3 } else { 2 });
-    let response = rig.call(1, 3, CreateAclsRequest::default().with_creations(vec![acl]));
-    assert_eq!(response.results[0].error_code, 0);
-    rig.sim.run_for(SECOND);
-}
-
-#[test]
-fn only_an_acl_that_revokes_a_followers_permission_ends_its_lanes() {
-    let rig = start(&AUTHORIZER);
-    add_cluster_acl(&rig, "*", true);
-    assert_eq!(rig.metric("push_fallbacks_total"), 0.0);
-    let before = rig.metric("replicated_bytes_total");
-    add_cluster_acl(&rig, &rig.address(3).ip().to_string(), false);
-    rig.produce(1, "t", 0);
-    // Both followers have the first record, and one has the second.
-    assert_eq!(rig.metric("replicated_bytes_total"), 1.5 * before);
 }
 
 /// Runs three transactions on `t`. Each can begin only when the one before has its markers.

@@ -10,7 +10,7 @@ pub(crate) mod leader_moves;
 pub(crate) mod metrics;
 pub(crate) mod owners;
 pub(crate) mod procedures;
-mod push;
+pub(crate) mod push;
 pub(crate) mod replication;
 pub(crate) mod replication_regressions;
 pub(crate) mod start;

@@ -6,7 +6,6 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::ReplicaState;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
-use ringlog::server::authorization::Resource;
 
 use crate::cluster::replication::{MIN_ISR_2, NO_TIMEOUTS};
 use crate::cluster_harness::{Roles, TestCluster, wait_for};
@@ -16,11 +15,11 @@ use crate::security::acls;
 use crate::topics::{ACKS_ALL, delete_records_in, end_offset, produce_in, produce_request, values};
 use crate::wire::Wire;
 
-fn metric(cluster: &TestCluster, id: i32, name: &str) -> f64 {
+pub(crate) fn metric(cluster: &TestCluster, id: i32, name: &str) -> f64 {
     page(cluster.metrics_address(id)).sum(&format!("ringlog_{name}"), &[])
 }
 
-fn wait_for_replicas(cluster: &TestCluster, id: i32, pushed: u8, fetched: u8) {
+pub(crate) fn wait_for_replicas(cluster: &TestCluster, id: i32, pushed: u8, fetched: u8) {
     wait_for("the followers to switch", || {
         let counts = ["pushed_replicas", "fetched_replicas"].map(|it| metric(cluster, id, it));
         (counts == [pushed, fetched].map(f64::from)).then_some(())
@@ -109,23 +108,6 @@ fn a_paused_follower_gets_one_window_and_delays_only_the_commit() {
     cluster.resume(3);
     let produced = &waiting.receive(sent).responses[0].partition_responses[0];
     assert_eq!((produced.error_code, produced.base_offset), (0, 9));
-}
-
-#[test]
-fn followers_are_authorized_again_after_a_change_of_acls() {
-    let authorizer =
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let cluster = TestCluster::start(2, &[authorizer, "super.users=User:ANONYMOUS"]);
-    cluster.create_topic("t", &[&[1, 2]], &[]);
-    wait_for_replicas(&cluster, 2, 1, 0);
-    acls::add(
-        &mut cluster.connect(1),
-        [acls::allow_all(Resource::Topic("t"))],
-    );
-    wait_for("a fetch", || {
-        (metric(&cluster, 2, "push_fallbacks_total") > 0.0).then_some(())
-    });
-    wait_for_replicas(&cluster, 2, 1, 0);
 }
 
 #[test]

@@ -3,11 +3,15 @@
 use std::fs;
 
 use ringlog::security::tls::generate::{Authority, Subject, Validity};
+use ringlog::server::authorization::{Operation, Resource};
 
+use crate::cluster::push::{metric, wait_for_replicas};
+use crate::cluster::replication::NO_TIMEOUTS;
 use crate::cluster_harness::{CLUSTER_ID, Roles, TestCluster, wait_for};
 use crate::config::apis::{BROKER, SET, alter};
 use crate::records::batch;
-use crate::topics::values;
+use crate::security::acls;
+use crate::topics::{text, values};
 
 const AUTHORIZER: &str =
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -184,4 +188,45 @@ fn scram_on_the_controller_listener_stops_startup() {
     assert!(!cluster.wait_for_exit(1).success());
     let log = cluster.log(1);
     assert!(log.contains("PLAIN or OAUTHBEARER"), "{log}");
+}
+
+/// Starts a cluster in which node 1, which alone has these settings, pushes to node 2.
+fn pushing_from(settings: &str) -> TestCluster {
+    let mut cluster = cluster(
+        "PLAINTEXT",
+        &Authority::new("cluster").unwrap(),
+        &NO_TIMEOUTS,
+    );
+    cluster.configure(1, settings);
+    cluster.start_nodes(&[1, 2, 3]);
+    cluster.create_topic("t", &[&[1, 2]], &[]);
+    wait_for_replicas(&cluster, 2, 1, 0);
+    cluster
+}
+
+#[test]
+fn only_a_follower_that_has_lost_its_permission_falls_back() {
+    let cluster = pushing_from("super.users=User:ANONYMOUS\nallow.everyone.if.no.acl.found=true");
+    // Node 3 has the same ACLs, but its followers are super users.
+    cluster.create_topic("other", &[&[3, 2]], &[]);
+    wait_for_replicas(&cluster, 2, 2, 0);
+    let denial = acls::deny(Operation::ClusterAction, Resource::Cluster);
+    acls::add(
+        &mut cluster.connect(1),
+        [denial.with_principal(text("User:node"))],
+    );
+    wait_for_replicas(&cluster, 2, 1, 1);
+    acls::delete_all(&mut cluster.connect(1));
+    wait_for_replicas(&cluster, 2, 2, 0);
+    assert_eq!(metric(&cluster, 2, "push_fallbacks_total"), 1.0);
+}
+
+#[test]
+fn a_follower_must_authenticate_again_when_its_session_expires() {
+    let cluster = pushing_from("connections.max.reauth.ms=3000");
+    wait_for("a fetch", || {
+        (metric(&cluster, 2, "push_fallbacks_total") > 0.0).then_some(())
+    });
+    wait_for_replicas(&cluster, 2, 1, 0);
+    assert!(metric(&cluster, 1, "reauthentications_total") > 0.0);
 }
