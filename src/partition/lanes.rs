@@ -10,11 +10,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::protocol::replication_stream::{LaneId, PushedOffsets, StoredOffsets};
-use crate::types::{Monotonic, Offset};
+use crate::types::{Monotonic, Offset, RecentBytes};
 
 /// While the window is full, a lane must leave if its follower stores nothing for this long.
 /// Otherwise one stalled disk would stop the partitions on the others.
 const STALL_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// An append may be this much larger than what the follower has stored recently. It is
+/// acknowledged as a whole, so a slow link needs small ones.
+const APPEND_SIZE_STEP: usize = 16 << 10;
 
 /// A follower has said something that the rules of the stream exclude.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -52,6 +56,7 @@ pub(crate) struct SendPermit {
 pub(crate) struct Lanes<T> {
     window_size: usize,
     unstored_size: usize,
+    recently_stored: RecentBytes,
     next_id: LaneId,
     heartbeat_count: u64,
     lanes: BTreeMap<LaneId, Lane<T>>,
@@ -64,6 +69,7 @@ impl<T> Lanes<T> {
         Lanes {
             window_size: 0,
             unstored_size: 0,
+            recently_stored: RecentBytes::default(),
             next_id: 0,
             heartbeat_count: 0,
             lanes: BTreeMap::new(),
@@ -139,6 +145,11 @@ impl<T> Lanes<T> {
         !self.queue.is_empty() && self.unstored_size < self.window_size
     }
 
+    /// Returns the size of an append that the link will deliver soon.
+    pub(crate) fn append_size_max(&mut self, now: Monotonic) -> usize {
+        APPEND_SIZE_STEP + self.recently_stored.get(now)
+    }
+
     /// Takes the lane that has waited longest. It must be marked again if it does not send all.
     pub(crate) fn next_to_send(&mut self) -> Option<(SendPermit, &T)> {
         while self.can_send() {
@@ -193,10 +204,12 @@ impl<T> Lanes<T> {
         if lane.stored.is_some_and(|known| known.end > stored.end) {
             return Ok(());
         }
-        (lane.stored, lane.progressed_at) = (Some(stored), now);
+        lane.stored = Some(stored);
+        let began = std::mem::replace(&mut lane.progressed_at, now);
         while let Some((_, size)) = lane.unstored.pop_front_if(|(end, _)| *end <= stored.end) {
             lane.unstored_size -= size;
             self.unstored_size -= size;
+            self.recently_stored.add(began, now, size);
         }
         if lane.has_news {
             self.mark(id);

@@ -2,18 +2,17 @@
 //!
 //! A request's timeout and its followers' lag start when it is appended, so a request that cannot
 //! complete soon must stay in the socket. The window is the number of bytes that the connection has
-//! had acknowledged within the *horizon*. By Little's law no request then waits much longer than
-//! that, and on a fast path the window doubles with each round trip.
+//! had acknowledged recently.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::types::Monotonic;
+use crate::types::{Monotonic, RecentBytes};
 
 /// The window of a new or idle connection. One request is always admitted.
-const WINDOW_SIZE_MIN: usize = 128 << 10;
+const INITIAL_SIZE: usize = 64 << 10;
 
-/// The horizon is this part of the time that a request may take.
+/// The horizon, which is the longest intended wait, is this part of a request's timeout.
 const HORIZONS_PER_TIMEOUT: u32 = 8;
 const HORIZON_MIN: Duration = Duration::from_millis(100);
 
@@ -22,10 +21,9 @@ pub(super) struct ProduceWindow {
     /// When each waiting request was admitted, and its size, oldest first.
     waiting: VecDeque<(Monotonic, usize)>,
     waiting_size: usize,
-    horizon: Duration,
-    /// The bytes acknowledged in the half horizon before `period_start`, and since then.
-    acknowledged: [usize; 2],
-    period_start: Monotonic,
+    acknowledged: RecentBytes,
+    /// The initial windows of many connections can be too much, so a late one forgoes its own.
+    congested_until: Monotonic,
 }
 
 impl ProduceWindow {
@@ -34,34 +32,31 @@ impl ProduceWindow {
         let Some(&(oldest, _)) = self.waiting.front() else {
             return true;
         };
-        self.advance(now);
-        let window_size = WINDOW_SIZE_MIN + self.acknowledged.iter().sum::<usize>();
-        self.waiting_size < window_size && now.since(oldest) <= self.horizon
+        let initial_size = if now < self.congested_until {
+            0
+        } else {
+            INITIAL_SIZE
+        };
+        let window_size = initial_size + self.acknowledged.get(now);
+        self.waiting_size < window_size && now.since(oldest) <= self.acknowledged.horizon
     }
 
     pub(super) fn admit(&mut self, now: Monotonic, size: usize, timeout: Duration) {
-        self.horizon = (timeout / HORIZONS_PER_TIMEOUT).max(HORIZON_MIN);
+        self.acknowledged.horizon = (timeout / HORIZONS_PER_TIMEOUT).max(HORIZON_MIN);
         self.waiting.push_back((now, size));
         self.waiting_size += size;
     }
 
     /// Ends the oldest request. A rejection says nothing about the broker's pace.
     pub(super) fn complete(&mut self, now: Monotonic, is_acknowledged: bool) {
-        let (_, size) = self.waiting.pop_front().expect("the request was admitted");
+        let (admitted_at, size) = self.waiting.pop_front().expect("the request was admitted");
         self.waiting_size -= size;
-        self.advance(now);
-        if is_acknowledged {
-            self.acknowledged[1] += size;
+        let horizon = self.acknowledged.horizon;
+        if now.since(admitted_at) > horizon {
+            self.congested_until = now + horizon * HORIZONS_PER_TIMEOUT;
         }
-    }
-
-    fn advance(&mut self, now: Monotonic) {
-        let age = now.since(self.period_start);
-        if age >= self.horizon {
-            (self.acknowledged, self.period_start) = ([0, 0], now);
-        } else if age >= self.horizon / 2 {
-            self.acknowledged = [self.acknowledged[1], 0];
-            self.period_start = self.period_start + self.horizon / 2;
+        if is_acknowledged {
+            self.acknowledged.add(admitted_at, now, size);
         }
     }
 }

@@ -26,11 +26,15 @@ use crate::protocol::{Api, from_uuid};
 use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, RecentBytes, TopicIdPartition};
 
 /// The first version of Fetch with the follower's broker epoch, and the last that followers use.
 const FETCH_VERSION_MIN: i16 = 15;
 const FETCH_VERSION_MAX: i16 = 17;
+
+/// A response may be this much larger than the recent ones together. Nothing in it is acknowledged
+/// until all has arrived, so a slow link needs small ones.
+const RESPONSE_SIZE_STEP: usize = 16 << 10;
 
 /// How long a round waits for its records to be stored before it leaves partitions out.
 const STORE_WAIT_MAX: Duration = Duration::from_millis(500);
@@ -114,6 +118,7 @@ impl Fetchers {
 
 #[derive(Default)]
 struct Fetcher {
+    received: RefCell<RecentBytes>,
     partitions: RefCell<BTreeMap<TopicIdPartition, Rc<Followed>>>,
     /// A partition was added or has a new leader epoch, or the last one was removed.
     changed: Notify,
@@ -286,7 +291,9 @@ async fn round(
         let due = future::or(changed, core.reactor.sleep(wait));
         return Ok(standing.idle(core, &connection, due).await?);
     }
-    let request = complete(core, session.request(&wanted), wait);
+    let began = core.reactor.recent();
+    let size_max = RESPONSE_SIZE_STEP + fetcher.received.borrow_mut().get(began);
+    let request = complete(core, session.request(&wanted), wait, size_max);
     let timeout = wait + core.replication.config.replica_socket_timeout;
     let call = connection.call_within(fetch_version(&connection)?, &request, timeout);
     let responded = async { standing.watch(core, call).await.map(Some) };
@@ -303,6 +310,15 @@ async fn round(
         KafkaErrorCode::NONE => session.responded(response.session_id),
         error => return Err(RoundError::Rejected(error)),
     }
+    let partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    let size = partitions
+        .flat_map(|it| &it.records)
+        .map(|it| it.len())
+        .sum();
+    fetcher
+        .received
+        .borrow_mut()
+        .add(began, core.reactor.recent(), size);
     let appended = apply(core, fetcher, session, response);
     drop(reservation);
     if !appended.is_empty() {
@@ -443,7 +459,8 @@ fn limit_of(core: &Core, replica: &Replica) -> Option<Limit> {
     Some(Limit::Balancer(throttles.balancer_rate(rate)))
 }
 
-fn complete(core: &Core, request: FetchRequest, wait: Duration) -> FetchRequest {
+fn complete(core: &Core, request: FetchRequest, wait: Duration, size_max: usize) -> FetchRequest {
+    let size_max = i32::try_from(size_max).unwrap_or(i32::MAX);
     let sender = ReplicaState::default()
         .with_replica_id(core.config.node_id.into())
         .with_replica_epoch(core.replication.broker_epoch());
@@ -451,7 +468,7 @@ fn complete(core: &Core, request: FetchRequest, wait: Duration) -> FetchRequest 
         .with_replica_state(sender)
         .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
         .with_min_bytes(1)
-        .with_max_bytes(core.replication.config.replica_fetch_response_size_max)
+        .with_max_bytes(size_max.min(core.replication.config.replica_fetch_response_size_max))
 }
 
 /// Hands each partition its part of a response, and returns those that have something to store.

@@ -101,7 +101,7 @@ fn a_producer_is_slowed_down_to_the_pace_of_replication() {
 fn a_backlog_that_drains_steadily_times_out_nothing() {
     for pushes in [true, false] {
         let burst = Burst {
-            producer_count: 4,
+            producer_count: 8,
             size: 4_000,
             ..BURST
         };
@@ -109,11 +109,12 @@ fn a_backlog_that_drains_steadily_times_out_nothing() {
     }
 }
 
-/// `RINGLOG_SIM_SEEDS` runs more.
+/// `RINGLOG_SIM_FIRST` and `RINGLOG_SIM_SEEDS` select other seeds.
 #[test]
 fn no_steady_link_causes_a_timeout() {
-    let count = std::env::var("RINGLOG_SIM_SEEDS").map_or(2, |it| it.parse().unwrap());
-    for seed in 0..count {
+    let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
+    let first = number("RINGLOG_SIM_FIRST", 0);
+    for seed in first..first + number("RINGLOG_SIM_SEEDS", 3) {
         let mut random = fastrand::Rng::with_seed(seed);
         let burst = Burst {
             producer_count: random.usize(1..=8),

@@ -132,7 +132,12 @@ impl Outgoing {
     /// Adds one append to the outbox, and returns the size of its records.
     fn push(&self, permit: SendPermit, source: &Source) -> usize {
         let (core, sender, lane) = (&self.core, &self.sender, permit.lane);
-        let batches = source.read(permit.sent.from, permit.size_max.min(SEND_SIZE_MAX));
+        let size_max = sender
+            .lanes
+            .borrow_mut()
+            .append_size_max(core.reactor.recent());
+        let size_max = size_max.min(permit.size_max).min(SEND_SIZE_MAX);
+        let batches = source.read(permit.sent.from, size_max);
         let Some(batches) = batches.filter(|_| source.serves(sender.follower_id)) else {
             sender.close(lane);
             return 0;
