@@ -287,7 +287,11 @@ impl ConnectionState {
         if must_wait() {
             node.shard.metrics().count_one(ShardCounter::ProducePauses);
             while must_wait() {
-                self.changed.notified().await;
+                let changed = self.changed.notified();
+                if node.reactor.timeout(REAP_INTERVAL, changed).await.is_none() {
+                    // The responses may be ready, and wait for a long poll before them.
+                    self.memory.give_way();
+                }
             }
         }
     }
@@ -445,7 +449,6 @@ async fn read_requests(
         };
         let unanswered = state.unanswered.get();
         state.affinity.request_read(frame.len(), unanswered);
-        state.session.request_arrived.notify_all();
         let charge = RequestCharge::new(&state.memory, memory);
         let gone = frames.ended(reader);
         let client = (&state.session, &state.client);
@@ -537,6 +540,7 @@ async fn read_request(
     state.is_receiving.set(false);
     let complete = node.reactor.now();
     state.last_activity.set(complete);
+    state.session.request_arrived.notify_all();
     let metrics = node.shard.metrics();
     metrics.count(
         ShardCounter::ReceivedBytes,

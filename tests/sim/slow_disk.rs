@@ -103,11 +103,22 @@ fn who_waits_for_no_answer_is_held_back_and_not_closed() {
 }
 
 /// Has the disk owe more than it is given while it hangs.
-async fn owe(reactor: &Reactor, client: &mut Client) {
-    for _ in 0..10 {
+async fn owe(reactor: &Reactor) -> Vec<Client> {
+    let mut clients = connect_many(reactor, 1, 10).await;
+    for client in &mut clients {
         client.send_produce(client.near, RECORD_SIZE).await;
     }
     reactor.sleep(Duration::from_secs(15)).await;
+    clients
+}
+
+/// Opens a connection for each large request, because a produce window admits only one at first.
+pub(crate) async fn connect_many(reactor: &Reactor, shard_count: u16, count: usize) -> Vec<Client> {
+    let mut clients = Vec::new();
+    for _ in 0..count {
+        clients.push(Client::connect_again(reactor, shard_count).await);
+    }
+    clients
 }
 
 /// What becomes of batches of a new producer, each with an epoch and a sequence, of which the first
@@ -122,7 +133,7 @@ fn sent_to_a_disk_that_comes_back(batches: &[(i16, i32)]) -> Vec<(ErrorCode, i64
         let mut sender = Client::connect_again(&reactor, 1).await;
         let mut hangs_for = Duration::from_secs(20);
         world.hang_disk(MachineId::FIRST, Path::new("/data"), hangs_for);
-        owe(&reactor, &mut client).await;
+        let _waiting = owe(&reactor).await;
         for &(epoch, base_sequence) in &batches {
             let producer = Producer {
                 id: 7,
@@ -172,9 +183,8 @@ fn a_disk_that_became_full_under_load_says_so() {
     sim.run(MachineId::FIRST, |reactor| async move {
         let mut client = Client::connect(&reactor, 1).await;
         world.set_disk_capacity(MachineId::FIRST, 1);
-        owe(&reactor, &mut client).await;
-        for _ in 0..10 {
-            let error = client.produced().await;
+        for mut waiting in owe(&reactor).await {
+            let error = waiting.produced().await;
             let expected = [ErrorCode::RequestTimedOut, ErrorCode::KafkaStorageError];
             assert!(expected.contains(&error), "{error:?}");
         }
@@ -191,12 +201,13 @@ fn requests_that_time_out_again_and_again_take_no_more_memory_each_time() {
         let mut client = Client::connect(&reactor, 1).await;
         let mut request = client.produce_request(client.near, RECORD_SIZE);
         request.timeout_ms = 1;
+        let mut clients = connect_many(&reactor, 1, 16).await;
         let (mut largest, mut timed_out) = (0.0f64, 0);
         for _ in 0..10 {
-            for _ in 0..16 {
+            for client in &mut clients {
                 client.frames.send(PRODUCE_VERSION, &request).await;
             }
-            for _ in 0..16 {
+            for client in &mut clients {
                 let answer = client
                     .frames
                     .receive::<kafka_protocol::messages::ProduceRequest>(PRODUCE_VERSION);
@@ -226,27 +237,22 @@ fn requests_that_time_out_on_all_shards_take_no_more_memory_than_all_of_them_may
     start_broker(&sim, SHARD_COUNT.into(), &[&memory]);
     let world = Rc::clone(&sim);
     sim.run(MachineId::FIRST, |reactor| async move {
-        let mut clients = vec![Client::connect(&reactor, SHARD_COUNT).await];
+        let mut first = Client::connect(&reactor, SHARD_COUNT).await;
         for partition in 0..PARTITIONS {
-            clients[0].produce(partition, 100).await;
+            first.produce(partition, 100).await;
         }
-        for _ in 1..SHARD_COUNT {
-            clients.push(Client::connect_again(&reactor, SHARD_COUNT).await);
-        }
+        let count = usize::from(SHARD_COUNT) * PARTITIONS as usize;
+        let mut clients = connect_many(&reactor, SHARD_COUNT, count).await;
         world.hang_disk(MachineId::FIRST, Path::new("/data"), HANGS_FOR);
         let mut largest = 0.0f64;
         for _ in 0..10 {
-            for client in &mut clients {
-                for partition in 0..PARTITIONS {
-                    let mut request = client.produce_request(partition, 300_000);
-                    request.timeout_ms = 1;
-                    client.frames.send(PRODUCE_VERSION, &request).await;
-                }
+            for (client, partition) in clients.iter_mut().zip((0..PARTITIONS).cycle()) {
+                let mut request = client.produce_request(partition, 300_000);
+                request.timeout_ms = 1;
+                client.frames.send(PRODUCE_VERSION, &request).await;
             }
             for client in &mut clients {
-                for _ in 0..PARTITIONS {
-                    assert!(is_late(client.produced().await));
-                }
+                assert!(is_late(client.produced().await));
             }
             largest = largest.max(unwritten(&reactor).await);
         }
