@@ -223,16 +223,19 @@ impl Cluster {
     }
 
     fn renew(&mut self, id: NodeId, fault: Lasting) {
-        let (machine, duration) = (self.machine(id), RENEWAL_INTERVAL * 2);
+        let duration = RENEWAL_INTERVAL * 2;
         match fault {
-            Lasting::HungDisk(root) => self.sim.hang_disk(machine, Path::new(root), duration),
+            Lasting::HungDisk(root) => {
+                self.sim
+                    .hang_disk(self.machine(id), Path::new(root), duration)
+            }
             Lasting::CutOff { inbound, outbound } => {
                 for other in self.shared.plan.ids().into_iter().filter(|it| *it != id) {
                     if outbound {
-                        self.block(machine, self.machine(other), duration);
+                        self.block(self.machine(id), self.machine(other), duration);
                     }
                     if inbound {
-                        self.block(self.machine(other), machine, duration);
+                        self.block(self.machine(other), self.machine(id), duration);
                     }
                 }
             }

@@ -190,7 +190,9 @@ fn full_replication_returns_while_a_broker_stays_down() {
         has_balancer: true,
         ..ClusterOptions::new(0)
     };
-    assert_eq!(run_script(&options, |_| (), script).violation, None);
+    // The balancer leaves an operator's reassignment to the dead broker alone.
+    let adjust = |plan: &mut Plan| plan.may_reassign = false;
+    assert_eq!(run_script(&options, adjust, script).violation, None);
 }
 
 /// Records 0 to 2 of one producer, with the keys 0, 1 and 0. Record 1 is committed at offset 5.

@@ -35,7 +35,9 @@ pub(super) async fn run(mut link: Link) {
             (3, _) => _ = elect(&mut link, None).await,
             // Each reassignment restarts the balancer's timers.
             _ if link.shared.plan.has_balancer && !link.shared.one_in(8) => {}
-            _ if reassigns && is_clustered => _ = reassign_any(&mut link).await,
+            _ if reassigns && is_clustered && link.shared.plan.may_reassign => {
+                reassign_any(&mut link).await;
+            }
             _ => {}
         }
     }
