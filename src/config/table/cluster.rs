@@ -87,7 +87,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
     at_least("replica.fetch.backoff.ms", Kind::Int, "100", 0)
         .doc("The time that a follower waits after a failed fetch. Kafka's default is 1000."),
     at_least("replica.socket.timeout.ms", Kind::Int, "30000", 1)
-        .doc("The time that a follower waits for a fetch response before it reconnects."),
+        .doc("The time without a byte of a fetch response after which a follower reconnects."),
     Key::broker("replica.push.enable", Kind::Boolean)
         .own()
         .default("true")
