@@ -6,6 +6,7 @@ pub(crate) mod clients;
 pub(crate) mod end_to_end;
 pub(crate) mod interrupt;
 pub(crate) mod producer;
+pub(crate) mod schedule;
 pub(crate) mod sizing;
 pub(crate) mod transactions;
 
@@ -171,13 +172,9 @@ impl LoadState {
 
     /// Reports the thread as ready, and waits until all are.
     pub(crate) async fn wait_for_start(&self, reactor: &Reactor) {
-        self.poll_for_start(reactor, POLL_INTERVAL).await;
-    }
-
-    pub(crate) async fn poll_for_start(&self, reactor: &Reactor, interval: Duration) {
         self.set_ready();
         while !self.is_started() {
-            reactor.sleep(interval).await;
+            reactor.sleep(POLL_INTERVAL).await;
         }
     }
 

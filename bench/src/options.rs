@@ -1,5 +1,6 @@
 //! The command line.
 
+pub(crate) mod ignored;
 pub(crate) mod input_file;
 pub(crate) mod quantity;
 pub(crate) mod topic;
@@ -128,7 +129,7 @@ pub(crate) struct ReportArgs {
     #[command(flatten)]
     pub(crate) format: FormatArgs,
     /// Length of each disk and loopback baseline: seconds, or a duration such as 500ms; 0 skips
-    /// the baselines
+    /// the baselines. The disk limit takes five times as long, before and after the load
     #[arg(long, value_name = "TIME", default_value_t = 1.0, value_parser = seconds)]
     pub(crate) raw_seconds: f64,
 }
@@ -194,9 +195,9 @@ pub(crate) struct ProduceCommand {
 pub(crate) struct EndToEndCommand {
     #[command(flatten)]
     pub(crate) run: ProduceArgs,
-    /// Number of members of the consumer group, each with its own thread. Set group.protocol and
-    /// other consumer properties with -X [default: derived like --producers]
-    #[arg(long, value_name = "N", value_parser = thread_count())]
+    /// Number of members of the consumer group. Set group.protocol and other consumer properties
+    /// with -X [default: derived like --producers]
+    #[arg(long, value_name = "N", value_parser = client_count)]
     pub(crate) consumers: Option<usize>,
     /// Pause the consumers after the warm-up until they lag by this many bytes. --seconds then
     /// counts from when they have caught up
@@ -328,9 +329,9 @@ pub(crate) struct ProduceArgs {
     /// Size of each record's value
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = record_size)]
     pub(crate) record_size: usize,
-    /// Number of producers, each with its own thread and connections [default: one per four cores,
+    /// Number of producers, each with its own connections [default: one per four cores,
     /// or fewer if --rate, --shards or --partitions needs fewer; 1 on an external broker]
-    #[arg(long, value_name = "N", value_parser = thread_count())]
+    #[arg(long, value_name = "N", value_parser = client_count)]
     pub(crate) producers: Option<usize>,
     /// Total records per second, on a fixed schedule; latency is then measured from each record's
     /// scheduled time [default: full speed]
@@ -480,7 +481,7 @@ impl ConsumeArgs {
     }
 }
 
-const WORKER_COUNT: u16 = 8;
+pub(crate) const WORKER_COUNT: u16 = 8;
 
 /// How records are read.
 #[derive(Args, Clone, Debug)]
@@ -491,10 +492,10 @@ pub(crate) struct ReadingArgs {
     /// Only count records, without verifying their contents or CRCs
     #[arg(long)]
     pub(crate) no_check: bool,
-    /// With --queue, the number of share consumers on each consumer thread
-    #[arg(long, value_name = "N", default_value_t = WORKER_COUNT)]
+    /// With --queue, the number of share consumers on each consumer thread [default: 8]
+    #[arg(long, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=1000))]
-    pub(crate) workers: u16,
+    pub(crate) workers: Option<u16>,
 }
 
 impl Default for ReadingArgs {
@@ -502,7 +503,7 @@ impl Default for ReadingArgs {
         ReadingArgs {
             consumers: 1,
             no_check: false,
-            workers: WORKER_COUNT,
+            workers: None,
         }
     }
 }
@@ -554,7 +555,11 @@ fn codec(name: &str) -> Result<Codec, String> {
     Codec::from_name(name).ok_or_else(|| "expected none, gzip, snappy, lz4 or zstd".to_owned())
 }
 
-pub(crate) fn thread_count() -> RangedU64ValueParser<usize> {
+pub(crate) fn client_count(text: &str) -> Result<usize, String> {
+    quantity::within(text, 1..=CLIENT_COUNT_MAX as u64)
+}
+
+fn thread_count() -> RangedU64ValueParser<usize> {
     RangedU64ValueParser::new().range(1..=THREAD_COUNT_MAX as u64)
 }
 

@@ -4,6 +4,8 @@
 
 #[path = "embedded/agents.rs"]
 mod agents;
+#[path = "embedded/load.rs"]
+mod load;
 #[path = "embedded/options.rs"]
 mod options;
 #[path = "embedded/reports.rs"]
@@ -12,6 +14,9 @@ mod reports;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use ringlog::config::BrokerConfig;
+use ringlog::io::StopSignal;
+use ringlog::server::Broker;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -20,6 +25,19 @@ const SHORT_RUN: &str = "produce --records 1000 --partitions 2 --shards 1 --warm
 
 fn directory() -> TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
+}
+
+fn start_broker(directory: &TempDir) -> Broker {
+    let settings = [
+        &format!("log.dirs={}/data", directory.path().display()),
+        "listeners=PLAINTEXT://127.0.0.1:0",
+        "metrics.listener=127.0.0.1:0",
+        "shards=1",
+        "group.initial.rebalance.delay.ms=0",
+        "offsets.topic.num.partitions=1",
+    ];
+    let config = BrokerConfig::load(None, &settings.map(str::to_owned)).unwrap();
+    Broker::start(config, StopSignal::new()).unwrap()
 }
 
 fn bench(current_directory: &Path, arguments: &str) -> Command {

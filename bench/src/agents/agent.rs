@@ -12,7 +12,7 @@ use ringlog::cli::{PropertyArgs, escape_control};
 use ringlog::client::ClientProperties;
 
 use super::link::{Link, Secret, with_port};
-use super::messages::{Hello, Job, Order, Outcome, Reply, Status};
+use super::messages::{Hello, Job, LOAD_REVISION, Order, Outcome, Reply, Status};
 use crate::load::client_threads::ClientThreads;
 use crate::load::end_to_end::Group;
 use crate::load::interrupt::Interrupt;
@@ -85,6 +85,7 @@ impl Agent {
         link.send(&Hello {
             cpu_count: ringlog::io::available_cpus().len(),
             is_busy: permit.is_none(),
+            load_revision: LOAD_REVISION,
         })?;
         ensure!(permit.is_some(), "rejected, because another job is running");
         let Some(job) = link.receive::<Option<Job>>()? else {

@@ -14,7 +14,7 @@ use ringlog::client::ClientRole;
 use super::clock::ClockOffset;
 use super::fleet::Fleet;
 use super::link::{Link, Secret, TIMEOUT, with_port};
-use super::messages::{Hello, Job, Order, Outcome, Reply};
+use super::messages::{Hello, Job, LOAD_REVISION, Order, Outcome, Reply};
 use super::report::AgentReport;
 use crate::commands::group_consume::lock;
 use crate::load::client_threads::Results;
@@ -111,8 +111,18 @@ impl Connection {
         }
         let stream = stream.context("cannot connect; check that `bench agent` listens there")?;
         let mut link = Link::to_agent(stream, secret)?;
-        let Hello { cpu_count, is_busy } = link.receive()?;
+        let Hello {
+            cpu_count,
+            is_busy,
+            load_revision,
+        } = link.receive()?;
         ensure!(!is_busy, "it runs another job, or is listed twice");
+        if load_revision < LOAD_REVISION {
+            tracing::warn!(
+                "agent {address} is an older release, which paces producers, partitions keys and \
+                 commits offsets differently; upgrade it"
+            );
+        }
         Ok(Connection {
             address: address.to_owned(),
             cpu_count,

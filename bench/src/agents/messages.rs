@@ -11,10 +11,15 @@ use crate::load::end_to_end::GroupPart;
 use crate::load::producer::ProducePlan;
 use crate::load::{ConsumersEnd, Progress};
 
+/// Raised when an older agent would run a job differently.
+pub(super) const LOAD_REVISION: u32 = 1;
+
 #[derive(Serialize, Deserialize)]
 pub(super) struct Hello {
     pub(super) cpu_count: usize,
     pub(super) is_busy: bool,
+    #[serde(default)]
+    pub(super) load_revision: u32,
 }
 
 /// **Invariant:** a job holds no credential, and names no file or program.

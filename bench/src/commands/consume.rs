@@ -26,6 +26,8 @@ use crate::measurement::fetch_paths::FetchPathBytes;
 use crate::measurement::host::{self, CpuMeter};
 use crate::measurement::profiler::Profiler;
 use crate::measurement::stages;
+use crate::measurement::validity;
+use crate::options::ignored::{self, Reader as ReaderKind, Roles};
 use crate::options::{ConsumeArgs, ReadingArgs};
 use crate::output::outputs::Outputs;
 use crate::output::report::{ConsumeReport, CpuReport, RateReport};
@@ -96,6 +98,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<()> {
     if let Some(duration) = args.report.baseline_duration() {
         report.loopback_mb_per_s = Some(raw::loopback_rate(duration)?);
     }
+    report.warnings.extend(ignored_options(args, &properties));
     outputs.write(&report)?;
     if let Some(expected) = args.records
         && report.rate.records != expected
@@ -104,6 +107,26 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<()> {
         bail!("read {found} records, but --records expects {expected}");
     }
     verdict(&report)
+}
+
+fn ignored_options(args: &ConsumeArgs, properties: &ClientProperties) -> Vec<String> {
+    let reader = match (&args.group, &args.queue) {
+        (Some(_), _) => ReaderKind::Group,
+        (_, Some(_)) => ReaderKind::Queue,
+        _ => ReaderKind::Assigned,
+    };
+    let roles = Roles {
+        reader: Some(reader),
+        ..Roles::default()
+    };
+    let mut warnings = roles.warnings(properties);
+    if args.dir.is_some() {
+        warnings.extend(ignored::with_own_broker(&args.broker, properties));
+    }
+    if args.reading.workers.is_some() && args.queue.is_none() {
+        warnings.push("--workers has no effect without --queue".to_owned());
+    }
+    warnings
 }
 
 /// An error when a record was lost, doubled, reordered or damaged.
@@ -160,7 +183,7 @@ pub(crate) fn read_back(
         .zip(target.snapshot())
         .map(|(before, after)| after.since(&before));
     let served = served.as_ref();
-    Ok(ConsumeReport {
+    let mut report = ConsumeReport {
         fetch_path_bytes: served.map(FetchPathBytes::of),
         broker_stages: served.map_or_else(Vec::new, |it| stages::of(it, ApiKey::Fetch)),
         fetch_percentile_curve: served.map_or_else(Vec::new, stages::fetch_percentile_curve),
@@ -178,7 +201,10 @@ pub(crate) fn read_back(
         cpu: CpuReport::new(watched.cpu, bytes, elapsed_s, watched.steal_percent),
         faults,
         ..ConsumeReport::default()
-    })
+    };
+    report.invalid = validity::of_consume(&report);
+    report.warnings.extend_from_slice(&report.invalid);
+    Ok(report)
 }
 
 #[derive(Clone)]

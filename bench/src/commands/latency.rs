@@ -26,6 +26,8 @@ use crate::measurement::latencies::Latencies;
 use crate::measurement::latency_log::LatencyLog;
 use crate::measurement::profiler::{Profiled, Profiler};
 use crate::measurement::timeline;
+use crate::measurement::validity;
+use crate::options::ignored::{self, Reader, Roles};
 use crate::options::{AckClass, LatencyArgs};
 use crate::output::baseline::{self, Baseline};
 use crate::output::outputs::Outputs;
@@ -54,6 +56,14 @@ pub(crate) fn run(args: &LatencyArgs) -> Result<()> {
         }
         None => run_embedded(args, &properties, &interrupt)?,
     };
+    let roles = Roles {
+        has_producers: true,
+        has_transactions: false,
+        reader: Some(Reader::Assigned),
+    };
+    report.warnings.extend(roles.warnings(&properties));
+    report.invalid.extend(validity::steal(report.steal_percent));
+    report.warnings.extend_from_slice(&report.invalid);
     let compared = saved.compare(&report).map(|it| report.baseline = it);
     outputs.write(&report)?;
     compared.and(baseline::verdict(&report.baseline))
@@ -95,6 +105,9 @@ fn run_embedded(
     let (host, warnings) = inspect_host(&args.broker, workspace.path(), report.mode);
     report.host = host;
     report.warnings.extend(warnings);
+    report
+        .warnings
+        .extend(ignored::with_own_broker(&args.broker, properties));
     Ok(report)
 }
 

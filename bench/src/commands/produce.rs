@@ -35,6 +35,8 @@ use crate::measurement::latencies::Latencies;
 use crate::measurement::profiler::{Profiled, Profiler};
 use crate::measurement::stages::{self, StageReport};
 use crate::measurement::timeline;
+use crate::measurement::validity;
+use crate::options::ignored::{self, Reader, Roles};
 use crate::options::workload;
 use crate::options::{AckClass, EndToEndCommand, LoadArgs, ProduceArgs, ReadingArgs, Verify};
 use crate::output::baseline::{self, Baseline};
@@ -64,6 +66,15 @@ impl From<Option<Verify>> for ReadBack {
 }
 
 impl ReadBack {
+    fn reader(self) -> Option<Reader> {
+        match self {
+            ReadBack::Never => None,
+            ReadBack::Afterwards(Verify::Queue) => Some(Reader::Queue),
+            ReadBack::Afterwards(_) => Some(Reader::Assigned),
+            ReadBack::Concurrently(_) => Some(Reader::Group),
+        }
+    }
+
     fn is_concurrent(self) -> bool {
         matches!(self, ReadBack::Concurrently(_))
     }
@@ -124,6 +135,19 @@ pub(crate) fn measure(
         }
         None => run_embedded(args, read_back, properties, &machine, interrupt)?,
     };
+    let roles = Roles {
+        has_producers: true,
+        has_transactions: args.transaction_size().is_some(),
+        reader: read_back.reader(),
+    };
+    report.warnings.extend(roles.warnings(properties));
+    if !report.is_external {
+        report
+            .warnings
+            .extend(ignored::with_own_broker(&args.load.broker, properties));
+    }
+    report.invalid = validity::of_produce(&report);
+    report.warnings.extend_from_slice(&report.invalid);
     report.limited_by = Bottleneck::of(&report);
     Ok(report)
 }
@@ -459,11 +483,8 @@ impl<'a> Run<'a> {
 
     fn add_baselines(&self, report: &mut ProduceReport, disk: Option<DiskBaselines>) -> Result<()> {
         if let Some(disk) = disk {
+            report.warnings.extend(disk.warning());
             report.raw = disk.finish()?;
-            if report.raw.append_mb_per_s.is_empty() {
-                let warning = "too little free space to measure the disk limit; lower --max-bytes";
-                report.warnings.push(warning.to_owned());
-            }
         }
         report.raw.loopback_mb_per_s = self.loopback_rate()?;
         report.compare_with_baselines();
@@ -495,7 +516,9 @@ impl<'a> Run<'a> {
             records: args.records,
             keys: args.load.keys,
             has_random_keys: args.has_random_keys(),
-            is_spread: args.load.spread,
+            is_spread: self.settings.spread,
+            ignores_keys: self.settings.ignores_keys,
+            commits_each_poll: args.load.topic.commits_each_poll(target.properties()),
             transaction_size: args.transaction_size(),
             pool: self.pool.clone(),
             run: self.number,
@@ -584,18 +607,24 @@ impl<'a> Run<'a> {
         consume::read_back(target, &reading, interrupt).map(Some)
     }
 
+    fn ended_by(&self, loaded: &Loaded) -> Option<String> {
+        if loaded.watched.is_interrupted {
+            return Some("Ctrl-C".to_owned());
+        }
+        let size = (self.args.record_size + producer::RECORD_OVERHEAD) as u64;
+        let is_capped = self
+            .args
+            .records
+            .is_none_or(|count| count > self.bytes_max() / size);
+        (loaded.produced.is_full && is_capped).then(|| format!("--max-bytes {}", self.bytes_max()))
+    }
+
     fn report(&self, target: &Target, loaded: Loaded) -> ProduceReport {
         let (watched, produced) = (&loaded.watched, &loaded.produced);
         let elapsed_s = produced.elapsed.as_secs_f64();
         let (records, bytes) = (produced.records, produced.bytes);
         let watched_s = watched.elapsed.as_secs_f64();
-        let ended_by = if watched.is_interrupted {
-            Some("Ctrl-C".to_owned())
-        } else if produced.is_full && self.args.records.is_none() {
-            Some(format!("--max-bytes {}", self.bytes_max()))
-        } else {
-            None
-        };
+        let ended_by = self.ended_by(&loaded);
         let mut latencies = Latencies::new(loaded.measured_from);
         latencies.add("batch", &produced.acknowledgement, produced.elapsed);
         latencies.add("record", &produced.record, produced.elapsed);
@@ -620,6 +649,9 @@ impl<'a> Run<'a> {
             workload: self.args.workload.clone(),
             stacks: loaded.profiled.stacks,
             busiest_threads: loaded.busiest,
+            shares_cores: self.sizing.client_cpus.is_empty()
+                && loaded.agents.is_empty()
+                && target.is_local(),
             agents: loaded.agents,
             backlog: watched.backlog,
             compression_ratio: (self.settings.compression != "none" && produced.batch_bytes > 0)
@@ -639,10 +671,6 @@ impl<'a> Run<'a> {
         if let Some(consumed) = loaded.consumed {
             consumed.add_to(&mut report, &self.topics[0]);
         }
-        report.warnings.extend(report.shortfall_warning());
-        report
-            .warnings
-            .extend(watched.backlog.and_then(|it| it.warning()));
         report.explanation = Explanation::new(ClientTail::of(&report), &report.broker_profiles);
         report
     }
@@ -655,6 +683,10 @@ fn settings(
     pool: Option<&PayloadPool>,
 ) -> Result<ProduceSettings> {
     let producer = producer::options(properties)?;
+    // Each value names its partition, so the load applies these properties instead of the client.
+    let is_round_robin = ignored::selects_round_robin(properties);
+    let ignores_keys =
+        ignored::is_one_of(properties, "partitioner.ignore.keys", &["true", "t", "1"]);
     Ok(ProduceSettings {
         acks: acks_text(producer.acks).to_owned(),
         topics: Some(args.topic_count()).filter(|count| *count > 1),
@@ -672,7 +704,8 @@ fn settings(
         idempotent: producer.is_idempotent,
         rate: args.rate,
         keys: args.load.keys,
-        spread: args.load.spread,
+        spread: args.load.spread || is_round_robin,
+        ignores_keys: args.load.keys.is_some() && (is_round_robin || ignores_keys),
         transaction_ms: args.transaction_ms,
         transaction_records: args.transaction_records,
         backlog_bytes: args.backlog_size.filter(|size| *size > 0),

@@ -15,6 +15,7 @@ use ringlog::types::TopicPartition;
 use crate::commands::consume::{Part, ReaderPlan, bounds};
 use crate::commands::group_consume::lock;
 use crate::load::clients;
+use crate::options::WORKER_COUNT;
 use crate::records::checker::{Checker, Faults};
 
 /// Bounds a poll, and a fetch's wait at the broker, which delays the last confirmations.
@@ -100,7 +101,7 @@ async fn join(
     let mut options = plan.properties.share_consumer_options(defaults)?;
     options.group_id = group_id.to_owned();
     options.acknowledgement_mode = AcknowledgementMode::Implicit;
-    for _ in 0..plan.reading.args.workers {
+    for _ in 0..plan.reading.args.workers.unwrap_or(WORKER_COUNT) {
         let worker = ShareConsumer::new(client, options.clone())?;
         worker.subscribe(&[topic])?;
         workers.push(worker);

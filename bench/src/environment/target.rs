@@ -1,5 +1,6 @@
 //! The broker that a run loads: one in this process, a local cluster, or any Kafka.
 
+use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::sync::OnceLock;
 
@@ -163,6 +164,22 @@ impl Target {
                 .get_or_init(|| profiler::discover(properties))
                 .clone(),
         }
+    }
+
+    /// Returns whether the broker is known to run on this machine.
+    pub(crate) fn is_local(&self) -> bool {
+        let servers = self
+            .properties()
+            .get("bootstrap.servers")
+            .unwrap_or_default();
+        let is_loopback = |server: &str| {
+            let address = server.rsplit("://").next().unwrap_or_default().trim();
+            let found = address
+                .to_socket_addrs()
+                .or_else(|_| (address, 0).to_socket_addrs());
+            found.into_iter().flatten().any(|it| it.ip().is_loopback())
+        };
+        self.cpu() != BrokerCpu::Unknown || servers.split(',').any(is_loopback)
     }
 
     pub(crate) fn is_embedded(&self) -> bool {

@@ -47,11 +47,23 @@ impl DiskBaselines {
         Ok(())
     }
 
+    pub(crate) fn warning(&self) -> Option<String> {
+        let skipped = "too little free space to measure the disk limit; lower --max-bytes";
+        self.appends
+            .first()
+            .map_or(Some(skipped.to_owned()), Appends::warning)
+    }
+
     pub(crate) fn finish(mut self) -> Result<RawReport> {
         let _phase = Phase::start("measuring the disk");
         self.measure()?;
         Ok(RawReport {
             append_mb_per_s: self.appends.iter().map(Appends::mb_per_s).collect(),
+            flushed_overwrite_mb_per_s: self
+                .appends
+                .iter()
+                .map(Appends::overwrite_mb_per_s)
+                .collect(),
             append_files: self.plan.map(|plan| plan.file_count),
             append_128k_us: Some(self.overwrites.append_latency()?),
             disk_mb_per_s: self.overwrite_rates,

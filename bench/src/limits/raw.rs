@@ -31,6 +31,8 @@ const LOOPBACK_FAILED: &str = "cannot measure the loopback interface; skip it wi
 pub(crate) struct RawReport {
     /// Appends to new space, flushed as the run's mode flushes: before and after the run.
     pub(crate) append_mb_per_s: Vec<f64>,
+    /// The same writes and flushes, to written blocks.
+    pub(crate) flushed_overwrite_mb_per_s: Vec<f64>,
     /// The number of files that were appended to concurrently.
     pub(crate) append_files: Option<usize>,
     /// O_DIRECT, 1 MiB, queue depth 16, already-written blocks: before and after the run.
@@ -41,10 +43,19 @@ pub(crate) struct RawReport {
     pub(crate) loopback_mb_per_s: Option<f64>,
 }
 
+fn mean(rates: &[f64]) -> Option<f64> {
+    (!rates.is_empty()).then(|| rates.iter().sum::<f64>() / rates.len() as f64)
+}
+
 impl RawReport {
-    /// Returns the better append rate, in MB/s.
-    pub(crate) fn best_append_mb_per_s(&self) -> Option<f64> {
-        self.append_mb_per_s.iter().copied().reduce(f64::max)
+    /// Returns the mean rate of flushed appends, in MB/s.
+    pub(crate) fn append_limit(&self) -> Option<f64> {
+        mean(&self.append_mb_per_s)
+    }
+
+    /// Returns the mean rate of flushed overwrites, in MB/s.
+    pub(crate) fn overwrite_limit(&self) -> Option<f64> {
+        mean(&self.flushed_overwrite_mb_per_s)
     }
 
     /// Returns the better overwrite rate, in MB/s.

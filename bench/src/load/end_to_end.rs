@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use ringlog::client::{Client, ClientRole, Consumer, ConsumerRecord};
+use ringlog::client::{Client, ClientRole, CommittedOffset, Consumer, ConsumerRecord};
 use ringlog::io::Reactor;
-use ringlog::types::Monotonic;
+use ringlog::types::{Monotonic, TopicPartition};
 
 use crate::commands::consume;
 use crate::commands::group_consume::{self, Membership, POLL_TIMEOUT, lock};
@@ -24,6 +24,8 @@ use crate::output::report::{ConsumeReport, ProduceReport, RateReport};
 use crate::records::checker::{Checker, CheckerPart, Faults, Written};
 use crate::records::payload;
 
+const POLL_TIMEOUT_MAX: Duration = Duration::from_millis(100);
+
 /// The fields that `bench e2e` adds to the report of `bench produce`.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct EndToEndReport {
@@ -31,6 +33,7 @@ pub(crate) struct EndToEndReport {
     pub(crate) consumers: usize,
     /// Every group reads all records of its topic, and `consumed` counts each reading.
     pub(crate) groups: usize,
+    pub(crate) commits_each_poll: bool,
     /// From the end of the warm-up to the last record that was consumed.
     pub(crate) consumed: RateReport,
     /// From when a record was due until a poll returned it.
@@ -44,9 +47,14 @@ pub(crate) struct EndToEndReport {
 
 impl EndToEndReport {
     pub(crate) fn consumers_text(&self) -> String {
+        let commits = if self.commits_each_poll {
+            ", committing after each poll"
+        } else {
+            ""
+        };
         match self.groups {
-            1 => format!("{} in one group", self.consumers),
-            count => format!("{} in each of {count} groups", self.consumers),
+            1 => format!("{} in one group{commits}", self.consumers),
+            count => format!("{} in each of {count} groups{commits}", self.consumers),
         }
     }
 
@@ -67,6 +75,7 @@ pub(crate) struct Group {
     id: String,
     topic: String,
     run: u32,
+    commits_each_poll: bool,
     member_count: usize,
     /// By partition, because partitions can move between members.
     checkers: Vec<Mutex<Checker>>,
@@ -147,6 +156,7 @@ impl Group {
             id: format!("{}-{index}", plan.group_prefix),
             topic: plan.topic_of(index).to_owned(),
             run: plan.run,
+            commits_each_poll: plan.commits_each_poll,
             member_count: plan.member_count,
             checkers: (0..plan.partition_count)
                 .map(|_| Mutex::default())
@@ -236,6 +246,7 @@ impl Group {
         Consumed {
             group: self.id.clone(),
             group_count: 1,
+            commits_each_poll: self.commits_each_poll,
             member_count: self.member_count,
             record_count: self.consumed_count(),
             lag: ending.map_or(0, |it| it.lag),
@@ -260,7 +271,7 @@ pub(crate) async fn run_member(reactor: &Reactor, plan: &ProducePlan, group: &Gr
             topic: &group.topic,
             partition_count: group.checkers.len(),
             member_count: group.member_count,
-            poll_timeout: plan.idle_interval().unwrap_or(POLL_TIMEOUT),
+            poll_timeout: poll_timeout(plan),
         };
         group_consume::join(&client, &plan.state, consumer, membership).await?;
         read(&client, consumer, plan, group).await
@@ -281,6 +292,24 @@ pub(crate) async fn run_member(reactor: &Reactor, plan: &ProducePlan, group: &Gr
     result
 }
 
+/// Grows with the number of consumers, so that their empty polls stay cheap. A poll still returns
+/// as soon as it has records.
+fn poll_timeout(plan: &ProducePlan) -> Duration {
+    let count = plan.group_count * plan.member_count;
+    Duration::from_millis(count as u64).clamp(POLL_TIMEOUT, POLL_TIMEOUT_MAX)
+}
+
+/// Commits without waiting. The client logs a failure.
+fn commit(consumer: &Consumer, records: &[ConsumerRecord]) -> Result<()> {
+    let runs = records.chunk_by(|a, b| a.partition == b.partition);
+    let offsets = runs.filter_map(<[_]>::last).map(|last| {
+        let partition = TopicPartition::new(last.topic.clone(), last.partition);
+        (partition, CommittedOffset::new(last.offset + 1))
+    });
+    consumer.commit_offsets_async(offsets.collect())?;
+    Ok(())
+}
+
 async fn read(
     client: &Client,
     consumer: &Consumer,
@@ -291,7 +320,7 @@ async fn read(
     let measured_from = Monotonic(0) + plan.warmup;
     let mut tally = Tally::new();
     let mut progress = (0, reactor.now());
-    let poll_timeout = plan.idle_interval().unwrap_or(POLL_TIMEOUT);
+    let poll_timeout = poll_timeout(plan);
     let mut is_paused = false;
     while !group.is_aborted.load(Ordering::Acquire) {
         if plan.state.is_paused() && group.ending.get().is_none() {
@@ -310,6 +339,9 @@ async fn read(
             measured_from,
         );
         group.check(&records)?;
+        if plan.commits_each_poll {
+            commit(consumer, &records)?;
+        }
         let (ending, count) = (group.ending.get(), group.consumed_count());
         if ending.is_none() || count != progress.0 {
             progress = (count, now);
@@ -345,6 +377,7 @@ pub(crate) struct Consumed {
     /// The first one.
     group: String,
     group_count: usize,
+    commits_each_poll: bool,
     member_count: usize,
     /// Including the warm-up.
     record_count: u64,
@@ -380,6 +413,7 @@ impl Consumed {
         report.end_to_end = Some(EndToEndReport {
             consumers: self.member_count,
             groups: self.group_count,
+            commits_each_poll: self.commits_each_poll,
             consumed: rate(end_to_end_us.count, elapsed_s),
             end_to_end_us,
             lag_records: self.lag,

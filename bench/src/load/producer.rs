@@ -12,29 +12,24 @@ use ringlog::client::{
     BatchReport, ClientProperties, ClientRole, ProducerOptions, ProducerRecord, TopicProducer,
     partition_for_key,
 };
-use ringlog::io::Reactor;
+use ringlog::io::{Notify, Reactor};
 use ringlog::types::{Monotonic, Timestamp};
 
-use crate::load::client_threads::Results;
+use crate::load::LoadState;
 use crate::load::clients::{self, failed};
+use crate::load::schedule::Schedule;
 use crate::load::transactions::{Commits, Committer, TransactionSize};
-use crate::load::{LoadState, POLL_INTERVAL};
 use crate::measurement::latency_log::LatencyLog;
-use crate::options::THREAD_COUNT_MAX;
 use crate::records::payload::{PayloadWriter, next_random};
 use crate::records::payload_pool::PayloadPool;
 
 const DEFAULT_BATCH_SIZE: usize = 128 << 10;
 /// Records between two looks at the clock and at the shared state.
 const LOOK_AFTER: u64 = 32;
-/// With a fixed rate, records are due in bursts at these intervals: waiting for each record on its
-/// own would cost more than sending it.
-const BURST_INTERVAL: Duration = Duration::from_micros(250);
-const SHARED_IDLE_INTERVAL: Duration = Duration::from_millis(100);
-/// The most bursts that a producer without a due record sleeps through.
-const SKIPPED_BURSTS_MAX: u64 = 200;
+/// How often a producer without a due record checks whether the load has ended.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Bytes of a record in a batch besides key and value, about.
-const RECORD_OVERHEAD: usize = 8;
+pub(crate) const RECORD_OVERHEAD: usize = 8;
 
 /// The load of a run. An agent receives it, and fills in the skipped fields.
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
@@ -61,6 +56,11 @@ pub(crate) struct ProducePlan {
     pub(crate) keys: Option<u32>,
     pub(crate) has_random_keys: bool,
     pub(crate) is_spread: bool,
+    /// Whether keys leave the choice of the partition alone.
+    #[serde(default)]
+    pub(crate) ignores_keys: bool,
+    #[serde(default)]
+    pub(crate) commits_each_poll: bool,
     pub(crate) transaction_size: Option<TransactionSize>,
     #[serde(skip)]
     pub(crate) pool: Option<Arc<PayloadPool>>,
@@ -76,15 +76,6 @@ impl ProducePlan {
     /// Returns whether each value carries the time at which it was due.
     pub(crate) fn is_stamped(&self) -> bool {
         self.group_count > 0
-    }
-
-    /// Returns how often an idle client wakes up, if the usual intervals of so many clients would
-    /// saturate the threads that they share.
-    pub(crate) fn idle_interval(&self) -> Option<Duration> {
-        let count = self
-            .producer_count
-            .max(self.group_count * self.member_count);
-        (count > THREAD_COUNT_MAX).then_some(SHARED_IDLE_INTERVAL)
     }
 
     pub(crate) fn client_count(&self) -> usize {
@@ -133,13 +124,20 @@ pub(crate) struct Produced {
     pub(crate) commits: Option<Commits>,
 }
 
+/// What the producers of one thread share.
+pub(crate) struct ProducerThread {
+    /// Histograms are too large for each of thousands of producers to have its own.
+    pub(crate) produced: RefCell<Produced>,
+    /// Notified when the load starts.
+    pub(crate) started: Notify,
+}
+
 /// What the acknowledgements are noted in.
 struct Tally {
     measured_from: Monotonic,
-    last: Monotonic,
     /// Acknowledged records, by partition.
     counts: Vec<u64>,
-    produced: Produced,
+    thread: Rc<ProducerThread>,
     /// With a fixed rate: when the records of each partition were due, and how many.
     due: Option<Vec<VecDeque<(Monotonic, u64)>>>,
     value_size: u64,
@@ -161,21 +159,22 @@ impl Tally {
         self.state.add(count, count * self.value_size);
         let is_measured = report.settled >= self.measured_from;
         let at = report.settled - self.measured_from;
+        let mut produced = self.thread.produced.borrow_mut();
         if is_measured {
-            self.last = report.settled;
-            self.produced.batches += 1;
-            self.produced.records += count;
-            self.produced.bytes += count * self.value_size;
-            self.produced.batch_bytes += report.size as u64;
+            produced.elapsed = produced.elapsed.max(at);
+            produced.batches += 1;
+            produced.records += count;
+            produced.bytes += count * self.value_size;
+            produced.batch_bytes += report.size as u64;
             let sent = report.sent.unwrap_or(report.created);
-            self.produced
+            produced
                 .acknowledgement
                 .record_at(at, report.settled - sent, 1);
         }
         match &mut self.due {
             Some(due) => {
                 let due = &mut due[partition];
-                let log = &mut self.produced.record;
+                let log = &mut produced.record;
                 each_due(due, count, |since, count| {
                     if is_measured {
                         log.record_at(at, report.settled - since, count);
@@ -184,9 +183,7 @@ impl Tally {
             }
             None if is_measured => {
                 let since = report.created;
-                self.produced
-                    .record
-                    .record_at(at, report.settled - since, count);
+                produced.record.record_at(at, report.settled - since, count);
             }
             None => {}
         }
@@ -221,16 +218,18 @@ pub(crate) fn options(properties: &ClientProperties) -> Result<ProducerOptions> 
     Ok(builder.options().clone())
 }
 
-/// Runs one producer until the load is over and all its records are acknowledged.
+/// Runs one producer until the load is over and all its records are acknowledged. Returns their
+/// number in each partition.
 pub(crate) async fn produce(
     reactor: &Reactor,
     plan: &ProducePlan,
     index: usize,
-) -> Result<Results> {
+    thread: &Rc<ProducerThread>,
+) -> Result<Vec<u64>> {
     let client = clients::connect(reactor, &plan.properties, ClientRole::Producer).await?;
     let name = plan.topic_of(index);
     let partition_count = client.created_topic(name).await?.partitions.len();
-    let tally = Rc::new(RefCell::new(new_tally(plan, partition_count)));
+    let tally = Rc::new(RefCell::new(new_tally(plan, partition_count, thread)));
     let noting = Rc::clone(&tally);
     let options = ProducerOptions {
         on_batch: Some(Rc::new(move |report| noting.borrow_mut().batch(report))),
@@ -248,8 +247,11 @@ pub(crate) async fn produce(
         initialized.context("cannot initialize transactions")?;
     }
     let topic = producer.topic(name).await.map_err(failed)?;
-    let interval = plan.idle_interval().unwrap_or(POLL_INTERVAL);
-    plan.state.poll_for_start(reactor, interval).await;
+    let start = thread.started.notified();
+    plan.state.set_ready();
+    if !plan.state.is_started() {
+        start.await;
+    }
     let started = plan.state.started(reactor);
     tally.borrow_mut().measured_from = started + plan.warmup;
     let mut generator = Generator::new(reactor, plan, index, topic, partition_count);
@@ -267,17 +269,10 @@ pub(crate) async fn produce(
     if let Some(fault) = tally.fault.take() {
         return Err(anyhow!("a batch was not delivered: {fault}"));
     }
-    let elapsed = tally.last - tally.measured_from;
-    let produced = std::mem::replace(&mut tally.produced, Produced::new());
-    Ok(Results {
-        counts: [(index, std::mem::take(&mut tally.counts))].into(),
-        produced: Produced {
-            elapsed,
-            is_full,
-            commits,
-            ..produced
-        },
-    })
+    let mut produced = thread.produced.borrow_mut();
+    produced.is_full |= is_full;
+    produced.add_commits(commits);
+    Ok(std::mem::take(&mut tally.counts))
 }
 
 impl Produced {
@@ -304,17 +299,20 @@ impl Produced {
         self.record.merge(&other.record);
         self.elapsed = self.elapsed.max(other.elapsed);
         self.is_full |= other.is_full;
-        let commits = self.commits.take().into_iter().chain(other.commits);
+        self.add_commits(other.commits);
+    }
+
+    fn add_commits(&mut self, added: Option<Commits>) {
+        let commits = self.commits.take().into_iter().chain(added);
         self.commits = commits.reduce(Commits::merge);
     }
 }
 
-fn new_tally(plan: &ProducePlan, partition_count: usize) -> Tally {
+fn new_tally(plan: &ProducePlan, partition_count: usize, thread: &Rc<ProducerThread>) -> Tally {
     Tally {
         measured_from: Monotonic::default(),
-        last: Monotonic::default(),
         counts: vec![0; partition_count],
-        produced: Produced::new(),
+        thread: Rc::clone(thread),
         due: plan.rate.map(|_| vec![VecDeque::new(); partition_count]),
         value_size: plan.record_size as u64,
         fault: None,
@@ -366,31 +364,30 @@ impl Generator<'_> {
         let record_size = (plan.record_size + RECORD_OVERHEAD) as u64;
         let records_max = plan.records_max(self.index);
         let count_max = records_max.min(plan.bytes_max / record_size);
-        let share = plan
-            .rate
-            .map(|rate| rate as f64 / plan.producer_count as f64);
+        let schedule = plan.rate.map(|rate| Schedule {
+            rate,
+            producer: self.index,
+            producer_count: plan.producer_count,
+        });
         let mut count = 0;
         while count < count_max {
             // A thread that is first scheduled after the end of a short run still sends records.
-            if plan.state.must_stop() && (count > 0 || share.is_some()) {
+            if plan.state.must_stop() && (count > 0 || schedule.is_some()) {
                 return Ok(false);
             }
-            let (until, due) = match share {
+            let (until, due) = match schedule.map(|it| it.burst_after(count)) {
                 None => (count + LOOK_AFTER, None),
-                Some(rate) => {
-                    let (until, due) = self.next_burst(started, rate, count).await;
-                    (until, Some(due))
+                Some(burst) if self.reactor.now() < started + burst.at => {
+                    self.idle(started + burst.at).await?;
+                    continue;
                 }
+                Some(burst) => (burst.due_count, Some(started + burst.at)),
             };
             self.timestamp = self.reactor.wall_clock();
             self.payload.set_stamp(|| {
                 let due = due.unwrap_or_else(|| self.reactor.now());
                 plan.state.common_time(self.reactor, due).0
             });
-            // At a low rate, a transaction can become due between records.
-            if let Some(committer) = self.committer.as_mut().filter(|it| it.is_due()) {
-                committer.commit().await?;
-            }
             while count < until.min(count_max) {
                 self.send(tally, due).await?;
                 if let Some(committer) = self.committer.as_mut().filter(|it| it.is_due()) {
@@ -405,30 +402,15 @@ impl Generator<'_> {
         Ok(true)
     }
 
-    /// Waits for the next burst, unless it is past. Returns the number of records that are due by
-    /// then, and its time.
-    async fn next_burst(
-        &mut self,
-        started: Monotonic,
-        rate: f64,
-        sent_count: u64,
-    ) -> (u64, Monotonic) {
-        let (plan, mut head_start) = (self.plan, 0.0);
-        // Many slow producers must neither send all at once nor wake up for empty bursts.
-        if plan.idle_interval().is_some() && self.committer.is_none() {
-            head_start = self.index as f64 / plan.producer_count as f64;
-            let next_s = ((sent_count + 1) as f64 - head_start) / rate;
-            let empty_count = ((next_s / BURST_INTERVAL.as_secs_f64()).ceil() - 1.0) as u64;
-            let burst = &mut self.partitions.burst;
-            *burst = empty_count.clamp(*burst, *burst + SKIPPED_BURSTS_MAX);
+    /// Sleeps at most until `due`. Commits a transaction whose time ends meanwhile.
+    async fn idle(&mut self, due: Monotonic) -> Result<()> {
+        let commit_at = self.committer.as_ref().and_then(Committer::deadline);
+        let left = commit_at.map_or(due, |it| it.min(due)) - self.reactor.now();
+        self.reactor.sleep(left.min(STOP_CHECK_INTERVAL)).await;
+        if let Some(committer) = self.committer.as_mut().filter(|it| it.is_due()) {
+            committer.commit().await?;
         }
-        let due = self.partitions.next_burst(started);
-        let now = self.reactor.now();
-        if now < due {
-            self.reactor.sleep(due - now).await;
-        }
-        let due_count = (due - started).as_secs_f64() * rate + head_start;
-        (due_count as u64, due)
+        Ok(())
     }
 
     async fn send(&mut self, tally: &RefCell<Tally>, due: Option<Monotonic>) -> Result<()> {
@@ -470,7 +452,7 @@ struct Partitions {
     next_key: u32,
     /// The generator's state, if keys are drawn at random.
     random: Option<u64>,
-    burst: u64,
+    ignores_keys: bool,
 }
 
 impl Partitions {
@@ -482,30 +464,33 @@ impl Partitions {
         } else {
             of_batch.max(1) as u64
         };
+        // The producers begin at different partitions and keys.
+        let first_of = |count: usize| producer as usize * count / plan.producers_per_topic();
         Partitions {
             count,
-            // Not all producers begin with the same one.
-            current: (producer as usize * count / plan.producers_per_topic()) % count,
+            current: first_of(count),
             records_per_turn,
             left_of_turn: records_per_turn,
             keys: plan.keys.filter(|&keys| keys > 0),
-            next_key: 0,
+            next_key: first_of(plan.keys.unwrap_or(0) as usize) as u32,
             random: plan
                 .has_random_keys
                 .then_some(u64::from(producer) << 32 | 1),
-            burst: 0,
+            ignores_keys: plan.ignores_keys,
         }
     }
 
     fn next(&mut self) -> (usize, Option<[u8; KEY_SIZE]>) {
-        if let Some(keys) = self.keys {
+        let key = self.keys.map(|keys| {
             let key = format!("{:08x}", self.next_key);
             let random = self
                 .random
                 .as_mut()
                 .map(|it| (next_random(it) >> 32) as u32);
             self.next_key = random.unwrap_or(self.next_key + 1) % keys;
-            let key: [u8; KEY_SIZE] = key.as_bytes().try_into().expect("eight digits");
+            <[u8; KEY_SIZE]>::try_from(key.as_bytes()).expect("eight digits")
+        });
+        if let Some(key) = key.filter(|_| !self.ignores_keys) {
             return (partition_for_key(&key, self.count) as usize, Some(key));
         }
         if self.left_of_turn == 0 {
@@ -513,12 +498,7 @@ impl Partitions {
             self.left_of_turn = self.records_per_turn;
         }
         self.left_of_turn -= 1;
-        (self.current, None)
-    }
-
-    fn next_burst(&mut self, started: Monotonic) -> Monotonic {
-        self.burst += 1;
-        started + BURST_INTERVAL * u32::try_from(self.burst).unwrap_or(u32::MAX)
+        (self.current, key)
     }
 }
 

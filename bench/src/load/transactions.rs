@@ -112,6 +112,14 @@ impl Committer {
         Ok(())
     }
 
+    /// Returns when the open transaction is due, if time decides that.
+    pub(crate) fn deadline(&self) -> Option<Monotonic> {
+        match self.size {
+            TransactionSize::Time(time) => Some(self.began? + time),
+            TransactionSize::Records(_) => None,
+        }
+    }
+
     pub(crate) fn is_due(&self) -> bool {
         self.began.is_some_and(|began| match self.size {
             TransactionSize::Time(time) => self.reactor.now() - began >= time,

@@ -2,18 +2,20 @@
 
 use crate::load::Watched;
 use crate::load::clients::THREAD_NAME;
+use crate::measurement::validity;
 use crate::output::report::ProduceReport;
 
 /// A thread or a set of cores counts as saturated from this share of its time.
-const SATURATED_SHARE: f64 = 0.85;
+pub(super) const SATURATED_SHARE: f64 = 0.85;
 /// CPU times have a resolution of 10 ms.
-const ELAPSED_S_MIN: f64 = 0.5;
+pub(super) const ELAPSED_S_MIN: f64 = 0.5;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
 enum Side {
     Rate,
     Client,
+    Consumers,
     Disk,
     SharedCores,
     Broker,
@@ -62,11 +64,35 @@ impl Bottleneck {
     }
 }
 
+/// A run that clearly beats appends has written to used blocks, so their rate is its limit.
+fn disk_share(report: &ProduceReport) -> Option<f64> {
+    let of_appends = report.share_of_appends?;
+    let has_beaten_appends = of_appends * SATURATED_SHARE > 1.0;
+    Some(
+        report
+            .share_of_overwrites
+            .filter(|_| has_beaten_appends)
+            .unwrap_or(of_appends),
+    )
+}
+
 fn find(report: &ProduceReport) -> (Side, String) {
     if report.rate.elapsed_s < ELAPSED_S_MIN {
         return (Side::Unknown, "unknown; the run was too short".to_owned());
     }
+    if validity::starved_broker(report).is_some() {
+        return (
+            Side::Client,
+            "the clients, which starved the broker".to_owned(),
+        );
+    }
     if report.settings.rate.is_some() && report.shortfall_warning().is_none() {
+        if validity::slow_consumers(report).is_some() {
+            return (
+                Side::Consumers,
+                "the consumers, which fell behind".to_owned(),
+            );
+        }
         return (Side::Rate, "the offered rate".to_owned());
     }
     for agent in &report.agents {
@@ -99,7 +125,7 @@ fn find(report: &ProduceReport) -> (Side, String) {
         ),
         (
             Side::Disk,
-            report.share_of_appends,
+            disk_share(report),
             "the disk, at {} of its limit",
         ),
         (
@@ -146,6 +172,9 @@ mod tests {
         assert_eq!(side(|it| it.share_of_appends = Some(0.9)), Side::Disk);
         assert_eq!(side(|it| it.sizing.cpu_count = 4), Side::SharedCores);
         assert_eq!(side(|it| it.sizing.client_cpus = vec![6, 7]), Side::Client);
+        let recycling =
+            side(|it| (it.share_of_appends, it.share_of_overwrites) = (Some(1.3), Some(0.6)));
+        assert_eq!(recycling, Side::Responses);
         let producer = side(|it| it.busiest_threads.producer_share = 0.99);
         let shard = side(|it| it.busiest_threads.shard_share = Some(0.99));
         assert_eq!([producer, shard], [Side::Client, Side::Broker]);

@@ -4,6 +4,7 @@
 //! no more than where most of the time goes.
 
 use crate::measurement::profiler::BrokerProfile;
+use crate::measurement::validity;
 use crate::output::html::units::duration;
 use crate::output::report::ProduceReport;
 
@@ -20,6 +21,8 @@ pub(crate) enum ClientTail {
     Batched(Batched),
     /// `acks=0`
     Unacknowledged,
+    /// The clients kept the broker from running.
+    Starving,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -36,6 +39,9 @@ impl ClientTail {
     pub(crate) fn of(report: &ProduceReport) -> ClientTail {
         if report.settings.acks == "0" {
             return ClientTail::Unacknowledged;
+        }
+        if validity::starved_broker(report).is_some() {
+            return ClientTail::Starving;
         }
         ClientTail::Batched(Batched {
             record_us: report.record_us.p999,
@@ -98,6 +104,9 @@ fn explain(client: ClientTail, broker: Option<BrokerTail>) -> Explanation {
     let (total_us, batched) = match client {
         ClientTail::OneAtATime { acknowledged_us } => (acknowledged_us, None),
         ClientTail::Batched(batched) => (batched.record_us, Some(batched)),
+        ClientTail::Starving => {
+            return unexplained("The broker's times include waiting for the clients' cores.");
+        }
         ClientTail::Unacknowledged => {
             let text = "With acks=0 the producers do not wait for a response, so the broker's \
                         request times are not part of their latency.";

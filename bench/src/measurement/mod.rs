@@ -10,3 +10,4 @@ pub(crate) mod latency_log;
 pub(crate) mod profiler;
 pub(crate) mod stages;
 pub(crate) mod timeline;
+pub(crate) mod validity;

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use clap::Args;
 use ringlog::cli::convert_durations;
-use ringlog::client::ClientProperties;
+use ringlog::client::{ClientProperties, ConsumerOptions};
 
 use super::AckClass;
 use super::workload::DriverFile;
@@ -61,6 +61,13 @@ impl TopicArgs {
         has("flush.before.ack", "false")
             .then_some(AckClass::K)
             .or(self.class)
+    }
+
+    /// Returns whether consumers commit by themselves. Those of the OpenMessaging Benchmark do,
+    /// which is why its driver files turn automatic commits off.
+    pub(crate) fn commits_each_poll(&self, properties: &ClientProperties) -> bool {
+        let options = properties.consumer_options(ConsumerOptions::default());
+        self.driver.is_some() && options.is_ok_and(|it| !it.enable_auto_commit)
     }
 
     /// Validates the options, and returns the client properties of the driver file.

@@ -1,6 +1,7 @@
 //! The reports of single runs, as text and as JSON. `pages` has their HTML form.
 
 mod pages;
+mod produce;
 pub(crate) mod sections;
 
 use std::collections::BTreeMap;
@@ -10,7 +11,6 @@ use anyhow::Result;
 use ringlog::cli::escape_control;
 
 use crate::agents::AgentReport;
-use crate::limits::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
 use crate::limits::raw::RawReport;
 use crate::load::backlog::Backlog;
 use crate::load::end_to_end::EndToEndReport;
@@ -24,9 +24,8 @@ use crate::measurement::host::{CpuTimes, HostFacts};
 use crate::measurement::latencies::Latencies;
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::profiler::BrokerProfile;
-use crate::measurement::stages::{self, StageReport};
+use crate::measurement::stages::StageReport;
 use crate::measurement::timeline::TimelinePoint;
-use crate::options::AckClass;
 use crate::options::workload::WorkloadFile;
 use crate::output::baseline::Change;
 use crate::output::console;
@@ -95,6 +94,7 @@ impl RateReport {
 /// `bench produce` and `bench e2e`.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct ProduceReport {
+    pub(crate) invalid: Vec<String>,
     pub(crate) broker: String,
     /// `mode` in its original form: P, K, or the broker's default.
     pub(crate) class: String,
@@ -113,6 +113,9 @@ pub(crate) struct ProduceReport {
     pub(crate) replication_factor: Option<u16>,
     #[serde(skip)]
     pub(crate) is_external: bool,
+    /// Whether the clients may run on the cores of the broker.
+    #[serde(skip)]
+    pub(crate) shares_cores: bool,
     pub(crate) rate: RateReport,
     /// From sending a batch to its acknowledgement, by batch, us.
     pub(crate) batch_us: LatencySummary,
@@ -140,6 +143,8 @@ pub(crate) struct ProduceReport {
     pub(crate) raw: RawReport,
     /// The rate divided by the disk's rate for appends in the same mode.
     pub(crate) share_of_appends: Option<f64>,
+    /// The rate divided by the disk's rate for overwrites in the same mode.
+    pub(crate) share_of_overwrites: Option<f64>,
     /// The rate divided by the disk's rate for unflushed overwrites.
     pub(crate) share_of_disk: Option<f64>,
     /// The rate divided by the lower of the overwrite rate and the loopback rate.
@@ -183,6 +188,8 @@ pub(crate) struct ProduceSettings {
     pub(crate) rate: Option<u64>,
     pub(crate) keys: Option<u32>,
     pub(crate) spread: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ignores_keys: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) transaction_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -199,6 +206,7 @@ pub(crate) struct ProduceSettings {
 /// `bench consume`, and `bench produce --verify`.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct ConsumeReport {
+    pub(crate) invalid: Vec<String>,
     pub(crate) broker: String,
     pub(crate) topic: String,
     /// Read from a broker that was restarted before.
@@ -229,6 +237,7 @@ pub(crate) struct ConsumeReport {
 /// `bench latency`. All in us.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct LatencyReport {
+    pub(crate) invalid: Vec<String>,
     pub(crate) broker: String,
     pub(crate) class: String,
     pub(crate) mode: Option<&'static str>,
@@ -315,183 +324,17 @@ pub(crate) fn mode_text(mode: Option<&'static str>) -> &'static str {
     mode.unwrap_or("the broker's default durability")
 }
 
-pub(crate) fn warning_lines(f: &mut Formatter<'_>, warnings: &[String]) -> fmt::Result {
-    warnings
+/// Prints why a run is invalid, and then its other warnings.
+pub(crate) fn warning_lines(
+    f: &mut Formatter<'_>,
+    invalid: &[String],
+    warnings: &[String],
+) -> fmt::Result {
+    invalid
         .iter()
-        .try_for_each(|text| line(f, "WARNING", text))
-}
-
-impl Display for ProduceReport {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        warning_lines(f, &self.warnings)?;
-        self.load_lines(f)?;
-        writeln!(f)?;
-        self.rate_lines(f)?;
-        latency_head(f)?;
-        latency_line(f, "batch", &self.batch_us)?;
-        latency_line(f, "record", &self.record_us)?;
-        if let Some(read) = &self.end_to_end {
-            latency_line(f, "end to end", &read.end_to_end_us)?;
-        }
-        if let Some(transactions) = &self.transactions {
-            latency_line(f, "commit", &transactions.commit_us)?;
-            latency_line(f, "transaction", &transactions.transaction_us)?;
-        }
-        let (count, average) = (thousands(self.batch_us.count), self.records_per_batch);
-        line(
-            f,
-            "batches",
-            format_args!("{count}, with {average:.1} records on average"),
-        )?;
-        if let Some(text) = self.compression_text() {
-            line(f, "compression", text)?;
-        }
-        line(f, "CPU", self.cpu)?;
-        for agent in &self.agents {
-            wrapped_lines(f, "agent", &agent.to_string())?;
-        }
-        writeln!(f)?;
-        stages::lines(f, &self.broker_stages)?;
-        explanation_lines(f, &self.explanation, &self.broker_profiles)?;
-        self.baseline_lines(f)?;
-        host_lines(f, &self.host)?;
-        change_lines(f, &self.baseline)?;
-        match &self.verified {
-            Some(verified) if self.end_to_end.is_some() => verified.verdict_line(f)?,
-            Some(verified) => write!(f, "\nverification\n{verified}")?,
-            None => {}
-        }
-        if let Some(kept) = &self.kept {
-            line(f, "kept", kept)?;
-        }
-        Ok(())
-    }
-}
-
-impl ProduceReport {
-    fn load_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let settings = &self.settings;
-        if let Some(workload) = &self.workload {
-            wrapped_lines(f, "workload", &workload.to_string())?;
-        }
-        line(f, "broker", &self.broker)?;
-        let (partitions, size) = (settings.partitions_text(), settings.record_size);
-        let mode = mode_text(self.mode);
-        line(
-            f,
-            "topic",
-            format_args!("{partitions}, {mode}, {size}-byte records"),
-        )?;
-        topic_lines(f, self.replication_factor, &settings.topic_config)?;
-        if let Some(payload) = &settings.payload {
-            wrapped_lines(f, "values", payload)?;
-        }
-        line(f, "producers", settings)?;
-        if let Some(read) = &self.end_to_end {
-            line(f, "consumers", read.consumers_text())?;
-        }
-        line(f, "limits", &self.sizing)
-    }
-
-    fn compression_text(&self) -> Option<String> {
-        let (ratio, codec) = (self.compression_ratio?, self.settings.compression);
-        let sent = self.rate.mb_per_s / ratio;
-        Some(format!(
-            "{ratio:.2} to 1 with {codec}; {sent:.1} MB/s of batches"
-        ))
-    }
-
-    /// Returns how often each record crosses loopback and is written to the disk.
-    fn copies(&self) -> f64 {
-        let local = self.replication_factor.filter(|_| !self.is_external);
-        local.map_or(1.0, f64::from)
-    }
-
-    /// Returns a warning if the producers did not achieve a fixed rate.
-    pub(crate) fn shortfall_warning(&self) -> Option<String> {
-        let share = self.rate.records_per_s / self.settings.rate? as f64;
-        (share < ACHIEVED_SHARE_MIN).then(|| {
-            format!(
-                "the producers reached only {:.0} % of --rate; the latencies omit the records that \
-             were due but not yet sent at the end",
-                (100.0 * share).floor()
-            )
-        })
-    }
-
-    /// Computes the shares from the rate and the baselines.
-    pub(crate) fn compare_with_baselines(&mut self) {
-        let written = self.rate.mb_per_s * self.copies();
-        let share_of = |limit: f64| written / limit.max(1e-9);
-        self.share_of_appends = self.raw.best_append_mb_per_s().map(share_of);
-        self.share_of_disk = self.raw.best_overwrite_mb_per_s().map(share_of);
-        self.share_of_limit = self.raw.limit_mb_per_s().map(share_of);
-    }
-
-    fn rate_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        self.rate.fmt_lines(f)?;
-        if let Some(read) = &self.end_to_end {
-            line(f, "consumed", &read.consumed)?;
-            line(f, "lag", read.lag_text())?;
-        }
-        if let Some(backlog) = self.backlog {
-            line(f, "backlog", backlog)?;
-        }
-        if let Some(transactions) = &self.transactions {
-            line(f, "transactions", transactions)?;
-        }
-        if let Some((limit, share)) = self.raw.best_append_mb_per_s().zip(self.share_of_appends) {
-            let (percent, mode) = (100.0 * share, mode_text(self.mode));
-            let per_copy = self.replication_factor.map_or(String::new(), |copies| {
-                format!(", {:.0} MB/s for {copies} copies", limit / self.copies())
-            });
-            let text = format!(
-                "{limit:.0} MB/s of {mode} appends{per_copy}; this run reached {percent:.0} %"
-            );
-            line(f, "disk limit", text)?;
-        }
-        line(f, "limited by", &self.limited_by.text)?;
-        if let Some(disk) = self.disk {
-            line(f, "disk bytes", disk)?;
-        }
-        if let Some(reason) = &self.ended_by {
-            line(f, "stopped by", reason)?;
-        }
-        Ok(())
-    }
-
-    fn baseline_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let rates = |rates: &[f64]| {
-            let rates: Vec<String> = rates.iter().map(|rate| format!("{rate:.0}")).collect();
-            format!("{} MB/s before and after the run", rates.join(" and "))
-        };
-        if let Some(files) = self.raw.append_files {
-            let flushes = match self.mode == Some(AckClass::P.name()) {
-                true => "after every append".to_owned(),
-                false => format!("every {} MiB", KILL_SAFE_FLUSH_INTERVAL >> 20),
-            };
-            let size = APPEND_SIZE >> 10;
-            line(f, "disk appends", rates(&self.raw.append_mb_per_s))?;
-            line(
-                f,
-                "",
-                format_args!("{size} KiB each to {files} new files, flushed {flushes}"),
-            )?;
-        }
-        if !self.raw.disk_mb_per_s.is_empty() {
-            line(f, "overwrites", rates(&self.raw.disk_mb_per_s))?;
-            line(f, "", "1 MiB each, 16 in flight, not flushed")?;
-        }
-        if let Some(LatencySummary { p50, p99, .. }) = &self.raw.append_128k_us {
-            line(
-                f,
-                "write + flush",
-                format_args!("128 KiB: p50 {p50:.0} us, p99 {p99:.0} us"),
-            )?;
-        }
-        let sent = self.rate.mb_per_s * self.copies();
-        loopback_line(f, self.raw.loopback_mb_per_s, sent)
-    }
+        .try_for_each(|text| line(f, "INVALID", text))?;
+    let mut others = warnings.iter().filter(|it| !invalid.contains(it));
+    others.try_for_each(|text| line(f, "WARNING", text))
 }
 
 pub(crate) fn topic_lines(
@@ -546,6 +389,9 @@ impl Display for ProduceSettings {
         }
         if let Some(keys) = self.keys {
             write!(f, ", {keys} keys")?;
+        }
+        if self.ignores_keys {
+            f.write_str(" that do not select the partition")?;
         }
         if self.spread {
             f.write_str(", round-robin per record")?;
@@ -617,7 +463,7 @@ impl Display for CpuReport {
 
 impl Display for ConsumeReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        warning_lines(f, &self.warnings)?;
+        warning_lines(f, &self.invalid, &self.warnings)?;
         line(f, "broker", &self.broker)?;
         let state = if self.is_cold { ", cold" } else { "" };
         line(f, "topic", format_args!("{}{state}", self.topic))?;
@@ -685,7 +531,7 @@ impl Display for Faults {
 
 impl Display for LatencyReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        warning_lines(f, &self.warnings)?;
+        warning_lines(f, &self.invalid, &self.warnings)?;
         line(f, "broker", &self.broker)?;
         topic_lines(f, self.replication_factor, &self.topic_config)?;
         let (size, mode, acks) = (self.record_size, mode_text(self.mode), &self.acks);

@@ -7,9 +7,6 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::Deserializer;
 use hdrhistogram::serialization::interval_log::{IntervalLogIterator, LogEntry};
-use ringlog::config::BrokerConfig;
-use ringlog::io::StopSignal;
-use ringlog::server::Broker;
 
 use super::*;
 
@@ -221,14 +218,7 @@ fn a_local_cluster_explains_its_latency_on_every_leader() {
 #[test]
 fn an_external_broker_explains_its_latency_with_or_without_the_metrics_url() {
     let directory = directory();
-    let settings = [
-        &format!("log.dirs={}/data", directory.path().display()),
-        "listeners=PLAINTEXT://127.0.0.1:0",
-        "metrics.listener=127.0.0.1:0",
-        "shards=1",
-    ];
-    let config = BrokerConfig::load(None, &settings.map(str::to_owned)).unwrap();
-    let broker = Broker::start(config, StopSignal::new()).unwrap();
+    let broker = start_broker(&directory);
     let (address, metrics) = (
         broker.info().address,
         broker.info().metrics_address.unwrap(),

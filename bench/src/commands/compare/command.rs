@@ -52,6 +52,9 @@ fn measure(args: &CompareArgs) -> Result<Comparison> {
     ensure!(args.svg.is_none() || names.len() > 1, "{NO_RATIOS}");
     let interrupt = Interrupt::install()?;
     let (mut workloads, mut skips) = (Vec::new(), Vec::new());
+    if args.options.iter().any(|it| it.starts_with("idle=")) {
+        skips.push("--options has no effect on idle, which has no clients".to_owned());
+    }
     for workload in selected {
         let name = workload.name;
         match check_client(args, &workload, &interrupt) {

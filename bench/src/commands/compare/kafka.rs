@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::nodes::START_TIME_MAX;
 use super::process::{Process, find_program};
+use super::rounds::without_credentials;
 use crate::environment::workspace::cache_directory;
 use crate::load::interrupt::Interrupt;
 use crate::output::console::note;
@@ -22,9 +23,21 @@ pub(super) const TOOLS_VERSION: &str = "4.4.0";
 /// The log line of a node that is ready.
 pub(super) const STARTED: &str = "Kafka Server started";
 
-/// The defaults of `kafka-server-start.sh`.
-const JVM_OPTIONS: &str = "-Xms1G -Xmx1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
-    -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15";
+/// The variables of `kafka-server-start.sh` that apply, each with its default.
+const HEAP: (&str, &str) = ("KAFKA_HEAP_OPTS", "-Xms1G -Xmx1G");
+const PERFORMANCE: (&str, &str) = (
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "-server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 \
+     -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15",
+);
+/// These name ports and files, which the nodes of a comparison cannot share.
+const IGNORED_VARIABLES: [&str; 5] = [
+    "KAFKA_OPTS",
+    "KAFKA_GC_LOG_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_LOG4J_OPTS",
+    "JMX_PORT",
+];
 
 /// `COMPARE.md` gives the reason for each.
 pub(super) const SETTINGS: [&str; 5] = [
@@ -123,14 +136,26 @@ impl Kafka {
             self.java.display()
         );
         let version = &self.version;
-        Ok(format!("Apache Kafka {version}, Java {java}, 1 GiB heap"))
+        let mut options = vec![variable(HEAP.0).unwrap_or("1 GiB heap".to_owned())];
+        options.extend(variable(PERFORMANCE.0));
+        let words = options.iter().flat_map(|it| it.split_whitespace());
+        let options = without_credentials(&Vec::from_iter(words.map(str::to_owned))).join(" ");
+        Ok(format!("Apache Kafka {version}, Java {java}, {options}"))
     }
 
     /// Returns a command that runs a class of the broker in `directory`.
     pub(super) fn command(&self, directory: &Path, class: &str) -> Result<Command> {
         fs::write(directory.join("log4j2.properties"), LOGGING)?;
         let mut command = Command::new(&self.java);
-        command.current_dir(directory).args(JVM_OPTIONS.split(' '));
+        command.current_dir(directory);
+        for (name, default) in [HEAP, PERFORMANCE] {
+            command.args(
+                variable(name)
+                    .as_deref()
+                    .unwrap_or(default)
+                    .split_whitespace(),
+            );
+        }
         // A killed JVM would leave its performance counters in /tmp.
         command.arg("-XX:+PerfDisableSharedMem");
         // The CPU time of a compiler thread that ends could not be attributed.
@@ -139,6 +164,24 @@ impl Kafka {
         command.arg("-cp").arg(self.jars.join("*")).arg(class);
         Ok(command)
     }
+}
+
+fn variable(name: &str) -> Option<String> {
+    let value = std::env::var_os(name)?.to_string_lossy().into_owned();
+    (!value.trim().is_empty()).then_some(value)
+}
+
+/// Returns warnings about variables that do not reach Kafka, and about `settings` that it does not
+/// know. Its `log` lists every known key at startup.
+pub(super) fn ignored(settings: &[String], log: &str) -> Vec<String> {
+    let names = IGNORED_VARIABLES.iter().filter(|it| variable(it).is_some());
+    let mut warnings = Vec::from_iter(names.map(|it| format!("{it} has no effect")));
+    for (key, _) in settings.iter().filter_map(|it| it.split_once('=')) {
+        if !key.starts_with("listener.name.") && !log.contains(&format!("\t{key} = ")) {
+            warnings.push(format!("`{key}` is not one of its settings"));
+        }
+    }
+    warnings
 }
 
 fn find_java() -> Result<PathBuf> {

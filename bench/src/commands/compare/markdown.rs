@@ -40,13 +40,15 @@ pub(super) fn replace(document: &str, generated: &str) -> Result<String> {
 }
 
 pub(super) fn render(comparison: &Comparison) -> String {
-    let mut text = format!("\n{}\n\n", escape(&tables::legend(comparison, "bold ones")));
+    let invalid = |text: &String| format!("\n**Invalid:** {}\n", escape(text));
+    let mut text = String::from_iter(comparison.invalid.iter().map(invalid));
+    text += &format!("\n{}\n\n", escape(&tables::legend(comparison, "bold ones")));
     text += &table(&tables::figures(comparison));
     text += "\n";
     for (name, value) in tables::setup(comparison) {
         text += &format!("- **{}:** {}\n", escape(&name), escape(&value));
     }
-    for warning in &comparison.warnings {
+    for warning in comparison.other_warnings() {
         text += &format!("- **Warning:** {}\n", escape(warning));
     }
     format!("{text}\n{}\n", table(&tables::commands(comparison)))

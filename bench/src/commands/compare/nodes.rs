@@ -19,6 +19,7 @@ use super::setup::Setup;
 use crate::environment::ports::free_addresses;
 use crate::environment::relay::Relay;
 use crate::load::interrupt::Interrupt;
+use crate::options::ignored;
 
 pub(super) const START_TIME_MAX: Duration = Duration::from_secs(180);
 const SCRAPE_TIME_MAX: Duration = Duration::from_secs(30);
@@ -201,6 +202,14 @@ impl Nodes {
 
     pub(super) fn bootstrap_servers(&self) -> String {
         Vec::from_iter(self.nodes.iter().map(|it| it.address.as_str())).join(",")
+    }
+
+    /// Returns warnings about the `settings` that have no effect.
+    pub(super) fn ignored(&self, settings: &[String]) -> Vec<String> {
+        match self.processes().next().filter(|_| self.is_kafka()) {
+            Some(process) => kafka::ignored(settings, &process.stdout()),
+            None => ignored::of_broker_settings(settings),
+        }
     }
 
     /// Returns the name and version in Ringlog's banner.

@@ -97,8 +97,8 @@ pub(crate) struct CompareArgs {
     /// Number of idle partitions in `replicated-light-idle` [default: 3000]
     #[arg(long, value_name = "N", value_parser = idle_partition_count, help_heading = LOAD)]
     pub(super) idle_partitions: Option<usize>,
-    /// Repeat a run for up to TIME while it is shorter than 3 s or Kafka's JIT compiler is busy,
-    /// and then leave it out of the figures [default TIME: 300]
+    /// Repeat a run for up to TIME while it is shorter than 3 s, has steal time or meets a busy JIT
+    /// compiler, and leave invalid runs out of the figures [default TIME: 300]
     #[arg(long, value_name = "TIME", value_parser = seconds, help_heading = LOAD)]
     #[arg(num_args = 0..=1, default_missing_value = "300")]
     pub(super) strict: Option<f64>,
@@ -118,7 +118,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "TIME", default_value_t = 20.0, help_heading = LOAD)]
     #[arg(value_parser = seconds)]
     pub(super) warmup_seconds: f64,
-    /// Length of each measurement of the disk limit; 0 skips them
+    /// A fifth of the length of each measurement of the disk limit; 0 skips them
     #[arg(long, value_name = "TIME", default_value_t = 1.0, help_heading = LOAD)]
     #[arg(value_parser = seconds)]
     pub(super) raw_seconds: f64,

@@ -63,7 +63,7 @@ pub(super) fn html(comparison: &Comparison) -> Result<String> {
     let host = &comparison.host;
     let subtitle = format!("Measured on {} cores, {}", host.core_count, host.cpu_model);
     let mut page = Page::new(&title, &subtitle);
-    page.warnings(&comparison.warnings);
+    page.verdict(&comparison.invalid, &comparison.warnings);
     let rows = comparison.rows();
     for (group, figures) in GROUPS {
         let is_in_group = |row: &&Row| row.figure.is_some_and(|it| figures.contains(&it));

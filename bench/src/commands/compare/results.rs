@@ -16,6 +16,9 @@ pub(super) const BROKER_COUNT_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Comparison {
+    /// [`Comparison::to_json`] writes it first. `warnings` repeats it.
+    #[serde(default, skip_serializing)]
+    pub(super) invalid: Vec<String>,
     pub(super) format_version: u32,
     pub(super) bench_version: String,
     pub(super) started_at_unix_s: u32,
@@ -26,6 +29,8 @@ pub(super) struct Comparison {
     pub(super) baseline: String,
     /// The disk's rate for appends in each round, by durability mode.
     pub(super) disk_mb_per_s: BTreeMap<String, Vec<f64>>,
+    #[serde(default)]
+    pub(super) disk_overwrite_mb_per_s: BTreeMap<String, Vec<f64>>,
     pub(super) workloads: Vec<WorkloadResult>,
     pub(super) warnings: Vec<String>,
 }
@@ -125,15 +130,22 @@ impl Comparison {
     pub(super) fn to_json(&self) -> Result<String> {
         #[derive(Serialize)]
         struct Summarized<'a> {
+            invalid: &'a [String],
             summary: Vec<Row>,
             #[serde(flatten)]
             comparison: &'a Comparison,
         }
         let summarized = Summarized {
+            invalid: &self.invalid,
             summary: self.rows(),
             comparison: self,
         };
         Ok(serde_json::to_string_pretty(&summarized)? + "\n")
+    }
+
+    /// Returns the warnings that are not about invalid runs.
+    pub(super) fn other_warnings(&self) -> impl Iterator<Item = &String> {
+        self.warnings.iter().filter(|it| !self.invalid.contains(it))
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
@@ -150,10 +162,10 @@ impl Comparison {
         reports.map(Vec::len).max().unwrap_or(0)
     }
 
-    /// Returns the highest rate that the disk reached in a mode.
+    /// Returns the median rate of appends in a mode.
     pub(super) fn disk_limit(&self, mode: &str) -> Option<f64> {
         let rates = self.disk_mb_per_s.get(mode)?;
-        rates.iter().copied().reduce(f64::max)
+        Spread::of(rates.iter().copied()).map(|it| it.median)
     }
 
     pub(super) fn rows(&self) -> Vec<Row> {

@@ -37,8 +37,6 @@ const DISK_FILE_COUNT: usize = 16;
 const QUIET_CPU_SHARE: f64 = 0.2;
 const QUIET_WINDOW: Duration = Duration::from_millis(200);
 const QUIET_WINDOW_COUNT_MAX: usize = 25;
-/// A run gets a warning above this share of steal time.
-const STEAL_PERCENT_MAX: f64 = 5.0;
 
 /// Returns the order of the brokers in a round. Each round starts with the next broker.
 pub(super) fn order(broker_count: usize, round: usize) -> impl Iterator<Item = usize> {
@@ -74,7 +72,8 @@ pub(super) fn measure(
     }
     let facts = session.candidates.iter().map(|it| &it.facts);
     comparison.brokers = facts.map(published_facts).collect();
-    comparison.warnings = session.warnings;
+    comparison.warnings = [session.warnings, session.invalid.clone()].concat();
+    comparison.invalid = session.invalid;
     Ok(comparison)
 }
 
@@ -133,6 +132,7 @@ struct Session<'a> {
     run_bytes_max: u64,
     can_count_disk_bytes: bool,
     warnings: Vec<String>,
+    invalid: Vec<String>,
 }
 
 impl<'a> Session<'a> {
@@ -154,6 +154,7 @@ impl<'a> Session<'a> {
             started_count: 0,
             lengths: BTreeMap::new(),
             brokers: Vec::new(),
+            invalid: Vec::new(),
             warnings: workspace.durability_warning().into_iter().collect(),
             workspace,
             run_bytes_max,
@@ -235,6 +236,13 @@ impl<'a> Session<'a> {
         let directory = (self.workspace.path()).join(format!("broker-{}", self.started_count));
         let broker = candidate.start(&directory, setup, self.interrupt);
         let broker = broker.with_context(|| format!("cannot start {name}{}", setup.suffix()))?;
+        for text in broker
+            .nodes
+            .iter()
+            .flat_map(|it| it.ignored(&broker.facts.settings))
+        {
+            warnings::add(&mut self.warnings, format!("{name}: {text}"));
+        }
         candidate.facts = broker.facts.clone();
         self.brokers.push(broker);
         Ok(self.brokers.len() - 1)
@@ -279,6 +287,13 @@ impl<'a> Session<'a> {
             let appends = Appends::measure(self.workspace.path().join("appends"), plan)?;
             let rates = comparison.disk_mb_per_s.entry(class.name().to_owned());
             rates.or_default().push(appends.mb_per_s());
+            let rates = comparison
+                .disk_overwrite_mb_per_s
+                .entry(class.name().to_owned());
+            rates.or_default().push(appends.overwrite_mb_per_s());
+            if let Some(warning) = appends.warning() {
+                self.warn(warning);
+            }
         }
         Ok(())
     }
@@ -312,7 +327,7 @@ impl<'a> Session<'a> {
             }
             for flaw in validity::flaws(&report) {
                 let effect = self.args.strict.map_or("", |_| ", so that run is left out");
-                self.warn(format!("{run}: {flaw}{effect}"));
+                warnings::add(&mut self.invalid, format!("{run}: {flaw}{effect}"));
                 report[IS_EXCLUDED] = json!(self.args.strict.is_some());
             }
             result.reports.entry(name).or_default().push(report);
@@ -339,7 +354,9 @@ impl<'a> Session<'a> {
                 .map(|measured| seconds * wanted / measured * LENGTH_MARGIN)
                 .filter(|longer| *longer <= wanted * LENGTH_FACTOR_MAX);
             self.lengths.extend(longer.map(|longer| (key, longer)));
-            let can_improve = longer.is_some() || (validity::is_cold(&report) && !is_new);
+            let can_improve = longer.is_some()
+                || (validity::is_cold(&report) && !is_new)
+                || validity::steal(&report).is_some();
             if !can_improve || Instant::now() >= deadline {
                 return Ok(report);
             }
@@ -409,16 +426,14 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Returns the reasons to distrust the figures of a run.
+/// Returns the reasons to distrust the figures of a valid run.
 pub(super) fn doubts(report: &Value) -> Vec<String> {
-    let number = |pointer| report.pointer(pointer).and_then(Value::as_f64);
     let warnings = report["warnings"].as_array().into_iter().flatten();
     let mut doubts: Vec<String> = warnings.filter_map(Value::as_str).map(From::from).collect();
     if let Some(reason) = report["ended_by"].as_str() {
         doubts.push(format!("a run was ended early by {reason}"));
     }
-    if number("/cpu/steal_percent").or(number("/steal_percent")) > Some(STEAL_PERCENT_MAX) {
-        doubts.push(format!("a run had over {STEAL_PERCENT_MAX} % steal time"));
-    }
+    let flaws = validity::flaws(report);
+    doubts.retain(|it| !flaws.contains(it));
     doubts
 }

@@ -82,7 +82,11 @@ impl Runner<'_> {
         command.args(&self.broker.client_arguments);
         command.args(self.args.properties.iter().flat_map(|it| ["-X", it]));
         command.args(words);
-        let jars = self.args.kafka_jars.iter();
+        let jars = self
+            .args
+            .kafka_jars
+            .iter()
+            .filter(|_| arguments.starts_with("client java"));
         match subcommand {
             "client" => command.args(jars.flat_map(|it| ["--kafka-jars".as_ref(), it.as_os_str()])),
             "groups" => command.arg("--json"),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ringlog::cli::escape_control;
 
 use super::results::{Comparison, Row};
-use super::statistics::{Spread, rounded};
+use super::statistics::Spread;
 use super::workloads::WORKLOADS;
 use crate::output::report::sections::date_text;
 
@@ -86,11 +86,15 @@ pub(super) fn setup(comparison: &Comparison) -> Vec<(String, String)> {
     let file_system = host.file_system.clone();
     lines.extend(file_system.map(|text| ("File system".to_owned(), text)));
     for (mode, rates) in &comparison.disk_mb_per_s {
-        if let Some(Spread { min, max, .. }) = Spread::of(rates.iter().copied()) {
-            let (min, max) = (rounded(min, max), rounded(max, max));
-            let text = format!("{max} MB/s (lowest measurement: {min})");
-            lines.push((format!("Disk limit, {mode}"), text));
-        }
+        let text = |kind: &str, rates: Option<&Vec<f64>>| {
+            Some(format!(
+                "{} MB/s of {kind}",
+                Spread::of(rates?.iter().copied())?
+            ))
+        };
+        let overwrites = text("overwrites", comparison.disk_overwrite_mb_per_s.get(mode));
+        let texts = Vec::from_iter(text("appends", Some(rates)).into_iter().chain(overwrites));
+        lines.push((format!("Disk limit, {mode}"), texts.join(", ")));
     }
     let with = |settings: &[String]| match settings.is_empty() {
         true => String::new(),
@@ -160,9 +164,13 @@ pub(super) fn list(seconds: f64) -> String {
 
 /// Returns the report for a terminal.
 pub(super) fn text(comparison: &Comparison) -> String {
-    let warnings = comparison.warnings.iter();
+    let warnings = comparison.other_warnings();
     let warnings = warnings.map(|text| ("WARNING".to_owned(), text.clone()));
-    let lines = setup(comparison).into_iter().chain(warnings);
+    let invalid = comparison
+        .invalid
+        .iter()
+        .map(|text| ("INVALID".to_owned(), text.clone()));
+    let lines = invalid.chain(setup(comparison)).chain(warnings);
     let lines = lines.map(|(name, text)| escape_control(&format!("{name:<23} {text}")) + "\n");
     let legend = escape_control(&legend(comparison, "those with *"));
     let (lines, table) = (lines.collect::<String>(), aligned(&figures(comparison)));

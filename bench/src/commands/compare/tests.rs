@@ -9,7 +9,7 @@ use super::options::{self, CompareArgs};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
 use super::statistics::{Spread, ratios};
 use super::workloads::{self, WORKLOADS};
-use super::{brokers, page, rounds, tables, validity};
+use super::{brokers, kafka, page, rounds, tables, validity};
 use crate::options::{Cli, Command};
 
 fn parse(line: &str) -> Result<CompareArgs, clap::Error> {
@@ -53,7 +53,7 @@ fn sample(name: &str) -> Comparison {
         format_version: FORMAT_VERSION,
         brokers: vec![broker(name, true), broker("other", false)],
         baseline: "other".to_owned(),
-        disk_mb_per_s: BTreeMap::from([("power-safe".to_owned(), vec![500.0, 800.0, 700.0])]),
+        disk_mb_per_s: BTreeMap::from([("power-safe".to_owned(), vec![500.0, 800.0, 900.0])]),
         workloads: vec![
             workload("few", [200.0, 400.0, 600.0], [100.0, 400.0, 150.0]),
             workload("many", [100.0, 300.0, 300.0], [200.0, 400.0, 300.0]),
@@ -273,6 +273,8 @@ fn short_and_cold_runs_have_flaws() {
             json!({"latency_timelines": {"acknowledged": [{"t_s": 0.5}]}}),
             1,
         ),
+        (json!({"invalid": ["slow"]}), 1),
+        (json!({"verified": {"cpu": {"steal_percent": 20}}}), 1),
         (json!({"resident_extra_mb": 1}), 0),
     ] {
         assert_eq!(validity::flaws(&report).len(), flaw_count, "{report}");
@@ -305,8 +307,9 @@ fn doubtful_runs_get_warnings() {
     let clean = json!({"cpu": {"steal_percent": 1}, "ended_by": null, "warnings": []});
     assert!(rounds::doubts(&clean).is_empty());
     let doubtful = json!({"steal_percent": 9, "ended_by": "--max-bytes 5", "warnings": ["slow"]});
+    assert!(validity::flaws(&doubtful)[0].contains("steal time"));
     let doubts = rounds::doubts(&doubtful).join("\n");
-    for part in ["slow", "steal time", "--max-bytes 5"] {
+    for part in ["slow", "--max-bytes 5"] {
         assert!(doubts.contains(part), "{doubts}");
     }
 }
@@ -355,4 +358,24 @@ fn a_condition_is_divided_by_the_same_load_without_it() {
         "Record p50 (round trips) 1.50",
     ];
     assert_eq!(derived, expected);
+}
+
+#[test]
+fn invalid_runs_come_first_in_every_output() {
+    let mut comparison = sample("own");
+    comparison.invalid = vec!["<slow>".to_owned()];
+    assert!(tables::text(&comparison).starts_with("INVALID "));
+    assert!(markdown::render(&comparison).starts_with("\n**Invalid:** \\<slow"));
+    let page = page::html(&comparison).unwrap();
+    assert!(page.contains("<main>\n<p class=\"warning invalid") && !page.contains("<slow>"));
+    let saved = comparison.to_json().unwrap();
+    assert!(saved.starts_with("{\n  \"invalid\""));
+    assert_eq!(Comparison::parse(&saved).unwrap(), comparison);
+}
+
+#[test]
+fn a_setting_that_kafka_does_not_list_gets_a_warning() {
+    let settings = ["num.io.threads=2", "io.threads=2"].map(str::to_owned);
+    let warnings = kafka::ignored(&settings, "values:\n\tnum.io.threads = 2\n").concat();
+    assert!(warnings.contains("`io.threads`") && !warnings.contains("num.io"));
 }

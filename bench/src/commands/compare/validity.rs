@@ -1,4 +1,4 @@
-//! Whether a run was long enough, and its broker warm enough, for its figures to be published.
+//! Whether a run was valid and long enough, and its broker warm enough, to be published.
 
 use std::fs;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::process::total_cpu_time;
+use crate::measurement::validity;
 
 pub(super) const RUN_SECONDS_MIN: f64 = 3.0;
 /// A timed run's last acknowledgement can arrive slightly before its end.
@@ -32,6 +33,13 @@ pub(super) fn is_cold(report: &Value) -> bool {
     report[COMPILER_PERCENT].as_f64() > Some(COMPILER_PERCENT_MAX)
 }
 
+/// Judges the highest steal time of a run and of its reads.
+pub(super) fn steal(report: &Value) -> Option<String> {
+    let parts = report.as_object()?.values().chain([report]);
+    let shares = parts.flat_map(|it| [&it["steal_percent"], &it["cpu"]["steal_percent"]]);
+    validity::steal(shares.filter_map(Value::as_f64).reduce(f64::max)?)
+}
+
 /// Returns the reasons not to publish a run.
 pub(super) fn flaws(report: &Value) -> Vec<String> {
     let short = short_seconds(report).map(|_| format!("a run lasted under {RUN_SECONDS_MIN} s"));
@@ -39,7 +47,11 @@ pub(super) fn flaws(report: &Value) -> Vec<String> {
         .as_f64()
         .filter(|_| is_cold(report));
     let cold = percent.map(|it| format!("the JIT compiler used {it:.0} % of the CPU time"));
-    short.into_iter().chain(cold).collect()
+    let own = report["invalid"].as_array().into_iter().flatten();
+    let mut flaws = Vec::from_iter(own.filter_map(Value::as_str).map(str::to_owned));
+    flaws.extend(steal(report).filter(|it| !flaws.contains(it)));
+    flaws.extend(short.into_iter().chain(cold));
+    flaws
 }
 
 /// The start of an interval in which the work of a broker's JIT compiler is measured.

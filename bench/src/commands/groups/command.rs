@@ -17,6 +17,9 @@ use super::stored_offsets::{self, OffsetsArgs};
 use super::workers::{self, WorkersArgs};
 use crate::load::clients;
 use crate::load::interrupt::Interrupt;
+use crate::measurement::host::StealClock;
+use crate::measurement::validity::{self, Judged};
+use crate::options::ignored::Roles;
 use crate::output::report;
 
 #[derive(Args, Clone, Debug)]
@@ -53,9 +56,10 @@ enum Workload {
 #[derive(serde::Serialize)]
 pub(super) struct Figures(pub(super) BTreeMap<&'static str, f64>);
 
-impl Display for Figures {
+impl Display for Judged<Figures> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let lines = self.0.iter();
+        report::warning_lines(f, &self.invalid, &self.warnings)?;
+        let lines = self.figures.0.iter();
         let lines = lines.map(|(name, value)| format!("{name:<28}{value:.2}"));
         f.write_str(&lines.collect::<Vec<_>>().join("\n"))
     }
@@ -75,6 +79,7 @@ pub(crate) fn run(args: &GroupsArgs) -> Result<()> {
             measure(reactor, options, interrupt, workload.clone(), name.clone())
         })
     };
+    let steal = StealClock::now();
     let figures = match &args.workload {
         Workload::Commits(args) => on_topic(&properties, &topic, args.partitions, measure),
         Workload::Members(args) => on_topic(&properties, &topic, args.members, measure),
@@ -86,7 +91,9 @@ pub(crate) fn run(args: &GroupsArgs) -> Result<()> {
             on_topic(&properties, &topic, compaction::PARTITION_COUNT, with_dirty)
         }
     };
-    report::print(&figures?, args.json)
+    let invalid = Vec::from_iter(validity::steal(StealClock::now().percent_since(steal)));
+    let warnings = Roles::default().warnings(&properties);
+    report::print(&Judged::new(figures?, invalid, warnings), args.json)
 }
 
 /// Runs `measure` on a new topic. Deleting it afterwards also deletes its committed offsets.

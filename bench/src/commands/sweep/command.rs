@@ -15,7 +15,7 @@ use crate::load::sizing::PARTITIONS_PER_CPU;
 use crate::measurement::disk_bytes::DiskArgs;
 use crate::options::quantity;
 use crate::options::{
-    FormatArgs, LoadArgs, ProduceArgs, ReportArgs, record_size, seconds, thread_count,
+    FormatArgs, LoadArgs, ProduceArgs, ReportArgs, client_count, record_size, seconds,
 };
 use crate::output::baseline::BaselineArgs;
 use crate::output::console::note;
@@ -49,10 +49,10 @@ pub(crate) struct SweepArgs {
         value_name = "N",
         value_delimiter = ','
     )]
-    #[arg(default_value = "1", value_parser = thread_count())]
+    #[arg(default_value = "1", value_parser = client_count)]
     producers: Vec<usize>,
     /// Also run a consumer group of this size, and apply the bound to end-to-end latency
-    #[arg(long, value_name = "N", value_parser = thread_count())]
+    #[arg(long, value_name = "N", value_parser = client_count)]
     consumers: Option<usize>,
     /// The lowest rate to try, in records per second
     #[arg(long, value_name = "RECORDS", default_value_t = 100)]

@@ -16,7 +16,7 @@ impl Report for SweepReport {
     fn page(&self) -> Result<Page> {
         let facts = [self.bound_text(), mode_text(self.mode).to_owned()];
         let mut page = sections::new_page("Highest rate under a latency bound", &facts);
-        page.warnings(&self.warnings);
+        page.verdict(&self.invalid, &self.warnings);
         self.summary(&mut page)?;
         self.search_section(&mut page)?;
         page.heading("At each workload's rate");

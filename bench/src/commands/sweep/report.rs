@@ -5,6 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use super::search::End;
 use crate::measurement::host::HostFacts;
 use crate::measurement::latency_log::LatencySummary;
+use crate::measurement::validity;
 use crate::output::html::units::{duration, number, thousands};
 use crate::output::report::{
     ACHIEVED_SHARE_MIN, ProduceReport, ProduceSettings, RateReport, explanation_lines, host_lines,
@@ -185,6 +186,7 @@ pub(super) const COLUMNS: [&str; 9] = [
 /// `bench sweep`.
 #[derive(Debug, Default, serde::Serialize)]
 pub(super) struct SweepReport {
+    pub(super) invalid: Vec<String>,
     pub(super) broker: String,
     pub(super) mode: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -219,17 +221,23 @@ impl SweepReport {
         self.replication_factor = run.replication_factor;
         (self.host, self.settings) = (run.host.clone(), run.settings.clone());
         // A step that misses its rate is a result here, not a reason to warn.
-        let shortfall = run.shortfall_warning();
-        let warnings = run
-            .warnings
-            .iter()
-            .filter(|it| Some(*it) != shortfall.as_ref());
+        let warnings = run.warnings.iter().filter(|it| !run.invalid.contains(it));
+        // The run at full speed only chooses the first step.
+        let starved = run.settings.rate.and(validity::starved_broker(run));
+        let invalid = Vec::from_iter(
+            validity::steal(run.cpu.steal_percent)
+                .into_iter()
+                .chain(starved),
+        );
         let cut = run.ended_by.as_ref();
         let cut = cut.map(|reason| format!("some runs were shortened by {reason}"));
-        for warning in warnings.cloned().chain(cut) {
+        for warning in warnings.cloned().chain(cut).chain(invalid.clone()) {
             // The default of --max-bytes follows the free space, so its digits vary.
             let words = |text: &str| text.replace(|it: char| it.is_ascii_digit(), "");
             if !self.warnings.iter().any(|it| words(it) == words(&warning)) {
+                if invalid.contains(&warning) {
+                    self.invalid.push(warning.clone());
+                }
                 self.warnings.push(warning);
             }
         }
@@ -262,7 +270,7 @@ pub(super) fn run_text(result: &WorkloadResult, run: &ProduceReport) -> String {
 
 impl Display for SweepReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        warning_lines(f, &self.warnings)?;
+        warning_lines(f, &self.invalid, &self.warnings)?;
         line(f, "broker", &self.broker)?;
         topic_lines(f, self.replication_factor, &self.settings.topic_config)?;
         let (acks, linger_ms) = (&self.settings.acks, self.settings.linger_ms);

@@ -62,7 +62,7 @@ impl Fields {
         self.0.get(name)?.text.as_deref()
     }
 
-    /// Warns about a field of one of the benchmark's forks that does not change the load.
+    /// Warns about a field that does not change the load.
     pub(super) fn warn_if_set(&self, name: &str, path: &Path) {
         if self.text(name).is_some() {
             tracing::warn!("{}: `{name}` has no effect", path.display());

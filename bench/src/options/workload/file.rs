@@ -113,6 +113,15 @@ fn translate(fields: &Fields, path: &Path, args: &mut ProduceArgs) -> Result<Rea
         consumers > 0 || args.backlog().is_none(),
         "a backlog (consumerBacklogSizeGB) needs consumers"
     );
+    if args.backlog().is_none() {
+        fields.warn_if_set("backlogDrainRatio", path);
+    }
+    if consumers == 0 && group_count > 0 {
+        fields.warn_if_set("subscriptionsPerTopic", path);
+    }
+    if consumers == 0 && members > 0 {
+        fields.warn_if_set("consumerPerSubscription", path);
+    }
     Ok(match consumers {
         0 => ReadBack::Never,
         _ => ReadBack::Concurrently(Some(members)),
@@ -143,6 +152,7 @@ fn apply_schedule(fields: &Fields, args: &mut ProduceArgs) -> Result<Vec<&'stati
 
 fn content(fields: &Fields, path: &Path, size: usize) -> Result<Content> {
     if fields.get("useRandomizedPayloads", boolean)? == Some(true) {
+        fields.warn_if_set("payloadFile", path);
         let count = integer(1..=POOL_SIZE_MAX / size);
         let value_count = Some(fields.require("randomizedPayloadPoolSize", count)?);
         return Ok(Content::Random {
@@ -150,6 +160,8 @@ fn content(fields: &Fields, path: &Path, size: usize) -> Result<Content> {
             value_count,
         });
     }
+    fields.warn_if_set("randomBytesRatio", path);
+    fields.warn_if_set("randomizedPayloadPoolSize", path);
     let file = fields.require("payloadFile", |name| find_payload(name, path, size));
     file.map(Content::File)
 }

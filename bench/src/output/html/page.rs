@@ -21,6 +21,7 @@ enum Block {
     Subheading(String),
     Paragraph(String),
     Warning(String),
+    Invalid(String),
     Code(String),
     Figures(Vec<Figure>),
     Chart(Chart),
@@ -105,6 +106,14 @@ impl Page {
 
     pub(crate) fn paragraph(&mut self, text: &str) {
         self.blocks.push(Block::Paragraph(text.to_owned()));
+    }
+
+    /// Appends why a run is invalid, and then its other warnings.
+    pub(crate) fn verdict(&mut self, invalid: &[String], warnings: &[String]) {
+        self.blocks
+            .extend(invalid.iter().cloned().map(Block::Invalid));
+        let others = warnings.iter().filter(|it| !invalid.contains(it));
+        self.blocks.extend(others.cloned().map(Block::Warning));
     }
 
     pub(crate) fn warnings(&mut self, warnings: &[String]) {

@@ -35,13 +35,6 @@ fn cpu_figure(cpu: &CpuReport) -> Option<Figure> {
     ))
 }
 
-/// Returns the warnings, after a failed verification if there is one.
-fn warnings(verified: Option<&ConsumeReport>, others: &[String]) -> Vec<String> {
-    let failed = verified.filter(|it| it.faults.count() > 0);
-    let failed = failed.map(|it| format!("verification failed: {}", it.faults));
-    failed.into_iter().chain(others.iter().cloned()).collect()
-}
-
 fn limit_text(limit: f64, share: f64) -> String {
     format!(
         "{} MB/s; this run reached {:.0} %",
@@ -66,7 +59,7 @@ impl Report for ProduceReport {
             self.offered_text(),
         ]);
         let mut page = sections::new_page(title, &facts);
-        page.warnings(&warnings(self.verified.as_ref(), &self.warnings));
+        page.verdict(&self.invalid, &self.warnings);
         page.figures(self.figures());
         sections::baseline(&mut page, &self.baseline);
         self.throughput_section(&mut page)?;
@@ -120,7 +113,7 @@ impl ProduceReport {
         let offered = settings
             .rate
             .map(|rate| rate as f64 * settings.record_size as f64 / 1e6);
-        let disk_limit = self.raw.best_append_mb_per_s().map(|it| it / self.copies());
+        let disk_limit = self.raw.append_limit().map(|it| it / self.copies());
         let chart = LineChart {
             title: "Throughput (MB/s)",
             x_label: "seconds",
@@ -154,8 +147,11 @@ impl ProduceReport {
                 .as_ref()
                 .map(|it| ("Verification", it.verdict_text())),
         );
-        let disk = disk_limit.zip(self.share_of_appends);
-        facts.extend(disk.map(|(limit, share)| ("Disk limit", limit_text(limit, share))));
+        facts.extend(
+            self.disk_limit_texts()
+                .into_iter()
+                .map(|it| ("Disk limit", it)),
+        );
         let loopback = self.raw.loopback_mb_per_s.map(|it| it / self.copies());
         facts.extend(loopback.map(|it| ("Loopback", limit_text(it, self.rate.mb_per_s / it))));
         facts.extend(sections::cpu_facts(&self.cpu));
@@ -221,7 +217,7 @@ impl Report for ConsumeReport {
         let mut facts = vec![self.topic.clone()];
         facts.extend(self.is_cold.then(|| "cold read".to_owned()));
         let mut page = sections::new_page("Consume benchmark", &facts);
-        page.warnings(&warnings(Some(self), &self.warnings));
+        page.verdict(&self.invalid, &self.warnings);
         let seconds = format!("in {:.2} s", self.rate.elapsed_s);
         let mut figures = vec![
             rate_figure("Consumed", &self.rate),
@@ -272,7 +268,7 @@ impl Report for LatencyReport {
             mode_text(self.mode).to_owned(),
         ];
         let mut page = sections::new_page("Latency benchmark", &facts);
-        page.warnings(&self.warnings);
+        page.verdict(&self.invalid, &self.warnings);
         page.figures(vec![
             latency_figure("Acknowledged", &self.acknowledged_us),
             latency_figure("Consumed", &self.consumed_us),

@@ -271,7 +271,10 @@ pub(super) fn cpu_facts(cpu: &CpuReport) -> Facts {
 
 /// Returns the settings that a sweep does not vary.
 pub(crate) fn producer_facts(settings: &ProduceSettings) -> Facts {
-    let partitioning = match (settings.keys, settings.spread) {
+    let partitioning = match (
+        settings.keys.filter(|_| !settings.ignores_keys),
+        settings.spread,
+    ) {
         (Some(keys), _) => format!("by {} keys", thousands(keys.into())),
         (None, true) => "round-robin per record".to_owned(),
         (None, false) => "round-robin per batch".to_owned(),

@@ -12,7 +12,8 @@ fn report() -> ProduceReport {
         rate: RateReport::new(2_000_000, 2_000_000_000, 10.0, &[180.0, 220.0, 200.0]),
         cpu: CpuReport::new(cpu, 2_000_000_000, 10.0, 0.5),
         raw: RawReport {
-            append_mb_per_s: vec![240.0, 250.0],
+            append_mb_per_s: vec![240.0, 260.0],
+            flushed_overwrite_mb_per_s: vec![500.0, 300.0],
             append_files: Some(16),
             disk_mb_per_s: vec![1000.0, 800.0],
             append_128k_us: None,
@@ -37,7 +38,8 @@ fn json_holds_the_figures_by_name_and_unit() {
         ("/cpu/steal_percent", 0.5),
         ("/raw/disk_mb_per_s/0", 1000.0),
         ("/share_of_disk", 0.2),
-        ("/raw/append_mb_per_s/1", 250.0),
+        ("/raw/append_mb_per_s/1", 260.0),
+        ("/share_of_overwrites", 0.5),
         ("/share_of_appends", 0.8),
     ] {
         let found = json.pointer(pointer).and_then(serde_json::Value::as_f64);
@@ -63,6 +65,7 @@ fn the_text_says_what_matters() {
         "broker 1.50 ms/MB",
         "1000 and 800 MB/s",
         "max 220)\ndisk limit    250 MB/s of power-safe appends; this run reached 80 %",
+        "400 MB/s of power-safe overwrites; this run reached 50 %",
         "16 new files, flushed after every append",
     ] {
         assert!(text.contains(part), "`{part}` is not in\n{text}");

@@ -17,6 +17,7 @@ use crate::load::clients;
 use crate::load::interrupt::Interrupt;
 use crate::measurement::disk_bytes::DiskArgs;
 use crate::measurement::host::BrokerCpu;
+use crate::measurement::validity::{self, Judged};
 use crate::options::quantity;
 use crate::options::{AckClass, seconds};
 use crate::output::console;
@@ -94,6 +95,20 @@ impl ClientArgs {
         (self.max_bytes / self.record_size).min(self.records.unwrap_or(u64::MAX))
     }
 
+    /// Returns warnings. librdkafka rejects an unknown property, but the Java client accepts it.
+    fn ignored(&self) -> Vec<String> {
+        if self.client == Client::Librdkafka {
+            let warning = |_| "--kafka-jars has no effect with librdkafka".to_owned();
+            return self.kafka_jars.iter().map(warning).collect();
+        }
+        let unknown = self.properties.iter().filter_map(|assignment| {
+            let mut properties = ClientProperties::default();
+            properties.add_assignment("-X", assignment).ok()?;
+            properties.check().err().map(|error| error.to_string())
+        });
+        unknown.collect()
+    }
+
     /// Returns the producer's properties as `KEY=VALUE`. Later ones override earlier ones.
     pub(super) fn producer_properties(&self) -> Vec<String> {
         let servers = format!("bootstrap.servers={}", self.bootstrap_server);
@@ -115,10 +130,10 @@ pub(crate) fn run(args: &ClientArgs) -> Result<()> {
     clients::create_topic(&admin, &topic, args.partitions.into(), args.class)?;
     let report = measure(args, &topic, &interrupt);
     let report = clients::delete_topic_after(report, &admin, &topic)?;
-    console::print(&format!("{report:#}\n"))
+    console::print(&(serde_json::to_string_pretty(&report)? + "\n"))
 }
 
-fn measure(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> Result<Value> {
+fn measure(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> Result<Judged<Value>> {
     let produce = || match args.client {
         Client::Java => java::produce(args, topic, interrupt),
         Client::Librdkafka => librdkafka::produce(args, topic, interrupt),
@@ -153,7 +168,6 @@ fn measure(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> Result<Valu
         "record_us": produced.record_us,
         "disk": disk.transpose()?,
         "ended_by": is_full.then(|| format!("--max-bytes {}", args.max_bytes)),
-        "warnings": Vec::from_iter(shortfall.map(warning)),
     });
     if args.read_twice {
         let backlog = Backlog {
@@ -167,5 +181,8 @@ fn measure(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> Result<Valu
         report["produce_and_first_read"] = json!(whole.read(count, args.record_size));
         report["second_read"] = read()?;
     }
-    Ok(report)
+    let invalid = validity::steal(cpu.steal_percent)
+        .into_iter()
+        .chain(shortfall.map(warning));
+    Ok(Judged::new(report, invalid.collect(), args.ignored()))
 }

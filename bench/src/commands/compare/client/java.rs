@@ -9,10 +9,9 @@ use super::meter::{Meter, Percentiles, Produced};
 use crate::commands::compare::kafka::{Kafka, TOOLS_VERSION};
 use crate::commands::compare::process::{Process, wait_for};
 use crate::load::interrupt::Interrupt;
+use crate::options::ignored::ROUND_ROBIN_CLASS;
 use crate::output::report::RateReport;
 
-const ROUND_ROBIN: &str =
-    "partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner";
 /// A phase fails after this many times its planned length, plus [`EXTRA_TIME_MAX`].
 const TIME_FACTOR: f64 = 20.0;
 const EXTRA_TIME_MAX: Duration = Duration::from_secs(120);
@@ -30,7 +29,10 @@ pub(super) fn produce(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> 
          {size} --throughput {rate} --reporting-interval 50 --command-property"
     );
     command.args(options.split(' '));
-    command.args(args.spread.then_some(ROUND_ROBIN));
+    command.args(
+        args.spread
+            .then(|| format!("partitioner.class={ROUND_ROBIN_CLASS}")),
+    );
     command.args(args.producer_properties());
     let output = tempfile::tempdir()?;
     let mut process = Process::spawn(command, output.path())?;

@@ -26,7 +26,7 @@ pub(super) struct Interval {
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(super) struct Cpu {
     pub(super) broker_ms_per_mb: Option<f64>,
-    steal_percent: f64,
+    pub(super) steal_percent: f64,
 }
 
 /// The result of a producer.
