@@ -6,6 +6,7 @@ pub(crate) mod clients;
 pub(crate) mod end_to_end;
 pub(crate) mod interrupt;
 pub(crate) mod producer;
+pub(crate) mod retention;
 pub(crate) mod schedule;
 pub(crate) mod sizing;
 pub(crate) mod transactions;
@@ -21,7 +22,6 @@ use ringlog::types::Monotonic;
 use crate::load::backlog::Backlog;
 use crate::load::interrupt::Interrupt;
 use crate::measurement::host::{CpuMeter, CpuTimes, StealClock, thread_name};
-use crate::measurement::profiler::Profiler;
 use crate::measurement::timeline::{Sampler, TimelinePoint};
 use crate::output::progress::LoadBar;
 
@@ -31,6 +31,8 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Length of the windows whose rates a report gives.
 const WINDOW: Duration = Duration::from_secs(1);
+/// The length of a fill that has not ended: longer than any run, yet safe to add to.
+const ENDLESS_NS: u64 = u64::MAX / 4;
 
 /// The state of a load: threads get ready, start together, and end together.
 #[derive(Default)]
@@ -40,6 +42,9 @@ pub(crate) struct LoadState {
     /// The start on the threads' clock, and since the Unix epoch.
     origin: OnceLock<Monotonic>,
     origin_unix: OnceLock<Duration>,
+    origin_instant: OnceLock<Instant>,
+    /// The time before the warm-up of a steady run.
+    fill_ns: AtomicU64,
     must_stop: AtomicBool,
     finished_count: AtomicUsize,
     is_released: AtomicBool,
@@ -209,9 +214,32 @@ impl LoadState {
             std::thread::sleep(start.saturating_duration_since(Instant::now()));
         }
         prepare();
+        self.origin_instant.get_or_init(Instant::now);
         self.origin_unix
             .get_or_init(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
         self.is_started.store(true, Ordering::Release);
+    }
+
+    /// Postpones the warm-up until [`LoadState::end_fill`].
+    pub(crate) fn begin_fill(&self) {
+        self.fill_ns.store(ENDLESS_NS, Ordering::Relaxed);
+    }
+
+    /// Starts the warm-up, and returns the length of the fill.
+    pub(crate) fn end_fill(&self) -> Duration {
+        let elapsed = self
+            .origin_instant
+            .get()
+            .map(Instant::elapsed)
+            .unwrap_or_default();
+        self.fill_ns
+            .store(elapsed.as_nanos() as u64, Ordering::Relaxed);
+        elapsed
+    }
+
+    /// Returns the time by which the warm-up is postponed.
+    pub(crate) fn fill_time(&self) -> Duration {
+        Duration::from_nanos(self.fill_ns.load(Ordering::Relaxed))
     }
 
     pub(crate) fn stop(&self) {
@@ -286,7 +314,7 @@ pub(crate) struct LoadPlan {
 
 impl LoadPlan {
     /// Returns the length of the measurement with its backlog, as far as it is known.
-    fn length(&self) -> Option<Duration> {
+    pub(crate) fn length(&self) -> Option<Duration> {
         Some(
             self.duration?
                 + self
@@ -364,25 +392,8 @@ impl Mark {
 }
 
 /// Starts the threads when all are ready, and watches them to the end. Every thread must call
-/// [`LoadState::finish`]. `profiler` begins at the end of the warm-up.
+/// [`LoadState::finish`]. Calls `on_warm` at the end of the warm-up.
 pub(crate) fn watch(
-    state: &LoadState,
-    plan: LoadPlan,
-    meter: &mut CpuMeter,
-    profiler: &mut Profiler<'_>,
-    interrupt: &Interrupt,
-) -> Watched {
-    watch_with(
-        state,
-        plan,
-        meter,
-        || profiler.begin(plan.length()),
-        interrupt,
-    )
-}
-
-/// As [`watch`], but calls `on_warm` at the end of the warm-up.
-pub(crate) fn watch_with(
     state: &LoadState,
     mut plan: LoadPlan,
     meter: &mut CpuMeter,
@@ -391,7 +402,8 @@ pub(crate) fn watch_with(
 ) -> Watched {
     let mut watched = Watched::default();
     let bar = LoadBar::start(plan.what);
-    let mut warm = None;
+    let (mut warm, warmup) = (None, plan.warmup);
+    plan.warmup += state.fill_time();
     state.start(plan.thread_count, interrupt, || {
         if plan.warmup.is_zero() {
             on_warm();
@@ -415,6 +427,7 @@ pub(crate) fn watch_with(
             watched.is_interrupted = true;
             state.stop();
         }
+        plan.warmup = warmup + state.fill_time();
         let elapsed = started.elapsed();
         if warm.is_none() && elapsed >= plan.warmup {
             on_warm();

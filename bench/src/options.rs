@@ -9,7 +9,7 @@ pub(crate) mod workload;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::builder::RangedU64ValueParser;
 use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
 use ringlog::batch::Codec;
@@ -21,8 +21,10 @@ use crate::commands::groups::GroupsArgs;
 use crate::commands::sweep::SweepArgs;
 use crate::environment::relay::RTT_MS_MAX;
 use crate::load::backlog::Backlog;
+use crate::load::retention;
 use crate::load::transactions::TransactionSize;
 use crate::measurement::disk_bytes::DiskArgs;
+use crate::measurement::host;
 use crate::options::topic::TopicArgs;
 use crate::options::workload::WorkloadFile;
 use crate::output::baseline::BaselineArgs;
@@ -68,6 +70,8 @@ pub(crate) enum Command {
 pub(crate) const CLIENT_COUNT_MAX: usize = 4096;
 /// The most threads for each of the two on one machine.
 pub(crate) const THREAD_COUNT_MAX: usize = 256;
+/// The longest time that an option or a workload file may state.
+pub(crate) const DAYS_MAX: u32 = 30;
 const IDLE_PARTITION_COUNT_MAX: u64 = 100_000;
 
 /// The options that can name an external cluster.
@@ -188,6 +192,7 @@ pub(crate) struct ProduceCommand {
     pub(crate) run: ProduceArgs,
     /// Read back and verify every record afterwards
     #[arg(long, value_name = "HOW", num_args = 0..=1, default_missing_value = "hot")]
+    #[arg(conflicts_with = "steady")]
     pub(crate) verify: Option<Verify>,
 }
 
@@ -287,7 +292,8 @@ pub(crate) struct LoadArgs {
     #[command(flatten)]
     pub(crate) payload: PayloadArgs,
     /// Stop after this many bytes [default: 4 GiB per core and at least 8 GiB, or half of the free
-    /// space if that is less, divided by the replication factor; 8 GiB on an external broker]
+    /// space if that is less, divided by the replication factor; 8 GiB on an external broker;
+    /// none if retention bounds the topic]
     #[arg(long, value_name = "BYTES")]
     #[arg(value_parser = quantity::parse::<u64>)]
     pub(crate) max_bytes: Option<u64>,
@@ -356,6 +362,20 @@ pub(crate) struct ProduceArgs {
     /// Keep the data, or the topic on an external cluster, for `bench consume`
     #[arg(long, conflicts_with_all = ["brokers", "broker_rtt_ms"])]
     pub(crate) keep: bool,
+    /// Measure at the retention limit: retain this many bytes, and warm up only after writing as
+    /// many [default BYTES: the most that this machine's page cache may hold dirty]
+    #[arg(long, value_name = "BYTES", num_args = 0..=1, conflicts_with = "agents")]
+    #[arg(value_parser = quantity::positive::<u64>)]
+    pub(crate) steady: Option<Option<u64>>,
+    /// Count device writes, flushes, file system commits, system calls and more, per request and
+    /// MB. Counting system calls needs root, and slows them
+    #[arg(long)]
+    pub(crate) counts: bool,
+    /// A directory on the disk of an external broker, to name its file system, count its writes and
+    /// watch its free space
+    #[arg(long, value_name = "DIR", requires = "external", value_parser = directory)]
+    #[arg(conflicts_with_all = ["dir", "shards", "overrides", "brokers"])]
+    pub(crate) broker_dir: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) disk: DiskArgs,
     #[command(flatten)]
@@ -378,6 +398,32 @@ pub(crate) struct ProduceArgs {
 impl ProduceArgs {
     pub(crate) fn seconds(&self) -> f64 {
         self.seconds.unwrap_or(10.0)
+    }
+
+    /// Returns the bytes that `--steady` writes before the warm-up.
+    pub(crate) fn fill_size(&self) -> Result<Option<u64>> {
+        let unknown = "cannot read vm.dirty_ratio; specify --steady BYTES";
+        self.steady
+            .map(|size| size.or_else(host::dirty_bytes_max).context(unknown))
+            .transpose()
+    }
+
+    /// Returns whether the options give the topic a retention limit.
+    pub(crate) fn has_retention(&self) -> bool {
+        let mut overrides = self
+            .load
+            .broker
+            .overrides
+            .iter()
+            .filter_map(|it| it.split_once('='));
+        self.steady.is_some()
+            || overrides.any(|(key, value)| retention::is_limit(key, value))
+            || self
+                .load
+                .topic
+                .configs()
+                .iter()
+                .any(|(key, value)| retention::is_limit(key, value))
     }
 
     pub(crate) fn topic_count(&self) -> usize {
@@ -551,6 +597,12 @@ impl LatencyArgs {
     }
 }
 
+fn directory(text: &str) -> Result<PathBuf, &'static str> {
+    Some(PathBuf::from(text))
+        .filter(|it| it.is_dir())
+        .ok_or("no such directory")
+}
+
 fn codec(name: &str) -> Result<Codec, String> {
     Codec::from_name(name).ok_or_else(|| "expected none, gzip, snappy, lz4 or zstd".to_owned())
 }
@@ -587,9 +639,9 @@ pub(crate) fn record_size(text: &str) -> Result<usize, String> {
 
 pub(crate) fn seconds(text: &str) -> Result<f64, String> {
     let seconds = parse_seconds(text)?;
-    match (0.0..=86_400.0).contains(&seconds) {
+    match (0.0..=f64::from(DAYS_MAX * 86_400)).contains(&seconds) {
         true => Ok(seconds),
-        false => Err("must be between 0 and 86400 seconds".to_owned()),
+        false => Err(format!("must be between 0 and {DAYS_MAX} days")),
     }
 }
 
@@ -623,6 +675,7 @@ mod tests {
             "bench produce --rate 10k --records 1M --max-bytes 2GiB --record-size 1Ki --keys 1k",
             "bench e2e --workload w --rate 1k --baseline a --baseline b --tolerance 5% --flame f",
             "bench sweep --min-rate 1k --max-rate 1.5M --compressibility 0.5",
+            "bench e2e --steady --counts --seconds 3d --producers 1k",
             "bench latency --class K -o a=b -o c=d",
         ] {
             parse(good).unwrap_or_else(|error| panic!("{good}: {error}"));
@@ -653,6 +706,10 @@ mod tests {
             "bench consume",
             "bench consume --topic t",
             "bench consume --bootstrap-server h:1",
+            "bench produce --steady --verify",
+            "bench produce --steady 0",
+            "bench produce --seconds 31d",
+            "bench produce --broker-dir .",
             "bench produce --seconds -3",
         ] {
             parse(bad).expect_err(bad);

@@ -17,7 +17,7 @@ use crate::load::client_threads::ClientThreads;
 use crate::load::end_to_end::Group;
 use crate::load::interrupt::Interrupt;
 use crate::load::producer::ProducePlan;
-use crate::load::{LoadPlan, LoadState, watch_with};
+use crate::load::{LoadPlan, LoadState, watch};
 use crate::measurement::bottleneck::Busiest;
 use crate::measurement::host::{BrokerCpu, CpuMeter};
 use crate::output::console;
@@ -184,7 +184,7 @@ fn run_clients(plan: &Arc<ProducePlan>, clients: &[usize]) -> Result<Outcome> {
         bytes_expected: None,
         backlog: None,
     };
-    let watched = watch_with(&plan.state, load, &mut meter, || {}, &Interrupt::default());
+    let watched = watch(&plan.state, load, &mut meter, || {}, &Interrupt::default());
     Ok(Outcome {
         producer_share: Busiest::of(&watched, threads.producer_thread_count).producer_share,
         results: threads.join()?,

@@ -87,7 +87,7 @@ pub(crate) fn run(args: &ConsumeArgs) -> Result<()> {
     let mut report = read?;
     stopped?;
     let (host, warnings) = match &workspace {
-        Some(workspace) => inspect_host(&args.broker, workspace.path(), None),
+        Some(workspace) => inspect_host(&args.broker.overrides, workspace.path(), None),
         None => (host::facts(None), Vec::new()),
     };
     report.host = Some(host);
@@ -168,7 +168,7 @@ pub(crate) fn read_back(
         backlog: None,
     };
     let mut profiler = Profiler::new(target);
-    let watched = watch(&state, load, &mut meter, &mut profiler, interrupt);
+    let watched = watch(&state, load, &mut meter, || profiler.begin(None), interrupt);
     let profiled = profiler.finish(&[ApiKey::Fetch]);
     let mut faults = Faults::default();
     for result in shards.join() {

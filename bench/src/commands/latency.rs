@@ -102,7 +102,7 @@ fn run_embedded(
         report.write_flush_us = Some(probe.small_write_latency(true)?);
     }
     report.warnings.extend(workspace.durability_warning());
-    let (host, warnings) = inspect_host(&args.broker, workspace.path(), report.mode);
+    let (host, warnings) = inspect_host(&args.broker.overrides, workspace.path(), report.mode);
     report.host = host;
     report.warnings.extend(warnings);
     report

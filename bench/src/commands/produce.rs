@@ -1,14 +1,19 @@
 //! `bench produce` and `bench e2e`: from the arguments to the report.
 
+mod loaded;
+mod summary;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog::client::{Acks, ClientProperties, ClientRole};
+use ringlog::client::{Acks, ClientProperties};
 use ringlog::protocol::ApiKey;
 
-use crate::agents::{AgentReport, Remote};
+use self::loaded::{Clients, Loaded};
+use self::summary::settings;
+use crate::agents::Remote;
 use crate::commands::consume::{self, Reading};
 use crate::commands::group_consume;
 use crate::commands::sweep::sustainable_rate;
@@ -19,24 +24,22 @@ use crate::environment::workspace::{Base, Manifest, Workspace};
 use crate::limits::appends::AppendPlan;
 use crate::limits::disk_baselines::DiskBaselines;
 use crate::limits::raw;
-use crate::load::client_threads::{ClientThreads, Results};
+use crate::load::client_threads::ClientThreads;
 use crate::load::clients;
-use crate::load::end_to_end::{Consumed, Group};
+use crate::load::end_to_end::Group;
 use crate::load::interrupt::Interrupt;
-use crate::load::producer::{self, ProducePlan, Produced};
-use crate::load::sizing::{LocalBroker, Request, Sizing};
-use crate::load::transactions::Commits;
-use crate::load::{LoadPlan, LoadState, Watched, watch};
-use crate::measurement::bottleneck::{Bottleneck, Busiest};
-use crate::measurement::disk_bytes::DiskReport;
-use crate::measurement::explanation::{ClientTail, Explanation};
+use crate::load::producer::ProducePlan;
+use crate::load::retention::{self, RetentionWatch, SpaceLimit};
+use crate::load::sizing::{BYTES_MAX, LocalBroker, Request, Sizing};
+use crate::load::{LoadPlan, LoadState, watch};
+use crate::measurement::bottleneck::Bottleneck;
+use crate::measurement::counts::CountMeter;
 use crate::measurement::host::{self, CpuMeter};
-use crate::measurement::latencies::Latencies;
-use crate::measurement::profiler::{Profiled, Profiler};
-use crate::measurement::stages::{self, StageReport};
-use crate::measurement::timeline;
+use crate::measurement::profiler::Profiler;
+use crate::measurement::stages;
 use crate::measurement::validity;
 use crate::options::ignored::{self, Reader, Roles};
+use crate::options::topic::TopicArgs;
 use crate::options::workload;
 use crate::options::{AckClass, EndToEndCommand, LoadArgs, ProduceArgs, ReadingArgs, Verify};
 use crate::output::baseline::{self, Baseline};
@@ -44,8 +47,7 @@ use crate::output::console;
 use crate::output::html::units::binary_size;
 use crate::output::outputs::Outputs;
 use crate::output::progress::Phase;
-use crate::output::report::{self, CpuReport, ProduceReport, ProduceSettings, RateReport};
-use crate::records::checker::Written;
+use crate::output::report::{self, ProduceReport, ProduceSettings};
 use crate::records::payload::STAMPED_SIZE_MIN;
 use crate::records::payload_pool::PayloadPool;
 
@@ -133,6 +135,9 @@ pub(crate) fn measure(
         None if !args.load.driver.agents.is_empty() => {
             bail!("--agents needs a cluster that they can reach; specify --bootstrap-server")
         }
+        None if args.broker_dir.is_some() => {
+            bail!("--broker-dir applies to an external broker; specify --bootstrap-server")
+        }
         None => run_embedded(args, read_back, properties, &machine, interrupt)?,
     };
     let roles = Roles {
@@ -159,10 +164,12 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
         "--flame found no metrics listener of a Ringlog broker; specify --metrics-url"
     );
     let factor = run.create_topics(target, interrupt)?;
-    let outcome = run.load(target, interrupt).and_then(|loaded| {
-        let verified = run.verify(target, &loaded, false, interrupt)?;
-        Ok((loaded, verified))
-    });
+    let outcome = run
+        .load(target, args.broker_dir.as_deref(), interrupt)
+        .and_then(|loaded| {
+            let verified = run.verify(target, &loaded, false, interrupt)?;
+            Ok((loaded, verified))
+        });
     let idle = Vec::from_iter(run.idle_topics().into_iter().map(|(name, _)| name));
     let outcome = delete_topics_after(outcome, target, &idle);
     let (loaded, verified) = match args.keep {
@@ -175,7 +182,7 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
     if report.agents.is_empty() {
         report.raw.loopback_mb_per_s = run.loopback_rate()?;
     }
-    report.host = host::facts(None);
+    report.host = host::facts(args.broker_dir.as_deref());
     report.kept = args.keep.then(|| format!("topic {topic}"));
     if run.read_back == ReadBack::Afterwards(Verify::Cold) {
         let warning = "--verify cold cannot restart an external broker, so the read was hot";
@@ -231,7 +238,7 @@ fn run_embedded(
         .filter(|_| !base.is_in_memory());
     let probe_size = probe_duration.map_or(0, |_| raw::FILE_SIZE);
     let needed = run
-        .bytes_max()
+        .space_needed()
         .saturating_mul(copies)
         .saturating_add(probe_size);
     let mut workspace = Workspace::create(base.path(), needed)?;
@@ -251,7 +258,7 @@ fn run_embedded(
         baselines = Some(DiskBaselines::start(workspace.path(), duration, plan)?);
     }
     run.create_topics(&target, interrupt)?;
-    let loaded = run.load(&target, interrupt)?;
+    let loaded = run.load(&target, Some(workspace.path()), interrupt)?;
     let is_cold = read_back == ReadBack::Afterwards(Verify::Cold);
     if is_cold {
         target.stop()?;
@@ -265,7 +272,7 @@ fn run_embedded(
 
     run.add_baselines(&mut report, baselines)?;
     report.warnings.extend(workspace.durability_warning());
-    let (host, warnings) = inspect_host(&args.load.broker, workspace.path(), report.mode);
+    let (host, warnings) = inspect_host(&args.load.broker.overrides, workspace.path(), report.mode);
     report.host = host;
     report.warnings.extend(warnings);
     report.verified = report.verified.or(verified);
@@ -286,70 +293,9 @@ struct Run<'a> {
     /// Only a workload file makes several, and it excludes `--keep` and `--verify`.
     topics: Vec<String>,
     sizing: Sizing,
+    /// With the settings of `--steady`.
+    topic: TopicArgs,
     pool: Option<Arc<PayloadPool>>,
-}
-
-/// What a load has come to.
-struct Loaded {
-    watched: Watched,
-    written: Written,
-    produced: Produced,
-    busiest: Busiest,
-    agents: Vec<AgentReport>,
-    stages: Vec<StageReport>,
-    /// The end of the warm-up, since the Unix epoch.
-    measured_from: Duration,
-    profiled: Profiled,
-    consumed: Option<Consumed>,
-    disk: Option<DiskReport>,
-}
-
-impl Loaded {
-    fn new(run: u32, watched: Watched, results: Results, groups: &[Group]) -> Loaded {
-        Loaded {
-            watched,
-            written: Written {
-                run,
-                counts: results.counts.into_values().collect(),
-            },
-            produced: results.produced,
-            busiest: Busiest::default(),
-            agents: Vec::new(),
-            stages: Vec::new(),
-            measured_from: Duration::ZERO,
-            profiled: Profiled::default(),
-            consumed: groups.iter().map(Group::finish).reduce(Consumed::merge),
-            disk: None,
-        }
-    }
-}
-
-/// The running clients of a load.
-enum Clients {
-    Local(ClientThreads),
-    Remote(Remote),
-}
-
-impl Clients {
-    fn join(self, run: u32, mut watched: Watched, groups: &[Group]) -> Result<Loaded> {
-        match self {
-            Clients::Local(threads) => Ok(Loaded {
-                busiest: Busiest::of(&watched, threads.producer_thread_count),
-                ..Loaded::new(run, watched, threads.join()?, groups)
-            }),
-            Clients::Remote(remote) => {
-                let merged = remote.join(groups, &mut watched)?;
-                let mut loaded = Loaded::new(run, watched, merged.results, groups);
-                let shares = merged.agents.iter().map(|it| it.producer_share);
-                loaded.busiest.producer_share = shares.fold(0.0, f64::max);
-                loaded.agents = merged.agents;
-                if let Some((consumed, lag)) = loaded.consumed.as_mut().zip(merged.lag) {
-                    consumed.lag = lag;
-                }
-                Ok(loaded)
-            }
-        }
-    }
 }
 
 impl<'a> Run<'a> {
@@ -371,6 +317,7 @@ impl<'a> Run<'a> {
             rate: args.rate,
             record_size: args.record_size,
             is_workload: args.workload.is_some(),
+            has_retention: args.has_retention(),
             local,
         };
         let driver = &args.load.driver;
@@ -378,6 +325,14 @@ impl<'a> Run<'a> {
             request.for_agents(driver.agents.len(), driver.check()?);
         }
         let sizing = Sizing::derive(machine, &request);
+        let mut topic = args.load.topic.clone();
+        if let Some(size) = args.fill_size()? {
+            for (key, value) in
+                retention::steady_settings(size, sizing.partitions * args.topic_count())
+            {
+                topic.add_default(key, value);
+            }
+        }
         let content = args.workload.as_ref().map(|it| it.content.clone());
         let content = content.or(args.load.payload.content());
         let pool =
@@ -386,16 +341,17 @@ impl<'a> Run<'a> {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         // Enough to tell runs apart that write to one topic.
         let number = now.as_millis() as u32 ^ std::process::id();
-        let topic = |index| match args.topic_count() {
+        let name = |index| match args.topic_count() {
             1 => format!("ringlog-bench-{number:08x}"),
             _ => format!("ringlog-bench-{number:08x}-{index}"),
         };
         let run = Run {
             args,
             read_back,
-            settings: settings(args, properties, &sizing, pool.as_deref())?,
+            settings: settings(args, &topic, properties, &sizing, pool.as_deref())?,
             number,
-            topics: (0..args.topic_count()).map(topic).collect(),
+            topics: (0..args.topic_count()).map(name).collect(),
+            topic,
             sizing,
             pool,
         };
@@ -405,6 +361,48 @@ impl<'a> Run<'a> {
 
     fn bytes_max(&self) -> u64 {
         self.sizing.max_bytes.unwrap_or(u64::MAX)
+    }
+
+    fn retained_size(&self) -> Option<u64> {
+        retention::retained_size(
+            &self.settings.topic_config,
+            self.settings.partitions * self.topics.len(),
+        )
+    }
+
+    /// Returns the free bytes that one copy of the topics needs for the run to start.
+    fn space_needed(&self) -> u64 {
+        if !self.args.has_retention() {
+            return self.bytes_max();
+        }
+        self.args.steady.and(self.retained_size()).unwrap_or(0)
+    }
+
+    fn watch_retention(
+        &self,
+        plan: &Arc<ProducePlan>,
+        directory: Option<&Path>,
+    ) -> Result<Option<RetentionWatch>> {
+        let args = self.args;
+        if !args.has_retention() {
+            return Ok(None);
+        }
+        let limit = match directory {
+            Some(path) => SpaceLimit::Disk(path.to_owned()),
+            None if args.load.max_bytes.is_some() || args.workload.is_some() => {
+                SpaceLimit::Retained(u64::MAX)
+            }
+            None => {
+                let count = if plan.state.is_remote() {
+                    plan.producer_count
+                } else {
+                    1
+                };
+                let twice = self.retained_size().unwrap_or(0).saturating_mul(2);
+                SpaceLimit::Retained(twice.saturating_add(BYTES_MAX * count as u64))
+            }
+        };
+        RetentionWatch::start(plan, args.fill_size()?, limit).map(Some)
     }
 
     /// Warns before a workload, which can take an hour, that it will not fit.
@@ -437,13 +435,18 @@ impl<'a> Run<'a> {
         data: &Path,
         interrupt: &Interrupt,
     ) -> Result<Target> {
-        let (load, cpus) = (&self.args.load, &self.sizing.broker_cpus);
+        let (mut load, cpus) = (self.args.load.clone(), &self.sizing.broker_cpus);
+        if self.args.steady.is_some() {
+            load.broker
+                .overrides
+                .insert(0, retention::CHECK_SETTING.to_owned());
+        }
         on_cpus(cpus, || {
             if let Some(count) = load.brokers {
-                let cluster = Cluster::start(count, load, properties, data, interrupt)?;
+                let cluster = Cluster::start(count, &load, properties, data, interrupt)?;
                 return Ok(Target::Cluster(Box::new(cluster)));
             }
-            let mut broker = load.broker.clone();
+            let mut broker = load.broker;
             if self.args.flame.is_some() {
                 (broker.overrides).insert(0, "metrics.listener=127.0.0.1:0".to_owned());
             }
@@ -463,7 +466,7 @@ impl<'a> Run<'a> {
     /// Creates all topics, or none. Returns their replication factor.
     fn create_topics(&self, target: &Target, interrupt: &Interrupt) -> Result<u16> {
         let _phase = Phase::start("creating the topic");
-        let (partitions, topic) = (self.settings.partitions, &self.args.load.topic);
+        let (partitions, topic) = (self.settings.partitions, &self.topic);
         let idle = self
             .idle_topics()
             .into_iter()
@@ -532,7 +535,13 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn load(&self, target: &Target, interrupt: &Interrupt) -> Result<Loaded> {
+    /// Runs the clients. `directory` is on the broker's disk.
+    fn load(
+        &self,
+        target: &Target,
+        directory: Option<&Path>,
+        interrupt: &Interrupt,
+    ) -> Result<Loaded> {
         let args = self.args;
         let disk = args.disk.start()?;
         let mut meter = CpuMeter::new(target.cpu());
@@ -542,6 +551,8 @@ impl<'a> Run<'a> {
         let before = target.snapshot();
         // Preparing the profiler can take seconds, and agents do not wait once they are ready.
         let mut profiler = Profiler::new(target).sampling(args.flame.is_some());
+        let mut counter = args.counts.then(|| CountMeter::new(target, directory));
+        let retention = self.watch_retention(&plan, directory)?;
         let (clients, thread_count) = if state.is_remote() {
             let remote = Remote::start(&args.load.driver, &plan)?;
             (Clients::Remote(remote), args.load.driver.agents.len())
@@ -561,13 +572,24 @@ impl<'a> Run<'a> {
                 .records
                 .map(|count| count.saturating_mul(args.record_size as u64)),
         };
-        let watched = watch(&state, load, &mut meter, &mut profiler, interrupt);
+        let on_warm = || {
+            profiler.begin(load.length());
+            counter.iter_mut().for_each(CountMeter::begin);
+        };
+        let watched = watch(&state, load, &mut meter, on_warm, interrupt);
+        let mut warnings = Vec::new();
+        let counts = counter.map(|it| it.finish(watched.bytes, &mut warnings));
         let profiled = profiler.finish(&[ApiKey::Produce, ApiKey::Fetch][..1 + members.min(1)]);
         let mut loaded = Loaded {
-            measured_from: state.started_unix() + load.warmup,
+            measured_from: state.started_unix() + state.fill_time() + load.warmup,
+            counts,
+            warnings,
             profiled,
             ..clients.join(self.number, watched, &groups)?
         };
+        if let Some(watch) = retention {
+            loaded.retention = watch.join()?;
+        }
         if loaded.produced.records == 0 && loaded.produced.is_full {
             bail!(
                 "nothing was measured, because all records were written during the {} s warm-up; \
@@ -606,113 +628,6 @@ impl<'a> Run<'a> {
         };
         consume::read_back(target, &reading, interrupt).map(Some)
     }
-
-    fn ended_by(&self, loaded: &Loaded) -> Option<String> {
-        if loaded.watched.is_interrupted {
-            return Some("Ctrl-C".to_owned());
-        }
-        let size = (self.args.record_size + producer::RECORD_OVERHEAD) as u64;
-        let is_capped = self
-            .args
-            .records
-            .is_none_or(|count| count > self.bytes_max() / size);
-        (loaded.produced.is_full && is_capped).then(|| format!("--max-bytes {}", self.bytes_max()))
-    }
-
-    fn report(&self, target: &Target, loaded: Loaded) -> ProduceReport {
-        let (watched, produced) = (&loaded.watched, &loaded.produced);
-        let elapsed_s = produced.elapsed.as_secs_f64();
-        let (records, bytes) = (produced.records, produced.bytes);
-        let watched_s = watched.elapsed.as_secs_f64();
-        let ended_by = self.ended_by(&loaded);
-        let mut latencies = Latencies::new(loaded.measured_from);
-        latencies.add("batch", &produced.acknowledgement, produced.elapsed);
-        latencies.add("record", &produced.record, produced.elapsed);
-        // Later windows cover only the time in which the consumers caught up.
-        let windows = &watched.windows[..watched.windows.len().min(elapsed_s as usize)];
-        let mut report = ProduceReport {
-            latencies,
-            timeline: timeline::of_records(
-                &produced.record,
-                produced.elapsed,
-                self.args.record_size,
-            ),
-            broker_profiles: loaded.profiled.profiles,
-            warnings: loaded.profiled.failures,
-            broker: target.describe(),
-            class: class_text(self.args.load.topic.mode(), target),
-            mode: target
-                .class(self.args.load.topic.mode())
-                .map(AckClass::name),
-            settings: self.settings.clone(),
-            sizing: self.sizing.clone(),
-            workload: self.args.workload.clone(),
-            stacks: loaded.profiled.stacks,
-            busiest_threads: loaded.busiest,
-            shares_cores: self.sizing.client_cpus.is_empty()
-                && loaded.agents.is_empty()
-                && target.is_local(),
-            agents: loaded.agents,
-            backlog: watched.backlog,
-            compression_ratio: (self.settings.compression != "none" && produced.batch_bytes > 0)
-                .then(|| bytes as f64 / produced.batch_bytes as f64),
-            rate: RateReport::new(records, bytes, elapsed_s, windows),
-            batch_us: produced.acknowledgement.summary(),
-            record_us: produced.record.summary(),
-            records_per_batch: records as f64 / produced.batches.max(1) as f64,
-            transactions: produced.commits.as_ref().map(Commits::report),
-            // The bytes of the same interval as the CPU time.
-            cpu: CpuReport::new(watched.cpu, watched.bytes, watched_s, watched.steal_percent),
-            disk: loaded.disk,
-            ended_by,
-            broker_stages: loaded.stages,
-            ..ProduceReport::default()
-        };
-        if let Some(consumed) = loaded.consumed {
-            consumed.add_to(&mut report, &self.topics[0]);
-        }
-        report.explanation = Explanation::new(ClientTail::of(&report), &report.broker_profiles);
-        report
-    }
-}
-
-fn settings(
-    args: &ProduceArgs,
-    properties: &ClientProperties,
-    sizing: &Sizing,
-    pool: Option<&PayloadPool>,
-) -> Result<ProduceSettings> {
-    let producer = producer::options(properties)?;
-    // Each value names its partition, so the load applies these properties instead of the client.
-    let is_round_robin = ignored::selects_round_robin(properties);
-    let ignores_keys =
-        ignored::is_one_of(properties, "partitioner.ignore.keys", &["true", "t", "1"]);
-    Ok(ProduceSettings {
-        acks: acks_text(producer.acks).to_owned(),
-        topics: Some(args.topic_count()).filter(|count| *count > 1),
-        partitions: sizing.partitions,
-        topic_config: args.load.topic.configs(),
-        payload: pool.map(|it| it.description.clone()),
-        record_size: args.record_size,
-        batch_size: producer.batch_size,
-        linger_ms: producer.linger.as_millis() as u64,
-        compression: producer.compression.codec.name(),
-        producers: sizing.producers,
-        in_flight: clients::options(properties, ClientRole::Producer)?
-            .0
-            .in_flight_max,
-        idempotent: producer.is_idempotent,
-        rate: args.rate,
-        keys: args.load.keys,
-        spread: args.load.spread || is_round_robin,
-        ignores_keys: args.load.keys.is_some() && (is_round_robin || ignores_keys),
-        transaction_ms: args.transaction_ms,
-        transaction_records: args.transaction_records,
-        backlog_bytes: args.backlog_size.filter(|size| *size > 0),
-        idle_partitions: args.load.idle_partitions.filter(|count| *count > 0),
-        broker_rtt_ms: args.load.broker_rtt_ms,
-        warmup_s: args.load.warmup_seconds(),
-    })
 }
 
 /// Returns the value of the JSON field `class`.

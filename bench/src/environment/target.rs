@@ -243,7 +243,7 @@ impl Embedded {
 /// Returns the facts of the host on which a broker stored its data in `directory`, and the
 /// warnings that they call for in a run of that `mode`.
 pub(crate) fn inspect_host(
-    args: &BrokerArgs,
+    overrides: &[String],
     directory: &Path,
     mode: Option<&str>,
 ) -> (HostFacts, Vec<String>) {
@@ -255,7 +255,7 @@ pub(crate) fn inspect_host(
             directory.parent().unwrap_or(directory).display()
         ),
     ];
-    match tuning::check(&[&own[..], &args.overrides].concat()) {
+    match tuning::check(&[&own[..], overrides].concat()) {
         Ok(findings) => host.tune_findings = findings,
         Err(error) => {
             let warning = escape_control(&format!("cannot run `tune check`: {error:#}"));

@@ -114,8 +114,8 @@ impl Workspace {
         let free = free_bytes(base)?;
         if free < needed {
             bail!(
-                "{} has {free} bytes free, but this run may write {needed}; lower --max-bytes or \
-                 --records, or choose another disk with --dir",
+                "{} has {free} bytes free, but this run may write {needed}; lower --max-bytes, \
+                 --records or --steady, or choose another disk with --dir",
                 base.display()
             );
         }
@@ -198,7 +198,7 @@ impl Drop for Workspace {
 }
 
 /// Returns how many bytes this process can still write under `path`.
-fn free_bytes(path: &Path) -> Result<u64> {
+pub(crate) fn free_bytes(path: &Path) -> Result<u64> {
     let space = nix::sys::statvfs::statvfs(path)
         .with_context(|| format!("cannot determine the free space of {}", path.display()))?;
     let free = space.blocks_available() * space.fragment_size();

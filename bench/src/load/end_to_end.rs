@@ -336,7 +336,7 @@ async fn read(
         tally.add(
             &records,
             plan.state.common_time(reactor, now),
-            measured_from,
+            measured_from + plan.state.fill_time(),
         );
         group.check(&records)?;
         if plan.commits_each_poll {
@@ -420,11 +420,12 @@ impl Consumed {
             catch_up_s: (elapsed_s - report.rate.elapsed_s).max(0.0),
             consumed_timeline: timeline::of_records(latencies, *elapsed, size),
         });
+        let unmeasured_s = report.settings.warmup_s + report.steady.map_or(0.0, |it| it.fill_s);
         report.verified = Some(ConsumeReport {
             broker: report.broker.clone(),
             topic: topic.to_owned(),
             is_checked: true,
-            rate: rate(self.record_count, report.settings.warmup_s + elapsed_s),
+            rate: rate(self.record_count, unmeasured_s + elapsed_s),
             cpu: report.cpu,
             faults: self.faults,
             consumers: self.member_count,

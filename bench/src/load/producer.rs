@@ -134,6 +134,7 @@ pub(crate) struct ProducerThread {
 
 /// What the acknowledgements are noted in.
 struct Tally {
+    /// Without the time of a fill.
     measured_from: Monotonic,
     /// Acknowledged records, by partition.
     counts: Vec<u64>,
@@ -157,8 +158,9 @@ impl Tally {
         }
         self.counts[partition] += count;
         self.state.add(count, count * self.value_size);
-        let is_measured = report.settled >= self.measured_from;
-        let at = report.settled - self.measured_from;
+        let measured_from = self.measured_from + self.state.fill_time();
+        let is_measured = report.settled >= measured_from;
+        let at = report.settled - measured_from;
         let mut produced = self.thread.produced.borrow_mut();
         if is_measured {
             produced.elapsed = produced.elapsed.max(at);
@@ -256,7 +258,7 @@ pub(crate) async fn produce(
     tally.borrow_mut().measured_from = started + plan.warmup;
     let mut generator = Generator::new(reactor, plan, index, topic, partition_count);
     generator.committer = transaction_size
-        .map(|size| Committer::new(reactor, &producer, size, started + plan.warmup));
+        .map(|size| Committer::new(reactor, &producer, size, started + plan.warmup, &plan.state));
     let generated = generator.generate(&tally, started).await;
     let is_full = generated.context("cannot send a record")?;
     let commits = match generator.committer.take() {

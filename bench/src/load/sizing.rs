@@ -22,7 +22,7 @@ const PRODUCER_RECORDS_PER_S: u64 = 500_000;
 const PRODUCER_BYTES_PER_S: u64 = 250_000_000;
 const BYTES_MAX_PER_CPU: u64 = 4 << 30;
 /// The byte cap for an external broker, and for a machine with up to two CPUs.
-const BYTES_MAX: u64 = 8 << 30;
+pub(crate) const BYTES_MAX: u64 = 8 << 30;
 /// A run fills at most one in this many free bytes.
 const FREE_SHARE: u64 = 2;
 
@@ -38,6 +38,8 @@ pub(crate) struct Request {
     pub(crate) record_size: usize,
     /// Whether a workload file states the amount, so that only the free space may cap it.
     pub(crate) is_workload: bool,
+    /// Whether retention bounds the topic, so that a `SpaceLimit` replaces the default byte cap.
+    pub(crate) has_retention: bool,
     /// `None` for an external broker.
     pub(crate) local: Option<LocalBroker>,
 }
@@ -49,7 +51,7 @@ impl Request {
         let producers = *self.producers.get_or_insert(clients);
         let partitions = *self.partitions.get_or_insert(PARTITIONS_PER_CPU * clients);
         self.consumers.get_or_insert(clients.min(partitions));
-        if !self.is_workload {
+        if !self.is_workload && !self.has_retention {
             self.max_bytes.get_or_insert(BYTES_MAX * producers as u64);
         }
     }
@@ -129,6 +131,9 @@ fn divide_cpus(machine: &Machine, request: &Request) -> Option<(Vec<usize>, Vec<
 }
 
 fn default_max_bytes(cpu_count: usize, request: &Request) -> Option<u64> {
+    if request.has_retention {
+        return None;
+    }
     let Some(local) = request.local else {
         return (!request.is_workload).then_some(BYTES_MAX);
     };

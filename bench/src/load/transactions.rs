@@ -1,5 +1,6 @@
 //! Divides a producer's records into transactions, and measures their commits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -7,6 +8,7 @@ use ringlog::client::Producer;
 use ringlog::io::Reactor;
 use ringlog::types::Monotonic;
 
+use crate::load::LoadState;
 use crate::measurement::latency_log::{LatencyLog, LatencySummary};
 
 /// When a transaction is committed.
@@ -71,7 +73,9 @@ pub(crate) struct Committer {
     reactor: Reactor,
     producer: Producer,
     size: TransactionSize,
+    /// Without the time of a fill.
     measured_from: Monotonic,
+    state: Arc<LoadState>,
     /// When the open transaction began.
     began: Option<Monotonic>,
     record_count: u64,
@@ -84,12 +88,14 @@ impl Committer {
         producer: &Producer,
         size: TransactionSize,
         measured_from: Monotonic,
+        state: &Arc<LoadState>,
     ) -> Committer {
         Committer {
             reactor: reactor.clone(),
             producer: producer.clone(),
             size,
             measured_from,
+            state: Arc::clone(state),
             began: None,
             record_count: 0,
             commits: Commits {
@@ -137,11 +143,12 @@ impl Committer {
         let committed = self.producer.commit_transaction().await;
         committed.context("cannot commit a transaction")?;
         let now = self.reactor.now();
-        if now >= self.measured_from {
+        let measured_from = self.measured_from + self.state.fill_time();
+        if now >= measured_from {
             self.commits.commit.record(now - called);
             self.commits.transaction.record(now - began);
             self.commits.records += record_count;
-            self.commits.elapsed = now - self.measured_from;
+            self.commits.elapsed = now - measured_from;
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use crate::options::seconds;
 pub(crate) const DRAIN_SECONDS: f64 = 2.0;
 const DISKSTATS: &str = "/proc/diskstats";
 /// The unit of [`DISKSTATS`], whatever the device's sector size is.
-const SECTOR_SIZE: u64 = 512;
+pub(super) const SECTOR_SIZE: u64 = 512;
 const SECTORS_WRITTEN_COLUMN: usize = 9;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -10,6 +10,26 @@ use nix::unistd::{SysconfVar, sysconf};
 
 use crate::environment::tuning::Finding;
 
+/// Cargo reveals the profile only in this path. As a constant, it stays out of the program.
+const BUILD_PROFILE: &str = profile_in(env!("OUT_DIR").as_bytes());
+
+/// Returns the profile's directory, which is the one before the last `build`.
+const fn profile_in(mut path: &[u8]) -> &'static str {
+    while let [rest @ .., _] = path {
+        if let [parent @ .., b'/', b'b', b'u', b'i', b'l', b'd', b'/'] = path {
+            return match parent {
+                [.., b'/', b'd', b'e', b'b', b'u', b'g'] => "debug",
+                [.., b'/', b'q', b'u', b'i', b'c', b'k'] => "quick",
+                [.., b'/', b'r', b'e', b'l', b'e', b'a', b's', b'e'] => "release",
+                [.., b'/', b'd', b'i', b's', b't'] => "dist",
+                _ => "custom",
+            };
+        }
+        path = rest;
+    }
+    "unknown"
+}
+
 /// What a reader of a report must know of the machine.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct HostFacts {
@@ -20,6 +40,9 @@ pub(crate) struct HostFacts {
     pub(crate) memory_bytes: u64,
     /// Type and options of the filesystem that the run's directory is on.
     pub(crate) file_system: Option<String>,
+    /// The Cargo profile of `bench`, and thus of the brokers that it embeds.
+    #[serde(default)]
+    pub(crate) build_profile: Option<String>,
     /// Only for a broker that the run started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tune_findings: Vec<Finding>,
@@ -33,6 +56,7 @@ pub(crate) fn facts(directory: Option<&Path>) -> HostFacts {
         kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
         memory_bytes: memory_bytes("MemTotal"),
         file_system: directory.and_then(file_system),
+        build_profile: Some(BUILD_PROFILE.to_owned()),
         tune_findings: Vec::new(),
     }
 }
@@ -59,6 +83,21 @@ fn memory_bytes(name: &str) -> u64 {
 pub(crate) fn available_memory_bytes() -> u64 {
     let limit = read("/sys/fs/cgroup/memory.max").trim().parse();
     memory_bytes("MemAvailable").min(limit.unwrap_or(u64::MAX))
+}
+
+/// Returns an upper bound of the dirty bytes in the page cache. The kernel's own limit follows the
+/// free memory, and would give each run other settings.
+pub(crate) fn dirty_bytes_max() -> Option<u64> {
+    let setting = |name| {
+        read(&format!("/proc/sys/vm/{name}"))
+            .trim()
+            .parse::<u64>()
+            .ok()
+    };
+    match setting("dirty_bytes")? {
+        0 => Some(memory_bytes("MemTotal") / 100 * setting("dirty_ratio")?),
+        bytes => Some(bytes),
+    }
 }
 
 /// Type, device and options of the mount that holds `directory`.
@@ -140,6 +179,17 @@ pub(crate) enum BrokerCpu {
 }
 
 impl BrokerCpu {
+    /// Returns the IDs of the broker's current threads.
+    pub(crate) fn threads(&self) -> Vec<i32> {
+        match self {
+            BrokerCpu::Embedded => threads_of(std::process::id())
+                .filter(|it| is_of_embedded_broker(*it))
+                .collect(),
+            BrokerCpu::Processes(ids) => ids.iter().copied().flat_map(threads_of).collect(),
+            BrokerCpu::Unknown => Vec::new(),
+        }
+    }
+
     /// Checks the values of `--broker-pid`.
     pub(crate) fn of_processes(pids: &[u32]) -> Result<BrokerCpu> {
         if pids.is_empty() {
@@ -205,13 +255,7 @@ impl CpuMeter {
     }
 
     fn sample_threads(&mut self) {
-        let Ok(entries) = fs::read_dir("/proc/self/task") else {
-            return;
-        };
-        for entry in entries.flatten() {
-            let Ok(thread) = entry.file_name().to_string_lossy().parse::<i32>() else {
-                continue;
-            };
+        for thread in threads_of(std::process::id()) {
             let Some(ticks) = ticks_of(&format!("/proc/self/task/{thread}/stat")) else {
                 continue;
             };
@@ -222,26 +266,30 @@ impl CpuMeter {
                 continue;
             }
             // Asked each time: a new thread has its parent's name for a moment.
-            match self.is_broker(thread) {
+            match self.broker == BrokerCpu::Embedded && is_of_embedded_broker(thread) {
                 true => self.broker_ticks += ticks - before,
                 false => self.client_ticks += ticks - before,
             }
         }
     }
+}
 
-    fn is_broker(&self, thread: i32) -> bool {
-        if self.broker != BrokerCpu::Embedded {
-            return false;
-        }
-        let own = thread_name(thread);
-        match own.strip_prefix("iou-wrk-") {
-            // Nearly all that is left to workers is disk work: the broker's, if in doubt.
-            Some(owner) => match owner.parse() {
-                Ok(owner) => !thread_name(owner).starts_with(crate::load::clients::THREAD_NAME),
-                Err(_) => true,
-            },
-            None => own.starts_with("shard-"),
-        }
+fn threads_of(process_id: u32) -> impl Iterator<Item = i32> {
+    let entries = fs::read_dir(format!("/proc/{process_id}/task"))
+        .into_iter()
+        .flatten();
+    entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+}
+
+fn is_of_embedded_broker(thread: i32) -> bool {
+    let own = thread_name(thread);
+    match own.strip_prefix("iou-wrk-") {
+        // Nearly all that is left to workers is disk work: the broker's, if in doubt.
+        Some(owner) => match owner.parse() {
+            Ok(owner) => !thread_name(owner).starts_with(crate::load::clients::THREAD_NAME),
+            Err(_) => true,
+        },
+        None => own.starts_with("shard-"),
     }
 }
 
@@ -266,6 +314,15 @@ fn ticks_of(path: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_profile_is_read_from_the_output_directory() {
+        for name in ["debug", "quick", "release", "dist", "custom"] {
+            let path = format!("/debug/build/target/{name}/build/bench-1/out");
+            assert_eq!(profile_in(path.as_bytes()), name);
+        }
+        assert_ne!(BUILD_PROFILE, "unknown");
+    }
 
     #[test]
     fn work_is_counted_for_whoever_does_it() {

@@ -173,11 +173,15 @@ impl LatencyLog {
         self.add_intervals(other.interval, &other.intervals);
     }
 
+    pub(crate) fn interval_count(&self, elapsed: Duration) -> usize {
+        let count = elapsed.div_duration_f64(self.interval).round().max(1.0) as usize;
+        count.min(self.intervals.len())
+    }
+
     /// Returns the intervals of a measurement that lasted `elapsed`. A last interval of less than
     /// half the length joins the one before it, because its rate would be mostly noise.
     pub(crate) fn intervals(&self, elapsed: Duration) -> impl Iterator<Item = Interval> + '_ {
-        let count = elapsed.div_duration_f64(self.interval).round().max(1.0) as usize;
-        let count = count.min(self.intervals.len());
+        let count = self.interval_count(elapsed);
         (0..count).map(move |index| {
             let start = self.interval * index as u32;
             let (end, length) = match index + 1 == count {

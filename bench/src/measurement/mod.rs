@@ -1,6 +1,7 @@
 //! Rates, latencies and resource use, and what explains them.
 
 pub(crate) mod bottleneck;
+pub(crate) mod counts;
 pub(crate) mod disk_bytes;
 pub(crate) mod explanation;
 pub(crate) mod fetch_paths;

@@ -1,8 +1,10 @@
 //! Rates over the time of a measurement.
 
+use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
 use crate::measurement::latency_log::LatencyLog;
+use crate::output::html::units::duration;
 
 /// A [`Sampler`] halves its resolution when it has this many samples.
 const SAMPLE_COUNT_MAX: usize = 512;
@@ -34,6 +36,57 @@ pub(crate) fn of_records(log: &LatencyLog, elapsed: Duration, size: usize) -> Ve
         TimelinePoint::new(interval.start, interval.length, count, count * size as u64)
     });
     points.collect()
+}
+
+/// The worst figures among ten consecutive parts of a measurement.
+#[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
+pub(crate) struct SlowestTenth {
+    /// The lowest rate, and the start of its part.
+    mb_per_s: f64,
+    from_s: f64,
+    /// The highest p99 of any part.
+    record_p99_us: f64,
+}
+
+impl SlowestTenth {
+    /// Returns `None` if the log of record latencies has fewer than ten intervals.
+    pub(crate) fn of(log: &LatencyLog, elapsed: Duration, size: usize) -> Option<SlowestTenth> {
+        let (count, mut intervals) = (log.interval_count(elapsed), log.intervals(elapsed));
+        let mut tenths = Vec::new();
+        for index in 0..10 {
+            let own = intervals
+                .by_ref()
+                .take((index + 1) * count / 10 - index * count / 10);
+            let part = own.reduce(|mut sum, next| {
+                sum.length += next.length;
+                sum.histogram += next.histogram;
+                sum
+            })?;
+            tenths.push(SlowestTenth {
+                mb_per_s: part.histogram.len() as f64 * size as f64
+                    / 1e6
+                    / part.length.as_secs_f64(),
+                from_s: part.start.as_secs_f64(),
+                record_p99_us: part.histogram.value_at_quantile(0.99) as f64 / 1e3,
+            });
+        }
+        Some(SlowestTenth {
+            record_p99_us: tenths.iter().map(|it| it.record_p99_us).fold(0.0, f64::max),
+            ..*tenths
+                .iter()
+                .min_by(|a, b| a.mb_per_s.total_cmp(&b.mb_per_s))?
+        })
+    }
+}
+
+impl Display for SlowestTenth {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (rate, start, p99) = (self.mb_per_s, self.from_s, duration(self.record_p99_us));
+        write!(
+            f,
+            "{rate:.1} MB/s from {start:.1} s; the highest record p99 of a tenth is {p99}"
+        )
+    }
 }
 
 /// Derives rates from running totals, for loads that record no latencies.
@@ -79,6 +132,18 @@ impl Sampler {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stall_shows_in_the_slowest_tenth() {
+        let (mut log, at) = (LatencyLog::new(), Duration::from_millis);
+        for quarter in (0..40).filter(|it| !(13..16).contains(it)) {
+            let latency = Duration::from_micros(if quarter == 16 { 2 } else { 1 });
+            log.record_at(at(250 * quarter), latency, 1000);
+        }
+        let it = SlowestTenth::of(&log, at(10_000), 1000).unwrap();
+        assert_eq!((it.mb_per_s, it.from_s, it.record_p99_us), (1.0, 3.0, 2.0));
+        assert_eq!(SlowestTenth::of(&log, at(2000), 1000), None);
+    }
 
     #[test]
     fn a_long_run_keeps_its_rate_in_a_bounded_number_of_points() {

@@ -47,6 +47,13 @@ impl TopicArgs {
         of_file.chain(self.topic_config.clone()).collect()
     }
 
+    /// Adds a setting, unless an option or the driver file has it.
+    pub(crate) fn add_default(&mut self, key: &str, value: u64) {
+        if !self.configs().contains_key(key) {
+            self.topic_config.push((key.to_owned(), value.to_string()));
+        }
+    }
+
     /// Returns the durability mode that the settings or `--class` select.
     pub(crate) fn mode(&self) -> Option<AckClass> {
         let configs = self.configs();

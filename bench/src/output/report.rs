@@ -14,9 +14,11 @@ use crate::agents::AgentReport;
 use crate::limits::raw::RawReport;
 use crate::load::backlog::Backlog;
 use crate::load::end_to_end::EndToEndReport;
+use crate::load::retention::Fill;
 use crate::load::sizing::Sizing;
 use crate::load::transactions::TransactionReport;
 use crate::measurement::bottleneck::{Bottleneck, Busiest};
+use crate::measurement::counts::CountReport;
 use crate::measurement::disk_bytes::DiskReport;
 use crate::measurement::explanation::Explanation;
 use crate::measurement::fetch_paths::FetchPathBytes;
@@ -25,7 +27,7 @@ use crate::measurement::latencies::Latencies;
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::profiler::BrokerProfile;
 use crate::measurement::stages::StageReport;
-use crate::measurement::timeline::TimelinePoint;
+use crate::measurement::timeline::{SlowestTenth, TimelinePoint};
 use crate::options::workload::WorkloadFile;
 use crate::output::baseline::Change;
 use crate::output::console;
@@ -117,6 +119,11 @@ pub(crate) struct ProduceReport {
     #[serde(skip)]
     pub(crate) shares_cores: bool,
     pub(crate) rate: RateReport,
+    pub(crate) slowest_tenth: Option<SlowestTenth>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) steady: Option<Fill>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) counts: Option<CountReport>,
     /// From sending a batch to its acknowledgement, by batch, us.
     pub(crate) batch_us: LatencySummary,
     /// To the acknowledgement, by record, us: from when it was due at a fixed rate, otherwise from
@@ -595,6 +602,9 @@ pub(crate) fn host_lines(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result
     host.file_system
         .iter()
         .try_for_each(|text| line(f, "", text))?;
+    host.build_profile
+        .iter()
+        .try_for_each(|it| line(f, "bench build", it))?;
     let mut name = "tune check";
     for finding in &host.tune_findings {
         wrapped_lines(

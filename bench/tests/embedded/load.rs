@@ -68,3 +68,55 @@ fn a_report_names_what_the_run_did_not_apply() {
     }
     assert_eq!(report["ended_by"], "--max-bytes 100000");
 }
+
+#[test]
+fn counts_cover_the_requests_of_the_run() {
+    let directory = directory();
+    let broker = start_broker(&directory);
+    let external = format!("-b {} --no-profile", broker.info().address);
+    // The second external run must not count the first.
+    for target in ["--shards 1", &external, &external] {
+        let arguments = format!(
+            "produce {target} --counts --records 20 --record-size 1000 --partitions 1 \
+             --batch-size 1 --in-flight 1 --warmup-seconds 0 --raw-seconds 0 --max-bytes 1M"
+        );
+        let report = report(&mut bench(directory.path(), &arguments));
+        let (counts, warnings) = (&report["counts"], report["warnings"].to_string());
+        let expected = json!({"total": 20, "per_request": 1.0, "per_mb": 1000.0});
+        assert_eq!(counts["produce_requests"], expected, "{warnings}");
+        assert!(
+            counts["broker_writes"]["total"].as_u64() >= Some(20),
+            "{counts}"
+        );
+        for name in ["device_writes", "file_system_commits", "system_calls"] {
+            let is_excused = warnings.contains(&name.replace('_', " "));
+            assert_eq!(counts[name].is_null(), is_excused, "{name}: {warnings}");
+        }
+    }
+    broker.stop().unwrap();
+}
+
+#[test]
+fn a_steady_run_is_measured_only_after_retention_has_deleted() {
+    let directory = directory();
+    let run = "produce --steady 1M --partitions 1 --shards 1 --seconds 0.1 --warmup-seconds 0 \
+               --raw-seconds 0 --buffer-memory 1Mi -o log.retention.check.interval.ms=20";
+    // No disk holds this cap.
+    let report = report(&mut bench(
+        directory.path(),
+        &format!("{run} --max-bytes 9000T"),
+    ));
+    assert_eq!(
+        report["settings"]["topic_config"]["retention.bytes"],
+        "1000000"
+    );
+    assert!(report["steady"]["fill_bytes"].as_u64() >= Some(1_000_000));
+    assert!(report["rate"]["records"].as_u64() > Some(0));
+    let never = format!("{run} --max-bytes 3M --rate 5k --topic-config retention.bytes=-1");
+    let output = bench(directory.path(), &never).output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(
+        !output.status.success() && error.contains("before its steady state"),
+        "{error}"
+    );
+}

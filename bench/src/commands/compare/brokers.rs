@@ -14,6 +14,7 @@ use super::process::{cpu_time, find_program, wait_for};
 use super::results::{BrokerFacts, check_names};
 use super::setup::{Setup, create_acls};
 use crate::load::interrupt::Interrupt;
+use crate::load::retention::CHECK_SETTING;
 use crate::output::console::note;
 
 /// How the names of the runs' topics begin.
@@ -84,10 +85,11 @@ fn ringlog_options(args: &CompareArgs) -> Vec<RinglogOption> {
 /// Finds the programs of all brokers, in the order of [`names`]. This may download Kafka.
 pub(super) fn candidates(args: &CompareArgs, interrupt: &Interrupt) -> Result<Vec<Candidate>> {
     let mut sources = Vec::new();
+    let steady = args.steady.and(Some(CHECK_SETTING));
     for option in ringlog_options(args) {
         let program = ringlog_program(option.program.as_deref())?;
         let overrides = [args.overrides.clone(), option.overrides].concat();
-        let settings = merge(&RINGLOG_SETTINGS, &overrides);
+        let settings = merge(&[&RINGLOG_SETTINGS, steady.as_slice()].concat(), &overrides);
         sources.push((Source::Started(Program::Ringlog(program)), settings));
     }
     for pid in &args.broker_pid {
@@ -116,7 +118,10 @@ pub(super) fn candidates(args: &CompareArgs, interrupt: &Interrupt) -> Result<Ve
         (None, Some(version)) => Some(Kafka::from_maven(version, interrupt)?),
         (None, None) => None,
     };
-    let settings = merge(&kafka::SETTINGS, &args.kafka_overrides);
+    let settings = merge(
+        &[&kafka::SETTINGS, steady.as_slice()].concat(),
+        &args.kafka_overrides,
+    );
     sources.extend(kafka.map(|kafka| (Source::Started(Program::Kafka(kafka)), settings)));
     let candidate = |(name, (source, settings)): (String, (Source, Vec<String>))| {
         let facts = BrokerFacts {
@@ -228,8 +233,12 @@ impl Candidate {
         );
         let nodes = Nodes::start(program, directory, setup, &settings, interrupt)?;
         let address = nodes.bootstrap_servers();
-        if !is_kafka {
+        if let Program::Ringlog(path) = program {
             facts.description = nodes.ringlog_version();
+            // The program does not know its profile, but Cargo names its directory after it.
+            if let Some(name) = path.parent().and_then(Path::file_name) {
+                facts.description += &format!(" from {}/", name.display());
+            }
         }
         if setup == Setup::Acls {
             create_acls(&address)?;

@@ -13,6 +13,10 @@ pub(super) enum Figure {
     CpuMsPerMb,
     BatchP50Ms,
     BatchP99Ms,
+    BatchP999Ms,
+    BatchP9999Ms,
+    BatchMaxMs,
+    SlowestTenthMbPerS,
     AcknowledgedP50Ms,
     AcknowledgedP99Ms,
     EndToEndP50Ms,
@@ -66,6 +70,10 @@ impl Figure {
             Figure::CpuMsPerMb | Figure::FetchCpuMsPerMb => "Broker CPU (ms/MB)",
             Figure::BatchP50Ms => "Batch p50 (ms)",
             Figure::BatchP99Ms => "Batch p99 (ms)",
+            Figure::BatchP999Ms => "Batch p99.9 (ms)",
+            Figure::BatchP9999Ms => "Batch p99.99 (ms)",
+            Figure::BatchMaxMs => "Batch maximum (ms)",
+            Figure::SlowestTenthMbPerS => "Slowest tenth (MB/s)",
             Figure::AcknowledgedP50Ms => "Acknowledgement p50 (ms)",
             Figure::AcknowledgedP99Ms => "Acknowledgement p99 (ms)",
             Figure::EndToEndP50Ms => "End-to-end p50 (ms)",
@@ -116,6 +124,7 @@ impl Figure {
             self,
             Figure::MbPerS
                 | Figure::FetchMbPerS
+                | Figure::SlowestTenthMbPerS
                 | Figure::AcceptedPerS
                 | Figure::FirstReadMbPerS
                 | Figure::SecondReadMbPerS
@@ -127,13 +136,15 @@ impl Figure {
         )
     }
 
-    /// Returns whether the figure needs access to the broker's process or disk, or an option can
-    /// omit it.
+    /// Returns whether the figure needs access to the broker's process or disk, or a long run,
+    /// or an option can omit it.
     pub(super) fn is_optional(self) -> bool {
         matches!(
             self,
             Figure::CpuMsPerMb
                 | Figure::FetchCpuMsPerMb
+                | Figure::BatchP9999Ms
+                | Figure::SlowestTenthMbPerS
                 | Figure::AcceptedCpuUs
                 | Figure::IdleCpuPercent
                 | Figure::DiskBytesPerByte
@@ -159,6 +170,10 @@ impl Figure {
             Figure::CpuMsPerMb => ("/cpu/broker_ms_per_mb", 1.0),
             Figure::BatchP50Ms => ("/batch_us/p50", 1e3),
             Figure::BatchP99Ms => ("/batch_us/p99", 1e3),
+            Figure::BatchP999Ms => ("/batch_us/p999", 1e3),
+            Figure::BatchP9999Ms => ("/batch_us/p9999", 1e3),
+            Figure::BatchMaxMs => ("/batch_us/max", 1e3),
+            Figure::SlowestTenthMbPerS => ("/slowest_tenth/mb_per_s", 1.0),
             Figure::AcknowledgedP50Ms => ("/acknowledged_us/p50", 1e3),
             Figure::AcknowledgedP99Ms => ("/acknowledged_us/p99", 1e3),
             Figure::EndToEndP50Ms => ("/end_to_end_us/p50", 1e3),

@@ -43,8 +43,9 @@ pub(super) fn render(comparison: &Comparison) -> String {
     let invalid = |text: &String| format!("\n**Invalid:** {}\n", escape(text));
     let mut text = String::from_iter(comparison.invalid.iter().map(invalid));
     text += &format!("\n{}\n\n", escape(&tables::legend(comparison, "bold ones")));
-    text += &table(&tables::figures(comparison));
-    text += "\n";
+    for (title, figures) in tables::figures(comparison) {
+        text += &format!("**{title}**\n\n{}\n", table(&figures));
+    }
     for (name, value) in tables::setup(comparison) {
         text += &format!("- **{}:** {}\n", escape(&name), escape(&value));
     }

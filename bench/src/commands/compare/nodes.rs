@@ -1,8 +1,6 @@
 //! The processes of one started broker: a single node, or a cluster of combined nodes.
 
 use std::fs::{self, File};
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,10 +17,10 @@ use super::setup::Setup;
 use crate::environment::ports::free_addresses;
 use crate::environment::relay::Relay;
 use crate::load::interrupt::Interrupt;
+use crate::measurement::counts;
 use crate::options::ignored;
 
 pub(super) const START_TIME_MAX: Duration = Duration::from_secs(180);
-const SCRAPE_TIME_MAX: Duration = Duration::from_secs(30);
 /// A node's log directory, relative to its working directory.
 const DATA: &str = "data";
 /// Any valid ID will do, because the clusters never meet.
@@ -227,13 +225,7 @@ impl Nodes {
             .and_then(|it| it.split_once("metrics at http://"));
         let parts = url.and_then(|(_, rest)| rest.split_once('/'));
         let (address, _) = parts.context("the node has no plaintext metrics listener")?;
-        let mut stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(SCRAPE_TIME_MAX))?;
-        let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
-        stream.write_all(request.as_bytes())?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response)?;
-        Ok(response)
+        counts::scrape(address)
     }
 
     /// Returns the partition directories of all nodes whose names start with `prefix`.

@@ -16,7 +16,9 @@ const NAME_LENGTH_MAX: usize = 32;
 /// Keys that keep a started broker on loopback and its data in the run's directory.
 const RESERVED_KEYS: [&str; 4] = ["listeners", "advertised.listeners", "log.dirs", "log.dir"];
 /// The options that only apply to a new measurement.
-const MEASURING: [&str; 24] = [
+const MEASURING: [&str; 26] = [
+    "steady",
+    "counts",
     "broker_rtt_ms",
     "idle_partitions",
     "options",
@@ -102,6 +104,13 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "TIME", value_parser = seconds, help_heading = LOAD)]
     #[arg(num_args = 0..=1, default_missing_value = "300")]
     pub(super) strict: Option<f64>,
+    /// Run the full-speed workloads of `bench produce` with --steady, and add their tail latencies
+    #[arg(long, value_name = "BYTES", num_args = 0..=1, help_heading = LOAD)]
+    #[arg(value_parser = quantity::positive::<u64>)]
+    pub(super) steady: Option<Option<u64>>,
+    /// Run the workloads of `bench produce` and `bench e2e` with --counts, and add those rows
+    #[arg(long, help_heading = LOAD)]
+    pub(super) counts: bool,
     /// Skip further rounds that would exceed this total time. Every workload runs at least once
     #[arg(long, value_name = "TIME", value_parser = seconds, help_heading = LOAD)]
     pub(super) seconds_max: Option<f64>,

@@ -76,7 +76,10 @@ pub(super) fn html(comparison: &Comparison) -> Result<String> {
     }
     page.heading("All figures");
     page.paragraph(&tables::legend(comparison, "those with *"));
-    page.table(table(tables::figures(comparison)));
+    for (title, figures) in tables::figures(comparison) {
+        page.subheading(title);
+        page.table(table(figures));
+    }
     for workload in &comparison.workloads {
         workload_section(&mut page, comparison, workload)?;
     }
@@ -93,8 +96,8 @@ pub(super) fn svg(comparison: &Comparison) -> Result<Option<String>> {
     let mut labelled = Vec::new();
     for (group, figures) in GROUPS {
         for row in &rows {
-            // The variants of the two basic workloads would double the height of the chart.
-            let is_basic = ["power-safe", "kill-safe"].contains(&row.workload.as_str());
+            // The variants of the basic workloads would double the height of the chart.
+            let is_basic = ["defaults", "power-safe", "kill-safe"].contains(&row.workload.as_str());
             let is_shown = |it| figures.contains(&it) && (is_basic || it != Figure::CpuMsPerMb);
             if row.figure.is_some_and(is_shown) {
                 labelled.push((format!("{group}: {}", row.title), row));
@@ -151,7 +154,9 @@ fn workload_section(
         false if has(Figure::AcceptedPerS) => (Figure::AcceptedPerS, "/verified/timeline"),
         false => (Figure::MbPerS, "/timeline"),
     };
-    let curve = CURVES.into_iter().find(|(figure, ..)| has(*figure));
+    let curve = CURVES
+        .into_iter()
+        .find(|(figure, ..)| has(*figure) && !has(Figure::MbPerS));
     let figure = curve.map_or(figure_of_rate, |(figure, ..)| figure);
     let (mut series, mut headlines) = (Vec::new(), Vec::new());
     for name in comparison.names() {

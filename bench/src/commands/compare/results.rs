@@ -8,11 +8,21 @@ use serde_json::Value;
 
 use super::figures::Figure;
 use super::statistics::{Spread, ratios};
+use super::validity::IS_EXCLUDED;
 use crate::measurement::host::HostFacts;
 
 /// Raised when an older `bench` would misread the result.
 pub(super) const FORMAT_VERSION: u32 = 1;
 pub(super) const BROKER_COUNT_MAX: usize = 8;
+/// The counts of a report that get rows, and their labels.
+const COUNTS: [(&str, &str); 6] = [
+    ("device_writes", "Device writes"),
+    ("device_flushes", "Device flushes"),
+    ("file_system_commits", "File system commits"),
+    ("worker_handovers", "Hand-overs to workers"),
+    ("system_calls", "System calls"),
+    ("shard_messages", "Messages between shards"),
+];
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Comparison {
@@ -59,6 +69,9 @@ pub(super) struct WorkloadResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) replication_factor: Option<usize>,
     pub(super) seconds: f64,
+    /// Whether each broker ran in its own durability mode.
+    #[serde(default)]
+    pub(super) uses_default_mode: bool,
     /// The durability mode, if the throughput is compared with the disk limit.
     pub(super) disk_mode: Option<String>,
     /// The workload whose figures on the same broker this one's are also divided by.
@@ -83,6 +96,7 @@ pub(super) struct Row {
     pub(super) workload: String,
     #[serde(skip)]
     pub(super) title: String,
+    pub(super) uses_default_mode: bool,
     /// `None` for a row that is derived from another figure. Such a row has no ratios.
     pub(super) figure: Option<Figure>,
     pub(super) label: String,
@@ -179,6 +193,7 @@ impl Comparison {
             for figure in [Figure::BatchP50Ms, Figure::RecordP50Ms] {
                 rows.extend(self.round_trip_row(workload, figure));
             }
+            rows.extend(self.count_rows(workload));
         }
         rows.retain(|row| !row.values.is_empty());
         rows
@@ -203,6 +218,37 @@ impl Comparison {
             rates.map(|rate| Some(100.0 * rate? / limit)).collect()
         });
         Some(row(workload, "Share of the disk limit (%)", shares))
+    }
+
+    /// Returns the rows of `--counts`, which are empty without it.
+    fn count_rows(&self, workload: &WorkloadResult) -> Vec<Row> {
+        let mut rows = Vec::new();
+        let mut add = |label: &str, read: &dyn Fn(&Value) -> Option<f64>| {
+            let values = spreads(self.names(), |name| {
+                let reports = workload
+                    .reports_of(name)
+                    .iter()
+                    .filter(|it| it[IS_EXCLUDED] != true);
+                reports.map(|it| read(&it["counts"])).collect()
+            });
+            rows.push(row(workload, label, values));
+        };
+        for (field, unit) in [("per_request", "request"), ("per_mb", "MB")] {
+            for (name, label) in COUNTS {
+                add(&format!("{label} per {unit}"), &|it| {
+                    it[name][field].as_f64()
+                });
+            }
+        }
+        let total = |counts: &Value, name: &str| counts[name]["total"].as_f64();
+        add("Segments recycled (%)", &|it| {
+            Some(100.0 * total(it, "segments_recycled")? / total(it, "segments_rolled")?)
+        });
+        add("Fetched from files (%)", &|it| {
+            let from_files = total(it, "fetched_file_bytes")?;
+            Some(100.0 * from_files / (from_files + total(it, "fetched_memory_bytes")?))
+        });
+        rows
     }
 
     /// Divides a latency by the round-trip time between the brokers.
@@ -252,6 +298,7 @@ fn row(workload: &WorkloadResult, label: &str, values: BTreeMap<String, Spread>)
     Row {
         workload: workload.name.clone(),
         title: workload.title.clone(),
+        uses_default_mode: workload.uses_default_mode,
         figure: None,
         label: label.to_owned(),
         values,

@@ -17,11 +17,12 @@ use super::statistics::rounded;
 use super::validity::{self, IS_EXCLUDED};
 use super::warnings;
 use super::workloads::{self, Workload};
+use crate::environment::target::inspect_host;
 use crate::environment::workspace::{Base, Workspace};
 use crate::limits::appends::{AppendPlan, Appends};
 use crate::load::interrupt::Interrupt;
 use crate::measurement::disk_bytes;
-use crate::measurement::host;
+use crate::measurement::host::{self, HostFacts};
 use crate::options::AckClass;
 use crate::output::console::note;
 use crate::output::report::sections::SENSITIVE;
@@ -56,7 +57,7 @@ pub(super) fn measure(
         format_version: FORMAT_VERSION,
         bench_version: env!("CARGO_PKG_VERSION").to_owned(),
         started_at_unix_s: started_at.as_secs().try_into().unwrap_or(u32::MAX),
-        host: host::facts(Some(session.workspace.path())),
+        host: session.inspect_host(workloads),
         client_properties: without_credentials(&args.properties),
         baseline: brokers::names(args)?.1,
         workloads: results.collect(),
@@ -107,6 +108,7 @@ pub(super) fn empty_result(workload: &Workload, seconds: f64) -> WorkloadResult 
         steps: workload.steps(),
         replication_factor: Some(workload.setup.node_count()).filter(|count| *count > 1),
         seconds,
+        uses_default_mode: workload.uses_default_mode,
         disk_mode: workload.is_at_full_speed().then(|| mode.to_owned()),
         reference: workload.reference.map(str::to_owned),
         difference: workload.difference().map(str::to_owned),
@@ -167,6 +169,20 @@ impl<'a> Session<'a> {
             session.warn("bench is a debug build, so the client limits every figure".to_owned());
         }
         Ok(session)
+    }
+
+    /// Returns the host's facts, and warns if a started broker may not be power-safe on it.
+    fn inspect_host(&mut self, workloads: &[Workload]) -> HostFacts {
+        if !self.candidates.iter().any(|it| it.facts.is_started) {
+            return host::facts(Some(self.workspace.path()));
+        }
+        let mode = workloads
+            .iter()
+            .find(|it| it.class == AckClass::P)
+            .map(|it| it.class.name());
+        let (host, warnings) = inspect_host(&[], self.workspace.path(), mode);
+        self.warnings.extend(warnings);
+        host
     }
 
     fn warn(&mut self, warning: String) {
@@ -385,6 +401,7 @@ impl<'a> Session<'a> {
             bytes_max: self.run_bytes_max,
             can_count_disk_bytes: self.can_count_disk_bytes,
             seconds,
+            is_steady: workload.steady.is_some(),
         };
         runner.run(workload)
     }

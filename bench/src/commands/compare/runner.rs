@@ -16,6 +16,7 @@ use super::validity::{COMPILER_PERCENT, CompilerMeter};
 use super::workloads::{Load, Workload};
 use crate::load::clients;
 use crate::load::interrupt::Interrupt;
+use crate::load::retention::FILL_TIME_MAX;
 
 /// A run fails after this many times its length, plus the time to create and delete its topic.
 const RUN_TIME_FACTOR: f64 = 50.0;
@@ -31,6 +32,8 @@ pub(super) struct Runner<'a> {
     pub(super) can_count_disk_bytes: bool,
     /// The length of a timed run. A run with a fixed amount of work derives the amount from it.
     pub(super) seconds: f64,
+    /// Whether a fill precedes the run.
+    pub(super) is_steady: bool,
 }
 
 impl Runner<'_> {
@@ -50,6 +53,9 @@ impl Runner<'_> {
         if workload.has_disk_bytes() && self.broker.facts.is_started && self.can_count_disk_bytes {
             command.arg("--disk-bytes").arg(self.directory);
             command.arg(format!("--drain-seconds={}", self.args.drain_seconds));
+        }
+        if (workload.has_counts || workload.steady.is_some()) && self.broker.facts.is_started {
+            command.arg("--broker-dir").arg(self.directory);
         }
         // `bench latency` only warms up a cluster, and cannot keep its topic.
         let is_replicated = self.broker.setup.node_count() > 1 && workload.load != Load::Latency;
@@ -93,7 +99,9 @@ impl Runner<'_> {
             // A profile would cost only Ringlog.
             _ => command.args(["--json", "--no-profile", "--raw-seconds", "0"]),
         };
-        if !matches!(subcommand, "latency" | "groups") && !arguments.contains("--max-bytes") {
+        let has_own_limit = arguments.contains("--max-bytes")
+            || (arguments.contains("--steady") && self.args.max_bytes.is_none());
+        if !matches!(subcommand, "latency" | "groups") && !has_own_limit {
             let bytes_max = self.bytes_max / self.broker.setup.node_count() as u64;
             command.arg(format!("--max-bytes={bytes_max}"));
         }
@@ -107,7 +115,8 @@ impl Runner<'_> {
     /// Waits for a `bench` process, and returns its report.
     pub(super) fn finish(&mut self, mut process: Process) -> Result<Value> {
         let seconds_max = self.seconds * RUN_TIME_FACTOR + self.args.drain_seconds;
-        let time_max = Duration::from_secs_f64(seconds_max) + TOPIC_TIME_MAX;
+        let fill_time = FILL_TIME_MAX * u32::from(self.is_steady);
+        let time_max = Duration::from_secs_f64(seconds_max) + TOPIC_TIME_MAX + fill_time;
         let finished = process.finish(time_max, self.interrupt);
         // If the broker has crashed, its last words explain more than the client's.
         self.broker.check_running()?;

@@ -14,6 +14,7 @@ use ringlog::security::tls::generate::{Authority, Subject, Validity};
 use super::admin;
 use super::brokers::TOPIC_PREFIX;
 use crate::load::clients;
+use crate::load::retention;
 
 /// The number of shards with which larger numbers are compared.
 pub(super) const FEW_SHARD_COUNT: u8 = 8;
@@ -37,6 +38,8 @@ const KEYSTORE_FILE: &str = "keystore.pem";
 pub(super) enum Setup {
     /// Plaintext without an authorizer, or the configuration of a running broker.
     Open,
+    /// Frequent retention checks.
+    Retention,
     /// TLS without client authentication.
     Tls,
     /// Plaintext, with the authorizer and [`ACL_COUNT`] ACLs.
@@ -74,6 +77,7 @@ impl Setup {
     pub(super) fn suffix(self) -> &'static str {
         match self {
             Setup::Open => "",
+            Setup::Retention => " with frequent retention checks",
             Setup::Tls => " with TLS",
             Setup::Acls => " with ACLs",
             Setup::Queues => " with kill-safe queues",
@@ -158,6 +162,7 @@ impl Setup {
             Setup::Coordinators if is_kafka => {
                 format!("{COORDINATOR_SETTINGS} {KAFKA_TRANSACTION_SETTINGS}")
             }
+            Setup::Retention => retention::CHECK_SETTING.to_owned(),
             Setup::Coordinators => COORDINATOR_SETTINGS.to_owned(),
             Setup::Cluster if is_kafka => {
                 format!("{CLUSTER_SETTINGS} {KAFKA_TRANSACTION_SETTINGS}")

@@ -36,8 +36,24 @@ impl Cell {
     }
 }
 
-/// Returns every figure, with one column for each broker and for each ratio.
-pub(super) fn figures(comparison: &Comparison) -> Table {
+const DEFAULTS_TITLE: &str =
+    "Default durability: Ringlog flushes before it acknowledges, and Kafka does not";
+
+/// Returns the tables of all figures with their titles, defaults first.
+pub(super) fn figures(comparison: &Comparison) -> Vec<(&'static str, Table)> {
+    let (defaults, equal): (Vec<_>, _) = comparison
+        .rows()
+        .into_iter()
+        .partition(|it| it.uses_default_mode);
+    let parts = [(DEFAULTS_TITLE, defaults), ("Equal durability", equal)].into_iter();
+    let parts = parts.filter(|(_, rows)| !rows.is_empty());
+    parts
+        .map(|(title, rows)| (title, table_of(comparison, rows)))
+        .collect()
+}
+
+/// Returns a table with one column for each broker and for each ratio.
+fn table_of(comparison: &Comparison, rows: Vec<Row>) -> Table {
     let baseline = &comparison.baseline;
     let mut headings = vec!["Workload".to_owned(), "Figure".to_owned()];
     headings.extend(comparison.names().map(str::to_owned));
@@ -58,7 +74,7 @@ pub(super) fn figures(comparison: &Comparison) -> Table {
         }));
         cells
     };
-    let rows = comparison.rows().into_iter().map(cells).collect();
+    let rows = rows.into_iter().map(cells).collect();
     Table { headings, rows }
 }
 
@@ -101,7 +117,8 @@ pub(super) fn setup(comparison: &Comparison) -> Vec<(String, String)> {
         false => format!("; {}", settings.join(", ")),
     };
     let (version, properties) = (&comparison.bench_version, &comparison.client_properties);
-    let client = format!("bench {version}{}", with(properties));
+    let build = String::from_iter(host.build_profile.iter().map(|it| format!(", {it} build")));
+    let client = format!("bench {version}{build}{}", with(properties));
     lines.push(("Client".to_owned(), client));
     let reports = comparison
         .workloads
@@ -173,8 +190,10 @@ pub(super) fn text(comparison: &Comparison) -> String {
     let lines = invalid.chain(setup(comparison)).chain(warnings);
     let lines = lines.map(|(name, text)| escape_control(&format!("{name:<23} {text}")) + "\n");
     let legend = escape_control(&legend(comparison, "those with *"));
-    let (lines, table) = (lines.collect::<String>(), aligned(&figures(comparison)));
-    format!("{lines}\n{table}\n{legend}\n")
+    let tables = figures(comparison)
+        .into_iter()
+        .map(|(title, it)| format!("\n{title}\n{}", aligned(&it)));
+    format!("{}\n{legend}\n", String::from_iter(lines.chain(tables)))
 }
 
 fn aligned(table: &Table) -> String {

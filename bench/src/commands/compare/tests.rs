@@ -82,7 +82,7 @@ fn a_round_without_both_values_has_no_ratio() {
 
 #[test]
 fn rows_pair_the_runs_of_a_round() {
-    let table = tables::figures(&sample("own"));
+    let (_, table) = tables::figures(&sample("own")).remove(0);
     let line =
         |row: &Vec<tables::Cell>| Vec::from_iter(row.iter().map(|it| it.starred())).join("|");
     let lines: Vec<String> = table.rows.iter().map(line).collect();
@@ -164,7 +164,13 @@ fn workloads_are_selected_with_their_references() {
         let selected = workloads::select(&names, defaults_to_all);
         selected.map(|all| Vec::from_iter(all.iter().map(|it| it.name)))
     };
-    let defaults = ["power-safe", "kill-safe", "kill-safe-20mb"];
+    let defaults = [
+        "defaults",
+        "defaults-16k",
+        "power-safe",
+        "kill-safe",
+        "kill-safe-20mb",
+    ];
     assert_eq!(select(&[], false).unwrap(), defaults);
     assert_eq!(select(&[], true).unwrap().len(), WORKLOADS.len());
     assert_eq!(select(&["all"], false).unwrap().len(), WORKLOADS.len());
@@ -378,4 +384,34 @@ fn a_setting_that_kafka_does_not_list_gets_a_warning() {
     let settings = ["num.io.threads=2", "io.threads=2"].map(str::to_owned);
     let warnings = kafka::ignored(&settings, "values:\n\tnum.io.threads = 2\n").concat();
     assert!(warnings.contains("`io.threads`") && !warnings.contains("num.io"));
+}
+
+#[test]
+fn defaults_set_no_mode_and_have_the_first_table() {
+    let args = parse("--workloads defaults-16k,idle --steady 1M --counts").unwrap();
+    let mut selected = workloads::select(&args.workloads, false).unwrap();
+    assert!(workloads::set_conditions(&mut selected[1..], &args).is_err());
+    workloads::set_conditions(&mut selected, &args).unwrap();
+    let mut result = rounds::empty_result(&selected[0], 3.0);
+    let expected = "produce --partitions 16 --batch-size 16384 --seconds 3 --warmup-seconds 1 \
+                    --steady 1000000 --counts";
+    assert_eq!(result.command.as_deref(), Some(expected));
+    let report = json!({
+        "slowest_tenth": {"mb_per_s": 7},
+        "counts": {"segments_rolled": {"total": 25}, "segments_recycled": {"total": 2}},
+    });
+    result.reports.insert("own".to_owned(), vec![report]);
+    let mut comparison = sample("own");
+    comparison.workloads.push(result);
+    let tables = tables::figures(&comparison);
+    assert!(tables[0].0.starts_with("Default") && tables[1].0.starts_with("Equal"));
+    let rows = tables[0]
+        .1
+        .rows
+        .iter()
+        .map(|it| format!("{} {}", it[1].text, it[2].text));
+    assert_eq!(
+        Vec::from_iter(rows),
+        ["Slowest tenth (MB/s) 7.00", "Segments recycled (%) 8.00"]
+    );
 }

@@ -6,8 +6,8 @@ use anyhow::{Result, bail, ensure};
 
 pub(super) use self::catalog::WORKLOADS;
 use self::catalog::{
-    COMMITS, END_TO_END, FETCH, KILL_SAFE, MANY_TRANSACTIONS, ONE_RECORD, POWER_SAFE, QUEUE,
-    SMALL_BATCHES, TRANSACTIONS,
+    COMMITS, END_TO_END, FETCH, IN_STEADY_STATE, KILL_SAFE, MANY_TRANSACTIONS, ONE_RECORD,
+    POWER_SAFE, QUEUE, SMALL_BATCHES, TRANSACTIONS,
 };
 use super::client::Client;
 use super::figures::Figure;
@@ -24,6 +24,8 @@ const FETCHED_RECORDS_PER_SECOND: f64 = 500_000.0;
 const QUEUED_RECORDS_PER_SECOND: f64 = 200_000.0;
 /// Writing the records to fetch ends after this many times the length of a run.
 const FILL_TIME_FACTOR: f64 = 10.0;
+/// A run at the retention limit must span many retention checks.
+const RETENTION_SECONDS_MIN: f64 = 60.0;
 
 /// What loads the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +54,8 @@ pub(super) struct Workload {
     pub(super) title: &'static str,
     pub(super) load: Load,
     pub(super) class: AckClass,
+    /// Whether each broker keeps its own mode. `class` then only selects the disk limit.
+    pub(super) uses_default_mode: bool,
     pub(super) setup: Setup,
     pub(super) options: &'static str,
     /// The unmeasured start of each run, as a share of the measured time.
@@ -63,16 +67,20 @@ pub(super) struct Workload {
     /// The round-trip time that the relays of [`Setup::Relayed`] add.
     pub(super) broker_rtt_ms: Option<u64>,
     idle_partitions: Option<usize>,
+    /// The value of `--steady`.
+    pub(super) steady: Option<Option<u64>>,
+    pub(super) has_counts: bool,
 }
 
 impl Workload {
     /// Returns the title, followed by the conditions that options can change.
     pub(super) fn full_title(&self) -> String {
-        match (self.broker_rtt_ms, self.idle_partitions) {
+        let title = match (self.broker_rtt_ms, self.idle_partitions) {
             (Some(rtt_ms), _) => format!("{}, {rtt_ms} ms round trip", self.title),
             (_, Some(count)) => format!("{}, {count} idle partitions", self.title),
             _ => self.title.to_owned(),
-        }
+        };
+        title + self.steady.map_or("", |_| ", steady state")
     }
 
     /// Returns the feature that the reference lacks.
@@ -117,6 +125,11 @@ impl Workload {
     pub(super) fn command(&self, seconds: f64) -> Option<String> {
         let rounded = |seconds: f64| (seconds * 1e3).round() / 1e3;
         let (ramp, seconds) = (rounded(seconds * self.ramp_share), rounded(seconds));
+        let seconds = if self.setup == Setup::Retention {
+            seconds.max(RETENTION_SECONDS_MIN)
+        } else {
+            seconds
+        };
         let timed = format!("--seconds {seconds} --warmup-seconds {ramp}");
         let filled = |records_per_second: f64| {
             let records = (seconds * records_per_second).round().max(1.0);
@@ -147,13 +160,17 @@ impl Workload {
             }
             Load::Idle | Load::Scenario(_) => return None,
         };
-        let idle = self
-            .idle_partitions
-            .map(|count| format!(" --idle-partitions {count}"));
-        let idle = idle.unwrap_or_default();
-        Some(format!(
-            "{subcommand} --class {class} {options} {length}{idle}"
-        ))
+        let mut words = vec![subcommand.to_owned()];
+        words.extend((!self.uses_default_mode).then(|| format!("--class {class}")));
+        words.extend([options.to_owned(), length]);
+        words.extend(
+            self.idle_partitions
+                .map(|it| format!("--idle-partitions {it}")),
+        );
+        words.extend(self.steady.map(|_| "--steady".to_owned()));
+        words.extend(self.steady.flatten().map(|size| size.to_string()));
+        words.extend(self.has_counts.then(|| "--counts".to_owned()));
+        Some(words.join(" "))
     }
 }
 
@@ -204,7 +221,7 @@ pub(super) fn with_options(selected: &[Workload], values: &[String]) -> Result<V
     Ok(workloads)
 }
 
-/// Applies `--broker-rtt-ms` and `--idle-partitions` to the workloads that have that condition.
+/// Applies the options that concern only some workloads.
 pub(super) fn set_conditions(selected: &mut [Workload], args: &CompareArgs) -> Result<()> {
     ensure!(
         args.broker_rtt_ms.is_none() || selected.iter().any(|it| it.broker_rtt_ms.is_some()),
@@ -214,7 +231,22 @@ pub(super) fn set_conditions(selected: &mut [Workload], args: &CompareArgs) -> R
         args.idle_partitions.is_none() || selected.iter().any(|it| it.idle_partitions.is_some()),
         "--idle-partitions: add `replicated-light-idle` to --workloads"
     );
+    let can_fill = |it: &Workload| it.load == Load::Produce && it.is_at_full_speed();
+    let can_count =
+        |it: &Workload| matches!(it.load, Load::Produce | Load::EndToEnd | Load::Transactions);
+    ensure!(
+        args.steady.is_none() || selected.iter().any(can_fill),
+        "--steady: add a full-speed workload, such as `defaults`, to --workloads"
+    );
+    ensure!(
+        !args.counts || selected.iter().any(can_count),
+        "--counts: add a workload of `bench produce` or `bench e2e` to --workloads"
+    );
     for workload in selected {
+        workload.has_counts = args.counts && can_count(workload);
+        if args.steady.is_some() && can_fill(workload) {
+            (workload.steady, workload.figures) = (args.steady, IN_STEADY_STATE);
+        }
         let (rtt_ms, idle_count) = (workload.broker_rtt_ms, workload.idle_partitions);
         workload.broker_rtt_ms = rtt_ms.map(|it| args.broker_rtt_ms.unwrap_or(it));
         workload.idle_partitions = idle_count.map(|it| args.idle_partitions.unwrap_or(it));

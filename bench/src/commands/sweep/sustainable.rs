@@ -33,6 +33,7 @@ pub(crate) fn sustainable_rate(
         disk: DiskArgs::default(),
         report: ReportArgs::default(),
         flame: None,
+        counts: false,
         backlog_size: None,
         ..args.clone()
     };

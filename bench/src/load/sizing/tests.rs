@@ -103,6 +103,7 @@ fn the_byte_cap_leaves_half_of_the_disk_free() {
     let cap = |change: fn(&mut Request)| derive(&machine(64, 1), change).max_bytes;
     assert_eq!(cap(|it| local(it).free_size = 600), Some(300));
     assert_eq!(cap(|it| local(it).copies = 2), Some(128 << 30));
+    assert_eq!(cap(|it| it.has_retention = true), None);
     assert_eq!(cap(|it| it.is_workload = true), Some(2 << 40));
     assert_eq!(cap(|it| (it.is_workload, it.local) = (true, None)), None);
 }

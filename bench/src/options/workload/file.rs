@@ -9,12 +9,12 @@ use anyhow::{Context, Result, ensure};
 use super::fields::{Fields, boolean, integer};
 use crate::commands::produce::ReadBack;
 use crate::options::input_file;
-use crate::options::{CLIENT_COUNT_MAX, ProduceArgs};
+use crate::options::{CLIENT_COUNT_MAX, DAYS_MAX, ProduceArgs};
 use crate::records::payload::STAMPED_SIZE_MIN;
 use crate::records::payload_pool::{Content, POOL_SIZE_MAX, share};
 
 const FILE_SIZE_MAX: u64 = 64 << 10;
-const MINUTES_MAX: usize = 24 * 60;
+const MINUTES_MAX: usize = DAYS_MAX as usize * 24 * 60;
 const JAVA_INT_MAX: usize = i32::MAX as usize;
 /// The OpenMessaging Benchmark draws its keys from this many.
 const KEY_COUNT: u32 = 10_000;

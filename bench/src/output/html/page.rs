@@ -154,6 +154,7 @@ impl Page {
             ("Kernel", format!("Linux {}", host.kernel)),
         ];
         facts.extend(host.file_system.clone().map(|text| ("File system", text)));
+        facts.extend(host.build_profile.clone().map(|it| ("Build of bench", it)));
         self.heading("Host");
         self.facts(facts);
         if !host.tune_findings.is_empty() {

@@ -64,6 +64,9 @@ impl Report for ProduceReport {
         sections::baseline(&mut page, &self.baseline);
         self.throughput_section(&mut page)?;
         sections::latency(&mut page, &self.latency_rows(), &self.latencies)?;
+        if let Some(counts) = &self.counts {
+            counts.add_to(&mut page);
+        }
         agents::section(&mut page, &self.agents);
         page.heading("Explanation of p99.9");
         page.paragraph(&self.explanation.text);
@@ -132,6 +135,11 @@ impl ProduceReport {
                 format!("{:.1} records on average", self.records_per_batch),
             ),
         ];
+        facts.extend(
+            self.slowest_tenth
+                .map(|it| ("Slowest tenth", it.to_string())),
+        );
+        facts.extend(self.steady.map(|it| ("Steady state", it.to_string())));
         facts.push(("Limited by", self.limited_by.text.clone()));
         facts.extend(self.compression_text().map(|it| ("Compression", it)));
         facts.extend(self.ended_by.clone().map(|reason| ("Stopped by", reason)));

@@ -42,6 +42,9 @@ impl Display for ProduceReport {
             wrapped_lines(f, "agent", &agent.to_string())?;
         }
         writeln!(f)?;
+        if let Some(counts) = &self.counts {
+            writeln!(f, "{counts}")?;
+        }
         stages::lines(f, &self.broker_stages)?;
         explanation_lines(f, &self.explanation, &self.broker_profiles)?;
         self.baseline_lines(f)?;
@@ -146,6 +149,12 @@ impl ProduceReport {
 
     fn rate_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
         self.rate.fmt_lines(f)?;
+        if let Some(tenth) = self.slowest_tenth {
+            line(f, "slowest tenth", tenth)?;
+        }
+        if let Some(fill) = self.steady {
+            line(f, "steady state", fill)?;
+        }
         if let Some(read) = &self.end_to_end {
             line(f, "consumed", &read.consumed)?;
             line(f, "lag", read.lag_text())?;

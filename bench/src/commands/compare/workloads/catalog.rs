@@ -16,6 +16,9 @@ pub(super) const POWER_SAFE: Workload = Workload {
     is_default: false,
     broker_rtt_ms: None,
     idle_partitions: None,
+    uses_default_mode: false,
+    steady: None,
+    has_counts: false,
 };
 
 pub(super) const KILL_SAFE: Workload = Workload {
@@ -227,7 +230,97 @@ const RELAYED_BULK: Workload = Workload {
     ..RELAYED
 };
 
+const DEFAULTS: Workload = Workload {
+    name: "defaults",
+    title: "Defaults, 128 KiB batches",
+    uses_default_mode: true,
+    figures: &[
+        Figure::MbPerS,
+        Figure::CpuMsPerMb,
+        Figure::DiskBytesPerByte,
+        Figure::BatchP99Ms,
+    ],
+    ..POWER_SAFE
+};
+
+pub(super) const IN_STEADY_STATE: &[Figure] = &[
+    Figure::MbPerS,
+    Figure::SlowestTenthMbPerS,
+    Figure::CpuMsPerMb,
+    Figure::DiskBytesPerByte,
+    Figure::BatchP99Ms,
+    Figure::BatchP999Ms,
+    Figure::BatchP9999Ms,
+    Figure::BatchMaxMs,
+];
+
+const PAUSE: Workload = Workload {
+    name: "defaults-pause",
+    title: "Defaults, a consumer pauses for 60 MB",
+    load: Load::EndToEnd,
+    options: "--partitions 16 --rate 19532 --backlog 60M",
+    figures: &[Figure::CpuMsPerMb, Figure::RecordP99Ms],
+    ..DEFAULTS
+};
+
 pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
+    Workload {
+        is_default: true,
+        ..DEFAULTS
+    },
+    Workload {
+        name: "defaults-16k",
+        title: "Defaults, 16 KiB batches",
+        options: SMALL_BATCHES.options,
+        is_default: true,
+        ..DEFAULTS
+    },
+    Workload {
+        name: "defaults-keyed",
+        title: "Defaults, keyed, 16 KiB batches",
+        options: "--partitions 100 --keys 100000 --batch-size 16384",
+        ..DEFAULTS
+    },
+    Workload {
+        name: "defaults-retention",
+        title: "Defaults, 64 MiB segments",
+        setup: Setup::Retention,
+        options: "--partitions 16 --topic-config segment.bytes=67108864 \
+                  --topic-config retention.bytes=134217728",
+        steady: Some(None),
+        figures: IN_STEADY_STATE,
+        ..DEFAULTS
+    },
+    Workload {
+        name: "defaults-single-100k",
+        title: "Defaults, 100 KB at a time",
+        load: Load::Latency,
+        options: "--record-size 100000",
+        figures: ONE_RECORD.figures,
+        ..DEFAULTS
+    },
+    PAUSE,
+    Workload {
+        name: "defaults-pause-1g",
+        title: "Defaults, a consumer pauses for 1 GB",
+        options: "--partitions 16 --rate 50000 --backlog 1G",
+        ..PAUSE
+    },
+    Workload {
+        name: "defaults-e2e-keyed",
+        title: "Defaults, keyed, 20,000 records/s to a consumer",
+        load: Load::EndToEnd,
+        options: "--partitions 100 --keys 100000 --rate 20000 --linger-ms 1",
+        figures: END_TO_END.figures,
+        ..DEFAULTS
+    },
+    Workload {
+        name: "defaults-replicated",
+        title: "Defaults, three replicas",
+        setup: Setup::EmptyCluster,
+        options: REPLICATED.options,
+        ..DEFAULTS
+    },
     Workload {
         is_default: true,
         ..POWER_SAFE
@@ -249,6 +342,7 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     },
     Workload {
         is_default: true,
+        figures: DEFAULTS.figures,
         ..KILL_SAFE
     },
     SMALL_BATCHES,

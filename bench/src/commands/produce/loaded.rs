@@ -1,0 +1,86 @@
+//! Collects the results of a load's clients.
+
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::agents::{AgentReport, Remote};
+use crate::load::client_threads::{ClientThreads, Results};
+use crate::load::end_to_end::{Consumed, Group};
+use crate::load::producer::Produced;
+use crate::load::{Watched, retention};
+use crate::measurement::bottleneck::Busiest;
+use crate::measurement::counts::CountReport;
+use crate::measurement::disk_bytes::DiskReport;
+use crate::measurement::profiler::Profiled;
+use crate::measurement::stages::StageReport;
+use crate::records::checker::Written;
+
+/// What a load has come to.
+pub(super) struct Loaded {
+    pub(super) watched: Watched,
+    pub(super) written: Written,
+    pub(super) produced: Produced,
+    pub(super) busiest: Busiest,
+    pub(super) agents: Vec<AgentReport>,
+    pub(super) stages: Vec<StageReport>,
+    /// The end of the warm-up, since the Unix epoch.
+    pub(super) measured_from: Duration,
+    pub(super) profiled: Profiled,
+    pub(super) consumed: Option<Consumed>,
+    pub(super) disk: Option<DiskReport>,
+    pub(super) counts: Option<CountReport>,
+    pub(super) retention: retention::Outcome,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Loaded {
+    fn new(run: u32, watched: Watched, results: Results, groups: &[Group]) -> Loaded {
+        Loaded {
+            watched,
+            written: Written {
+                run,
+                counts: results.counts.into_values().collect(),
+            },
+            produced: results.produced,
+            busiest: Busiest::default(),
+            agents: Vec::new(),
+            stages: Vec::new(),
+            measured_from: Duration::ZERO,
+            profiled: Profiled::default(),
+            consumed: groups.iter().map(Group::finish).reduce(Consumed::merge),
+            disk: None,
+            counts: None,
+            retention: retention::Outcome::default(),
+            warnings: Vec::new(),
+        }
+    }
+}
+
+/// The running clients of a load.
+pub(super) enum Clients {
+    Local(ClientThreads),
+    Remote(Remote),
+}
+
+impl Clients {
+    pub(super) fn join(self, run: u32, mut watched: Watched, groups: &[Group]) -> Result<Loaded> {
+        match self {
+            Clients::Local(threads) => Ok(Loaded {
+                busiest: Busiest::of(&watched, threads.producer_thread_count),
+                ..Loaded::new(run, watched, threads.join()?, groups)
+            }),
+            Clients::Remote(remote) => {
+                let merged = remote.join(groups, &mut watched)?;
+                let mut loaded = Loaded::new(run, watched, merged.results, groups);
+                let shares = merged.agents.iter().map(|it| it.producer_share);
+                loaded.busiest.producer_share = shares.fold(0.0, f64::max);
+                loaded.agents = merged.agents;
+                if let Some((consumed, lag)) = loaded.consumed.as_mut().zip(merged.lag) {
+                    consumed.lag = lag;
+                }
+                Ok(loaded)
+            }
+        }
+    }
+}
