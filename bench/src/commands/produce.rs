@@ -486,8 +486,7 @@ impl<'a> Run<'a> {
 
     fn add_baselines(&self, report: &mut ProduceReport, disk: Option<DiskBaselines>) -> Result<()> {
         if let Some(disk) = disk {
-            report.warnings.extend(disk.warning());
-            report.raw = disk.finish()?;
+            report.raw = disk.finish(&mut report.warnings)?;
         }
         report.raw.loopback_mb_per_s = self.loopback_rate()?;
         report.compare_with_baselines();

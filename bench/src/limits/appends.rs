@@ -58,6 +58,12 @@ impl AppendPlan {
         })
     }
 
+    /// Shrinks the plan to the space that is free now, or returns `None` if that is too little.
+    pub(crate) fn within(self, free_size: u64) -> Option<AppendPlan> {
+        let size_max = self.size_max.min(free_size.saturating_sub(SIZE_MIN));
+        (size_max >= SIZE_MIN).then_some(AppendPlan { size_max, ..self })
+    }
+
     fn flush_interval(&self) -> u64 {
         match self.class {
             AckClass::P => APPEND_SIZE,
@@ -235,6 +241,11 @@ mod tests {
         );
         assert_eq!(plan(200 << 20).map(|it| it.size_max), Some(100 << 20));
         assert_eq!(plan(8 << 30).map(|it| it.size_max), Some(2 << 30));
+        let within = |free_size| plan(8 << 30)?.within(free_size).map(|it| it.size_max >> 20);
+        assert_eq!(
+            [100 << 20, 200 << 20, 9 << 30].map(within),
+            [None, Some(136), Some(2048)]
+        );
         assert!(plan(100 << 20).is_none());
     }
 }

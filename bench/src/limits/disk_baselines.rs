@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use crate::environment::workspace::free_bytes;
 use crate::limits::appends::{AppendPlan, Appends};
 use crate::limits::raw::{DiskProbe, RawReport};
 use crate::output::progress::Phase;
@@ -37,7 +38,9 @@ impl DiskBaselines {
     }
 
     fn measure(&mut self) -> Result<()> {
-        if let Some(plan) = self.plan {
+        // A load without a byte cap may have used the spare space.
+        let free_size = free_bytes(&self.directory)?;
+        if let Some(plan) = self.plan.and_then(|it| it.within(free_size)) {
             let directory = self
                 .directory
                 .join(format!("appends-{}", self.appends.len()));
@@ -47,16 +50,21 @@ impl DiskBaselines {
         Ok(())
     }
 
-    pub(crate) fn warning(&self) -> Option<String> {
-        let skipped = "too little free space to measure the disk limit; lower --max-bytes";
-        self.appends
-            .first()
-            .map_or(Some(skipped.to_owned()), Appends::warning)
+    fn warning(&self) -> Option<String> {
+        let when = match self.appends.len() {
+            0 => "",
+            1 => " after the run",
+            _ => return self.appends.iter().find_map(Appends::warning),
+        };
+        Some(format!(
+            "too little free space to measure the disk limit{when}; lower --max-bytes"
+        ))
     }
 
-    pub(crate) fn finish(mut self) -> Result<RawReport> {
+    pub(crate) fn finish(mut self, warnings: &mut Vec<String>) -> Result<RawReport> {
         let _phase = Phase::start("measuring the disk");
         self.measure()?;
+        warnings.extend(self.warning());
         Ok(RawReport {
             append_mb_per_s: self.appends.iter().map(Appends::mb_per_s).collect(),
             flushed_overwrite_mb_per_s: self

@@ -28,6 +28,8 @@ const SEGMENTS_PER_PARTITION: u64 = 4;
 const SEGMENT_MIB_MAX: u64 = 1024;
 /// A load ends when only one in this many of the bytes that were free is left.
 const RESERVE_SHARE: u64 = 10;
+/// A small disk keeps this much, or half, so that the broker's own reserve is not reached first.
+const RESERVE_SIZE_MIN: u64 = 1 << 30;
 
 /// Returns whether a topic or broker setting makes retention delete data.
 pub(crate) fn is_limit(key: &str, value: &str) -> bool {
@@ -156,7 +158,8 @@ async fn watch(
             }
             SpaceLimit::Disk(path) => {
                 let free = free_bytes(path)?;
-                let is_full = free <= *reserve.get_or_insert(free / RESERVE_SHARE);
+                let size = (free / RESERVE_SHARE).max(RESERVE_SIZE_MIN.min(free / 2));
+                let is_full = free <= *reserve.get_or_insert(size);
                 is_full.then(|| "a nearly full disk".to_owned())
             }
             SpaceLimit::Retained(size) if written.saturating_sub(deleted_size) > *size => {

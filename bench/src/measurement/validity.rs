@@ -10,6 +10,8 @@ const STEAL_PERCENT_MAX: f64 = 5.0;
 const CLIENT_SHARE_MAX: f64 = 0.6;
 /// A lag that is consumed within this time was only in flight.
 const CATCH_UP_S_MAX: f64 = 0.25;
+/// Records of the warm-up may add this share to a run's own.
+const CARRIED_SHARE_MAX: f64 = 0.1;
 
 /// The JSON of a command that has no report type of its own.
 #[derive(serde::Serialize)]
@@ -37,6 +39,7 @@ pub(crate) fn of_produce(report: &ProduceReport) -> Vec<String> {
         steal(report.cpu.steal_percent),
         starved_broker(report),
         report.shortfall_warning(),
+        late_warmup(report),
         slow_consumers(report),
         report.backlog.and_then(|it| it.warning()),
     ];
@@ -76,6 +79,17 @@ pub(crate) fn starved_broker(report: &ProduceReport) -> Option<String> {
              run them on another machine",
             100.0 * share
         )
+    })
+}
+
+/// A run exceeds its rate only by acknowledging records that were due during the warm-up.
+fn late_warmup(report: &ProduceReport) -> Option<String> {
+    let (rate, elapsed_s) = (report.settings.rate? as f64, report.rate.elapsed_s);
+    let carried_s = (report.rate.records as f64 - 1.0) / rate - elapsed_s;
+    let usual_s = CATCH_UP_S_MAX + report.settings.linger_ms as f64 / 1e3;
+    (carried_s > usual_s.max(CARRIED_SHARE_MAX * elapsed_s)).then(|| {
+        let percent = 100.0 * report.rate.records_per_s / rate;
+        format!("the producers ran at {percent:.0} % of --rate to catch up; raise --warmup-seconds")
     })
 }
 
@@ -132,7 +146,8 @@ mod tests {
 
     #[test]
     fn an_invalid_run_says_so_first_in_every_format() {
-        let cases: [(Change, _, _); 4] = [
+        let cases: [(Change, _, _); 5] = [
+            (|it| it.settings.rate = Some(800), "125 %", "offered rate"),
             (|it| it.cpu.steal_percent = 9.0, "9 % steal", "offered rate"),
             (|it| it.cpu.client_cores = 1.5, "took 75 %", "the client"),
             (|it| it.settings.rate = Some(2000), "only 50 %", "the cores"),

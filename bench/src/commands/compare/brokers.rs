@@ -175,6 +175,13 @@ fn ringlog_program(chosen: Option<&Path>) -> Result<PathBuf> {
     })
 }
 
+/// Names a program's directory, which Cargo names after the build profile.
+fn origin(program: &Path) -> String {
+    let name = program.parent().and_then(Path::file_name);
+    name.map(|it| format!(" from {}/", it.display()))
+        .unwrap_or_default()
+}
+
 impl Candidate {
     pub(super) fn supports(&self, setup: Setup) -> bool {
         match self.source {
@@ -234,11 +241,7 @@ impl Candidate {
         let nodes = Nodes::start(program, directory, setup, &settings, interrupt)?;
         let address = nodes.bootstrap_servers();
         if let Program::Ringlog(path) = program {
-            facts.description = nodes.ringlog_version();
-            // The program does not know its profile, but Cargo names its directory after it.
-            if let Some(name) = path.parent().and_then(Path::file_name) {
-                facts.description += &format!(" from {}/", name.display());
-            }
+            facts.description = nodes.ringlog_version() + &origin(path);
         }
         if setup == Setup::Acls {
             create_acls(&address)?;

@@ -11,6 +11,7 @@ use super::client::{Client, Library, find_kcat};
 use super::kafka::Kafka;
 use super::options::CompareArgs;
 use super::results::{Comparison, check_names};
+use super::setup::Setup;
 use super::validity::RUN_SECONDS_MIN;
 use super::workloads::{Load, Workload};
 use super::{brokers, markdown, page, rounds, tables, workloads};
@@ -57,9 +58,16 @@ fn measure(args: &CompareArgs) -> Result<Comparison> {
     }
     for workload in selected {
         let name = workload.name;
+        let is_named = args.workloads.iter().any(|it| it.trim() == name);
+        if workload.setup == Setup::Retention && args.max_bytes.is_some() && !is_named {
+            skips.push(format!(
+                "{name} is skipped: --max-bytes may end it before its steady state"
+            ));
+            continue;
+        }
         match check_client(args, &workload, &interrupt) {
             Ok(()) => workloads.push(workload),
-            Err(error) if args.workloads.iter().any(|it| it.trim() == name) => {
+            Err(error) if is_named => {
                 return Err(error.context(format!("cannot run {name}")));
             }
             Err(error) => skips.push(format!("{name} is skipped: {error:#}")),

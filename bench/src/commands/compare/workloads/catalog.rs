@@ -258,7 +258,8 @@ const PAUSE: Workload = Workload {
     name: "defaults-pause",
     title: "Defaults, a consumer pauses for 60 MB",
     load: Load::EndToEnd,
-    options: "--partitions 16 --rate 19532 --backlog 60M",
+    // One partition keeps the backlog on one shard, whatever their number.
+    options: "--partitions 1 --rate 19532 --backlog 60M",
     figures: &[Figure::CpuMsPerMb, Figure::RecordP99Ms],
     ..DEFAULTS
 };
