@@ -132,8 +132,14 @@ impl Core {
             .filter(|partition| self.serves(&image, *partition))
             .filter(|partition| self.is_unopened(partition))
             .collect();
+        // The logs would queue behind earlier ones, while other brokers already name the topic.
+        let is_queued = self.is_cluster() && !self.metadata.opening.is_empty();
         let opening = all_opened(self.open_by_directory(&image, &opened));
-        let outcome = briefly(self, opening).await.unwrap_or(Ok(()));
+        let outcome = if is_queued {
+            None
+        } else {
+            briefly(self, opening).await
+        };
         for &partition in &delta.partitions_changed {
             self.list_if_sole(&image, partition);
         }
@@ -145,7 +151,7 @@ impl Core {
             // Deletions flush, so the new roles and the redirection of clients come first.
             briefly(self, all_ended(deleting)).await;
         }
-        outcome
+        outcome.unwrap_or(Ok(()))
     }
 
     fn update_owners(&self, image: &MetadataImage, delta: &MetadataDelta) {

@@ -39,6 +39,10 @@ impl Opening {
         self.partitions.borrow().contains(partition)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.borrow().is_empty()
+    }
+
     fn end(&self, partitions: &[TopicIdPartition]) {
         let mut opening = self.partitions.borrow_mut();
         for partition in partitions {

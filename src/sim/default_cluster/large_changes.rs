@@ -26,6 +26,7 @@ fn a_failover_and_a_small_topic_overtake_a_large_topic() {
         rig.leader("t") == Some(2) && rig.produce(2, "t", 0).is_some()
     });
     rig.send(3, 7, creation("small", 1, &[2, 3]));
+    rig.within(SECOND / 10, || rig.leader("small") == Some(2));
     rig.within(3 * SECOND, || rig.produce(2, "small", 0).is_some());
     assert_eq!(rig.produce(2, "large", LARGE_COUNT - 1), None);
     rig.within(30 * SECOND, || {
