@@ -465,6 +465,10 @@ fn its_requests_take_the_memory_of_others_once_and_not_again_and_again() {
                 idle.push(Frames::connect(&reactor).await);
             }
             let mut sender = Client::connect_again(&reactor, SHARD_COUNT).await;
+            // This opens its produce window.
+            for _ in 0..100 {
+                sender.produce(works, RECORD_SIZE).await;
+            }
             let reactor_too = reactor.clone();
             let sending = async move {
                 loop {

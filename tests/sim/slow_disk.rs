@@ -113,7 +113,7 @@ async fn owe(reactor: &Reactor) -> Vec<Client> {
 }
 
 /// Opens a connection for each large request, because a produce window admits only one at first.
-pub(crate) async fn connect_many(reactor: &Reactor, shard_count: u16, count: usize) -> Vec<Client> {
+async fn connect_many(reactor: &Reactor, shard_count: u16, count: usize) -> Vec<Client> {
     let mut clients = Vec::new();
     for _ in 0..count {
         clients.push(Client::connect_again(reactor, shard_count).await);

@@ -50,6 +50,10 @@ const EXTRA_HELD_SIZE_MAX: usize = 16 << 20;
 /// One batch of the usual largest size.
 const HELD_OF_OWNER_MIN: usize = COLD_READ_SIZE + (64 << 10);
 
+/// The owners divide at least this many bytes of a follower's fetch. A follower raises its limit by
+/// what it receives, so idle owners must not take a small limit away from a busy one.
+const FOLLOWER_DIVIDED_SIZE_MIN: usize = 8 << 20;
+
 /// The longest wait that is granted, whatever a client asks for.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(600);
 
@@ -284,7 +288,7 @@ impl Reading {
         for (owner, indexes) in unread {
             let query = FetchQuery {
                 items: indexes.iter().filter_map(|&it| self.queries[it]).collect(),
-                size_max: self.size_max.saturating_sub(self.size) / owner_count,
+                size_max: self.share_of_owner(owner_count),
                 taken_size_max: taken_size_max.saturating_sub(held_size) / owner_count,
                 cold_size_max: granted.size.saturating_sub(taken_size_max.max(held_size))
                     / owner_count,
@@ -321,6 +325,14 @@ impl Reading {
             memory.shrink_to(taken_size);
         }
         Ok(())
+    }
+
+    fn share_of_owner(&self, owner_count: usize) -> usize {
+        let left = self.size_max.saturating_sub(self.size);
+        match self.subscription.reader().replica {
+            Some(_) => left.min(left.max(FOLLOWER_DIVIDED_SIZE_MIN) / owner_count),
+            None => left / owner_count,
+        }
     }
 
     fn taken_size(&self) -> usize {

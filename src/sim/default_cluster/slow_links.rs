@@ -5,6 +5,9 @@ use std::time::Duration;
 use super::rig::{PRODUCE_VERSION, Rig, SECOND, production};
 use crate::client::{BrokerAddress, ClientOptions, Connection};
 use crate::io::sim::{DiskFault, MachineId, PortFault};
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use crate::sim::wire::topic_name;
 
 const ALL: &[i32] = &[1, 2, 3];
 
@@ -158,4 +161,26 @@ fn a_fast_path_keeps_a_deep_pipeline() {
     assert_eq!(burst.send(&rig), 0);
     let time = rig.sim.now().since(began);
     assert!(time < 25 * flush, "{time:?}");
+}
+
+#[test]
+fn one_busy_partition_can_fill_a_small_fetch_of_a_follower() {
+    let rig = Rig::start(0, 1, &[]);
+    rig.create("t", 2, &[1]);
+    assert!((0..20).all(|_| rig.produce(1, "t", 0).is_some()));
+    let first = FetchPartition::default().with_partition_max_bytes(1 << 20);
+    let topic = FetchTopic::default()
+        .with_topic(topic_name("t"))
+        .with_partitions(vec![first.clone(), first.with_partition(1)]);
+    let request = FetchRequest::default()
+        .with_replica_id(2.into())
+        .with_max_bytes(2_000)
+        .with_topics(vec![topic]);
+    let response = rig.call(1, 12, request);
+    let size = response.responses[0].partitions[0]
+        .records
+        .as_ref()
+        .unwrap()
+        .len();
+    assert!((1_800..=2_000).contains(&size), "{size}");
 }
