@@ -10,7 +10,8 @@ pub(super) const KEYS: &[Key] = &[
         .doc(
             "The largest size of the write window, which limits a shard's outstanding writes in \
              one log directory. Below this size, the window adapts to what the disk completes in \
-             10 ms.",
+             10 ms, or \
+             in twice its own latency if that is longer.",
         ),
     Key::broker("shard.background.io.max.bytes", Kind::Long)
         .own()

@@ -9,9 +9,6 @@ use crate::metrics::ShardCounter;
 /// A write of the largest size at a time.
 const WINDOW: usize = 1 << 20;
 
-/// Makes a simulated write of 256 KiB take some 60 ms.
-const SLOWNESS: u64 = 1_000;
-
 #[test]
 fn a_small_write_does_not_wait_behind_large_ones_of_others() {
     run(&simulation(43), |reactor| async move {
@@ -48,14 +45,17 @@ fn a_log_that_finds_the_window_closed_has_its_turn_before_those_that_come_later(
 }
 
 #[test]
-fn a_slow_disk_is_left_less_at_a_time_than_a_quick_one() {
+fn a_disk_with_a_high_latency_and_no_queue_is_kept_busy() {
     let quick = mean_outstanding(&simulation(45), false);
     let sim = simulation(45);
-    sim.set_disk_slowness(MachineId::FIRST, SLOWNESS);
-    let slow = mean_outstanding(&sim, false);
+    sim.delay_disk(
+        MachineId::FIRST,
+        DiskFault::Write,
+        Duration::from_millis(20),
+    );
+    let distant = mean_outstanding(&sim, false);
     assert!(quick > 3 << 20, "a quick disk is kept busy: {quick}");
-    // The least window.
-    assert!(slow <= 1 << 20, "nobody waits behind much: {slow}");
+    assert!(distant > 5 << 20, "{distant}");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 pub(super) mod allocate_ahead;
 pub(super) mod append_types;
+mod base_latency;
 pub(super) mod committer;
 pub(super) mod disk_budget;
 pub(super) mod flush_file;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use super::base_latency::BaseLatency;
 use super::disk_budget::DiskBudget;
 use super::writer::WRITE_SIZE_MAX;
 use crate::config::FULL_BUDGET_SHARDS_MAX;
@@ -41,6 +42,13 @@ const DIVIDED_SIZE_MIN: usize = 2 * SMALL_WRITE_SIZE_MAX;
 /// and Jain, 1989).
 const GROWTH: usize = 256 << 10;
 const SHRINKING: usize = 4;
+
+/// The growth on a disk whose own latency sets the target. Its window turns over less often.
+const HIGH_LATENCY_GROWTH: usize = 1 << 20;
+
+/// Writes of one log in flight at most. With a low latency, four reach 94 % of what sixteen do.
+const LOG_WRITES_MAX: usize = 4;
+const HIGH_LATENCY_LOG_WRITES_MAX: usize = 16;
 
 /// So many writes have room at the same time.
 const WRITES_MIN: usize = 4;
@@ -101,6 +109,7 @@ pub(in crate::log) struct WriteWindow {
     size: Cell<usize>,
     size_max: usize,
     used: Cell<usize>,
+    base_latency: Cell<BaseLatency>,
     pub(super) shared: OnceCell<Arc<DiskBudget>>,
     /// This shard is counted in [`DiskBudget::writer_count`].
     is_writer: Cell<bool>,
@@ -119,6 +128,7 @@ impl WriteWindow {
             size: Cell::new(SIZE_INITIAL.min(size_max)),
             size_max,
             used: Cell::new(0),
+            base_latency: Cell::default(),
             shared: OnceCell::new(),
             is_writer: Cell::new(false),
             small_writes,
@@ -162,6 +172,18 @@ impl WriteWindow {
         align_down(size as u64).min(WRITE_SIZE_MAX)
     }
 
+    /// Returns the target for a disk that misses the usual one even without a queue. A smaller
+    /// window would shorten no wait there.
+    fn high_latency_target(&self) -> Option<Duration> {
+        Some(2 * self.base_latency.get().get()?).filter(|it| *it > HELD_TIME_WANTED)
+    }
+
+    /// Returns how many writes one log may have in flight.
+    pub(super) fn log_writes_max(&self) -> usize {
+        self.high_latency_target()
+            .map_or(LOG_WRITES_MAX, |_| HIGH_LATENCY_LOG_WRITES_MAX)
+    }
+
     /// Takes room for a write; `false` makes the log wait its turn. Small ones do not wait behind
     /// large ones of others.
     pub(in crate::log) fn take(&self, log: &Rc<LogInner>, size: usize) -> bool {
@@ -193,6 +215,12 @@ impl WriteWindow {
             true => HELD_TIME_BESIDE_SMALL,
             false => HELD_TIME_WANTED,
         };
+        if share.size > SMALL_WRITE_SIZE_MAX {
+            let is_at_floor = self.size.get() == SIZE_MIN;
+            self.base_latency
+                .update(|it| it.with(now, held, is_at_floor));
+        }
+        let held_wanted = self.high_latency_target().unwrap_or(held_wanted);
         self.adapt(share.size, held > held_wanted, is_wanted);
         is_wanted && self.has_room()
     }
@@ -212,7 +240,10 @@ impl WriteWindow {
         let size = if is_late {
             size.saturating_sub(released / SHRINKING)
         } else if is_wanted {
-            size + GROWTH * released / size
+            let growth = self
+                .high_latency_target()
+                .map_or(GROWTH, |_| HIGH_LATENCY_GROWTH);
+            size + growth * released / size
         } else {
             size
         };
@@ -272,6 +303,56 @@ mod tests {
             }
         }
         windows.iter().map(WriteWindow::limit).sum()
+    }
+
+    /// Keeps two shards' windows full for five minutes on a disk with one queue. Returns the rate
+    /// in MB/s, and the mean time in the window in ms.
+    fn saturate(latency_ms: u64, rate_mb: u64) -> (u64, u64) {
+        let windows = [(); 2].map(|()| WriteWindow::new(16 * MIB, SmallWrites::default()));
+        windows
+            .iter()
+            .for_each(|it| it.waiting.borrow_mut().push_back(Weak::new()));
+        let (mut now, mut free_at) = (Monotonic(0), Monotonic(0));
+        let (mut in_flight, mut total_size, mut weighted_ms) = (VecDeque::new(), 0, 0);
+        while now < Monotonic(0) + Duration::from_secs(300) {
+            for window in &windows {
+                while window.has_room() {
+                    let size = window.write_size_max() as usize;
+                    window.set_used(window.used.get() + size);
+                    free_at = free_at.max(now) + Duration::from_micros(size as u64 / rate_mb);
+                    let share = WindowShare {
+                        size,
+                        since: now,
+                        is_of_small_log: false,
+                    };
+                    in_flight.push_back((
+                        free_at + Duration::from_millis(latency_ms),
+                        window,
+                        share,
+                    ));
+                }
+            }
+            let (done_at, window, share) = in_flight.pop_front().unwrap();
+            now = done_at;
+            window.release(share, now);
+            total_size += share.size as u64;
+            weighted_ms += share.size as u64 * now.since(share.since).as_millis() as u64;
+        }
+        (total_size / 300_000_000, weighted_ms / total_size)
+    }
+
+    #[test]
+    fn the_window_fills_a_disk_of_any_latency_and_keeps_its_queue_short() {
+        for (latency_ms, rate_mb) in [(0, 400), (2, 600), (1, 50), (20, 125), (20, 600), (80, 250)]
+        {
+            let (rate, held_ms) = saturate(latency_ms, rate_mb);
+            let floor_ms = latency_ms + 2 * SIZE_MIN as u64 / rate_mb / 1_000;
+            let is_right = rate * 100 >= rate_mb * 85 && held_ms <= (2 * floor_ms).max(11);
+            assert!(
+                is_right,
+                "{latency_ms} ms, {rate_mb} MB/s: {rate} MB/s in {held_ms} ms"
+            );
+        }
     }
 
     #[test]

@@ -25,9 +25,6 @@ use crate::types::Offset;
 /// Bytes of one write at most: beyond 1 MiB the device gains nothing.
 pub(in crate::log) const WRITE_SIZE_MAX: u64 = 1 << 20;
 
-/// Writes of one log in flight at most: four of 1 MiB reach 94 % of what sixteen do.
-const WRITES_IN_FLIGHT_MAX: usize = 4;
-
 /// While other writes of the log are in flight, less than this waits for them: more batches will
 /// share the next write.
 const PIPELINED_WRITE_SIZE_MIN: u64 = 128 << 10;
@@ -57,6 +54,7 @@ struct Plan {
 /// What bounds the next write.
 struct Limits {
     write_size_max: u64,
+    in_flight_max: usize,
     /// Bytes that nothing waits for are written once there are so many.
     gather_size: u64,
     /// As in [`within_unflushed`].
@@ -84,6 +82,7 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
     loop {
         let limits = Limits {
             write_size_max: log.directory.write_window().write_size_max(),
+            in_flight_max: log.directory.write_window().log_writes_max(),
             gather_size: log.directory.gather_size(),
             unflushed_max,
             may_overlap,
@@ -109,7 +108,7 @@ fn plan_write(core: &Core, limits: &Limits) -> Option<Plan> {
     let first = core.tail.get(core.submit_number)?;
     let segment = &first.segment;
     let file = segment.open_file()?;
-    if core.in_flight.len() >= WRITES_IN_FLIGHT_MAX || is_sealing_behind(core, segment) {
+    if core.in_flight.len() >= limits.in_flight_max || is_sealing_behind(core, segment) {
         return None;
     }
     let start = first.position + core.submit_inside as u64;
