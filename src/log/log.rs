@@ -15,7 +15,7 @@ use super::recovery::open_error::OpenError;
 use super::replica::replication::ReplicationState;
 use super::segment::Segment;
 use super::write::committer::FlushPhase;
-use super::write::spare::Spare;
+use super::write::spare::Spares;
 use super::write::tail::Tail;
 use super::write::unwritten::Pending;
 use super::write::write_window::WindowShare;
@@ -112,7 +112,7 @@ pub(super) struct LogInner {
     pub(super) small_writes: Cell<u32>,
     pub(super) read_ahead: RefCell<Vec<ReadAhead>>,
     /// The file for the next segment, at most one.
-    pub(super) spare: RefCell<Option<Spare>>,
+    pub(super) spares: RefCell<Spares>,
     pub(super) cleaner: CleanerState,
     pub(super) replication: ReplicationState,
     pub(super) transactions: TransactionState,
@@ -304,7 +304,7 @@ impl LogInner {
             mean_write_size: Cell::new(0),
             small_writes: Cell::new(0),
             read_ahead: RefCell::default(),
-            spare: RefCell::default(),
+            spares: RefCell::default(),
             cleaner: CleanerState::default(),
             replication: ReplicationState::default(),
             transactions: TransactionState::default(),

@@ -18,15 +18,19 @@ pub(crate) struct RecentBytes {
 
 impl Default for RecentBytes {
     fn default() -> RecentBytes {
-        RecentBytes {
-            horizon: Duration::from_secs(2),
-            sizes: [0; 2],
-            period_start: Monotonic::default(),
-        }
+        RecentBytes::within(Duration::from_secs(2))
     }
 }
 
 impl RecentBytes {
+    pub(crate) fn within(horizon: Duration) -> RecentBytes {
+        RecentBytes {
+            horizon,
+            sizes: [0; 2],
+            period_start: Monotonic::default(),
+        }
+    }
+
     pub(crate) fn get(&mut self, now: Monotonic) -> usize {
         self.advance(now);
         self.sizes[0] + self.sizes[1]

@@ -17,7 +17,7 @@ use crate::log::retention::removal::DetachedRemovals;
 use crate::log::segment::Segment;
 use crate::log::segment_index::SegmentIndex;
 use crate::log::write::committer::FlushPhase;
-use crate::log::write::spare::Spare;
+use crate::log::write::spare::Spares;
 use crate::log::write::tail::Tail;
 use crate::log::write::zero_ahead::Rate;
 use crate::log::{Log, LogConfig, LogDirectory, OnProgress, OpenLog};
@@ -50,7 +50,7 @@ pub(crate) struct DetachedLog {
     cleaner: DetachedCleaner,
     segments: Vec<DetachedSegment>,
     replication: ReplicationCells,
-    spare: Option<Spare>,
+    spares: Spares,
     generation: u64,
     aborted_end: Offset,
     rate: Rate,
@@ -134,7 +134,7 @@ impl Log {
             cleaner: DetachedCleaner::take(&log.cleaner, &mut segments),
             segments: segments.detach(),
             replication: ReplicationCells::of(&log.replication),
-            spare: log.spare.take(),
+            spares: log.spares.take(),
             generation: log.generation.get(),
             aborted_end: log.transactions.aborted_end.get(),
             rate: log.rate.get(),
@@ -158,7 +158,7 @@ impl DetachedLog {
         let checkpoint = self.checkpoint.attach(directory.disk());
         let mut log = LogInner::new(directory, options, self.path, contents, checkpoint);
         Rc::get_mut(&mut log).expect("it is new").replication = self.replication.restore();
-        log.spare.replace(self.spare);
+        log.spares.replace(self.spares);
         log.generation.set(self.generation);
         log.transactions.aborted_end.set(self.aborted_end);
         log.rate.set(self.rate);

@@ -75,7 +75,7 @@ async fn restart(
     log.checkpoint.restarted_at(offset);
     log.replication.has_corruption.set(false);
     // A spare may hold batches with the offsets that are about to be appended.
-    log.spare.take();
+    log.spares.take();
     log.directory.removals().forget_below(&log.path);
     let retired = Target::Files(complete(&log.directory, &log.path, &empty).await?);
     log.directory

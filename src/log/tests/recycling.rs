@@ -11,6 +11,9 @@ const DELAY: Duration = Duration::from_secs(1);
 /// Longer than a spare is kept.
 const LONG: Duration = Duration::from_secs(3_700);
 
+/// After this time without a roll, a log is no longer busy.
+const QUIET: Duration = Duration::from_secs(610);
+
 fn recycling() -> LogConfig {
     LogConfig {
         segment_size_max: SEGMENT_SIZE,
@@ -192,10 +195,31 @@ fn a_file_that_somebody_reads_is_no_spare_yet() {
 }
 
 #[test]
-fn a_log_has_one_spare_and_not_for_long() {
+fn a_busy_log_recycles_all_segments_of_a_retention_round() {
+    let sim = simulation(4);
+    run(&sim, |reactor| async move {
+        let (directory, log) = open(&reactor, recycling()).await;
+        append(&reactor, &log, 5 * BATCHES + 1).await;
+        for round in 1..=3 {
+            drop_all(&reactor, &log).await;
+            reactor.sleep(Duration::from_secs(290)).await;
+            append(&reactor, &log, 5 * BATCHES).await;
+            assert_eq!(recycled(&directory), 5 * round);
+        }
+        drop_all(&reactor, &log).await;
+        reactor.sleep(QUIET).await;
+        assert_eq!(files(&reactor, ".deleted").await.len(), 1);
+    });
+    sim.power_cut(MachineId::FIRST);
+    assert_eq!(reopened(&sim, None).unwrap(), 20 * BATCHES as i64 + 1);
+}
+
+#[test]
+fn a_quiet_log_has_one_spare_and_not_for_long() {
     run(&simulation(4), |reactor| async move {
         let (directory, log) = open(&reactor, recycling()).await;
         append(&reactor, &log, 3 * BATCHES + 1).await;
+        reactor.sleep(QUIET).await;
         drop_all(&reactor, &log).await;
         let spare = ["00000000000000000000.log.deleted"];
         assert_eq!(
@@ -535,7 +559,7 @@ fn a_disk_that_is_nearly_full_keeps_no_spare() {
         drop_all(&reactor, &log).await;
         assert!(files(&reactor, ".deleted").await.is_empty());
         world.set_disk_capacity(MachineId::FIRST, used * 100 / 80);
-        append(&reactor, &log, BATCHES).await;
+        append(&reactor, &log, 2 * BATCHES).await;
         assert_eq!(recycled(&directory), 0);
         drop_all(&reactor, &log).await;
         assert_eq!(files(&reactor, ".deleted").await.len(), 1);

@@ -76,6 +76,9 @@ pub(in crate::log) fn roll(
     log.directory
         .metrics()
         .count_one(ShardCounter::SegmentsRolled);
+    log.spares
+        .borrow_mut()
+        .segment_rolled(log.reactor.recent(), active.size.get());
     let phase = log.flush_phase.get();
     if matches!(phase, FlushPhase::Running | FlushPhase::RunningAndWanted) {
         log.directory.reached(Landmark::RollDuringFlush);

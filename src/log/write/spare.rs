@@ -1,11 +1,11 @@
-//! The file of a dropped segment, kept for the next segment of the same log (rule 7).
+//! The files of dropped segments, kept for the next segments of the same log (rule 7).
 //!
-//! Its blocks are written and inside a synced size, so that what goes there needs no zeros ahead
-//! and only a flush of the device (rules 5 and 6). What it holds are batches of the same partition,
+//! A spare's blocks are written and inside a synced size, so that what goes there needs no zeros
+//! ahead and only a flush of the device (rules 5 and 6). It holds batches of the same partition,
 //! whose offsets are all below the log's start.
 //!
-//! A log has at most one, and only for [`KEPT_MAX`]: a log that takes longer for a segment loses
-//! nothing by zeros. So a log holds at most one segment more than its retention says.
+//! A log keeps one for [`KEPT_MAX`]. Retention deletes a busy log's segments many at a time, so it
+//! also keeps as many as it has filled recently, until the next rounds of retention.
 //!
 //! # Non-obvious
 //! - It keeps its `.deleted` name until it is taken over: a process that dies leaves a file that
@@ -13,6 +13,7 @@
 //! - The `.deleted` name is durable before anything is written to the file: otherwise a power cut
 //!   could bring the old name back, over what is no longer its contents.
 
+use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -25,12 +26,20 @@ use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
 use crate::log::{Landmark, LogError};
 use crate::metrics::ShardCounter;
+use crate::types::{Monotonic, RecentBytes};
 
 /// A spare that no roll has taken over by then is removed.
 pub(in crate::log) const KEPT_MAX: Duration = Duration::from_secs(3_600);
 
 /// Of the disk, in percent, that must be free for a file to become a spare.
 const FREE_PERCENT_MIN: u64 = 10;
+
+/// The same limits for a log that already has a spare. The time is two default retention checks.
+const FURTHER_KEPT_MAX: Duration = Duration::from_secs(600);
+const FURTHER_FREE_PERCENT_MIN: u64 = 25;
+
+/// With the default settings, this covers a partition that takes 230 MB/s.
+const COUNT_MAX: usize = 64;
 
 /// A file of less than this part of `segment.bytes` is not worth it: the segment would outgrow it.
 const PART_MIN: u64 = 2;
@@ -39,15 +48,58 @@ const PART_MIN: u64 = 2;
 const SIZE_MIN: u64 = 2 * WRITE_UNIT as u64;
 
 /// A file that the next segment may take over.
-pub(in crate::log) struct Spare {
+struct Spare {
     path: PathBuf,
     size: u64,
+}
+
+/// The spares of one log, oldest first.
+pub(in crate::log) struct Spares {
+    files: VecDeque<Spare>,
+    /// The segments that the log has filled.
+    rolled: RecentBytes,
+}
+
+impl Default for Spares {
+    fn default() -> Spares {
+        Spares {
+            files: VecDeque::new(),
+            rolled: RecentBytes::within(FURTHER_KEPT_MAX),
+        }
+    }
+}
+
+impl Spares {
+    pub(super) fn segment_rolled(&mut self, now: Monotonic, size: u64) {
+        self.rolled.add(now, now, size as usize);
+    }
+
+    fn has_use_for(&mut self, now: Monotonic, size: u64) -> bool {
+        let total_size = size + self.files.iter().map(|it| it.size).sum::<u64>();
+        self.files.is_empty()
+            || (self.files.len() < COUNT_MAX && total_size <= self.rolled.get(now) as u64)
+    }
+
+    /// Returns how long the next spare may be kept, and the percentage of free space that it needs.
+    fn limits(&self) -> (Duration, u64) {
+        if self.files.is_empty() {
+            (KEPT_MAX, FREE_PERCENT_MIN)
+        } else {
+            (FURTHER_KEPT_MAX, FURTHER_FREE_PERCENT_MIN)
+        }
+    }
 }
 
 /// Whether the log would use files like this one, of a segment that was dropped from it.
 fn is_wanted(log: &LogInner, size: u64) -> bool {
     let is_large = size >= SIZE_MIN && size >= log.config.borrow().segment_size_max / PART_MIN;
-    is_large && gains(log) && log.check_open().is_ok() && log.spare.borrow().is_none()
+    is_large
+        && gains(log)
+        && log.check_open().is_ok()
+        && log
+            .spares
+            .borrow_mut()
+            .has_use_for(log.reactor.recent(), size)
 }
 
 /// Otherwise every write is followed by a sync of its file, or by none.
@@ -55,12 +107,13 @@ fn gains(log: &LogInner) -> bool {
     log.flushes_before_ack() && log.directory.flushes_by_device()
 }
 
-/// Makes a dropped segment's file, which nobody reads any more, the log's spare; gives its path.
+/// Makes a dropped segment's file, which nobody reads any more, a spare; gives its path.
 /// `None` if it is to be removed with the segment's others.
 pub(in crate::log) async fn offer(log: &Rc<LogInner>, segment: &Segment) -> Option<PathBuf> {
     let size = align_down(segment.size.get());
     let was_rewritten = segment.was_cut.get() || segment.manifest.get().is_some();
-    if was_rewritten || !is_wanted(log, size) || !has_room(log).await {
+    let (kept_max, free_percent_min) = log.spares.borrow().limits();
+    if was_rewritten || !is_wanted(log, size) || !has_room(log, free_percent_min).await {
         return None;
     }
     match log.directory.disk().sync_dir(&log.path).await {
@@ -95,21 +148,22 @@ pub(in crate::log) async fn offer(log: &Rc<LogInner>, segment: &Segment) -> Opti
         path: path.clone(),
         size,
     };
-    log.spare.replace(Some(spare));
-    log.directory.remove_later(KEPT_MAX, target, Vec::new());
+    log.spares.borrow_mut().files.push_back(spare);
+    log.directory.remove_later(kept_max, target, Vec::new());
     Some(path)
 }
 
-async fn has_room(log: &LogInner) -> bool {
+async fn has_room(log: &LogInner, free_percent_min: u64) -> bool {
     let space = log.directory.disk().space(log.directory.path()).await;
-    space.is_ok_and(|space| space.free_bytes >= space.total_bytes / 100 * FREE_PERCENT_MIN)
+    space.is_ok_and(|space| space.free_bytes >= space.total_bytes / 100 * free_percent_min)
 }
 
 /// The spare at `path` is to be removed. `false` if it is none any more: a segment has the file, or
 /// is about to give it its name.
 pub(in crate::log) fn give_up(log: &LogInner, path: &Path) -> bool {
-    let mut spare = log.spare.borrow_mut();
-    spare.take_if(|spare| spare.path == path).is_some()
+    let files = &mut log.spares.borrow_mut().files;
+    let index = files.iter().position(|spare| spare.path == path);
+    index.and_then(|it| files.remove(it)).is_some()
 }
 
 /// Returns whether a write to the file changes nothing else. A copy of the log may be made of hard
@@ -120,7 +174,7 @@ async fn is_own(file: &File) -> bool {
         && matches!(file.release_pages(0).await, Ok(true))
 }
 
-/// Gives the log's spare to `segment`, whose name then is `path`, if there is one that it can use.
+/// Gives the oldest spare to `segment`, whose name then is `path`, if there is one that it can use.
 /// The name is not durable yet.
 pub(in crate::log) async fn take_over(
     log: &Rc<LogInner>,
@@ -130,7 +184,7 @@ pub(in crate::log) async fn take_over(
     if !gains(log) {
         return Ok(None);
     }
-    let Some(spare) = log.spare.take() else {
+    let Some(spare) = log.spares.borrow_mut().files.pop_front() else {
         return Ok(None);
     };
     let failed = |error| LogError::io(&spare.path, error);

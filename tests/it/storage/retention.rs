@@ -33,8 +33,8 @@ fn files(directory: &std::path::Path, partition: &str) -> Vec<String> {
 
 #[test]
 fn the_oldest_records_go_when_a_partition_is_too_large() {
-    // A log that is flushed before it acknowledges keeps one file for its next segment.
-    for (class_p, kept_max) in [("false", 0), ("true", 1)] {
+    // A log that is flushed before it acknowledges keeps the files for its next segments.
+    for (class_p, kept_max) in [("false", 0), ("true", 3)] {
         let broker = TestBroker::start(&[EAGER]);
         let mut wire = broker.connect();
         let configs = [
