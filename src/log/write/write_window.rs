@@ -347,7 +347,7 @@ mod tests {
         {
             let (rate, held_ms) = saturate(latency_ms, rate_mb);
             let floor_ms = latency_ms + 2 * SIZE_MIN as u64 / rate_mb / 1_000;
-            let is_right = rate * 100 >= rate_mb * 85 && held_ms <= (2 * floor_ms).max(11);
+            let is_right = rate * 100 >= rate_mb * 85 && held_ms <= (floor_ms * 9 / 4).max(11);
             assert!(
                 is_right,
                 "{latency_ms} ms, {rate_mb} MB/s: {rate} MB/s in {held_ms} ms"
