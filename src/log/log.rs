@@ -111,7 +111,7 @@ pub(super) struct LogInner {
     /// Small writes in succession.
     pub(super) small_writes: Cell<u32>,
     pub(super) read_ahead: RefCell<Vec<ReadAhead>>,
-    /// The file for the next segment, at most one.
+    /// The files for the next segments.
     pub(super) spares: RefCell<Spares>,
     pub(super) cleaner: CleanerState,
     pub(super) replication: ReplicationState,
