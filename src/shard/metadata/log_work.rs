@@ -25,7 +25,7 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
 /// How often a shard looks at the other shards' work while it waits for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-const LISTING_INTERVAL: Duration = Duration::from_secs(1);
+const LISTING_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Shared by the shards of a node.
 #[derive(Default)]
@@ -148,6 +148,23 @@ fn is_opening(core: &Core) -> bool {
 /// Waits until no shard creates or removes a log.
 pub(in crate::shard) async fn finished(core: &Core) {
     while is_opening(core) || !LogWork::of(core).removals().is_empty() {
+        core.reactor.sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Holds back a sole replica that its change has not waited for, until the list on disk has it.
+pub(super) async fn list_if_late(core: &Core, of: TopicIdPartition) {
+    if !core.metadata.opening.has(&of) || !core.is_sole_replica(&core.image(), of) {
+        return;
+    }
+    let (list, deadline) = (core.sole_replicas(), core.reactor.now() + WAIT_MAX);
+    list.insert(of);
+    let version = list.version();
+    while !list.has_persisted(version) {
+        if core.reactor.now() >= deadline {
+            return tracing::warn!(topic_id = %of.topic_id, partition = of.partition,
+                "serving a partition that the list of partitions on disk still lacks");
+        }
         core.reactor.sleep(POLL_INTERVAL).await;
     }
 }

@@ -9,7 +9,7 @@ use super::image::log_config;
 use super::log_work;
 use crate::config::TopicSettings;
 use crate::controller::ReplicaFault;
-use crate::io::{Notify, Semaphore, Task};
+use crate::io::{Notify, Permit, Semaphore, Task};
 use crate::log::{
     CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OnProgress, OpenError,
     OpenLog, RecoveryReport,
@@ -92,7 +92,7 @@ impl Core {
     pub(in crate::shard) async fn reopen_replica(self: &Rc<Core>, partition: TopicIdPartition) {
         let image = self.image();
         if self.serves(&image, partition)
-            && let Err(error) = self.open_partition(&image, partition).await
+            && let Err(error) = self.open_partition(&image, partition, None).await
         {
             tracing::error!(%error, "failed to reopen a partition");
         }
@@ -132,9 +132,8 @@ impl Core {
             let turn = turns.acquire(1).await;
             let (core, image) = (Rc::clone(self), Arc::clone(image));
             opening.push(self.reactor.spawn(async move {
-                let opened = core.open_partition(&image, partition).await;
+                let opened = core.open_partition(&image, partition, Some(turn)).await;
                 core.startup.update(|it| it.opened_count += 1);
-                drop(turn);
                 opened
             }));
         }
@@ -148,6 +147,7 @@ impl Core {
         self: &Rc<Core>,
         image: &MetadataImage,
         partition: TopicIdPartition,
+        permit: Option<Permit>,
     ) -> Result<(), ShardError> {
         let topic = image
             .topic(partition.topic_id)
@@ -185,6 +185,8 @@ impl Core {
             return Ok(());
         }
         broken_promise::at_open(self, &log).await;
+        drop(permit);
+        log_work::list_if_late(self, partition).await;
         let config = self.latest_config(&log, config);
         let replica = match self.is_cluster() {
             true => {
@@ -364,7 +366,7 @@ fn start_opening(
             let (permit, is_internal) = (permits.acquire(1).await, is_internal_topic(&topic.name));
             let (reactor, core, image) = (&core.reactor, Rc::clone(&core), Arc::clone(&image));
             opening.push(reactor.spawn(async move {
-                let outcome = core.open_partition(&image, partition).await;
+                let outcome = core.open_partition(&image, partition, Some(permit)).await;
                 core.metadata.opening.end(&[partition]);
                 // Otherwise the change still waits for its logs, and does this itself.
                 if core.serves(&core.image(), partition) {
@@ -374,7 +376,7 @@ fn start_opening(
                         core.load_coordinators();
                     }
                 }
-                drop((permit, unopened));
+                drop(unopened);
                 outcome
             }));
         }

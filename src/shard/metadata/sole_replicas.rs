@@ -24,7 +24,9 @@ pub(in crate::shard) struct SoleReplicas(Arc<Mutex<List>>);
 #[derive(Default)]
 struct List {
     topics: BTreeMap<TopicId, BTreeSet<PartitionIndex>>,
-    is_changed: bool,
+    /// Counts the changes.
+    version: u64,
+    persisted_version: u64,
 }
 
 impl SoleReplicas {
@@ -41,29 +43,38 @@ impl SoleReplicas {
 
     pub(in crate::shard) fn insert(&self, of: TopicIdPartition) {
         let mut list = self.list();
-        list.is_changed |= list
-            .topics
-            .entry(of.topic_id)
-            .or_default()
-            .insert(of.partition);
+        list.version += u64::from(
+            list.topics
+                .entry(of.topic_id)
+                .or_default()
+                .insert(of.partition),
+        );
     }
 
     pub(super) fn remove_topic(&self, topic_id: TopicId) {
         let mut list = self.list();
-        list.is_changed |= list.topics.remove(&topic_id).is_some();
+        list.version += u64::from(list.topics.remove(&topic_id).is_some());
     }
 
     fn remove(&self, of: TopicIdPartition) {
         let list = &mut *self.list();
         if let Some(partitions) = list.topics.get_mut(&of.topic_id) {
-            list.is_changed |= partitions.remove(&of.partition);
+            list.version += u64::from(partitions.remove(&of.partition));
         }
     }
 
-    /// Returns the file's text, if it has changed since the last call.
-    fn take_changed(&self) -> Option<String> {
-        let (mut list, mut text) = (self.list(), String::new());
-        if !std::mem::take(&mut list.is_changed) {
+    pub(super) fn version(&self) -> u64 {
+        self.list().version
+    }
+
+    pub(super) fn has_persisted(&self, version: u64) -> bool {
+        self.list().persisted_version >= version
+    }
+
+    /// Returns the file's text and version, if the file is outdated.
+    fn changed_text(&self) -> Option<(String, u64)> {
+        let (list, mut text) = (self.list(), String::new());
+        if list.persisted_version == list.version {
             return None;
         }
         for (topic_id, partitions) in &list.topics {
@@ -73,7 +84,7 @@ impl SoleReplicas {
             }
             text.push('\n');
         }
-        Some(text)
+        Some((text, list.version))
     }
 }
 
@@ -130,13 +141,17 @@ impl Core {
                 }
             }
         }
-        self.sole_replicas().list().is_changed = false;
+        let mut list = self.sole_replicas().list();
+        list.persisted_version = list.version;
         true
     }
 
     /// On shard 0: writes the list if it has changed. The next call retries a failure.
     pub(in crate::shard) async fn persist_sole_replicas(self: &Rc<Core>) {
-        if !self.sole_replicas().list().is_changed {
+        if self
+            .sole_replicas()
+            .has_persisted(self.sole_replicas().version())
+        {
             return;
         }
         let core = Rc::clone(self);
@@ -144,11 +159,13 @@ impl Core {
             let _permit = core.metadata.listing.acquire(1).await;
             let directory = core.metadata_directory();
             if !directory.has_failed()
-                && let Some(text) = core.sole_replicas().take_changed()
-                && let Err(error) = directory.replace_file(FILE, text).await
+                && let Some((text, version)) = core.sole_replicas().changed_text()
             {
-                core.sole_replicas().list().is_changed = true;
-                tracing::warn!(%error, "failed to persist the list of partitions; retrying later");
+                match directory.replace_file(FILE, text).await {
+                    Ok(()) => core.sole_replicas().list().persisted_version = version,
+                    Err(error) => tracing::warn!(%error,
+                        "failed to persist the list of partitions; retrying later"),
+                }
             }
         });
         self.unless_it_hangs(writing).await;

@@ -79,3 +79,23 @@ fn a_failover_overtakes_a_deletion_and_a_recreated_topic_does_not() {
     rig.sim.run_for(20 * SECOND);
     assert!((0..count).all(|it| rig.produce(2, "large", it) == Some(0)));
 }
+
+#[test]
+fn a_sole_replica_that_opens_late_is_listed_before_it_takes_records() {
+    let rig = Rig::start(0, 1, &[]);
+    slow_down_disks(&rig);
+    rig.send(1, 7, creation("large", 300, &[1]));
+    rig.sim.run_for(SECOND / 2);
+    rig.send(1, 7, creation("small", 1, &[1]));
+    for index in [100, 180, 299] {
+        rig.within(30 * SECOND, || rig.produce(1, "large", index).is_some());
+        let list = rig
+            .sim
+            .file_contents(rig.node(1).machine, "/data/ringlog-partitions".as_ref());
+        let list = String::from_utf8(list.unwrap()).unwrap();
+        assert!(
+            list.split_whitespace().any(|it| it == index.to_string()),
+            "{index}"
+        );
+    }
+}
