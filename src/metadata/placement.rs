@@ -2,8 +2,8 @@
 
 use crate::types::{PartitionIndex, ShardId, TopicId};
 
-/// Returns the shard that first owns a partition on a single node. A node of a cluster balances its
-/// replicas by role instead, and load moves partitions, so ask `Shard::owner`.
+/// Returns the shard that first owns a partition on a single node with one log directory. Other
+/// nodes place replicas by role and directory, and load moves partitions, so ask `Shard::owner`.
 ///
 /// A pure function of its arguments, so that every core knows without asking. Consecutive
 /// partitions of a topic go to consecutive shards, so they spread as evenly as they can; where a

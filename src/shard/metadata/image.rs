@@ -63,9 +63,10 @@ impl Core {
         self.apply_broker_configs(&image);
         self.resolve_configs(&image, &all_topics(&image));
         let mut mine = Vec::from_iter(image.topics().flat_map(|topic| partitions(topic)));
-        if self.is_cluster() {
-            self.owners.borrow_mut().update(&image, &mine);
-        }
+        self.owners
+            .borrow_mut()
+            .configure(self.config.log_dirs.len(), !self.is_cluster());
+        self.owners.borrow_mut().update(&image, &mine);
         mine.retain(|&partition| self.serves(&image, partition));
         self.open_partitions(&image, &mine).await?;
         let opened = OpenedLogs {
@@ -122,6 +123,8 @@ impl Core {
             _applying = Some(self.metadata.applying.acquire(1).await);
             self.update_owners(&image, delta);
             deleting = self.delete_reassigned(&image, delta);
+        } else {
+            self.update_owners(&image, delta);
         }
         if self.are_ours(&delta.configs_changed) {
             self.apply_broker_configs(&image);
@@ -156,7 +159,8 @@ impl Core {
 
     fn update_owners(&self, image: &MetadataImage, delta: &MetadataDelta) {
         let mut owners = self.owners.borrow_mut();
-        for &topic_id in delta.topics_deleted.keys() {
+        // A single node needs the owners until it deletes the logs.
+        for &topic_id in delta.topics_deleted.keys().filter(|_| self.is_cluster()) {
             owners.remove_topic(topic_id);
         }
         owners.update(
