@@ -72,10 +72,10 @@ fn a_read_in_turn_counts_all_that_it_reads() {
 }
 
 #[test]
-fn a_derived_tail_cache_grows_only_while_readers_miss_it() {
+fn a_derived_tail_cache_grows_only_while_readers_miss_or_need_it() {
     const MIB: usize = 1 << 20;
     run(&simulation(60), |reactor| async move {
-        let (budget, path) = (TailBudget::new(48 * MIB), PathBuf::from(DIRECTORY));
+        let (budget, path) = (TailBudget::new(80 * MIB), PathBuf::from(DIRECTORY));
         budget.start_small();
         reactor.disk().create_dir_all(&path).await.unwrap();
         let options = DirectoryOptions::new(path, budget.clone());
@@ -86,11 +86,21 @@ fn a_derived_tail_cache_grows_only_while_readers_miss_it() {
             log.flush_all().await.unwrap();
             budget.used().div_ceil(MIB)
         };
-        assert_eq!(cached_mib_after(34).await, 32);
-        read(&log, 33).await.unwrap();
-        assert_eq!(cached_mib_after(2).await, 32, "a hit changes nothing");
+        assert_eq!(cached_mib_after(66).await, 64);
+        read(&log, 65).await.unwrap();
+        assert_eq!(cached_mib_after(2).await, 64, "a hit changes nothing");
+        let consumer = std::sync::Arc::new(());
+        log.reader_reached(&std::sync::Arc::downgrade(&consumer), 4);
+        assert_eq!(cached_mib_after(4).await, 68, "a consumer has paused");
+        log.reader_reached(&std::sync::Arc::downgrade(&consumer), 72);
+        log.set_high_watermark(4);
+        assert_eq!(cached_mib_after(4).await, 72, "a follower has paused");
+        log.set_high_watermark(76);
+        assert_eq!(cached_mib_after(2).await, 72, "both have caught up");
         read(&log, 0).await.unwrap();
-        assert_eq!(cached_mib_after(18).await, 48);
+        assert_eq!(cached_mib_after(10).await, 80);
+        log.reader_reached(&std::sync::Arc::downgrade(&consumer), 0);
+        assert_eq!(cached_mib_after(2).await, 80, "the budget wins");
     });
 }
 

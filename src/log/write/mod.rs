@@ -7,6 +7,7 @@ pub(super) mod committer;
 pub(super) mod disk_budget;
 pub(super) mod flush_file;
 pub(super) mod hardening;
+pub(super) mod readers;
 pub(super) mod roll;
 pub(super) mod spare;
 pub(super) mod tail;

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use bytes::{Bytes, BytesMut};
 
 use super::append_types::BatchToAppend;
+use super::readers::Readers;
 use crate::batch::HEAD_SIZE;
 use crate::io::BufferFiller;
 use crate::log::read::read_types::{ReadBatches, ReadRequest, ReadSource, Rest};
@@ -80,6 +81,7 @@ pub(in crate::log) struct Tail {
     forgotten_count: usize,
     first_number: u64,
     chunk: BytesMut,
+    pub(super) readers: Readers,
 }
 
 impl Tail {
@@ -141,6 +143,12 @@ impl Tail {
     pub(in crate::log) fn get(&self, number: u64) -> Option<&CachedBatch> {
         let index = number.checked_sub(self.first_number)?;
         self.batches.get(index as usize)
+    }
+
+    /// Returns the last offset that `count` calls of [`Tail::evict_front`] would remove.
+    pub(super) fn last_offset_of_oldest(&self, count: usize) -> Option<Offset> {
+        let index = count.checked_sub(self.forgotten_count + 1)?;
+        self.batches.get(index).map(|it| it.last_offset)
     }
 
     pub(in crate::log) fn evict_front(&mut self) {

@@ -2,7 +2,8 @@
 //!
 //! New memory costs a page fault for every 4 KiB, which is more than all other work on it. So a
 //! budget that was derived from the broker's memory starts small, and evicted frames are reused for
-//! new requests. It grows towards its maximum only while readers miss the cache.
+//! new requests. It grows towards its maximum only while readers miss the cache, or still need
+//! its oldest batches.
 //!
 //! # Non-obvious
 //! - Memory is freed when an append needs it, because the allocator returns idle memory to the
@@ -20,13 +21,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
+use super::readers;
 use crate::log::log::LogInner;
 
 /// A shard adds to [`ProducedBytes`] in steps of this size, so that cores rarely share a write.
 const PUBLISHED_SIZE_MIN: usize = 256 << 10;
 
 /// A growing budget starts at this size, and never shrinks below it.
-const LIMIT_MIN: usize = 32 << 20;
+const LIMIT_MIN: usize = 64 << 20;
 
 /// It shrinks by a quarter after this multiple of itself was written without a miss.
 const UNMISSED_FACTOR: usize = 4;
@@ -72,6 +74,22 @@ impl BudgetInner {
             0
         };
         self.used + self.unwritten_size.min(counted_max)
+    }
+
+    /// Raises the limit instead of evicting a batch that a consumer or a follower still needs.
+    fn grow_for_readers(&mut self) {
+        let is_needed = |run: &WrittenRun| {
+            run.log
+                .upgrade()
+                .is_some_and(|log| readers::need_oldest(&log, run.batch_count))
+        };
+        if self.held_size() > self.limit
+            && self.limit < self.size_max
+            && self.written.front().is_some_and(is_needed)
+        {
+            self.limit = (self.used + self.unwritten_size).min(self.size_max);
+            self.unmissed_size = 0;
+        }
     }
 }
 
@@ -156,6 +174,18 @@ impl TailBudget {
         }
     }
 
+    /// Returns the bytes of all produce requests that the broker has received.
+    pub(in crate::log) fn received_size(&self) -> u64 {
+        self.inner.borrow().produced.0.load(Ordering::Relaxed)
+    }
+
+    /// Returns the [`TailBudget::received_size`] from which requests may stay in memory, if they
+    /// may take at least `size_min` bytes.
+    pub(in crate::log) fn oldest_kept(&self, size_min: u64) -> u64 {
+        let size = self.inner.borrow().total_size_max.max(size_min);
+        self.received_size().saturating_sub(size)
+    }
+
     /// Bytes in use by batches that could be dropped.
     pub fn used(&self) -> usize {
         self.inner.borrow().used
@@ -190,11 +220,11 @@ impl TailBudget {
     /// Drops the oldest written batches that exceed the budget or are too old. No tail may be
     /// borrowed.
     pub(crate) fn evict(&self) {
+        let oldest_kept = self.oldest_kept(0);
         loop {
             let mut inner = self.inner.borrow_mut();
+            inner.grow_for_readers();
             let is_full = inner.held_size() > inner.limit;
-            let produced = inner.produced.0.load(Ordering::Relaxed);
-            let oldest_kept = produced.saturating_sub(inner.total_size_max);
             let is_evicted = |run: &mut WrittenRun| is_full || run.produced_before < oldest_kept;
             let Some(run) = inner.written.pop_front_if(is_evicted) else {
                 return;

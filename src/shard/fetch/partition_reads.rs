@@ -190,6 +190,9 @@ impl<'a> Fetch<'a> {
             };
             watches.add(watcher, item.slot, bounds.quiet_from);
         }
+        if !bounds.ends_the_wait() {
+            self.consumer_reached(replica.log(), item.fetch_offset);
+        }
         if bounds.ends_the_wait() || item.fetch_offset >= end_bound {
             return Started::Done(bounds);
         }
@@ -222,9 +225,27 @@ impl<'a> Fetch<'a> {
             return Started::Done(self.read_remote(target, &replica, request));
         }
         match log.read_taking(request, self.taken_left) {
-            Ok(ReadOutcome::Batches(batches)) => self.done(target, log, Records::Batches(batches)),
+            Ok(ReadOutcome::Batches(batches)) => {
+                self.consumer_reached(
+                    log,
+                    batches
+                        .rest
+                        .as_ref()
+                        .map_or(batches.next_offset, |it| it.offset),
+                );
+                self.done(target, log, Records::Batches(batches))
+            }
             Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, request),
             Err(error) => Started::Done(target.failed(error.kafka_code())),
+        }
+    }
+
+    /// A follower needs no position: the high watermark stands for it, also while it is pushed to.
+    fn consumer_reached(&self, log: &Log, next_offset: Offset) {
+        if let Some(watcher) = &self.watcher
+            && self.query.reader.replica.is_none()
+        {
+            watcher.reached(log, next_offset);
         }
     }
 

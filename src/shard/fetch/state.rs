@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::delivery::Delivery;
 use super::query::{FetchQuery, PartitionRead};
 use super::subscription::Subscriptions;
 use super::watch::Watcher;
@@ -86,9 +85,7 @@ impl Core {
         if !replica.is_leader() || self.broken.promise.is_some() {
             return self.wake_watchers(replica);
         }
-        replica
-            .consumer_watches
-            .deliver(self, &|from| Delivery::of(replica, from));
+        replica.consumer_watches.deliver(self, Some(replica));
         self.shares.partition_changed(&replica.partition());
     }
 

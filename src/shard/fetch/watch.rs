@@ -12,8 +12,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use super::delivery::Delivery;
 use crate::io::Notify;
+use crate::log::Log;
 use crate::shard::core::Core;
 use crate::shard::message::Message;
+use crate::shard::replicas::replica::Replica;
 use crate::types::{Offset, ShardId};
 
 /// Abandoned watches are removed when a replica has this many more than twice its live ones.
@@ -58,6 +60,13 @@ pub(super) struct Watcher {
 pub(in crate::shard) struct WatcherHandle {
     id: u64,
     inbox: Weak<Inbox>,
+}
+
+impl WatcherHandle {
+    /// Tells a log where this consumer will read next.
+    pub(super) fn reached(&self, log: &Log, next_offset: Offset) {
+        log.reader_reached(&self.inbox, next_offset);
+    }
 }
 
 impl Watcher {
@@ -175,11 +184,12 @@ impl Watches {
 
     /// Marks all watchers, and removes their watches.
     pub(in crate::shard) fn fire(&self, core: &Core) {
-        self.deliver(core, &|_| None);
+        self.deliver(core, None);
     }
 
     /// Marks all watchers, and removes the watches of those that get no delivery.
-    pub(super) fn deliver(&self, core: &Core, read: &dyn Fn(Offset) -> Option<Delivery>) {
+    pub(super) fn deliver(&self, core: &Core, source: Option<&Replica>) {
+        let read = |from| Delivery::of(source?, from);
         let (mut read_from, mut shared) = (None, None);
         self.set.borrow_mut().retain_mut(|watch| {
             let Some(inbox) = watch.inbox.upgrade() else {
@@ -210,6 +220,9 @@ impl Watches {
                 );
             }
             watch.from = delivery.map(|it| it.high_watermark);
+            if let Some((replica, next_offset)) = source.zip(watch.from) {
+                replica.log().reader_reached(&watch.inbox, next_offset);
+            }
             delivery.is_some()
         });
     }
