@@ -488,22 +488,42 @@ impl File {
                 metrics.count(ShardCounter::DiskExtendingWrites, 1);
             }
             metrics.record(Distribution::DiskWriteSize, size as u64);
-            let writing = file.write_now(buffer, position);
+            let writing = file.write_now(buffer, position, false);
             let measured = (class, size, Distribution::DiskWriteTime);
             file.disk.measure(measured, writing).await
         })
     }
 
-    async fn write_now(&self, buffer: WriteBuffer, position: u64) -> Result<WriteBuffer> {
+    /// Overwrites written blocks and makes these bytes durable, but no others (`RWF_DSYNC`). Any
+    /// error is a failed flush. The caller awaits it to its end.
+    pub(crate) async fn write_durably(&self, buffer: WriteBuffer, position: u64) -> Result<()> {
+        let (disk, size) = (&self.disk, buffer.size() as u64);
+        assert!(position.is_multiple_of(WRITE_UNIT as u64) && position + size <= self.size());
+        disk.metrics.count_one(ShardCounter::DiskWrites);
+        disk.metrics.count(ShardCounter::DiskWrittenBytes, size);
+        disk.metrics.record(Distribution::DiskWriteSize, size);
+        let writing = async { self.write_now(buffer, position, true).await.map(drop) };
+        disk.measure_flush(disk.devices.sync(writing)).await
+    }
+
+    async fn write_now(
+        &self,
+        buffer: WriteBuffer,
+        position: u64,
+        is_durable: bool,
+    ) -> Result<WriteBuffer> {
         match (&self.side, buffer.side) {
             (FileSide::Uring(file), BufferSide::Uring(memory)) => {
-                let memory = file.write_at(memory, position).await?;
+                let memory = file.write_at(memory, position, is_durable).await?;
                 Ok(WriteBuffer {
                     side: BufferSide::Uring(memory),
                 })
             }
             (FileSide::Sim(file), BufferSide::Sim(memory)) => {
                 let memory = file.write_at(memory, position).await?;
+                if is_durable {
+                    file.sync_range(position, memory.len()).await?;
+                }
                 Ok(WriteBuffer {
                     side: BufferSide::Sim(memory),
                 })

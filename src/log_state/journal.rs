@@ -30,11 +30,14 @@ const VERSION: u32 = 1;
 const HEADER_FIELDS_SIZE: usize = 44;
 const RING_SIZE_MAX: u64 = 1 << 30;
 
-const FRAME_HEADER_SIZE: usize = 36;
+/// A frame takes at most this fraction of a ring.
+pub(crate) const FRAME_DIVISOR: u64 = 16;
+
+pub(crate) const FRAME_HEADER_SIZE: usize = 36;
 const FRAME_ALIGNMENT: usize = 4;
 
-/// A scan ends after this many bytes without a valid frame.
-const SEARCH_SIZE_MAX: usize = 256 << 10;
+/// A scan ends after this many bytes without a valid frame, plus the size of the largest frame.
+const SEARCH_SIZE: usize = 256 << 10;
 
 /// One of the two rings of a journal.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -218,6 +221,7 @@ impl FrameScan {
         self.bytes.extend_from_slice(read);
         self.is_complete = read.is_empty();
         let start = self.header.starts[self.ring as usize];
+        let search_size = SEARCH_SIZE + (self.header.ring_size / FRAME_DIVISOR) as usize;
         while self.next + FRAME_HEADER_SIZE + CRC_START <= self.bytes.len() {
             let position = start + self.next as u64;
             // Most of a search is spent here.
@@ -227,7 +231,7 @@ impl FrameScan {
                 self.frames.push((partition, from..from + size));
                 self.next += frame_size(size);
                 self.found_end = self.next;
-            } else if self.next - self.found_end < SEARCH_SIZE_MAX {
+            } else if self.next - self.found_end < search_size {
                 self.next += FRAME_ALIGNMENT;
             } else {
                 self.is_complete = true;

@@ -28,7 +28,7 @@ use super::replicas::replica::Replica;
 use super::startup::prepare::PreparedDirectory;
 use crate::controller::{DirectorySpace, ReplicaFault};
 use crate::log::{
-    DirectoryFault, DirectoryOptions, DirectoryState, DiskBudget, FlushFault, Landmark,
+    DirectoryFault, DirectoryOptions, DirectoryState, DiskBudget, DiskRoute, FlushFault, Landmark,
     LogDirectory, LogError, SmallWrites, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes,
     default_reserve,
 };
@@ -82,6 +82,7 @@ pub(super) struct DirectoryPlan {
     pub(super) directory_id: Option<DirectoryId>,
     pub(super) fault: DirectoryFault,
     pub(super) small_writes: SmallWrites,
+    route: DiskRoute,
     pub(super) unwritten: UnwrittenBytes,
     disk_budget: Option<Arc<DiskBudget>>,
     pub(super) space: SpaceBudget,
@@ -245,19 +246,21 @@ impl Core {
         self: &Rc<Core>,
         prepared: &[PreparedDirectory],
     ) -> Result<Arc<[DirectoryPlan]>, ShardError> {
-        let mut by_disk: BTreeMap<u64, (FlushFault, SmallWrites)> = BTreeMap::new();
+        let mut by_disk: BTreeMap<u64, (FlushFault, (SmallWrites, DiskRoute))> = BTreeMap::new();
         let mut claims = BTreeMap::new();
         let mut directories = Directories::default();
         for (index, prepared) in prepared.iter().enumerate() {
             let disks = prepared.facts.iter().flat_map(|facts| &facts.disks);
-            let (flushes, small_writes): (Vec<_>, Vec<_>) = disks
+            let (flushes, loads): (Vec<_>, Vec<_>) = disks
                 .map(|disk| by_disk.entry(*disk).or_default().clone())
                 .unzip();
+            let (small_writes, route) = loads.into_iter().next().unwrap_or_default();
             let mut plan = DirectoryPlan {
                 path: prepared.path.clone(),
                 directory_id: prepared.directory_id,
                 fault: DirectoryFault::on(flushes),
-                small_writes: small_writes.into_iter().next().unwrap_or_default(),
+                small_writes,
+                route,
                 unwritten: UnwrittenBytes::default(),
                 disk_budget: DiskBudget::new(&self.config.io_budgets(), self.reactor.shard_count()),
                 space: self.space_budget(prepared, &mut claims),
@@ -375,6 +378,7 @@ impl Core {
         let opened = LogDirectory::open_shared(&self.reactor, options, space, journals);
         let directory = opened.await?;
         directory.set_flush_step(budgets.flush_step);
+        directory.share_route(plan.route.clone());
         if let Some(budget) = &plan.disk_budget {
             directory.share_budget(budget);
         }

@@ -439,6 +439,12 @@ impl Simulation {
         world.machine(machine).disk.delays.push((kind, delay));
     }
 
+    /// Undoes [`Simulation::delay_disk`] for later operations.
+    #[cfg(test)]
+    pub(crate) fn end_disk_delays(&self, machine: MachineId) {
+        self.world.lock().machine(machine).disk.delays.clear();
+    }
+
     /// Makes renaming a file or directory take this long.
     pub fn stick_rename(&self, machine: MachineId, from: &Path, duration: Duration) {
         let stuck = (from.to_owned(), nanos(duration));

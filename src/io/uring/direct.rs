@@ -31,6 +31,8 @@ const NO_WORKER: &str = "the kernel could not start an io_uring worker thread (E
 pub(super) enum Transfer {
     Read,
     Write,
+    /// With `RWF_DSYNC`.
+    DurableWrite,
 }
 
 /// Sets O_DIRECT where the file system supports it. May block.
@@ -81,6 +83,10 @@ impl Handle {
                 .build(),
             Transfer::Write => opcode::Write::new(target, address, size)
                 .offset(position)
+                .build(),
+            Transfer::DurableWrite => opcode::Write::new(target, address, size)
+                .offset(position)
+                .rw_flags(nix::libc::RWF_DSYNC)
                 .build(),
         };
         let submit = || async {

@@ -116,14 +116,20 @@ impl UringFile {
         &self,
         memory: DmaMemory,
         position: u64,
+        is_durable: bool,
     ) -> Result<DmaMemory> {
+        let kind = if is_durable {
+            Transfer::DurableWrite
+        } else {
+            Transfer::Write
+        };
         let (memory, mut written) = (Rc::new(memory), 0);
         while written < memory.size() {
             // After a short write, the rest goes out from its last whole unit.
             let whole = written - written % WRITE_UNIT;
             let write = self
                 .handle
-                .transfer(Transfer::Write, &self.file, position, &memory, whole);
+                .transfer(kind, &self.file, position, &memory, whole);
             let end = whole + write.await?;
             if end <= written {
                 return Err(ErrorKind::WriteZero.into());

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use super::backlog::{BrokenJournal, Journals};
 use super::rings::Journal;
+use super::routing::{DiskRoute, Router};
 use crate::io::{FileSystem, Semaphore};
 use crate::log::recovery::checkpoint;
 use crate::log::{LogDirectory, LogError};
@@ -48,6 +49,7 @@ pub(in crate::log) struct JournalState {
     changing: Semaphore,
     /// Limits the checkpoints that end links to old journals.
     pub(super) unlinking: Semaphore,
+    pub(super) router: Router,
 }
 
 impl JournalState {
@@ -57,6 +59,7 @@ impl JournalState {
             running: OnceCell::new(),
             changing: Semaphore::new(1),
             unlinking: Semaphore::new(checkpoint::IN_FLIGHT_MAX),
+            router: Router::default(),
         }
     }
 }
@@ -65,6 +68,11 @@ impl LogDirectory {
     /// Returns this shard's journal, once it runs.
     pub(in crate::log) fn journal(&self) -> Option<&Rc<Journal>> {
         self.journal_state().running.get()
+    }
+
+    /// Makes this shard choose its route together with the others that use the disk.
+    pub(crate) fn share_route(&self, route: DiskRoute) {
+        self.journal_state().router.disk.replace(route);
     }
 
     pub(super) fn journals(&self) -> &Journals {

@@ -11,7 +11,9 @@
 //! | Module | Job |
 //! |---|---|
 //! | `placement`, `coverage` | Which appends go where, and how far a log may be acknowledged |
-//! | `rings`, `ring_space` | The files, their free space, and the direct ring's group commit |
+//! | `routing` | Whether the disk's load allows writing a batch twice |
+//! | `rings`, `ring_space` | The files and their free space |
+//! | `commit` | The direct ring's group commits |
 //! | `release` | Freeing ring space once the segments have its batches |
 //! | `link` | Recording in a log's checkpoint which journal it depends on |
 //! | `backlog`, `load` | The journals of earlier processes |
@@ -21,6 +23,7 @@
 
 mod backlog;
 pub(super) mod claim;
+mod commit;
 mod coverage;
 mod lifecycle;
 pub(super) mod link;
@@ -31,7 +34,9 @@ pub(super) mod replay;
 mod retire;
 mod ring_space;
 mod rings;
+mod routing;
 
 pub(crate) use backlog::{BrokenJournal, Journals};
 pub(crate) use lifecycle::JournalOptions;
 pub(super) use lifecycle::JournalState;
+pub(crate) use routing::DiskRoute;

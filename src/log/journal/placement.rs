@@ -5,18 +5,21 @@ use std::rc::Rc;
 use super::backlog::BrokenJournal;
 use super::coverage::{Coverage, Run};
 use super::rings::Journal;
-use crate::log::LogError;
+use super::routing::MEDIUM_SIZE_MIN;
 use crate::log::log::{Core, LogInner};
 use crate::log::write::tail::CachedBatch;
 use crate::log::write::writer;
+use crate::log::{Log, LogError};
 use crate::metrics::ShardCounter;
-use crate::types::Offset;
+use crate::types::{Monotonic, Offset};
 
-/// Power-safe batches of this size bypass the journal, so that bulk data reaches the disk once.
-const DURABLE_BATCH_SIZE_MAX: usize = 64 << 10;
-
-/// So do those of a log with this many bytes waiting for a flush, which make a large write anyway.
+/// A power-safe log with this many bytes waiting for a flush bypasses the journal, because they
+/// make a large write anyway.
 const DURABLE_BACKLOG_MAX: u64 = 256 << 10;
+
+/// After [`Log::hurry_write`], this many more bytes are hurried too: the next `acks=1` batch would
+/// wait for them.
+const HURRIED_SIZE: u64 = 1 << 20;
 
 /// Where a log's appends are. Sizes count the bytes appended since the log was opened.
 pub(in crate::log) struct Placement {
@@ -28,6 +31,10 @@ pub(in crate::log) struct Placement {
     next_number: u64,
     offered_bytes: u64,
     offered_end: Offset,
+    /// Power-safe batches within this prefix also go to the cached ring.
+    hurried_bytes: u64,
+    /// The end of the batch whose wait for the disk is being timed, and the start of that wait.
+    timed: Option<(u64, Monotonic)>,
     /// The segments must get this prefix now. Later bytes wait for a large write.
     pub(in crate::log) demanded_bytes: u64,
     /// This prefix must also be flushed in the segments.
@@ -44,6 +51,8 @@ impl Placement {
             next_number: 0,
             offered_bytes: 0,
             offered_end: end,
+            hurried_bytes: 0,
+            timed: None,
             demanded_bytes: 0,
             flush_demanded_bytes: 0,
             membership: None,
@@ -74,6 +83,14 @@ impl Core {
         let durable = Run::prefix(self.durable_bytes, self.durable_end);
         placement.durable.add(durable);
         self.check_invariants();
+    }
+}
+
+impl Log {
+    /// Makes the batches that were just appended survive a kill without waiting for their flush.
+    pub(crate) fn hurry_write(&self) {
+        let mut core = self.inner.core.borrow_mut();
+        core.placement.hurried_bytes = core.appended_bytes + HURRIED_SIZE;
     }
 }
 
@@ -148,8 +165,14 @@ pub(in crate::log) fn place(log: &Rc<LogInner>) {
             end: batch.last_offset + 1,
         };
         // Replay could not tell a gap from a lost batch.
-        let is_eligible = batch.base_offset == placement.offered_end
-            && !(is_power_safe && batch.size() >= DURABLE_BATCH_SIZE_MAX);
+        let mut is_eligible = batch.base_offset == placement.offered_end;
+        if is_power_safe && batch.size() >= MEDIUM_SIZE_MIN {
+            let router = &log.directory.journal_state().router;
+            is_eligible &= router.wants_journal(batch.size(), batch.segment.mark.get().is_some());
+            placement
+                .timed
+                .get_or_insert((run.to, log.reactor.recent()));
+        }
         let taken = match journal.filter(|it| is_eligible && log.link_to(it)) {
             Some(journal) => record(journal, log, placement, batch, run),
             None => Ok(Taken::default()),
@@ -190,13 +213,20 @@ fn record(
     run: Run,
 ) -> Result<Taken, LogError> {
     let (directory, is_power_safe) = (&log.directory, log.flushes_before_ack());
-    let is_cached = journal.store(directory, log.key(), batch)?;
+    let wants_cached = !is_power_safe || run.to <= placement.hurried_bytes;
+    let is_cached = wants_cached && journal.store(directory, log.key(), batch)?;
     let wants_direct = is_power_safe || !journal.has_cached_ring();
-    let is_direct = wants_direct && journal.stage(log, batch, run, is_power_safe);
+    let is_direct = wants_direct && journal.stage(log, batch, run, wants_cached && !is_cached);
     if is_cached || is_direct {
         let needs_flush =
             is_power_safe && !directory.breaks_journal(BrokenJournal::ReleasesUnflushed);
+        if !is_power_safe {
+            journal.earn_credit(batch.size() as u64);
+        }
         journal.enlist(log, &mut placement.membership, run.to, needs_flush);
+        if !batch.body.is_empty() {
+            journal.pin_request(directory.tail_budget());
+        }
     }
     let counter = if is_direct || (is_cached && !is_power_safe) {
         ShardCounter::JournalBytes
@@ -215,5 +245,20 @@ pub(super) fn acknowledge(log: &Rc<LogInner>) {
     if !log.flushes_before_ack() {
         writer::flush_by_settings(log);
     }
+    log.tell_progress();
+}
+
+/// Reports that more of a log survives a power loss.
+pub(in crate::log) fn report_durable(log: &LogInner) {
+    let mut core = log.core.borrow_mut();
+    let Placement { timed, durable, .. } = &mut core.placement;
+    if let Some((_, since)) = timed.take_if(|(end, _)| *end <= durable.bytes) {
+        let now = log.reactor.recent();
+        log.directory
+            .journal_state()
+            .router
+            .waited(now, now.since(since));
+    }
+    drop(core);
     log.tell_progress();
 }

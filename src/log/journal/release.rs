@@ -11,24 +11,32 @@ use std::time::Duration;
 use super::backlog::BrokenJournal;
 use super::rings::Journal;
 use crate::io::{IoClass, Notify};
-use crate::log::log::LogInner;
+use crate::log::log::{Core, LogInner};
 use crate::log::segment::align_down;
 use crate::log::write::writer::WRITE_SIZE_MAX;
-use crate::log::{LogDirectory, LogError};
+use crate::log::{LogDirectory, LogError, TailBudget};
 use crate::log_state::journal::{JOURNAL_HEADER_SIZE, JournalHeader};
 use crate::types::{Monotonic, TopicIdPartition};
 
 /// A generation ends when it has this fraction of either ring.
 const GENERATION_DIVISOR: u64 = 8;
 
-/// Ended generations beyond these are released. The rest of the ring takes appends meanwhile.
-const KEPT_COUNT_MAX: usize = 4;
+/// A generation is released when the ended ones after it have this fraction of either ring. The
+/// rest of the ring takes appends meanwhile.
+const KEPT_DIVISOR: u64 = 2;
 
-/// All generations are released at this age of the oldest, when checkpoints have flushed them.
-const AGE_MAX: Duration = Duration::from_secs(10);
+/// A generation is released at this age, if checkpoints have stored its batches by then.
+const AGE_MIN: Duration = Duration::from_secs(10);
 
-/// A generation also ends at this age, so that checkpoints cover all of it before [`AGE_MAX`].
+/// Otherwise it waits up to this age for the checkpoints of quiet logs.
+const AGE_MAX: Duration = Duration::from_secs(70);
+const AGE_CHECK_INTERVAL: Duration = Duration::from_secs(4);
+
+/// A generation also ends at this age, so that checkpoints cover all of it before [`AGE_MIN`].
 const OPEN_AGE_MAX: Duration = Duration::from_secs(4);
+
+/// How often the memory of the requests that unwritten batches pin is checked.
+const PIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Logs that write for a release at the same time. Commits wait behind them in the device's queue.
 const WRITING_LOGS_MAX: usize = 16;
@@ -50,6 +58,8 @@ pub(super) struct Generations {
 
 struct Generation {
     began_at: Monotonic,
+    /// The bytes that the broker had received at its first batch that shares a request's memory.
+    pins_from: Option<u64>,
     /// The heads of the rings at its end; `None` while it is open.
     ends: Option<[u64; 2]>,
     members: Vec<Member>,
@@ -65,13 +75,50 @@ struct Member {
     needs_flush: bool,
 }
 
+impl Generation {
+    fn has_expired(&self, now: Monotonic) -> bool {
+        let is_stored = |it: &Member| {
+            it.log
+                .upgrade()
+                .is_none_or(|log| it.is_stored(&log.core.borrow()))
+        };
+        let age = now.since(self.began_at);
+        age >= AGE_MAX || (age >= AGE_MIN && self.members.iter().all(is_stored))
+    }
+}
+
+impl Member {
+    /// Returns whether the segments hold its batches as safely as the journal does.
+    fn is_stored(&self, core: &Core) -> bool {
+        self.bytes
+            <= if self.needs_flush {
+                core.durable_bytes
+            } else {
+                core.written_bytes
+            }
+    }
+}
+
 /// Returns the size of the segment writes with which `log_count` logs keep ahead of the releases.
 pub(super) fn gather_size(ring_size: u64, log_count: usize) -> u64 {
-    let kept_size = ring_size / GENERATION_DIVISOR * KEPT_COUNT_MAX as u64;
-    align_down(kept_size / log_count.max(1) as u64).clamp(GATHER_SIZE_MIN, WRITE_SIZE_MAX)
+    let kept_size = ring_size / KEPT_DIVISOR;
+    align_down(kept_size * 3 / 4 / log_count.max(1) as u64).clamp(GATHER_SIZE_MIN, WRITE_SIZE_MAX)
 }
 
 impl Journal {
+    /// Lets gathered writes proceed a quarter faster than appends. Logs that fill at the same pace
+    /// would otherwise all write at once, ahead of the next commits.
+    pub(super) fn earn_credit(&self, size: u64) {
+        self.write_credit
+            .update(|it| it.min(WRITE_SIZE_MAX) + size + size / 4);
+    }
+
+    /// Returns whether a gathered write of `size` bytes may start.
+    pub(in crate::log) fn spend_credit(&self, size: u64) -> bool {
+        let rest = self.write_credit.get().checked_sub(size);
+        rest.map(|it| self.write_credit.set(it)).is_some()
+    }
+
     /// Notes that the last frames belong to `log`, and end at its byte `bytes`.
     pub(super) fn enlist(
         &self,
@@ -88,6 +135,7 @@ impl Journal {
             }
             queue.push_back(Generation {
                 began_at: log.reactor.now(),
+                pins_from: None,
                 ends: None,
                 members: Vec::new(),
             });
@@ -118,6 +166,16 @@ impl Journal {
         if is_full || log.reactor.recent().since(*began_at) >= OPEN_AGE_MAX {
             drop(queue);
             self.end_generation();
+        }
+    }
+
+    /// Notes that the last frame's batch keeps its request in memory until its segment has it.
+    pub(super) fn pin_request(&self, budget: &TailBudget) {
+        let mut queue = self.generations.queue.borrow_mut();
+        let last = queue.back_mut().expect("the frame is enlisted");
+        if last.pins_from.is_none() {
+            last.pins_from = Some(budget.received_size());
+            self.generations.changed.notify_all();
         }
     }
 
@@ -164,16 +222,28 @@ impl Journal {
     }
 
     /// Returns how many generations to release now, after ending them.
-    fn due_count(&self, now: Monotonic) -> usize {
+    fn due_count(&self, directory: &LogDirectory, now: Monotonic) -> usize {
         let generations = &self.generations;
         let queue = generations.queue.borrow();
         let wanted = generations.wanted_number.get();
         let wanted = wanted.saturating_sub(generations.first_number.get()) as usize;
         let ended_count = queue.iter().filter(|it| it.ends.is_some()).count();
-        let is_old = |it: &&Generation| now.since(it.began_at) >= AGE_MAX;
-        let count = (queue.iter().take_while(is_old).count())
-            .max(wanted)
-            .max(ended_count.saturating_sub(KEPT_COUNT_MAX));
+        let is_displaced = |ends: [u64; 2]| {
+            let mut rings = generations.last_ends.get().into_iter().zip(ends);
+            rings.any(|(last, end)| last - end >= self.ring_size() / KEPT_DIVISOR)
+        };
+        let is_due = |it: &&Generation| it.ends.is_some_and(is_displaced) || it.has_expired(now);
+        let rings_size = self.ring_size() * directory.reactor().shard_count() as u64;
+        let kept_from = directory.tail_budget().oldest_kept(rings_size);
+        let pins_too_much = |it: &Generation| it.pins_from.is_some_and(|from| from < kept_from);
+        let count = (queue.iter().take_while(is_due).count())
+            .max(
+                queue
+                    .iter()
+                    .rposition(pins_too_much)
+                    .map_or(0, |index| index + 1),
+            )
+            .max(wanted);
         drop(queue);
         if count > ended_count {
             self.end_generation();
@@ -237,15 +307,7 @@ async fn store_members(members: &[Member]) -> Result<(), LogError> {
         let Some(log) = member.log.upgrade() else {
             continue;
         };
-        log.wait_until(|core| {
-            let stored = if member.needs_flush {
-                core.durable_bytes
-            } else {
-                core.written_bytes
-            };
-            stored >= member.bytes
-        })
-        .await?;
+        log.wait_until(|core| member.is_stored(core)).await?;
     }
     Ok(())
 }
@@ -255,7 +317,7 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
     let (reactor, generations) = (directory.reactor(), &journal.generations);
     while !directory.is_stopped() {
         let now = reactor.now();
-        let count = journal.due_count(now);
+        let count = journal.due_count(&directory, now);
         if count > 0 {
             if let Err(error) = journal.release_oldest(&directory, count).await {
                 directory.fail(&error);
@@ -264,9 +326,20 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
         }
         let changed = generations.changed.notified();
         let oldest = generations.queue.borrow().front().map(|it| it.began_at);
-        match oldest {
-            Some(began_at) => drop(reactor.timeout(began_at + AGE_MAX - now, changed).await),
-            None => changed.await,
-        }
+        let has_pins = generations
+            .queue
+            .borrow()
+            .iter()
+            .any(|it| it.pins_from.is_some());
+        let wait = match oldest.map(|began_at| (began_at + AGE_MIN).since(now)) {
+            Some(_) if has_pins => PIN_CHECK_INTERVAL,
+            Some(Duration::ZERO) => AGE_CHECK_INTERVAL,
+            Some(wait) => wait,
+            None => {
+                changed.await;
+                continue;
+            }
+        };
+        reactor.timeout(wait, changed).await;
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use super::disk_budget::DiskBudget;
 use super::write_window::WindowShare;
 use crate::io::{Notify, OneshotSender, Semaphore, oneshot};
+use crate::log::journal::placement;
 use crate::log::log::{Core, LogInner};
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::{BrokenRule, LogDirectory, LogError};
@@ -326,5 +327,5 @@ fn finish(log: &Rc<LogInner>, mut mark: FlushMark) {
         log.directory.request_flush(log);
     }
     log.directory.mark_dirty(log);
-    log.tell_progress();
+    placement::report_durable(log);
 }

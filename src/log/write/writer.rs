@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::committer::FlushPhase;
 use super::write_window::{SMALL_LOG_WRITES, SMALL_WRITE_SIZE_MAX, WindowShare};
 use crate::io::{BufferFiller, File, IoClass, WRITE_UNIT, WriteBuffer};
 use crate::log::journal::placement;
@@ -49,6 +50,45 @@ struct Plan {
     file: File,
     start: u64,
     end: u64,
+    /// Otherwise the journal has these bytes, and nothing waits for the write.
+    is_demanded: bool,
+}
+
+impl Plan {
+    /// Asserts that the write continues its segment with the tail's next bytes.
+    fn check(&self, core: &Core) {
+        let Plan {
+            segment,
+            start,
+            end,
+            ..
+        } = self;
+        assert!(
+            !segment.is_sealed.get() && !segment.is_dropped.get(),
+            "the segment is in use"
+        );
+        assert_eq!(
+            *start,
+            segment.submitted_position.get(),
+            "writes leave no gap"
+        );
+        assert!(
+            segment.written_position.get() <= *start,
+            "written bytes were submitted"
+        );
+        assert!(
+            start < end && *end <= segment.size.get(),
+            "the segment has the bytes"
+        );
+        assert!(
+            end - start <= core.unsubmitted_bytes(),
+            "each byte is submitted once"
+        );
+        assert!(
+            align_up(*end) - align_down(*start) <= WRITE_SIZE_MAX,
+            "a write is bounded"
+        );
+    }
 }
 
 /// What bounds the next write.
@@ -57,6 +97,7 @@ struct Limits {
     in_flight_max: usize,
     /// Bytes that nothing waits for are written once there are so many.
     gather_size: u64,
+    is_power_safe: bool,
     /// As in [`within_unflushed`].
     unflushed_max: u64,
     /// What tests break.
@@ -77,6 +118,7 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
         true => 0,
         false => log.checkpoint.unflushed_bytes_max(),
     };
+    flush_before_limit(log);
     let may_overlap = log.directory.breaks(BrokenRule::OverlapsWrites);
     let passes_mark = log.directory.breaks(BrokenRule::PassesTheMark);
     loop {
@@ -84,6 +126,7 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
             write_size_max: log.directory.write_window().write_size_max(),
             in_flight_max: log.directory.write_window().log_writes_max(),
             gather_size: log.directory.gather_size(),
+            is_power_safe: log.flushes_before_ack(),
             unflushed_max,
             may_overlap,
             passes_mark,
@@ -92,6 +135,10 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
             return;
         };
         let buffer_size = align_up(plan.end) - align_down(plan.start);
+        let paced_by = log.directory.journal().filter(|_| !plan.is_demanded);
+        if paced_by.is_some_and(|it| !it.spend_credit(buffer_size)) {
+            return;
+        }
         if !log.directory.write_window().take(log, buffer_size as usize) {
             return;
         }
@@ -99,10 +146,25 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
     }
 }
 
+/// Starts a flush at half of the log's limit on unflushed bytes, at which its writes would stop.
+fn flush_before_limit(log: &Rc<LogInner>) {
+    let (core, limit) = (log.core.borrow(), log.checkpoint.unflushed_bytes_max());
+    let is_near = limit > 0 && core.written_bytes - core.durable_bytes >= limit / 2;
+    if is_near && log.flush_phase.get() == FlushPhase::Idle {
+        log.directory.request_flush(log);
+    }
+}
+
 /// Decides what the next write covers; `None` while there is nothing to do but wait.
 fn plan_write(core: &Core, limits: &Limits) -> Option<Plan> {
     let is_demanded = core.submitted_bytes < core.placement.demanded_bytes;
-    if !is_demanded && core.unsubmitted_bytes() < limits.gather_size {
+    let wanted_bytes = if !is_demanded && limits.is_power_safe {
+        core.placement.durable.bytes
+    } else {
+        core.appended_bytes
+    };
+    let wanted_size = wanted_bytes.saturating_sub(core.submitted_bytes);
+    if !is_demanded && wanted_size < limits.gather_size {
         return None;
     }
     let first = core.tail.get(core.submit_number)?;
@@ -122,6 +184,7 @@ fn plan_write(core: &Core, limits: &Limits) -> Option<Plan> {
     let end = segment
         .size
         .get()
+        .min(start + wanted_size)
         .min(align_down(start) + limits.write_size_max);
     let end = within_unflushed(core, start, end, limits.unflushed_max)?;
     let end = match segment.mark.get() {
@@ -155,6 +218,7 @@ fn plan_write(core: &Core, limits: &Limits) -> Option<Plan> {
         file,
         start,
         end,
+        is_demanded,
     })
 }
 
@@ -179,11 +243,13 @@ fn within_unflushed(core: &Core, start: u64, end: u64, unflushed_max: u64) -> Op
 }
 
 fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
+    plan.check(&log.core.borrow());
     let Plan {
         segment,
         file,
         start,
         end,
+        ..
     } = plan;
     let mut core = log.core.borrow_mut();
     let position = align_down(start);
@@ -341,7 +407,8 @@ fn completed(
         .find(|write| write.end == end && Rc::ptr_eq(&write.segment, segment))
         .expect("a completed write was in flight");
     write.is_done = true;
-    let waits_for_flush = log.flushes_before_ack();
+    let is_journaled = core.placement.durable.bytes >= core.submitted_bytes;
+    let waits_for_flush = log.flushes_before_ack() && !is_journaled;
     if waits_for_flush {
         core.unflushed_share = Some(share.and(core.unflushed_share));
     }
@@ -367,13 +434,15 @@ fn completed(
     let checkpoints = log.directory.checkpoints();
     checkpoints.written(log, written, core.written_bytes);
     drop(core);
-    if !waits_for_flush {
+    if !log.flushes_before_ack() {
         let committer = log.directory.committer();
         committer.cached(share.size);
         // A long flush delays no acknowledgement that comes from the journal.
         if was_awaited {
             committer.flush_early_if_rested(log.reactor.now());
         }
+    }
+    if !waits_for_flush {
         log.directory.release_window(share);
     }
     for charge in charges {
@@ -404,14 +473,13 @@ fn advance_written(core: &mut Core) -> Vec<usize> {
     charges
 }
 
-/// Flushes a log after a segment write if it is power-safe, or a flush is due.
+/// Flushes a log after a segment write if anything waits for that.
 fn flush_by_policy(log: &Rc<LogInner>) {
     let core = log.core.borrow();
-    let is_demanded = core.durable_bytes < core.placement.flush_demanded_bytes;
+    let is_awaited =
+        core.unflushed_share.is_some() || core.durable_bytes < core.placement.flush_demanded_bytes;
     drop(core);
-    // A limit that is still in force would stop the writes of a log that does not flush.
-    let is_limited = log.checkpoint.unflushed_bytes_max() > 0;
-    if log.flushes_before_ack() || is_limited || is_demanded {
+    if is_awaited {
         log.directory.request_flush(log);
     }
     if !log.flushes_before_ack() {

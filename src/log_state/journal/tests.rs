@@ -24,7 +24,7 @@ fn write(ring: &mut [u8], mut position: u64, batches: &[Vec<u8>]) -> Vec<u64> {
         let (head, body) = batch.split_at(16);
         let prefix = frame_header(header(0).salt, position, PARTITION, [head, body]);
         for (byte, at) in prefix.iter().chain(batch).zip(position..) {
-            ring[(at % RING_SIZE) as usize] = *byte;
+            ring[at as usize % ring.len()] = *byte;
         }
         positions.push(position);
         position += frame_size(batch.len()) as u64;
@@ -89,4 +89,16 @@ fn the_newer_valid_copy_of_the_header_counts() {
     corrupt[UNIT + 30] ^= 1;
     assert_eq!(JournalHeader::decode(&corrupt), None);
     assert_eq!(JournalHeader::decode(&new[..20]), None);
+}
+
+#[test]
+fn a_corrupt_frame_of_the_largest_size_hides_no_other() {
+    let (mut ring, batches) = (vec![0; 8 << 20], [vec![1; 500 << 10], vec![2; 100]]);
+    write(&mut ring, 0, &batches);
+    ring[0] ^= 1;
+    let header = JournalHeader {
+        ring_size: 8 << 20,
+        ..header(0)
+    };
+    assert_eq!(scan(&ring, header, 1 << 20), batches[1..]);
 }

@@ -93,8 +93,8 @@ pub(in crate::shard) trait Completion {
     /// A batch has been assigned offsets and queued for the disk.
     fn appended(&self) {}
 
-    /// A batch has been written.
-    fn written(&self, _core: &Core) {}
+    /// A batch has been written, and perhaps flushed in the same step.
+    fn written(&self, _core: &Core, _is_durable: bool) {}
 
     /// Returns whether it measures the wait for followers, and so needs [`Completion::flushed`].
     fn waits_for_followers(&self) -> bool {

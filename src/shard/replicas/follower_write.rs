@@ -43,9 +43,14 @@ impl Replica {
         };
         if self.log().written_end() >= write.end {
             let now = core.reactor.recent();
-            let written_at = *write.written_at.get_or_insert(now);
+            // A journal's commit counts as `flush`.
+            let is_durable = self.log().durable_end() >= write.end;
+            let written_at =
+                *write
+                    .written_at
+                    .get_or_insert(if is_durable { write.began } else { now });
             let is_kill_safe = self.role.policy.get().ack_class == AckClass::KillSafe;
-            if is_kill_safe || self.log().durable_end() >= write.end {
+            if is_kill_safe || is_durable {
                 let is_write_longer = written_at.since(write.began) > now.since(written_at);
                 let stage = if is_write_longer {
                     RequestStage::Write

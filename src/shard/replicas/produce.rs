@@ -26,7 +26,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) const OWN_DISK_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// A batch that is a smaller part of its request is copied.
-const SLICES_OF_REQUEST_MAX: usize = 16;
+const SLICES_OF_REQUEST_MAX: usize = 128;
 
 /// The result of appending several batches.
 pub(crate) struct Produced {
@@ -106,9 +106,17 @@ impl Completion for ProduceCall {
         self.unflushed.set(self.unflushed.get() + 1);
     }
 
-    fn written(&self, core: &Core) {
+    fn written(&self, core: &Core, is_durable: bool) {
         self.unwritten.set(self.unwritten.get() - 1);
-        if self.unwritten.get() == 0 && self.unanswered.get() > 0 {
+        if self.unwritten.get() > 0 || self.unanswered.get() == 0 {
+            return;
+        }
+        if is_durable {
+            // A journal's commit counts as `flush`.
+            let mut clock = self.clock.get();
+            clock.end_stage(&core.metrics, RequestStage::Write, clock.last_lap_at());
+            self.clock.set(clock);
+        } else {
             self.lap(core, RequestStage::Write);
         }
     }

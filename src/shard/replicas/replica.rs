@@ -237,6 +237,10 @@ impl Replica {
             deadline,
         };
         self.step_with(core, event, Some((ticket, &batch)));
+        // A follower that fetches gets only written records.
+        if acks == Acks::Leader || self.outgoing_lanes.count() < self.leader().followers().len() {
+            self.log.hurry_write();
+        }
     }
 
     /// Tells the machine that the log appends nothing any more, before a task of its own does: its
@@ -257,7 +261,7 @@ impl Replica {
         let event = match progress.failed {
             None => {
                 let written_before = self.leader().read_bound(Isolation::LogEnd);
-                self.tell_written(core, progress.written_end);
+                self.tell_written(core, &progress);
                 self.tell_flushed(core, &progress);
                 self.step(core, Event::Progress(ends(&progress)));
                 if progress.written_end > written_before {
@@ -291,14 +295,14 @@ impl Replica {
         }
     }
 
-    fn tell_written(&self, core: &Core, written_end: Offset) {
+    fn tell_written(&self, core: &Core, progress: &LogProgress) {
         let mut unwritten = self.unwritten.borrow_mut();
         while unwritten
             .front()
-            .is_some_and(|(end, _)| *end <= written_end)
+            .is_some_and(|(end, _)| *end <= progress.written_end)
         {
             let (end, call) = unwritten.pop_front().expect("there is a front");
-            call.written(core);
+            call.written(core, end <= progress.durable_end);
             if call.waits_for_followers() {
                 self.unflushed.borrow_mut().push_back((end, call));
             }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::super::world::SharedWorld;
 use super::super::{Handle, MachineId};
-use super::inode::Inode;
+use super::inode::{Inode, UNIT};
 use super::operation::{Completion, DiskOperation, DiskOutput};
 use crate::io::disk::renames_on;
 use crate::io::{DirEntry, DiskFacts, DiskSpace, FileSystem, OpenOptions, WRITE_UNIT, WriteCache};
@@ -320,6 +320,17 @@ impl SimFile {
                 descriptor,
                 all: false,
             })
+            .await
+    }
+
+    /// The second half of a write with `RWF_DSYNC`. Like FUA, it flushes nothing else.
+    pub(in crate::io) async fn sync_range(&self, position: u64, size: usize) -> Result<()> {
+        let (descriptor, units) = (
+            self.opened.descriptor,
+            position / UNIT..(position + size as u64) / UNIT,
+        );
+        self.handle
+            .done(DiskOperation::SyncUnits { descriptor, units })
             .await
     }
 

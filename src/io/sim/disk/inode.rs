@@ -411,12 +411,18 @@ impl Inode {
 
     /// Moves to the medium what had landed by `sequence`.
     pub(super) fn flush_data(&mut self, sequence: u64) {
+        self.flush_units(&(0..u64::MAX), sequence);
+    }
+
+    pub(super) fn flush_units(&mut self, range: &Range<u64>, sequence: u64) {
         let units = &mut self.units;
         self.cached_units.retain(|index| {
             let Some(unit) = units.get_mut(*index) else {
                 return false;
             };
-            unit.flush(sequence);
+            if range.contains(index) {
+                unit.flush(sequence);
+            }
             !unit.cached.is_empty()
         });
     }

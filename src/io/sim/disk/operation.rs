@@ -1,6 +1,7 @@
 //! What is asked of a disk, and how its answer comes back.
 
 use std::io::Result;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -106,6 +107,10 @@ pub(in crate::io::sim) enum DiskOperation {
         descriptor: u64,
         all: bool,
     },
+    SyncUnits {
+        descriptor: u64,
+        units: Range<u64>,
+    },
     SetSize {
         descriptor: u64,
         size: u64,
@@ -123,6 +128,7 @@ impl DiskOperation {
             DiskOperation::Write { descriptor, .. }
             | DiskOperation::Read { descriptor, .. }
             | DiskOperation::Sync { descriptor, .. }
+            | DiskOperation::SyncUnits { descriptor, .. }
             | DiskOperation::Extend { descriptor, .. }
             | DiskOperation::SetSize { descriptor, .. } => Some(*descriptor),
             _ => None,
@@ -153,6 +159,7 @@ impl DiskOperation {
             DiskOperation::Write { .. } => DiskFault::Write,
             DiskOperation::Read { .. } | DiskOperation::ReadFile { .. } => DiskFault::Read,
             DiskOperation::Sync { .. }
+            | DiskOperation::SyncUnits { .. }
             | DiskOperation::SyncDir { .. }
             | DiskOperation::WriteFile { .. } => DiskFault::Flush,
             DiskOperation::Open { .. }
@@ -184,6 +191,7 @@ impl DiskOperation {
             }
             DiskOperation::Read { .. } | DiskOperation::ReadFile { .. } => READ_LATENCY,
             DiskOperation::Sync { .. }
+            | DiskOperation::SyncUnits { .. }
             | DiskOperation::SyncDir { .. }
             | DiskOperation::WriteFile { .. } => FLUSH_LATENCY,
             _ => NAME_LATENCY,
@@ -218,6 +226,7 @@ impl DiskOperation {
             }
             DiskOperation::Read { position, size, .. } => position << 32 ^ *size as u64,
             DiskOperation::Sync { descriptor, all } => descriptor << 1 | u64::from(*all),
+            DiskOperation::SyncUnits { units, .. } => units.start,
             DiskOperation::SetSize { size, .. } | DiskOperation::Extend { size, .. } => *size,
         }
     }

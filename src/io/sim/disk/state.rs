@@ -425,17 +425,17 @@ impl DiskState {
             DiskOperation::Sync { descriptor, all } => {
                 self.sync(self.descriptors[descriptor].inode, submitted.point, *all);
             }
+            DiskOperation::SyncUnits { descriptor, units } => {
+                self.inode_of(*descriptor).flush_units(units, sequence);
+            }
             DiskOperation::SetSize { descriptor, size } => {
-                let inode = self.descriptors[descriptor].inode;
-                self.cached.insert(inode);
-                let inode = self.inodes.get_mut(&inode).expect("open files are kept");
+                self.cached.insert(self.descriptors[descriptor].inode);
+                let inode = self.inode_of(*descriptor);
                 let before = inode.unit_count();
                 inode.set_size(*size, sequence);
                 self.used_unit_count -= before - inode.unit_count();
             }
-            DiskOperation::Extend { descriptor, size } => {
-                self.inode_of(*descriptor).extend(*size);
-            }
+            DiskOperation::Extend { descriptor, size } => self.inode_of(*descriptor).extend(*size),
         }
         Ok(DiskOutput::Done)
     }

@@ -14,6 +14,10 @@ use crate::types::Monotonic;
 /// Every log with new records gets a checkpoint so often.
 const INTERVAL: Duration = Duration::from_secs(5);
 
+/// Beyond this many quiet logs, they take turns over up to [`QUIET_ROUNDS_MAX`] rounds.
+const QUIET_LOGS_MAX: usize = 32;
+const QUIET_ROUNDS_MAX: usize = 12;
+
 /// A timed round takes its logs in at most this many steps. All their writes and syncs at once
 /// would hold up the appends of every partition on the disk.
 const ROUND_STEPS_MAX: usize = 64;
@@ -36,6 +40,7 @@ pub(in crate::log) struct Schedule {
     wanted: RefCell<Vec<Weak<LogInner>>>,
     /// Written to segments since the last round.
     round_bytes: Cell<u64>,
+    round_count: Cell<usize>,
 }
 
 impl Schedule {
@@ -74,11 +79,18 @@ struct Round {
 
 impl Round {
     fn begin(directory: &LogDirectory, step_count: usize) -> Round {
-        let logs = directory
-            .logs()
-            .into_iter()
-            .filter(|it| is_behind(&it.inner));
-        let waiting: VecDeque<_> = logs.map(|it| Rc::downgrade(&it.inner)).collect();
+        let (logs, count) = (directory.logs(), &directory.checkpoints().round_count);
+        let quiet_count = logs.iter().filter(|it| is_quiet(&it.inner)).count();
+        let turn_count = quiet_count
+            .div_ceil(QUIET_LOGS_MAX)
+            .clamp(1, QUIET_ROUNDS_MAX);
+        let due = logs
+            .iter()
+            .zip(count.replace(count.get() + 1)..)
+            .filter(|(it, turn)| {
+                is_behind(&it.inner) && (turn % turn_count == 0 || !is_quiet(&it.inner))
+            });
+        let waiting: VecDeque<_> = due.map(|(it, _)| Rc::downgrade(&it.inner)).collect();
         let now = directory.reactor().now();
         Round {
             began_at: now,
@@ -115,6 +127,13 @@ impl Round {
 
 fn is_behind(log: &LogInner) -> bool {
     log.core.borrow().appended_bytes > log.checkpoint.covered_bytes.get()
+}
+
+/// Returns whether a power-safe log has new records, but only in the journal. A checkpoint would
+/// make them no safer, and cost two writes and a sync.
+fn is_quiet(log: &LogInner) -> bool {
+    let is_unwritten = log.core.borrow().submitted_bytes <= log.checkpoint.covered_bytes.get();
+    is_behind(log) && is_unwritten && log.flushes_before_ack()
 }
 
 /// A directory's task that makes checkpoints.

@@ -34,7 +34,7 @@ fn crash_with_journaled_batches(sim: &Simulation) {
     });
 }
 
-fn disk_operations(directory: &LogDirectory) -> [u64; 2] {
+pub(super) fn disk_operations(directory: &LogDirectory) -> [u64; 2] {
     let snapshot = directory.metrics().snapshot();
     [ShardCounter::DiskWrites, ShardCounter::DiskFlushes].map(|it| snapshot.counter_value(it))
 }
@@ -48,6 +48,7 @@ fn kill_safe_and_acks_1_appends_wait_for_no_disk() {
         let (_directory, [power_safe, kill_safe]) = start(&reactor, OPTIONS).await;
         let began = reactor.now();
         append_at(&power_safe, 0, 1, 1);
+        power_safe.hurry_write();
         append_at(&kill_safe, 0, 1, 1);
         acknowledged(&kill_safe).await;
         assert!(reactor.now().since(began) < delay);

@@ -1,5 +1,6 @@
 //! The journal, on the simulated disk.
 
 mod behaviour;
+mod costs;
 mod fixture;
 mod model;

@@ -25,6 +25,8 @@ struct World {
     next_id: Cell<Timestamp>,
     broken: Option<BrokenJournal>,
     violation: RefCell<Option<String>>,
+    /// Groups are large enough to be in flight together.
+    is_bulk: bool,
     is_checked: Cell<bool>,
     move_count: Cell<u32>,
 }
@@ -83,6 +85,7 @@ impl World {
     fn append(&self, log: &Log, index: usize) {
         let size = match self.below(40) {
             0 => 70 << 10,
+            _ if self.is_bulk => self.below(40_000) as usize,
             _ => self.below(3_000) as usize,
         };
         let id = self.next_id.replace(self.next_id.get() + 1);
@@ -90,6 +93,9 @@ impl World {
         let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
         builder.append(id, None, Some(&vec![7; size]), &[]);
         append_bytes(log, builder.close(), 0, id);
+        if index == 1 && id % 64 == 0 {
+            log.hurry_write();
+        }
     }
 
     /// Runs `discard`, which removes the batches from `end` on. A crash may come before its effect.
@@ -148,7 +154,7 @@ impl World {
         self.is_checked.set(true);
         journals.logs_opened();
         let options = JournalOptions {
-            ring_size: (64 << 10) << self.below(3),
+            ring_size: (if self.is_bulk { 2 << 20 } else { 64 << 10 }) << self.below(3),
             is_cached: self.below(4) > 0,
         };
         for directory in &directories {
@@ -196,6 +202,7 @@ fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<
         next_id: Cell::new(1),
         broken,
         violation: RefCell::default(),
+        is_bulk: seed % 4 == 3,
         is_checked: Cell::new(false),
         move_count: Cell::new(0),
     });

@@ -1,0 +1,354 @@
+//! Group commits of the direct ring (rule 12).
+//!
+//! A large group is written while earlier ones are still in flight, so that the disk works while
+//! the shard receives.
+//!
+//! **Invariant:** a group counts only after all earlier ones, because recovery stops at a gap.
+
+use std::cell::{Cell, RefCell};
+use std::ops::Range;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::backlog::BrokenJournal;
+use super::coverage::Run;
+use super::placement;
+use super::rings::Journal;
+use crate::io::{IoClass, Notify, WriteBuffer};
+use crate::log::log::LogInner;
+use crate::log::segment::{align_down, align_up};
+use crate::log::space::space_wait::is_out_of_space;
+use crate::log::write::tail::CachedBatch;
+use crate::log::write::writer::WRITE_SIZE_MAX;
+use crate::log::{LogDirectory, LogError};
+use crate::log_state::journal::{FRAME_HEADER_SIZE, Ring, frame_header, frame_size};
+use crate::metrics::Distribution;
+use crate::types::Monotonic;
+
+/// A group takes at most this fraction of the ring.
+const GROUP_DIVISOR: u64 = 4;
+
+/// A smaller group waits for the running commits.
+const PIPELINED_SIZE_MIN: u64 = 64 << 10;
+const RUNNING_COUNT_MAX: usize = 4;
+
+/// Under load, small groups start at least this far apart. A faster disk would otherwise only get
+/// more and smaller writes.
+const BUSY_INTERVAL_MIN: Duration = Duration::from_micros(200);
+
+/// The group commits of one journal. Positions are those of the direct ring.
+#[derive(Default)]
+pub(super) struct Commits {
+    /// Ends at the ring's head.
+    next: RefCell<Group>,
+    running_count: Cell<usize>,
+    /// The end of the groups that were written without a gap.
+    written: Cell<u64>,
+    /// The end of those that are also durable.
+    durable: Cell<u64>,
+    /// Notified when the next group may be due.
+    pub(super) changed: Notify,
+    progressed: Notify,
+}
+
+#[derive(Default)]
+struct Group {
+    frames: Vec<Frame>,
+    size: u64,
+    /// The batches of kill-safe logs. The flush must not count for them, because their frames are
+    /// released as soon as the segments are written.
+    unflushed: Runs,
+    flushed: Runs,
+    /// A request waits for its write alone.
+    is_hurried: bool,
+    /// Its predecessor becomes durable without it.
+    follows_flushed: bool,
+    /// Requests arrived while an earlier commit ran, so more will probably follow.
+    is_busy: bool,
+}
+
+/// Shares its batch with the log's tail.
+struct Frame {
+    position: u64,
+    header: [u8; FRAME_HEADER_SIZE],
+    batch: [Bytes; 2],
+}
+
+#[derive(Default)]
+struct Runs(Vec<(Weak<LogInner>, Run)>);
+
+impl Runs {
+    fn push(&mut self, log: &Rc<LogInner>, run: Run) {
+        match self.0.last_mut() {
+            Some((last, before)) if last.as_ptr() == Rc::as_ptr(log) && before.to == run.from => {
+                (before.to, before.end) = (run.to, run.end);
+            }
+            _ => self.0.push((Rc::downgrade(log), run)),
+        }
+    }
+
+    fn of_open_logs(&self) -> impl Iterator<Item = (Rc<LogInner>, Run)> {
+        let runs = self.0.iter();
+        runs.filter_map(|(log, run)| Some((log.upgrade()?, *run)))
+    }
+}
+
+impl Group {
+    /// Returns an empty group with the capacity that this one needed.
+    fn successor(&self) -> Group {
+        Group {
+            frames: Vec::with_capacity(self.frames.len()),
+            flushed: Runs(Vec::with_capacity(self.flushed.0.len())),
+            follows_flushed: !self.flushed.0.is_empty(),
+            ..Group::default()
+        }
+    }
+
+    fn is_paced(&self) -> bool {
+        self.is_busy && self.size < PIPELINED_SIZE_MIN
+    }
+
+    /// Returns its whole units, so that no acknowledged unit is written twice (rule 2).
+    fn range(&self) -> Range<u64> {
+        let start = self.frames[0].position;
+        assert_eq!(start, align_down(start), "a group starts a unit");
+        start..align_up(start + self.size)
+    }
+
+    /// Copies a part of [`Group::range`] into a buffer.
+    fn encode(&self, directory: &LogDirectory, part: &Range<u64>) -> WriteBuffer {
+        let mut buffer = directory.write_buffer((part.end - part.start) as usize);
+        let first = self.frames.partition_point(|it| it.position <= part.start) - 1;
+        let mut skipped = (part.start - self.frames[first].position) as usize;
+        for frame in self.frames[first..]
+            .iter()
+            .take_while(|it| it.position < part.end)
+        {
+            let [head, body] = &frame.batch;
+            let size = head.len() + body.len();
+            let padding = &[0; 4][..frame_size(size) - FRAME_HEADER_SIZE - size];
+            for bytes in [&frame.header[..], head, body, padding] {
+                let rest = bytes.get(skipped..).unwrap_or_default();
+                skipped = skipped.saturating_sub(bytes.len());
+                buffer.extend(&rest[..rest.len().min(buffer.size() - buffer.filled())]);
+            }
+        }
+        buffer.finish()
+    }
+
+    fn report_written(&self, directory: &LogDirectory) {
+        for (log, run) in self
+            .unflushed
+            .of_open_logs()
+            .chain(self.flushed.of_open_logs())
+        {
+            let mut core = log.core.borrow_mut();
+            if core.placement.written.add(run) {
+                directory.unwritten().update(&mut core);
+                drop(core);
+                placement::acknowledge(&log);
+            }
+        }
+    }
+}
+
+impl Commits {
+    fn is_due(&self) -> bool {
+        let (size, running_count) = (self.next.borrow().size, self.running_count.get());
+        (size > 0 && running_count == 0)
+            || (size >= PIPELINED_SIZE_MIN && running_count < RUNNING_COUNT_MAX)
+    }
+
+    fn start_if_due(&self) {
+        if self.is_due() {
+            self.changed.notify_all();
+        }
+    }
+
+    /// Waits for other commits. One that fails has failed the directory.
+    async fn wait_until(
+        &self,
+        directory: &LogDirectory,
+        condition: impl Fn() -> bool,
+    ) -> Result<(), LogError> {
+        while !condition() && !directory.has_failed() {
+            self.progressed.notified().await;
+        }
+        directory.check_works()
+    }
+}
+
+impl Journal {
+    /// Adds a batch to the next group commit. Returns whether the direct ring had space.
+    pub(super) fn stage(
+        self: &Rc<Self>,
+        log: &Rc<LogInner>,
+        batch: &CachedBatch,
+        run: Run,
+        is_hurried: bool,
+    ) -> bool {
+        let mut group = self.commits.next.borrow_mut();
+        if group.size > self.ring_size() / GROUP_DIVISOR {
+            return false;
+        }
+        let Some(position) = self.take(&log.directory, Ring::Direct, batch.size()) else {
+            return false;
+        };
+        group.frames.push(Frame {
+            position,
+            header: frame_header(self.id.0, position, log.key(), [&batch.head, &batch.body]),
+            batch: [batch.head.clone(), batch.body.clone()],
+        });
+        group.size += frame_size(batch.size()) as u64;
+        group.is_hurried |= is_hurried;
+        group.is_busy |= self.commits.running_count.get() > 0;
+        if log.flushes_before_ack() {
+            group.flushed.push(log, run);
+        } else {
+            group.unflushed.push(log, run);
+        }
+        drop(group);
+        self.commits.start_if_due();
+        true
+    }
+
+    /// Returns where to write a group with `RWF_DSYNC`, which saves a wake-up and on some devices
+    /// the flush. Such a write covers no earlier group, and cannot be retried on a full disk.
+    fn durable_write_position(&self, directory: &LogDirectory, group: &Group) -> Option<u64> {
+        let (in_file, to_end) = Ring::Direct.locate(group.range().start, self.ring_size());
+        let is_allowed = group.follows_flushed
+            && !group.is_hurried
+            && group.size <= to_end.min(WRITE_SIZE_MAX)
+            && directory.flushes_by_device()
+            && !directory.is_low_on_space()
+            && !directory.breaks_journal(BrokenJournal::SkipsFlush);
+        is_allowed.then_some(in_file)
+    }
+
+    async fn commit(&self, directory: &LogDirectory, group: &Group) -> Result<(), LogError> {
+        let (commits, range) = (&self.commits, group.range());
+        let flush_failed = |error| LogError::flush(self.file.path(), error);
+        let durable_position = self.durable_write_position(directory, group);
+        if let Some(position) = durable_position {
+            let written = self
+                .file
+                .write_durably(group.encode(directory, &range), position)
+                .await;
+            written.map_err(flush_failed)?;
+        } else {
+            self.write(directory, group).await?;
+        }
+        commits
+            .wait_until(directory, || commits.written.get() == range.start)
+            .await?;
+        commits.written.set(range.end);
+        commits.progressed.notify_all();
+        if group.is_hurried {
+            group.report_written(directory);
+        }
+        if group.flushed.0.is_empty() {
+            return Ok(());
+        }
+        let metrics = directory.metrics();
+        metrics.record(Distribution::FlushLogs, group.flushed.0.len() as u64);
+        metrics.record(Distribution::FlushSize, group.size);
+        if durable_position.is_some() {
+            commits
+                .wait_until(directory, || commits.durable.get() >= range.start)
+                .await?;
+        } else if !directory.breaks_journal(BrokenJournal::SkipsFlush) {
+            self.file.sync_data().await.map_err(flush_failed)?;
+        }
+        commits.durable.update(|it| it.max(range.end));
+        // A flush that failed on another shard may have discarded this write (rule 10).
+        directory.check_works()?;
+        self.report_durable(directory, group);
+        Ok(())
+    }
+
+    /// Also starts the segment writes that are now possible. The disk then does them while the
+    /// producers react to the acknowledgements, instead of ahead of their next batches.
+    fn report_durable(&self, directory: &LogDirectory, group: &Group) {
+        self.earn_credit(group.size);
+        for (log, run) in group.flushed.of_open_logs() {
+            let mut core = log.core.borrow_mut();
+            let has_gathered = run.to >= core.submitted_bytes + self.gather_size.get();
+            if core.placement.written.add(run) | core.placement.durable.add(run) {
+                directory.unwritten().update(&mut core);
+                drop(core);
+                placement::report_durable(&log);
+            }
+            if has_gathered {
+                directory.mark_dirty(&log);
+            }
+        }
+    }
+
+    async fn write(&self, directory: &LogDirectory, group: &Group) -> Result<(), LogError> {
+        let (mut rest, mut writes) = (group.range(), Vec::new());
+        while !rest.is_empty() {
+            let (in_file, to_end) = Ring::Direct.locate(rest.start, self.ring_size());
+            let part = rest.start..rest.end.min(rest.start + to_end.min(WRITE_SIZE_MAX));
+            rest.start = part.end;
+            let write = move || {
+                self.file
+                    .write_at(group.encode(directory, &part), in_file, IoClass::Commit)
+            };
+            writes.push((write(), write));
+        }
+        let mut outcome = Ok(());
+        for (first, write) in writes {
+            let written = match first.await {
+                // A copy-on-write file system needs space even here.
+                Err(error) if is_out_of_space(&error) => {
+                    directory.serving_wait().retry(write).await
+                }
+                written => written,
+            };
+            outcome = outcome.and(written.map(drop));
+        }
+        outcome.map_err(|error| LogError::io(self.file.path(), error))
+    }
+}
+
+/// Starts the commits until the directory stops or fails.
+pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
+    let (commits, reactor) = (&journal.commits, directory.reactor());
+    let mut started_at = Monotonic(0);
+    while !directory.is_stopped() {
+        if !commits.is_due() {
+            commits.changed.notified().await;
+            continue;
+        }
+        let pause = (started_at + BUSY_INTERVAL_MIN).since(reactor.recent());
+        if !pause.is_zero() && commits.next.borrow().is_paced() {
+            reactor.sleep(pause).await;
+            continue;
+        }
+        started_at = reactor.recent();
+        let group = commits.next.replace_with(|it| it.successor());
+        let head = journal.spaces[Ring::Direct as usize]
+            .head
+            .replace(group.range().end);
+        assert_eq!(
+            head,
+            group.range().start + group.size,
+            "a group ends at the head"
+        );
+        commits.running_count.update(|it| it + 1);
+        directory.unwritten().journal_write_began(group.size);
+        let (journal, directory) = (Rc::clone(&journal), directory.clone());
+        let committing = async move {
+            if let Err(error) = journal.commit(&directory, &group).await {
+                directory.fail(&error);
+            }
+            directory.unwritten().journal_write_ended(group.size);
+            journal.commits.running_count.update(|it| it - 1);
+            journal.commits.progressed.notify_all();
+            journal.commits.start_if_due();
+        };
+        reactor.spawn(committing).detach();
+    }
+}

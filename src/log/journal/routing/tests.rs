@@ -1,0 +1,101 @@
+//! The routes that modelled disks and producers settle on.
+
+use super::*;
+
+/// A disk's rate in MB/s and its shortest wait in ms, through the journal and past it.
+#[derive(Clone, Copy)]
+struct Model([(f64, f64); 2]);
+
+const FAST: Model = Model([(600.0, 0.3), (200.0, 1.0)]);
+const LOW_BANDWIDTH: Model = Model([(60.0, 1.0), (105.0, 3.0)]);
+const FEW_OPERATIONS: Model = Model([(60.0, 1.0), (20.0, 3.0)]);
+
+#[derive(Default)]
+struct Rig {
+    router: Router,
+    now: Monotonic,
+}
+
+impl Rig {
+    /// Offers `offered` MB/s for five minutes, with at most `count` batches in flight. Returns the
+    /// percentage of the time in which the journal took them.
+    fn run(&mut self, disk: Model, size: usize, count: usize, offered: f64) -> u64 {
+        let (end, mut journal_time) = (self.now + Duration::from_secs(300), Duration::ZERO);
+        while self.now < end {
+            let is_journaled = self.router.wants_journal(size, false);
+            let (capacity, wait_ms) = disk.0[usize::from(!is_journaled)];
+            let window_kb = (size * count) as f64 / 1e3;
+            let rate = offered.min(capacity).min(window_kb / wait_ms);
+            let wait_ms = if rate < offered {
+                window_kb / rate
+            } else {
+                wait_ms
+            };
+            let time = Duration::from_secs_f64(size as f64 / rate / 1e6);
+            self.now = self.now + time;
+            journal_time += time * u32::from(is_journaled);
+            self.router
+                .waited(self.now, Duration::from_secs_f64(wait_ms / 1e3));
+        }
+        journal_time.as_secs() / 3
+    }
+}
+
+#[test]
+fn each_load_takes_the_route_that_serves_it_best() {
+    for (name, disk, size, count, offered, expected) in [
+        ("a fast disk", FAST, 32_000, 40, 1e9, 100..=100),
+        (
+            "the disk is the limit",
+            LOW_BANDWIDTH,
+            16_000,
+            80,
+            1e9,
+            0..=2,
+        ),
+        (
+            "only one write of each byte fits",
+            LOW_BANDWIDTH,
+            16_000,
+            80,
+            80.0,
+            0..=2,
+        ),
+        (
+            "both writes fit",
+            LOW_BANDWIDTH,
+            16_000,
+            80,
+            40.0,
+            100..=100,
+        ),
+        (
+            "operations are the limit",
+            FEW_OPERATIONS,
+            16_000,
+            80,
+            1e9,
+            98..=100,
+        ),
+        ("one large batch at a time", FAST, 100_000, 1, 1e9, 99..=100),
+        ("bulk", FAST, 130_000, 40, 1e9, 0..=0),
+        (
+            "light, but too much for two writes",
+            LOW_BANDWIDTH,
+            130_000,
+            40,
+            62.0,
+            0..=2,
+        ),
+    ] {
+        let percentage = Rig::default().run(disk, size, count, offered);
+        assert!(expected.contains(&percentage), "{name}: {percentage} %");
+    }
+}
+
+#[test]
+fn the_journal_returns_when_the_load_falls() {
+    let mut rig = Rig::default();
+    assert!(rig.run(LOW_BANDWIDTH, 16_000, 80, 1e9) <= 2);
+    assert!(rig.run(LOW_BANDWIDTH, 16_000, 80, 10.0) >= 99);
+}
