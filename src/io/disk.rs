@@ -520,10 +520,11 @@ impl File {
                 })
             }
             (FileSide::Sim(file), BufferSide::Sim(memory)) => {
-                let memory = file.write_at(memory, position).await?;
-                if is_durable {
-                    file.sync_range(position, memory.len()).await?;
-                }
+                let memory = if is_durable {
+                    file.write_durably(memory, position).await?
+                } else {
+                    file.write_at(memory, position).await?
+                };
                 Ok(WriteBuffer {
                     side: BufferSide::Sim(memory),
                 })

@@ -612,7 +612,8 @@ impl Driver {
         }
         self.free_disk();
         self.note_disk(life);
-        let flush_errors = self.sim.fault_counts().flush_errors - life.faults.flush_errors;
+        let flush_errors = self.sim.fault_counts().flush_errors - life.faults.flush_errors
+            + self.sim.take_failed_durable_writes();
         // What a failed flush has dropped is still read but never becomes durable: only a machine
         // that starts anew shows what there is.
         if ending == Ending::PowerCut || flush_errors > 0 {

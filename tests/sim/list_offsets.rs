@@ -45,7 +45,11 @@ fn the_latest_committed_record_is_found_while_a_later_one_waits_for_its_flush() 
         let partition = client.near;
         client.produce(partition, 100).await;
         world.delay_disk(MachineId::FIRST, DiskFault::Flush, Duration::from_secs(20));
-        client.send_produce(partition, 100).await;
+        let written = client.produce_request(partition, 100).with_acks(1);
+        client
+            .frames
+            .send(crate::stages::PRODUCE_VERSION, &written)
+            .await;
         let mut frames = Frames::connect(&reactor).await;
         while ask(&mut frames, partition, FOLLOWER, LATEST).await < 2 {
             reactor.sleep(Duration::from_millis(1)).await;

@@ -277,7 +277,7 @@ fn a_slow_write() {
     let inject = |sim: &Simulation| sim.delay_disk(MachineId::FIRST, DiskFault::Write, INJECTED);
     let direct: (u16, &[&str]) = (2, &["shard.journal.cached.enable=false"]);
     check(direct, inject, Some(("Produce", "write")), produce_near);
-    // The cached ring ends the `write` stage before any disk write.
+    // Otherwise the journal's write is a part of its flush.
     check(TWO_SHARDS, inject, Some(("Produce", "flush")), produce_near);
 }
 

@@ -58,8 +58,8 @@ pub(super) const KEYS: &[Key] = &[
         .doc(
             "Memory of one shard for the newest batches of its partitions, filled on demand. \
               Unless set: what the other budgets leave of the shard's share of \
-              `memory.total.bytes`, not the default shown, and more than 32 MiB only while \
-              readers miss the cache.",
+              `memory.total.bytes`, not the default shown, and more than 64 MiB only while \
+              readers lag.",
         ),
     Key::broker("shard.spin.before.park.us", Kind::Long)
         .own()

@@ -439,6 +439,11 @@ impl Simulation {
         world.machine(machine).disk.delays.push((kind, delay));
     }
 
+    /// Returns how many writes with `RWF_DSYNC` have failed before their flush since the last call.
+    pub(crate) fn take_failed_durable_writes(&self) -> u64 {
+        std::mem::take(&mut self.world.lock().failed_durable_writes)
+    }
+
     /// Undoes [`Simulation::delay_disk`] for later operations.
     #[cfg(test)]
     pub(crate) fn end_disk_delays(&self, machine: MachineId) {

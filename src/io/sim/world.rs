@@ -89,6 +89,7 @@ pub(super) struct World {
     pub(super) network: Network,
     pub(super) plan: FaultPlan,
     pub(super) counts: FaultCounts,
+    pub(super) failed_durable_writes: u64,
     pub(super) schedule: Random,
     /// Nanoseconds that messages from one shard to another take longer, in every process.
     pub(super) mesh_delays: Vec<(ShardId, ShardId, u64)>,
@@ -109,6 +110,7 @@ impl World {
             network: Network::new(seed, options.socket_buffer_size),
             plan: options.faults.clone(),
             counts: FaultCounts::default(),
+            failed_durable_writes: 0,
             schedule: Random::stream(seed, "schedule", 0),
             mesh_delays: Vec::new(),
             hosts: BTreeMap::new(),

@@ -61,7 +61,7 @@ struct Group {
     /// released as soon as the segments are written.
     unflushed: Runs,
     flushed: Runs,
-    /// A request waits for its write alone.
+    /// It stands in for the cached ring, so its write counts before its flush.
     is_hurried: bool,
     /// Its predecessor becomes durable without it.
     follows_flushed: bool,

@@ -216,7 +216,8 @@ fn record(
     let wants_cached = !is_power_safe || run.to <= placement.hurried_bytes;
     let is_cached = wants_cached && journal.store(directory, log.key(), batch)?;
     let wants_direct = is_power_safe || !journal.has_cached_ring();
-    let is_direct = wants_direct && journal.stage(log, batch, run, wants_cached && !is_cached);
+    let is_hurried = (wants_cached && !is_cached) || !journal.has_cached_ring();
+    let is_direct = wants_direct && journal.stage(log, batch, run, is_hurried);
     if is_cached || is_direct {
         let needs_flush =
             is_power_safe && !directory.breaks_journal(BrokenJournal::ReleasesUnflushed);

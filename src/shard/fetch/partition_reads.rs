@@ -181,18 +181,7 @@ impl<'a> Fetch<'a> {
             end_bound,
             throttled_size_max,
         } = access(core, &replica, &self.query.reader, item);
-        if let Some(watcher) = &self.watcher {
-            let is_follower = self.query.reader.replica.is_some() && core.is_cluster();
-            let watches = if is_follower {
-                &replica.follower_watches
-            } else {
-                &replica.consumer_watches
-            };
-            watches.add(watcher, item.slot, bounds.quiet_from);
-        }
-        if !bounds.ends_the_wait() {
-            self.consumer_reached(replica.log(), item.fetch_offset);
-        }
+        self.watch(&replica, item, &bounds);
         if bounds.ends_the_wait() || item.fetch_offset >= end_bound {
             return Started::Done(bounds);
         }
@@ -237,6 +226,21 @@ impl<'a> Fetch<'a> {
             }
             Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, request),
             Err(error) => Started::Done(target.failed(error.kafka_code())),
+        }
+    }
+
+    fn watch(&self, replica: &Replica, item: &PartitionQuery, bounds: &PartitionRead) {
+        if let Some(watcher) = &self.watcher {
+            let is_follower = self.query.reader.replica.is_some() && self.core.is_cluster();
+            let watches = if is_follower {
+                &replica.follower_watches
+            } else {
+                &replica.consumer_watches
+            };
+            watches.add(watcher, item.slot, bounds.quiet_from);
+        }
+        if !bounds.ends_the_wait() {
+            self.consumer_reached(replica.log(), item.fetch_offset);
         }
     }
 

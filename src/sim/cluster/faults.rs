@@ -190,7 +190,7 @@ impl Cluster {
         body(self);
         drop(root);
         self.end_and_wait(id, self.shared.pick(&ENDINGS[..2]));
-        if errors.kind == DiskFault::Flush {
+        if self.sim.take_failed_durable_writes() > 0 || errors.kind == DiskFault::Flush {
             // The directory stays offline until a reboot has discarded the cache.
             self.end(id, Ending::PowerLoss);
         }

@@ -275,7 +275,7 @@ fn slow_requests_name_their_topic_and_their_stages_add_up() {
     );
     assert!(slow["client_id"].as_str().is_some_and(|id| !id.is_empty()));
     let stages = slow["stages"].as_array().unwrap();
-    assert!(stages.iter().any(|it| it["stage"] == "write"), "{slow}");
+    assert!(stages.iter().any(|it| it["stage"] == "flush"), "{slow}");
     let sum: u64 = stages.iter().map(|it| it["us"].as_u64().unwrap()).sum();
     assert_eq!(slow["total_us"], sum);
 }

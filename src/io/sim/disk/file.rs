@@ -323,15 +323,21 @@ impl SimFile {
             .await
     }
 
-    /// The second half of a write with `RWF_DSYNC`. Like FUA, it flushes nothing else.
-    pub(in crate::io) async fn sync_range(&self, position: u64, size: usize) -> Result<()> {
-        let (descriptor, units) = (
-            self.opened.descriptor,
-            position / UNIT..(position + size as u64) / UNIT,
-        );
+    /// A write with `RWF_DSYNC`. Like FUA, it flushes nothing else.
+    pub(in crate::io) async fn write_durably(
+        &self,
+        buffer: Cow<'static, [u8]>,
+        position: u64,
+    ) -> Result<Cow<'static, [u8]>> {
+        let written = self.write_at(buffer, position).await;
+        let buffer =
+            written.inspect_err(|_| self.opened.world.lock().failed_durable_writes += 1)?;
+        let descriptor = self.opened.descriptor;
+        let units = position / UNIT..(position + buffer.len() as u64) / UNIT;
         self.handle
             .done(DiskOperation::SyncUnits { descriptor, units })
-            .await
+            .await?;
+        Ok(buffer)
     }
 
     pub(in crate::io) async fn sync_all(&self) -> Result<()> {
