@@ -111,6 +111,8 @@ enum Route {
 #[derive(Default)]
 struct Choice {
     route: Route,
+    /// One light interval may be only the pause before a burst.
+    was_light: bool,
     /// The consecutive intervals in which the journal was the limit, and its best rate in them.
     slow_count: u32,
     journal_rate: f64,
@@ -124,6 +126,8 @@ struct Choice {
 
 impl Choice {
     fn step(&mut self, now: Monotonic, load: Load) {
+        let is_light = load.waiting_size < LIGHT_SIZE_MAX;
+        let stays_light = std::mem::replace(&mut self.was_light, is_light) && is_light;
         let is_heavy = load.waiting_size >= HEAVY_SIZE_MIN;
         let is_slow = is_heavy && load.is_mostly_medium && load.batch_rate < SLOW_BATCH_RATE_MAX;
         match self.route {
@@ -142,7 +146,7 @@ impl Choice {
             }
             Route::Medium => {
                 (self.slow_count, self.journal_rate) = (0, 0.0);
-                if load.waiting_size < LIGHT_SIZE_MAX && now >= self.overload.ends_at {
+                if stays_light && now >= self.overload.ends_at {
                     self.route = Route::Large;
                 }
             }

@@ -99,3 +99,12 @@ fn the_journal_returns_when_the_load_falls() {
     assert!(rig.run(LOW_BANDWIDTH, 16_000, 80, 1e9) <= 2);
     assert!(rig.run(LOW_BANDWIDTH, 16_000, 80, 10.0) >= 99);
 }
+
+#[test]
+fn bulk_is_still_written_once_after_a_pause() {
+    let (router, wait) = (Router::default(), Duration::from_millis(5));
+    for millisecond in (1..500).chain(5_000..5_500) {
+        assert!(!router.wants_journal(500_000, false), "{millisecond} ms");
+        router.waited(Monotonic(0) + Duration::from_millis(millisecond), wait);
+    }
+}

@@ -109,7 +109,7 @@ fn large_batches_take_the_journal_while_the_load_is_light() {
                 .counter_value(ShardCounter::JournalBytes)
         };
         let before = journaled();
-        for _ in 0..10 {
+        for _ in 0..12 {
             append_sized(&reactor, &logs[0], 100_000);
             reactor.sleep(Duration::from_millis(100)).await;
         }
