@@ -4,22 +4,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::round::{Followed, Round};
-use super::source::{Source, SourceError};
-use super::topics::check_loop;
+use super::source::SourceError;
 use crate::controller::{
     ClusterReply, ClusterRequest, MirrorChange, MirrorRejection, MirrorRequest, MirrorStep,
-    check_mirror_spec,
 };
-use crate::metadata::{MirrorImage, mirror_pattern};
-use crate::protocol::mirror::{MirrorAction, MirrorCommand, MirrorSpec};
+use crate::metadata::MirrorImage;
+use crate::protocol::mirror::{MirrorAction, MirrorCommand};
 use crate::shard::core::{Core, Shard};
 use crate::types::{KafkaErrorCode, MirrorPhase, MirrorStop, TopicIdPartition};
 
 /// How long a command may check the source. Clients wait 30 s by default.
-const CHECK_TIME_MAX: Duration = Duration::from_secs(20);
+pub(super) const CHECK_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// How long a command spends on work that it can do without.
-const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(3);
+pub(super) const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(3);
 
 impl Core {
     /// Stores that a partition is no longer copied. Returns false if the caller must try again.
@@ -89,70 +87,14 @@ impl Shard {
         self.core.change_mirror(name, change).await
     }
 
-    fn followed(&self, cluster_id: &str, name: &str) -> Result<Followed, MirrorRejection> {
-        let image = self.image();
-        let mirror = image.mirror(name).ok_or_else(MirrorRejection::not_found)?;
-        Followed::new(self, cluster_id, mirror)
-    }
-
-    async fn create_mirror(
+    pub(super) fn followed(
         &self,
         cluster_id: &str,
         name: &str,
-        spec: &MirrorSpec,
-    ) -> Result<(), MirrorRejection> {
-        check_mirror_spec(name, spec)?;
-        let reactor = &self.core.reactor;
-        let checked = reactor
-            .timeout(CHECK_TIME_MAX, self.check_source(cluster_id, spec))
-            .await;
-        let checked = checked.unwrap_or_else(|| Err(SourceError::TimedOut.into()));
-        let (source, topics) = checked.map_err(MirrorRejection::invalid)?;
-        let change = MirrorChange::Create {
-            spec: Box::new(spec.clone()),
-            source_cluster_id: source.cluster_id.clone(),
-            topics,
-        };
-        self.core.change_mirror(name, change).await?;
-        // A client that asks for a topic before the supervisor's first round could auto-create it.
-        let create_topics = async {
-            let followed = self.followed(cluster_id, name).ok()?;
-            let mut round = Round::begin(&followed, &source).await.ok()?;
-            let topics = round.describe_topics().await;
-            round.follow_metadata(&topics).await;
-            Some(())
-        };
-        reactor.timeout(OPTIONAL_TIME_MAX, create_topics).await;
-        Ok(())
-    }
-
-    /// Rejects loops, and returns the source with its topics that match.
-    async fn check_source(
-        &self,
-        cluster_id: &str,
-        spec: &MirrorSpec,
-    ) -> Result<(Source, Vec<String>), MirrorRejection> {
-        let source = Source::discover(&self.core, spec).await?;
-        if source.cluster_id == cluster_id {
-            return Err(MirrorRejection::invalid(format!(
-                "The source has this cluster's ID, {cluster_id}, so the mirror would be a loop. A \
-                 cluster cannot mirror itself, or another that was formatted with the same ID."
-            )));
-        }
-        let pattern = mirror_pattern(&spec.topics).map_err(MirrorRejection::invalid)?;
-        let (node, listing) = source.list(&pattern).await?;
-        let origins = source.origins(node, cluster_id).await?;
-        listing
-            .topics
-            .keys()
-            .try_for_each(|it| check_loop(&origins, it))?;
-        if origins.iter().any(|it| it.pattern == spec.topics) {
-            return Err(MirrorRejection::invalid(
-                "The source mirrors the same pattern from this cluster, so this would be a loop. \
-                 Promote or delete the source's mirror first.",
-            ));
-        }
-        Ok((source, listing.topics.into_keys().collect()))
+    ) -> Result<Followed, MirrorRejection> {
+        let image = self.image();
+        let mirror = image.mirror(name).ok_or_else(MirrorRejection::not_found)?;
+        Followed::new(self, cluster_id, mirror)
     }
 }
 

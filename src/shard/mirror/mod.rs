@@ -14,6 +14,7 @@ mod acls;
 mod brokers;
 mod commands;
 pub(super) mod copy;
+mod creation;
 mod gauges;
 mod listing;
 mod offsets;

@@ -48,6 +48,17 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
         .chain([TIMESTAMP_DIFFERENCE])
 }
 
+/// Translates the values that Redpanda describes, and that Kafka's ranges lack.
+fn kafka_value(key: &str, value: &str) -> String {
+    match (key, value) {
+        ("delete.retention.ms" | "segment.ms", "-1") => i64::MAX.to_string(),
+        ("cleanup.policy", "none") => String::new(),
+        ("compression.type", "none") => "uncompressed".to_owned(),
+
+        _ => value.to_owned(),
+    }
+}
+
 /// The settings of a source topic that are copied.
 pub(super) struct SourceSettings(Overrides);
 
@@ -61,7 +72,7 @@ impl SourceSettings {
             if EFFECTIVE.contains(&key)
                 || (TUNING.contains(&key) && entry.config_source == SET_ON_TOPIC)
             {
-                copied.insert(key.to_owned(), value.to_string());
+                copied.insert(key.to_owned(), kafka_value(key, value));
             } else if key == TIMESTAMP_DIFFERENCE {
                 for key in [TIMESTAMP_BEFORE, TIMESTAMP_AFTER] {
                     copied.entry(key.to_owned()).or_insert(value.to_string());

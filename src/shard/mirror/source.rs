@@ -13,12 +13,15 @@ use crate::client::{
     ClientSecurity, Connection,
 };
 use crate::metadata::MirrorImage;
-use crate::protocol::MirrorSpec;
 use crate::protocol::messages::MetadataRequest;
+use crate::protocol::{Api, MirrorSpec};
 use crate::shard::core::Core;
 use crate::types::{KafkaErrorCode, MirrorStop, NodeId};
 
 const FILE_SIZE_MAX: usize = 1 << 20;
+
+/// The first version of Fetch that reports a diverging epoch, and the last that names topics.
+pub(super) const FETCH_BY_NAME: i16 = 12;
 
 /// The limit for each of the supervisor's requests and connection attempts.
 const CALL_TIME_MAX: Duration = Duration::from_secs(10);
@@ -38,6 +41,11 @@ pub(super) enum SourceError {
     TimedOut,
     #[error("the source has no cluster ID; it must be Kafka 2.8 or later, or Ringlog")]
     NoClusterId,
+    #[error(
+        "the source supports Fetch only up to version {0}, and a mirror needs version 12 (Kafka \
+         2.8); upgrade the source, or use MirrorMaker 2"
+    )]
+    OldFetch(i16),
     #[error("{}; {}", MirrorStop::OtherCluster, MirrorStop::OtherCluster.remedy())]
     OtherCluster,
     #[error("the source's topics or leaders are changing")]
@@ -221,4 +229,12 @@ pub(super) async fn call<R: Request>(
     connection
         .call_within(version, request, CALL_TIME_MAX)
         .await
+}
+
+/// Returns the highest common version of Fetch up to `version_max`, if a mirror can use it.
+pub(super) fn fetch_version(connection: &Connection, version_max: i16) -> Result<i16, SourceError> {
+    match connection.api_version(Api::Fetch, version_max)? {
+        version @ ..FETCH_BY_NAME => Err(SourceError::OldFetch(version)),
+        version => Ok(version),
+    }
 }

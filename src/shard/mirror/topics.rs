@@ -10,7 +10,7 @@ use crate::metadata::ConfigResource;
 use crate::protocol::mirror::MirrorOrigin;
 use crate::types::{MirrorStop, NodeId, TopicId};
 
-const TOPICS_PER_REQUEST: usize = 200;
+pub(super) const TOPICS_PER_REQUEST: usize = 200;
 
 /// Rejects a topic that the source copies from this cluster.
 pub(super) fn check_loop(origins: &[MirrorOrigin], topic: &str) -> Result<(), MirrorRejection> {

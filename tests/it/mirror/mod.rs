@@ -5,5 +5,7 @@ mod control;
 mod copy;
 mod fixture;
 mod guide;
+mod proxy;
 mod restore;
 mod sample;
+mod sources;

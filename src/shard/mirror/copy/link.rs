@@ -16,14 +16,13 @@ use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, List
 use crate::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, TopicName};
 use crate::protocol::{Api, StrBytes, from_uuid, to_uuid};
 use crate::shard::core::Core;
+use crate::shard::mirror::source::{FETCH_BY_NAME, fetch_version};
 use crate::shard::replication::session::{Position, Session};
 use crate::types::{KafkaErrorCode, LeaderEpoch, Timestamp, TopicId, TopicIdPartition};
 
 /// The records in one response, unless its first batch is larger.
 pub(super) const RESPONSE_SIZE_MAX: usize = 4 << 20;
 
-/// The last version of Fetch that names topics. It is the newest of Kafka 2.8.
-const FETCH_BY_NAME: i16 = 12;
 const FETCH_VERSION_MAX: i16 = 15;
 
 const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -197,10 +196,7 @@ impl Fetcher {
         } else {
             FETCH_BY_NAME
         };
-        self.version = connection.api_version(Api::Fetch, version_max)?;
-        if self.version < FETCH_BY_NAME {
-            return Err(Setback::retry("the source broker is older than Kafka 2.8"));
-        }
+        self.version = fetch_version(connection, version_max)?;
         let wire_topic = |copy: &PartitionCopy| match self.version {
             FETCH_BY_NAME => (topic_name(copy), Uuid::nil()),
             _ => (TopicName::default(), to_uuid(copy.source_topic_id)),
