@@ -20,6 +20,9 @@ use crate::types::{KafkaErrorCode, MirrorStop, NodeId};
 
 const FILE_SIZE_MAX: usize = 1 << 20;
 
+/// The groups of one OffsetFetch request, or the requests in flight if each takes only one.
+pub(super) const GROUPS_PER_ROUND_TRIP: usize = 200;
+
 /// The first version of Fetch that reports a diverging epoch, and the last that names topics.
 pub(super) const FETCH_BY_NAME: i16 = 12;
 
@@ -110,6 +113,7 @@ async fn connect(core: &Core, spec: &MirrorSpec) -> Result<Client, SourceError> 
         }
     };
     options.allow_auto_create_topics = false;
+    options.in_flight_max = GROUPS_PER_ROUND_TRIP;
     Ok(Client::with_security(&core.reactor, options, security).await?)
 }
 

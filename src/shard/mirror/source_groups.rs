@@ -1,15 +1,16 @@
 //! Reads the committed offsets of the source's groups, from the brokers that list them.
 
+use std::collections::BTreeMap;
+
 use super::round::{REPORTED_MAX, Round};
-use super::source::{SourceError, call};
+use super::source::{GROUPS_PER_ROUND_TRIP, SourceError, call};
 use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::protocol::messages::{ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse};
+use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use crate::protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
 use crate::types::{NodeId, Offset, TopicPartition};
 
-/// That of Kafka 2.8.
-const OFFSET_FETCH_VERSION: i16 = 7;
-
-const REQUESTS_IN_FLIGHT: usize = 5;
+/// The first version of OffsetFetch that takes a list of groups (KIP-709).
+const BATCHED_VERSION: i16 = 8;
 
 /// The estimated memory of all offsets of one round, and of one without its metadata.
 const OFFSETS_SIZE_MAX: usize = 128 << 20;
@@ -26,6 +27,34 @@ pub(super) struct SourceOffset {
 pub(super) struct SourceGroups {
     pub(super) groups: Vec<(String, Vec<SourceOffset>)>,
     size: usize,
+}
+
+type GroupOffsets = Result<Vec<SourceOffset>, SourceError>;
+
+/// Returns a group's offsets of the listed topics. Version 8 only renames the types.
+macro_rules! listed_offsets {
+    ($listing:expr, $id:expr, $group:expr) => {{
+        let request = || format!("OffsetFetch for group `{}`", $id.as_str());
+        SourceError::check($group.error_code, request).and_then(|()| {
+            let mut offsets = Vec::new();
+            for topic in &$group.topics {
+                let name = topic.name.as_str();
+                if !$listing.topics.contains_key(name) {
+                    continue;
+                }
+                for partition in &topic.partitions {
+                    SourceError::check(partition.error_code, request)?;
+                    offsets.push(SourceOffset {
+                        partition: TopicPartition::new(name, partition.partition_index),
+                        offset: partition.committed_offset,
+                        metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
+                    });
+                }
+            }
+            offsets.retain(|it| it.offset >= 0);
+            Ok(offsets)
+        })
+    }};
 }
 
 impl Round<'_> {
@@ -66,20 +95,13 @@ impl Round<'_> {
         node: NodeId,
         found: &mut SourceGroups,
     ) -> Result<(), SourceError> {
-        for groups in self.list_groups(node).await?.chunks(REQUESTS_IN_FLIGHT) {
-            let connection = self.source.connection(node).await?;
-            let fetches = groups.iter().map(|group| {
-                let request = OffsetFetchRequest::default()
-                    .with_group_id(group.group_id.clone())
-                    .with_topics(None);
-                let connection = connection.clone();
-                let fetch = async move { call(&connection, OFFSET_FETCH_VERSION, &request).await };
-                self.followed.shard.core.reactor.spawn(fetch)
-            });
-            let fetches: Vec<_> = fetches.collect();
-            for (group, fetch) in groups.iter().zip(fetches) {
+        for groups in self.list_groups(node).await?.chunks(GROUPS_PER_ROUND_TRIP) {
+            let mut fetched = self.fetch_offsets(node, groups).await?;
+            for group in groups {
                 let id = group.group_id.as_str();
-                let offsets = self.listed_offsets(id, &fetch.await?);
+                let offsets = fetched
+                    .remove(&group.group_id)
+                    .ok_or(SourceError::Changing)?;
                 let Some(offsets) = self.report.check(offsets).filter(|it| !it.is_empty()) else {
                     continue;
                 };
@@ -100,28 +122,42 @@ impl Round<'_> {
         Ok(())
     }
 
-    fn listed_offsets(
+    /// Reads the offsets of a broker's groups in one round trip.
+    async fn fetch_offsets(
         &self,
-        group_id: &str,
-        response: &OffsetFetchResponse,
-    ) -> Result<Vec<SourceOffset>, SourceError> {
-        let request = || format!("OffsetFetch for group `{group_id}`");
-        SourceError::check(response.error_code, request)?;
-        let mut offsets = Vec::new();
-        for topic in &response.topics {
-            if !self.listing.topics.contains_key(topic.name.as_str()) {
-                continue;
+        node: NodeId,
+        groups: &[ListedGroup],
+    ) -> Result<BTreeMap<GroupId, GroupOffsets>, SourceError> {
+        let connection = self.source.connection(node).await?;
+        let ids = groups.iter().map(|it| it.group_id.clone());
+        let version = connection.version_of::<OffsetFetchRequest>(BATCHED_VERSION)?;
+        let mut fetched = BTreeMap::new();
+        if version == BATCHED_VERSION {
+            let groups = ids.map(|id| {
+                OffsetFetchRequestGroup::default()
+                    .with_group_id(id)
+                    .with_topics(None)
+            });
+            let request = OffsetFetchRequest::default().with_groups(groups.collect());
+            for group in call(&connection, version, &request).await?.groups {
+                let offsets = listed_offsets!(self.listing, group.group_id, group);
+                fetched.insert(group.group_id, offsets);
             }
-            for partition in &topic.partitions {
-                SourceError::check(partition.error_code, request)?;
-                offsets.push(SourceOffset {
-                    partition: TopicPartition::new(topic.name.as_str(), partition.partition_index),
-                    offset: partition.committed_offset,
-                    metadata: partition.metadata.as_deref().unwrap_or_default().to_owned(),
-                });
-            }
+            return Ok(fetched);
         }
-        offsets.retain(|it| it.offset >= 0);
-        Ok(offsets)
+        let fetches = ids.map(|id| {
+            let request = OffsetFetchRequest::default()
+                .with_group_id(id.clone())
+                .with_topics(None);
+            let connection = connection.clone();
+            let fetch = async move { call(&connection, version, &request).await };
+            (id, self.source.client.reactor().spawn(fetch))
+        });
+        for (id, fetch) in fetches.collect::<Vec<_>>() {
+            let response = fetch.await?;
+            let offsets = listed_offsets!(self.listing, id, response);
+            fetched.insert(id, offsets);
+        }
+        Ok(fetched)
     }
 }

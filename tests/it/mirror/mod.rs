@@ -4,6 +4,7 @@ mod commands;
 mod control;
 mod copy;
 mod fixture;
+mod groups;
 mod guide;
 mod proxy;
 mod restore;
