@@ -59,13 +59,22 @@ impl Admin {
     }
 
     /// Starts to make a mirror's topics writable, which cannot be undone. Unless `is_forced`, the
-    /// broker first verifies that it has every record of the source.
+    /// broker first verifies that it has every record of the source, and fails with
+    /// POLICY_VIOLATION if a group would skip records.
     pub async fn promote_mirror(
         &self,
         name: &str,
         is_forced: bool,
     ) -> Result<MirrorPromotion, ClientError> {
-        let action = MirrorAction::Promote { is_forced };
+        self.request_promotion(name, MirrorAction::Promote { is_forced })
+            .await
+    }
+
+    pub(crate) async fn request_promotion(
+        &self,
+        name: &str,
+        action: MirrorAction,
+    ) -> Result<MirrorPromotion, ClientError> {
         match self.command_mirror(name, action).await {
             Ok(()) => Ok(MirrorPromotion::Started),
             Err(CallError::Broker {

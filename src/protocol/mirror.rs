@@ -78,8 +78,12 @@ pub struct MirrorView {
     pub offsets_age_ms: Option<u64>,
     /// Up to 100 groups that have offsets of mirrored topics, and members at the source.
     pub active_source_groups: Vec<String>,
-    /// Up to 100 groups whose offsets do not follow, because they are in use here.
+    /// Up to 100 groups with an offset that does not follow, because it is in use here.
     pub active_local_groups: Vec<String>,
+    /// The groups with offsets of mirrored topics that the source shows, if all could be read.
+    pub source_group_count: Option<usize>,
+    /// Up to 100 groups that would skip records which they have not read at the source.
+    pub skipping_groups: Vec<String>,
     /// Up to 100 messages about what cannot be copied, or what a promotion waits for.
     pub problems: Vec<String>,
     /// The source was written after the promotion began, so only a forced one can finish it.
@@ -126,7 +130,7 @@ pub(crate) enum MirrorQuery {
 pub(crate) enum MirrorUpdate {
     /// Returns `null`.
     Command(MirrorCommand),
-    /// Between brokers: returns the groups that are in use, and so were left unchanged.
+    /// Between brokers: returns a [`CommitReport`].
     Offsets(MirroredCommit),
 }
 
@@ -137,12 +141,19 @@ pub(crate) struct MirrorCommand {
     pub(crate) action: MirrorAction,
 }
 
+/// A new option needs a new variant, because an earlier release would ignore a new field.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum MirrorAction {
     Create(MirrorSpec),
     Pause,
-    Resume { accepts_gaps: bool },
-    Promote { is_forced: bool },
+    Resume {
+        accepts_gaps: bool,
+    },
+    Promote {
+        is_forced: bool,
+    },
+    /// An unforced promotion in which these groups may skip records.
+    PromoteWaiving(BTreeSet<String>),
     Delete,
 }
 
@@ -151,6 +162,34 @@ pub(crate) enum MirrorAction {
 pub(crate) struct MirroredCommit {
     pub(crate) mirror_epoch: u64,
     pub(crate) groups: BTreeMap<String, Vec<MirroredOffset>>,
+    /// Whether the sender can read [`CommitReport::Partitions`]. Release 0.4.0 cannot.
+    #[serde(default)]
+    pub(crate) wants_partitions: bool,
+}
+
+/// What a [`MirroredCommit`] has left unchanged.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum CommitReport {
+    Groups(Vec<String>),
+    /// By group.
+    Partitions(BTreeMap<String, Vec<UncopiedOffset>>),
+}
+
+/// A group's offset that differs from the source's, because consumers here decide it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct UncopiedOffset {
+    pub(crate) partition: TopicIdPartition,
+    pub(crate) source: Offset,
+    /// `None` without a commit, or while a transaction is changing it.
+    pub(crate) local: Option<Offset>,
+}
+
+impl UncopiedOffset {
+    /// Returns whether a consumer may miss records before `end`, where it starts by default.
+    pub(crate) fn skips_records(&self, end: Offset) -> bool {
+        self.source < self.local.unwrap_or(end)
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -184,6 +223,8 @@ pub(crate) struct SupervisorReport {
     pub(crate) offsets_age_ms: Option<u64>,
     pub(crate) active_source_groups: Vec<String>,
     pub(crate) active_local_groups: Vec<String>,
+    pub(crate) source_group_count: Option<usize>,
+    pub(crate) skipping_groups: Vec<String>,
     pub(crate) problems: Vec<String>,
     pub(crate) needs_force: bool,
 }

@@ -7,7 +7,7 @@ use anyhow::{Result, bail, ensure};
 use clap::Args;
 use futures_lite::future::or;
 
-use super::status::{describe, faults, listed, name_of, write_mirror};
+use super::status::{describe, faults, group_count, listed, name_of, write_mirror};
 use crate::cli::client::session::Session;
 use crate::cli::cluster::{counted, tell};
 use crate::cli::terminal::escapes::escape_control;
@@ -15,7 +15,7 @@ use crate::cli::terminal::output::Output;
 use crate::cli::terminal::prompt::ask_to_proceed;
 use crate::cli::time_options::parse_milliseconds;
 use crate::client::{Admin, MirrorPromotion};
-use crate::protocol::mirror::MirrorView;
+use crate::protocol::mirror::{MirrorAction, MirrorView};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -26,6 +26,10 @@ pub(super) struct PromoteArgs {
     /// How long the source must have had no new records: milliseconds, or a duration such as 1m
     #[arg(long, value_name = "MS", default_value = "5s", value_parser = parse_milliseconds)]
     quiet_ms: u64,
+    /// Promote although this group would skip records that it has not read at the source
+    /// (repeatable)
+    #[arg(long, value_name = "GROUP", conflicts_with = "force")]
+    waive_group: Vec<String>,
     /// For a source that is gone: show what may be missing, and promote what has been copied
     #[arg(long, conflicts_with = "quiet_ms")]
     force: bool,
@@ -45,9 +49,7 @@ pub(super) async fn run(session: &Session, admin: &Admin, args: &PromoteArgs) ->
         if args.force {
             promotion.force(args.yes).await?;
         } else {
-            promotion
-                .start(Duration::from_millis(args.quiet_ms))
-                .await?;
+            promotion.start(args).await?;
         }
         promotion.follow(args.force).await
     };
@@ -69,7 +71,13 @@ struct Promotion<'a> {
 
 impl Promotion<'_> {
     /// Starts the promotion once the source has been quiet and the broker has verified the copy.
-    async fn start(&mut self, quiet_time: Duration) -> Result<()> {
+    async fn start(&mut self, args: &PromoteArgs) -> Result<()> {
+        let quiet_time = Duration::from_millis(args.quiet_ms);
+        let action = if args.waive_group.is_empty() {
+            MirrorAction::Promote { is_forced: false }
+        } else {
+            MirrorAction::PromoteWaiving(args.waive_group.iter().cloned().collect())
+        };
         let reactor = &self.session.reactor;
         let (mut ends, mut changed_at) = (Vec::new(), reactor.now());
         loop {
@@ -89,8 +97,10 @@ impl Promotion<'_> {
                 lines.push(format!(
                     "Waiting until the source has had no new records for {quiet_time:?}."
                 ));
-            } else if let MirrorPromotion::NotReady(reason) =
-                self.admin.promote_mirror(self.name, false).await?
+            } else if let MirrorPromotion::NotReady(reason) = self
+                .admin
+                .request_promotion(self.name, action.clone())
+                .await?
             {
                 lines.push(format!("Waiting: {reason}"));
             } else {
@@ -195,6 +205,11 @@ fn warnings(view: &MirrorView) -> Vec<String> {
             listed(&open)
         ));
     }
+    lines.extend(group_count(view).map(|it| format!("The source shows {it}.")));
+    if !view.skipping_groups.is_empty() {
+        let names = listed(&view.skipping_groups);
+        lines.push(format!("These groups would skip records: {names}."));
+    }
     if !view.active_source_groups.is_empty() {
         lines.push(format!(
             "These groups have members at the source, whose later commits will not be copied: {}.",
@@ -204,7 +219,7 @@ fn warnings(view: &MirrorView) -> Vec<String> {
     if !view.active_local_groups.is_empty() {
         let names = listed(&view.active_local_groups);
         lines.push(format!(
-            "These groups are in use here, and keep their own offsets: {names}."
+            "These groups are in use here, and keep their own offsets of what they read: {names}."
         ));
     }
     lines

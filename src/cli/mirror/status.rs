@@ -103,10 +103,7 @@ fn summary(view: &MirrorView) -> impl Iterator<Item = (&'static str, String)> {
             .iter()
             .map(|(key, value)| format!("{key}={value}")),
     );
-    let offsets = view.offsets_age_ms.map_or_else(
-        || "not known to be copied".to_owned(),
-        |age_ms| format!("copied {} s ago", age_ms / 1000),
-    );
+
     let lines = [
         ("Mirror", Some(format!("{} ({})", view.name, view.phase))),
         ("Source", Some(source)),
@@ -123,7 +120,7 @@ fn summary(view: &MirrorView) -> impl Iterator<Item = (&'static str, String)> {
         ),
         (
             "Group offsets",
-            (!view.partitions.is_empty()).then_some(offsets),
+            (!view.partitions.is_empty()).then(|| offsets_text(view)),
         ),
         (
             "Active groups",
@@ -131,10 +128,38 @@ fn summary(view: &MirrorView) -> impl Iterator<Item = (&'static str, String)> {
         ),
         (
             "Local groups",
-            groups(&view.active_local_groups, " (offsets not copied)"),
+            groups(
+                &view.active_local_groups,
+                " (offsets in use here are not copied)",
+            ),
+        ),
+        (
+            "Skipping",
+            groups(&view.skipping_groups, " (would skip records)"),
         ),
     ];
     (lines.into_iter()).filter_map(|(title, text)| Some((title, text?)))
+}
+
+pub(super) fn group_count(view: &MirrorView) -> Option<String> {
+    Some(match view.source_group_count? {
+        0 => "no group of these topics (it hides those that its user may not describe)".to_owned(),
+        count => counted(count, "group"),
+    })
+}
+
+fn offsets_text(view: &MirrorView) -> String {
+    let extent = if view.active_local_groups.is_empty() {
+        "copied"
+    } else {
+        "partly copied"
+    };
+    let state = match view.offsets_age_ms {
+        _ if view.source_group_count == Some(0) => "none".to_owned(),
+        Some(age_ms) => format!("{extent} {} s ago", age_ms / 1000),
+        None => "not known to be copied".to_owned(),
+    };
+    state + &group_count(view).map_or_else(String::new, |it| format!("; the source shows {it}"))
 }
 
 /// A topic's lag is unknown if that of any partition is.

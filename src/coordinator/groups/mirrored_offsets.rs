@@ -6,7 +6,7 @@ use super::offsets::Committed;
 use super::records;
 use crate::coordinator::machine::Failure;
 use crate::metadata::MetadataImage;
-use crate::protocol::mirror::MirroredOffset;
+use crate::protocol::mirror::{MirroredOffset, UncopiedOffset};
 use crate::types::{KafkaErrorCode, Timestamp};
 
 /// An unchanged offset is rewritten at this age, so that it does not expire before the source's.
@@ -17,33 +17,41 @@ const REFRESH_AGE_MS: Timestamp = 3_600_000;
 const ACTIVE_TIME_MS: Timestamp = 300_000;
 
 impl Group {
-    /// Stores offsets if their mirror still has `mirror_epoch`. Fails with NON_EMPTY_GROUP if the
-    /// group is in use here.
+    /// Stores offsets if their mirror still has `mirror_epoch`. Returns those that it leaves to
+    /// the consumers here.
     pub(super) fn commit_mirrored(
         &mut self,
         context: &mut Context<'_>,
         mirror_epoch: u64,
         offsets: &[MirroredOffset],
-    ) -> Result<(), Failure> {
-        if !self.membership.is_empty() || matches!(self.membership, Membership::Share(_)) {
-            return Err(KafkaErrorCode::NON_EMPTY_GROUP.into());
-        }
+    ) -> Result<Vec<UncopiedOffset>, Failure> {
+        let is_share_group = matches!(self.membership, Membership::Share(_));
+        let subscribed = self
+            .membership
+            .subscribed_topics()
+            .filter(|_| !is_share_group);
         let image = context.shared.image.clone();
-        let (mut changes, mut growth) = (Vec::new(), 0);
+        let (mut changes, mut uncopied, mut growth) = (Vec::new(), Vec::new(), 0);
         for new in offsets {
             let topic = topic_name(&image, mirror_epoch, new);
             let topic = topic.ok_or(KafkaErrorCode::OPERATION_NOT_ATTEMPTED)?;
             let index = new.partition.partition;
-            if self.offsets.pending.contains(topic, index) {
-                return Err(KafkaErrorCode::NON_EMPTY_GROUP.into());
-            }
+            let is_pending = self.offsets.pending.contains(topic, index);
+            let is_read = is_pending
+                || subscribed
+                    .as_ref()
+                    .is_none_or(|all| all.contains(topic.as_bytes()));
             let old = self.offsets.get(topic, index);
-            if old.is_none_or(|old| replaces(new, old, context.now.wall)) {
-                if old.is_some_and(|old| is_in_use(old, context.now.wall)) {
-                    return Err(KafkaErrorCode::NON_EMPTY_GROUP.into());
-                }
+            let local = old.filter(|_| !is_pending).map(|it| it.offset);
+            if !is_read && old.is_none_or(|old| replaces(new, old, context.now.wall)) {
                 growth += self.offsets.growth(None, topic, index, &new.metadata);
                 changes.push((topic, index, new));
+            } else if local != Some(new.offset) {
+                uncopied.push(UncopiedOffset {
+                    partition: new.partition,
+                    source: new.offset,
+                    local,
+                });
             }
         }
         if growth > 0 && !context.shared.has_room(context.now, growth) {
@@ -65,7 +73,7 @@ impl Group {
             context.output.allow_split();
             self.offsets.insert(None, topic, index, committed);
         }
-        Ok(())
+        Ok(uncopied)
     }
 }
 
@@ -79,14 +87,11 @@ fn topic_name<'a>(image: &'a MetadataImage, epoch: u64, of: &MirroredOffset) -> 
     Some(&image.topic(topic_id)?.name)
 }
 
-fn is_in_use(old: &Committed, now: Timestamp) -> bool {
-    !old.is_mirrored && now.saturating_sub(old.commit_timestamp) < ACTIVE_TIME_MS
-}
-
 /// A consumer that has moved here may be restarting, or never join: its commits are not rewound.
 fn replaces(new: &MirroredOffset, old: &Committed, now: Timestamp) -> bool {
     if !old.is_mirrored {
-        return new.offset > old.offset;
+        return new.offset > old.offset
+            && now.saturating_sub(old.commit_timestamp) >= ACTIVE_TIME_MS;
     }
     (new.offset, new.metadata.as_str()) != (old.offset, old.metadata.as_str())
         || now.saturating_sub(old.commit_timestamp) >= REFRESH_AGE_MS

@@ -21,7 +21,7 @@ use crate::protocol::messages::{
     ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
     consumer_group_describe_response, describe_groups_response, share_group_describe_response,
 };
-use crate::protocol::mirror::MirroredOffset;
+use crate::protocol::mirror::{MirroredOffset, UncopiedOffset};
 use crate::security::acl::{AclOperation, Requester, ResourceType, StandardAuthorizer};
 use crate::types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicIdPartition};
 
@@ -143,6 +143,7 @@ responses! {
     Leave(LeaveGroupResponse),
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
     CommitOffsets(OffsetCommitResponse),
+    CommitMirrored(Vec<UncopiedOffset>),
     FetchOffsets(Vec<OffsetFetchResponseTopics>),
     DeleteOffsets(OffsetDeleteResponse),
     DescribeClassic(describe_groups_response::DescribedGroup),

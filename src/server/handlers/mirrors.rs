@@ -20,6 +20,13 @@ use crate::types::Release;
 
 type Tags = BTreeMap<i32, Bytes>;
 
+/// The bytes of a command's options, as JSON.
+const ACTION_SIZE_MAX: usize = 128 << 10;
+
+fn is_too_large(action: &MirrorAction) -> bool {
+    !serde_json::to_vec(action).is_ok_and(|it| it.len() <= ACTION_SIZE_MAX)
+}
+
 impl From<MirrorRejection> for Rejection {
     fn from(rejection: MirrorRejection) -> Rejection {
         Rejection::new(rejection.code.code(), rejection.message)
@@ -81,6 +88,7 @@ async fn serve_update(call: &Call, update: Option<MirrorUpdate>) -> Result<Tags,
                 match &command.action {
                     // Rejected options have no size limit.
                     MirrorAction::Create(_) if outcome.is_err() => json!({ "action": "Create" }),
+                    action if is_too_large(action) => json!({ "action": null }),
                     action => {
                         json!({ "mirror": format!("{:.249}", command.name), "action": action })
                     }
@@ -94,6 +102,9 @@ async fn serve_update(call: &Call, update: Option<MirrorUpdate>) -> Result<Tags,
 async fn execute(call: &Call, command: &MirrorCommand) -> Result<(), Rejection> {
     call.authorize_on_cluster(AclOperation::Alter)?;
     call.require_finalized(Release::V0_4, "A mirror")?;
+    if is_too_large(&command.action) {
+        return Err(Rejection::invalid("The command's options exceed 128 KiB."));
+    }
     Ok(call
         .node
         .shard

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
+
 use super::source::call;
 use crate::client::Connection;
 use crate::controller::MirrorRejection;
@@ -10,7 +12,8 @@ use crate::protocol::messages::{
     AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
 };
 use crate::protocol::mirror::{
-    BrokerReport, MirrorQuery, MirrorUpdate, MirroredCommit, SupervisorReport, from_tags, to_tags,
+    BrokerReport, CommitReport, MirrorQuery, MirrorUpdate, MirroredCommit, SupervisorReport,
+    from_tags, to_tags,
 };
 use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Shard;
@@ -90,12 +93,22 @@ impl Shard {
         &self,
         node: NodeId,
         commit: MirroredCommit,
-    ) -> Result<Vec<String>, MirrorRejection> {
+    ) -> Result<CommitReport, MirrorRejection> {
         if node == self.core.config.node_id {
             return self.commit_mirrored_offsets(commit).await;
         }
+        self.update_mirror_at(node, &MirrorUpdate::Offsets(commit))
+            .await
+    }
+
+    /// Sends an update to another broker.
+    pub(super) async fn update_mirror_at<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        update: &MirrorUpdate,
+    ) -> Result<T, MirrorRejection> {
         let request = AlterPartitionReassignmentsRequest::default()
-            .with_unknown_tagged_fields(to_tags(&MirrorUpdate::Offsets(commit)));
+            .with_unknown_tagged_fields(to_tags(update));
         let connection = self
             .mirror_link(node)
             .await
@@ -103,8 +116,8 @@ impl Shard {
         let response = call(&connection, 0, &request)
             .await
             .map_err(MirrorRejection::not_ready)?;
-        let active = from_tags(&response.unknown_tagged_fields).and_then(Result::ok);
-        active.ok_or_else(|| {
+        let result = from_tags(&response.unknown_tagged_fields).and_then(Result::ok);
+        result.ok_or_else(|| {
             let code = KafkaErrorCode::from_code(response.error_code);
             response
                 .error_message

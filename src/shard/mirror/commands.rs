@@ -1,5 +1,6 @@
 //! Serves an operator's commands on any shard, and sends changes to the controller.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -75,8 +76,12 @@ impl Shard {
                 return self.create_mirror(cluster_id, name, spec).await;
             }
             MirrorAction::Promote { is_forced } => {
-                self.core.change_mirror(name, MirrorChange::Barrier).await?;
-                return self.followed(cluster_id, name)?.promote(is_forced).await;
+                let followed = self.latest_followed(cluster_id, name).await?;
+                return followed.promote(is_forced, &BTreeSet::new()).await;
+            }
+            MirrorAction::PromoteWaiving(ref groups) => {
+                let followed = self.latest_followed(cluster_id, name).await?;
+                return followed.promote(false, groups).await;
             }
             MirrorAction::Pause => MirrorChange::Pause,
             MirrorAction::Resume { accepts_gaps } => MirrorChange::Resume {
@@ -85,6 +90,16 @@ impl Shard {
             MirrorAction::Delete => MirrorChange::Delete,
         };
         self.core.change_mirror(name, change).await
+    }
+
+    /// Returns a mirror after this node has applied all earlier changes.
+    async fn latest_followed(
+        &self,
+        cluster_id: &str,
+        name: &str,
+    ) -> Result<Followed, MirrorRejection> {
+        self.core.change_mirror(name, MirrorChange::Barrier).await?;
+        self.followed(cluster_id, name)
     }
 
     pub(super) fn followed(
@@ -99,7 +114,11 @@ impl Shard {
 }
 
 impl Followed {
-    async fn promote(&self, is_forced: bool) -> Result<(), MirrorRejection> {
+    async fn promote(
+        &self,
+        is_forced: bool,
+        waived_groups: &BTreeSet<String>,
+    ) -> Result<(), MirrorRejection> {
         let (core, phase) = (&self.shard.core, self.mirror.phase);
         if is_forced {
             if phase == MirrorPhase::Running {
@@ -115,7 +134,7 @@ impl Followed {
             MirrorPhase::Running => {
                 let verified = core
                     .reactor
-                    .timeout(CHECK_TIME_MAX, self.verify_complete())
+                    .timeout(CHECK_TIME_MAX, self.verify_complete(waived_groups))
                     .await;
                 self.submit(verified.ok_or(SourceError::TimedOut)??).await
             }

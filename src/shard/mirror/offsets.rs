@@ -7,12 +7,12 @@ use super::listing::DescribedTopic;
 use super::round::{REPORTED_MAX, Round};
 use super::source_groups::{OFFSET_SIZE, SourceGroups};
 use crate::controller::MirrorRejection;
-use crate::coordinator::groups::{Client, GroupCall, GroupRequest};
+use crate::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse};
 use crate::metadata::GROUP_METADATA_TOPIC;
 use crate::protocol::StrBytes;
-use crate::protocol::mirror::{MirroredCommit, MirroredOffset};
+use crate::protocol::mirror::{CommitReport, MirroredCommit, MirroredOffset, UncopiedOffset};
 use crate::shard::core::Shard;
-use crate::types::{CopyState, KafkaErrorCode, NodeId, TopicId, TopicIdPartition};
+use crate::types::{CopyState, CopyStatus, KafkaErrorCode, NodeId, TopicId, TopicIdPartition};
 
 /// A request to a coordinator's broker is closed once it has this estimated size.
 const COMMIT_SIZE: usize = 256 << 10;
@@ -41,11 +41,17 @@ impl Commits {
 
 impl Round<'_> {
     /// Copies the offsets of the partitions that agree with the source. Returns the topics that it
-    /// has described, and sets the report's `offsets_age_ms` if it left no offset out.
+    /// has described, and sets the report's `offsets_age_ms` if it has copied or compared each one.
     pub(super) async fn follow_offsets(&mut self) -> Vec<DescribedTopic> {
         let found = self.read_groups().await;
+        self.report.source_group_count = self
+            .report
+            .problems
+            .is_empty()
+            .then_some(found.groups.len());
         let topics = self.describe_topics().await;
         let is_complete = found.groups.is_empty() || self.commit(found, &topics).await;
+        self.report.skipping_groups = self.skips.keys().take(REPORTED_MAX).cloned().collect();
         if is_complete && self.report.problems.is_empty() {
             self.report.offsets_age_ms = Some(0);
         }
@@ -114,7 +120,7 @@ impl Round<'_> {
             shard.core.reactor.yield_now().await;
         }
         for (node, commits) in by_broker {
-            if let Err(error) = self.send_commits(node, commits).await {
+            if let Err(error) = self.send_commits(node, commits, &statuses).await {
                 self.report
                     .add_problem(format!("broker {node} cannot store offsets: {error}"));
             }
@@ -126,29 +132,65 @@ impl Round<'_> {
         &mut self,
         node: NodeId,
         commits: Commits,
+        statuses: &BTreeMap<TopicIdPartition, CopyStatus>,
     ) -> Result<(), MirrorRejection> {
         let mirror_epoch = self.followed.mirror.epoch;
         for groups in commits.requests {
             let commit = MirroredCommit {
                 mirror_epoch,
                 groups,
+                wants_partitions: true,
             };
-            let active = &mut self.report.active_local_groups;
-            active.extend(self.followed.shard.commit_mirrored_at(node, commit).await?);
-            active.dedup();
-            active.truncate(REPORTED_MAX);
+            let report = self
+                .followed
+                .shard
+                .commit_mirrored_at(node, commit.clone())
+                .await?;
+            for (group_id, offsets) in uncopied_offsets(&commit, report) {
+                let skips = |it: &UncopiedOffset| {
+                    statuses
+                        .get(&it.partition)
+                        .is_none_or(|status| it.skips_records(status.end))
+                };
+                if let Some(offset) = offsets.into_iter().find(skips) {
+                    self.skips.insert(group_id.clone(), offset);
+                }
+                let active = &mut self.report.active_local_groups;
+                if active.len() < REPORTED_MAX && !active.contains(&group_id) {
+                    active.push(group_id);
+                }
+            }
         }
         Ok(())
     }
 }
 
+/// A coordinator of release 0.4.0 only names groups, so none of their offsets counts as copied.
+fn uncopied_offsets(
+    commit: &MirroredCommit,
+    report: CommitReport,
+) -> BTreeMap<String, Vec<UncopiedOffset>> {
+    let unknown = |it: &MirroredOffset| UncopiedOffset {
+        partition: it.partition,
+        source: it.offset,
+        local: None,
+    };
+    let whole_group = |id: String| {
+        let offsets = commit.groups.get(&id)?.iter().map(unknown).collect();
+        Some((id, offsets))
+    };
+    match report {
+        CommitReport::Partitions(offsets) => offsets,
+        CommitReport::Groups(ids) => ids.into_iter().filter_map(whole_group).collect(),
+    }
+}
+
 impl Shard {
-    /// Stores offsets of groups that this broker coordinates. Returns the groups that it left
-    /// unchanged because they are in use.
+    /// Stores offsets of groups that this broker coordinates.
     pub(crate) async fn commit_mirrored_offsets(
         &self,
         commit: MirroredCommit,
-    ) -> Result<Vec<String>, MirrorRejection> {
+    ) -> Result<CommitReport, MirrorRejection> {
         let mut pending = Vec::new();
         for (group_id, offsets) in commit.groups {
             let sizes = offsets.iter().map(|it| it.metadata.len());
@@ -168,11 +210,13 @@ impl Shard {
             let response = self.ask_group_coordinator(self.group_partition(&group_id), request);
             pending.push((group_id, response));
         }
-        let mut active = Vec::new();
+        let mut uncopied = BTreeMap::new();
         for (group_id, response) in pending {
             match response.await.map_err(|failure| failure.error) {
-                Ok(_) => {}
-                Err(KafkaErrorCode::NON_EMPTY_GROUP) => active.push(group_id),
+                Ok(GroupResponse::CommitMirrored(offsets)) => {
+                    uncopied.extend((!offsets.is_empty()).then_some((group_id, offsets)))
+                }
+                Ok(_) => panic!("the response has the type of its call"),
                 Err(code) => {
                     return Err(MirrorRejection::new(
                         code,
@@ -181,6 +225,49 @@ impl Shard {
                 }
             }
         }
-        Ok(active)
+        if commit.wants_partitions {
+            return Ok(CommitReport::Partitions(uncopied));
+        }
+        Ok(CommitReport::Groups(uncopied.into_keys().collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PARTITION: TopicIdPartition = TopicIdPartition {
+        topic_id: TopicId([1; 16]),
+        partition: 0,
+    };
+
+    #[test]
+    fn only_a_later_or_missing_offset_skips_records() {
+        for (source, local, expected) in [
+            (4, None, true),
+            (10, None, false),
+            (4, Some(5), true),
+            (4, Some(3), false),
+        ] {
+            let offset = UncopiedOffset {
+                partition: PARTITION,
+                source,
+                local,
+            };
+            assert_eq!(offset.skips_records(10), expected, "{offset:?}");
+        }
+    }
+
+    #[test]
+    fn a_group_that_release_0_4_leaves_out_counts_as_skipping() {
+        let offset = serde_json::json!({"partition": PARTITION, "offset": 4, "metadata": ""});
+        let commit = serde_json::json!({"mirror_epoch": 1, "groups": {"g": [offset], "h": []}});
+        let commit: MirroredCommit = serde_json::from_str(&commit.to_string()).unwrap();
+        assert!(!commit.wants_partitions);
+        let uncopied = uncopied_offsets(&commit, serde_json::from_str(r#"["g"]"#).unwrap());
+        assert!(uncopied.len() == 1 && uncopied["g"][0].skips_records(10));
+        let report = CommitReport::Partitions(uncopied);
+        let json = serde_json::to_string(&report).unwrap();
+        assert_eq!(serde_json::from_str::<CommitReport>(&json).unwrap(), report);
     }
 }

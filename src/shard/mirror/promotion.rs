@@ -4,15 +4,22 @@
 //! second finds what the source accepted meanwhile; the topics then stay read-only until the
 //! operator forces the promotion.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::round::{Followed, Round};
 use super::source::SourceError;
 use super::status::partition_view;
 use crate::controller::{MirrorRejection, MirrorStep};
-use crate::types::{CopyState, CopyStatus, Offset, TopicIdPartition, TopicPartition};
+use crate::types::{
+    CopyState, CopyStatus, KafkaErrorCode, Offset, TopicIdPartition, TopicPartition,
+};
 
 pub(super) type Statuses = BTreeMap<TopicPartition, (TopicIdPartition, CopyStatus)>;
+
+/// The groups that a rejection names.
+const NAMED_GROUPS_MAX: usize = 20;
+
+const OFFSETS_PENDING: &str = "the promotion waits until all groups' offsets are copied";
 
 const WRITTEN_LATE: &str = "the source has changed since the promotion began, so records may be \
     missing here; accept that with `mirror promote --force`, or delete the topics and the mirror \
@@ -59,7 +66,10 @@ impl Followed {
     }
 
     /// Returns the step that begins a promotion, if the source has nothing that is not here.
-    pub(super) async fn verify_complete(&self) -> Result<MirrorStep, MirrorRejection> {
+    pub(super) async fn verify_complete(
+        &self,
+        waived_groups: &BTreeSet<String>,
+    ) -> Result<MirrorStep, MirrorRejection> {
         let source = self.connect().await?;
         let mut round = Round::begin(self, &source).await?;
         let topics = round.describe_topics().await;
@@ -67,16 +77,71 @@ impl Followed {
         if let Some(problem) = round.report.problems.first() {
             return Err(MirrorRejection::not_ready(problem));
         }
-        for &node in &round.listing.brokers {
-            round.list_groups(node).await?;
-        }
+
         let statuses = self.all_in(CopyState::Copying).await?;
         if self.mirror.is_restored {
             return Err(MirrorRejection::not_ready(
                 "the settings have not followed since the restore",
             ));
         }
-        let ends = round.confirmed_ends().await?;
+        // Offsets are capped at the copy's end, so this holds only if the ends match afterwards.
+        round.compare_groups(waived_groups).await?;
+        let ends = round.matching_ends(&statuses).await?;
+
+        let mut verified: Vec<_> = statuses.values().map(|(of, _)| *of).collect();
+        verified.sort_unstable();
+        Ok(MirrorStep::BeginPromotion {
+            verified,
+            end_sum: sum(&ends),
+        })
+    }
+}
+
+impl Round<'_> {
+    /// Copies the offsets, and fails if a group that is not `waived` would skip records.
+    async fn compare_groups(&mut self, waived: &BTreeSet<String>) -> Result<(), MirrorRejection> {
+        self.follow_offsets().await;
+        if self.report.offsets_age_ms.is_none() {
+            let problem = self.report.problems.first().map(String::as_str);
+            return Err(MirrorRejection::not_ready(
+                problem.unwrap_or(OFFSETS_PENDING),
+            ));
+        }
+        self.skips.retain(|group_id, _| !waived.contains(group_id));
+        if self.skips.is_empty() {
+            return Ok(());
+        }
+        let image = self.followed.shard.image();
+        let named = self
+            .skips
+            .iter()
+            .take(NAMED_GROUPS_MAX)
+            .map(|(group_id, it)| {
+                let topic = image
+                    .topic(it.partition.topic_id)
+                    .map_or("", |it| &*it.name);
+                let local = it.local.map_or("no offset".to_owned(), |it| it.to_string());
+                let (index, source) = (it.partition.partition, it.source);
+                format!("`{group_id:.249}` ({topic}-{index}: {source} at the source, {local} here)")
+            });
+        let message = format!(
+            "{} of the source's groups would skip records: {}. Stop their consumers here and reset \
+             their offsets to the source's, or accept that with --waive-group GROUP.",
+            self.skips.len(),
+            Vec::from_iter(named).join(", ")
+        );
+        Err(MirrorRejection::new(
+            KafkaErrorCode::POLICY_VIOLATION,
+            message,
+        ))
+    }
+
+    /// Returns the source's end offsets, or fails unless they are the copies'.
+    async fn matching_ends(
+        &self,
+        statuses: &Statuses,
+    ) -> Result<BTreeMap<TopicPartition, Offset>, MirrorRejection> {
+        let ends = self.confirmed_ends().await?;
         if !ends.keys().eq(statuses.keys()) {
             let message = "the source's partitions differ from those that are mirrored";
             return Err(MirrorRejection::not_ready(message));
@@ -91,16 +156,9 @@ impl Followed {
                 status.end, ends[key]
             )));
         }
-        let mut verified: Vec<_> = statuses.values().map(|(of, _)| *of).collect();
-        verified.sort_unstable();
-        Ok(MirrorStep::BeginPromotion {
-            verified,
-            end_sum: sum(&ends),
-        })
+        Ok(ends)
     }
-}
 
-impl Round<'_> {
     async fn confirmed_ends(&self) -> Result<BTreeMap<TopicPartition, Offset>, SourceError> {
         let ends = self.source.ends(&self.listing).await?;
         self.source
@@ -115,8 +173,7 @@ impl Round<'_> {
         if self.check_ends(sealed).await? {
             self.follow_offsets().await;
             if self.report.offsets_age_ms.is_none() {
-                self.report
-                    .add_problem("the promotion waits until all groups' offsets are copied");
+                self.report.add_problem(OFFSETS_PENDING);
             }
             self.check_ends(sealed).await?;
         }

@@ -1,5 +1,6 @@
 //! One pass over a mirror's source. A problem with one topic or group does not end it.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use regex_lite::Regex;
@@ -8,7 +9,7 @@ use super::listing::Listing;
 use super::source::{Source, SourceError};
 use crate::controller::{MirrorRejection, MirrorStep};
 use crate::metadata::{MirrorImage, mirror_pattern};
-use crate::protocol::mirror::SupervisorReport;
+use crate::protocol::mirror::{SupervisorReport, UncopiedOffset};
 use crate::shard::core::Shard;
 use crate::types::NodeId;
 
@@ -60,6 +61,8 @@ pub(super) struct Round<'a> {
     /// The source broker that returned the listing.
     pub(super) node: NodeId,
     pub(super) report: SupervisorReport,
+    /// Each group that would skip records, with one of its offsets.
+    pub(super) skips: BTreeMap<String, UncopiedOffset>,
 }
 
 impl SupervisorReport {
@@ -88,6 +91,7 @@ impl<'a> Round<'a> {
             listing,
             node,
             report: SupervisorReport::default(),
+            skips: BTreeMap::new(),
         })
     }
 }

@@ -78,7 +78,7 @@ impl Round<'_> {
     }
 
     /// Returns the groups that a broker coordinates, and whose offsets follow.
-    pub(super) async fn list_groups(&self, node: NodeId) -> Result<Vec<ListedGroup>, SourceError> {
+    async fn list_groups(&self, node: NodeId) -> Result<Vec<ListedGroup>, SourceError> {
         let connection = self.source.connection(node).await?;
         let mut response = call(&connection, i16::MAX, &ListGroupsRequest::default()).await?;
         SourceError::check(response.error_code, || "ListGroups".into())?;

@@ -72,6 +72,8 @@ fn mirror_view(image: &MetadataImage, mirror: &MirrorImage, reports: &Reports) -
         offsets_age_ms: report.offsets_age_ms,
         active_source_groups: report.active_source_groups,
         active_local_groups: report.active_local_groups,
+        source_group_count: report.source_group_count,
+        skipping_groups: report.skipping_groups,
         problems: report.problems,
         needs_force: report.needs_force,
     }

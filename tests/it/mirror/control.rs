@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -20,6 +21,7 @@ use ringlog::types::KafkaErrorCode;
 use serde_json::{Value, json};
 
 use super::fixture::{Pair, SETTINGS, find_topic, wait_for_view};
+use super::proxy::Proxy;
 use crate::broker::{TestBroker, directory};
 use crate::cluster_harness::{TestCluster, wait_for};
 use crate::program::run_against;
@@ -40,7 +42,6 @@ const GROUP: i8 = 3;
 const CLUSTER: i8 = 4;
 const ALL: i8 = 2;
 const DESCRIBE: i8 = 8;
-const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
 /// Returns the error's name and message.
@@ -63,7 +64,7 @@ fn create_mirror(wire: &mut Wire, from: &TestBroker, mut spec: Value) -> Result<
     command(wire, json!({ "Create": spec }))
 }
 
-fn promote(wire: &mut Wire, is_forced: bool) -> Result<(), String> {
+pub(super) fn promote(wire: &mut Wire, is_forced: bool) -> Result<(), String> {
     command(wire, json!({"Promote": {"is_forced": is_forced}}))
 }
 
@@ -304,7 +305,7 @@ fn offsets_follow_but_spare_groups_that_have_moved() {
         [5, 2, 3, 1].map(Some)
     );
     pair.wait_for("the active group", |it| {
-        it["active_local_groups"] == json!(["active"])
+        it["active_local_groups"] == json!(["active", "moved"])
     });
     // A consumer without membership has just committed here, and must not skip records.
     commit(&pair.source, "moved", "t", 4);
@@ -344,16 +345,26 @@ fn a_recreated_topic_changes_neither_settings_nor_offsets() {
 
 #[test]
 fn a_late_write_holds_the_promotion_until_it_is_forced() {
-    let mut pair = Pair::start_with(&AUTHORIZER, &[]);
+    let mut pair = Pair::start();
     let topic = mirror_five(&pair);
     // Each start raises the source's leader epoch.
-    for _ in 0..3 {
+    for _ in 0..2 {
         pair.source.stop();
-        pair.start_source(&AUTHORIZER);
+        pair.start_source(&[]);
     }
+    let proxy = Proxy::before(&mut pair);
     commit(&pair.source, "g", "t", 1);
     let mut source = pair.source.connect();
-    add_acl(&mut source, GROUP, "g", ALL, DENY);
+    // The last copy of the offsets fails, which holds the promotion open.
+    let (destination, has_begun) = (pair.destination.address(), AtomicBool::new(false));
+    proxy.edit::<OffsetFetchRequest>(move |response| {
+        if has_begun.load(Ordering::SeqCst)
+            || wait_for_view(destination, "a view", |_| true)["phase"] == "promoting"
+        {
+            has_begun.store(true, Ordering::SeqCst);
+            response.groups[0].error_code = KafkaErrorCode::GROUP_AUTHORIZATION_FAILED.code();
+        }
+    });
     wait_for("the promotion", || {
         promote(&mut pair.destination.connect(), false).ok()
     });
