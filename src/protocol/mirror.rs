@@ -132,6 +132,16 @@ pub(crate) enum MirrorUpdate {
     Command(MirrorCommand),
     /// Between brokers: returns a [`CommitReport`].
     Offsets(MirroredCommit),
+    /// Between brokers: returns `null` once no transaction can still commit to the partition.
+    AbortWriters(LocalWriters),
+}
+
+/// This cluster's transactions that include a mirrored partition.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct LocalWriters {
+    pub(crate) partition: TopicIdPartition,
+    /// The partitions of the transaction log that the receiver leads.
+    pub(crate) coordinators: Vec<TopicIdPartition>,
 }
 
 /// Every command can be repeated.

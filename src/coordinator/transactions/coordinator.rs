@@ -17,7 +17,7 @@ use crate::coordinator::wire::own;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::protocol::StrBytes;
 use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState};
-use crate::types::{KafkaErrorCode, Monotonic, ProducerId};
+use crate::types::{KafkaErrorCode, Monotonic, PartitionIndex, ProducerId};
 
 /// For this long after a decision, requests wait for its markers instead of being rejected.
 pub(super) const HOLD_TIME: Duration = Duration::from_secs(1);
@@ -292,6 +292,9 @@ impl TransactionCoordinator {
                     .ok_or(KafkaErrorCode::TRANSACTIONAL_ID_NOT_FOUND)?;
                 TransactionResponse::Described(Box::new(describe(&entry.transaction)))
             }
+            TransactionCall::AbortWriters(ref topic, index) => {
+                TransactionResponse::Listed(self.abort_writers(now, topic, index, output))
+            }
             TransactionCall::List => {
                 TransactionResponse::Listed(self.entries.iter().map(summarize).collect())
             }
@@ -301,6 +304,34 @@ impl TransactionCoordinator {
     fn ids_where(&self, is_wanted: impl Fn(&Entry) -> bool) -> impl Iterator<Item = StrBytes> {
         let wanted = self.entries.iter().filter(move |(_, it)| is_wanted(it));
         wanted.map(|(id, _)| id.clone())
+    }
+
+    fn abort_writers(
+        &mut self,
+        now: Now,
+        topic: &StrBytes,
+        index: PartitionIndex,
+        output: &mut Out,
+    ) -> Vec<Summary> {
+        let is_writer = |Entry { transaction, .. }: &Entry, state| {
+            let indexes = transaction.partitions.get(topic);
+            transaction.state == state && indexes.is_some_and(|it| it.contains(&index))
+        };
+        for id in self
+            .ids_where(|it| is_writer(it, State::Ongoing))
+            .collect::<Vec<_>>()
+        {
+            tracing::info!(transactional_id = ?&*id, "aborting a transaction for a promotion");
+            let entry = self.entry(&id).expect("the ID exists");
+            entry.transaction.fence(now.wall);
+            self.store(now, &id, output);
+        }
+        let committing = State::Prepare { is_commit: true };
+        self.entries
+            .iter()
+            .filter(|(_, it)| is_writer(it, committing))
+            .map(summarize)
+            .collect()
     }
 
     fn abort_timed_out(&mut self, now: Now, output: &mut Out) {

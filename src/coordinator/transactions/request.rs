@@ -53,6 +53,9 @@ pub(crate) enum TransactionCall {
     Describe,
     /// Lists all transactional IDs of the coordinator; the request's ID is ignored.
     List,
+    /// Aborts the open transactions that include a partition, and lists those that are committing
+    /// to it. The request's ID is ignored.
+    AbortWriters(StrBytes, PartitionIndex),
 }
 
 #[derive(Clone, PartialEq, Debug)]

@@ -82,6 +82,11 @@ async fn serve_update(call: &Call, update: Option<MirrorUpdate>) -> Result<Tags,
                 &call.node.shard.commit_mirrored_offsets(commit).await?,
             ))
         }
+        MirrorUpdate::AbortWriters(writers) => {
+            call.authorize_on_cluster(AclOperation::ClusterAction)?;
+            call.node.shard.abort_coordinated_writers(writers).await?;
+            Ok(to_tags(&()))
+        }
         MirrorUpdate::Command(command) => {
             let outcome = execute(call, &command).await;
             call.audit_change(Resource::Cluster, code_of(&outcome), || {

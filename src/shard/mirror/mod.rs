@@ -17,6 +17,7 @@ pub(super) mod copy;
 mod creation;
 mod gauges;
 mod listing;
+mod local_writers;
 mod offsets;
 mod promotion;
 pub(super) mod restore;

@@ -10,7 +10,7 @@ use crate::broker::directory;
 use crate::cluster_harness::{Roles, TestCluster, wait_for};
 use crate::records::batch;
 use crate::topics::{Topic, create, delete_records_in, produce, values};
-use crate::transactor::{Protocol, Transactor, committed_values};
+use crate::transactor::{Protocol, Transactor, committed_values, wait_for_state};
 
 const METADATA: &str = "__cluster_metadata-0";
 const RESTORED: &str = "restored from a backup";
@@ -143,16 +143,10 @@ fn a_log_reveals_older_metadata_in_a_cluster_too() {
     );
 }
 
-#[test]
-fn a_local_transaction_that_spans_the_restore_commits() {
-    let init = |pair: &Pair| {
-        Transactor::init(
-            &mut pair.destination.connect(),
-            "app",
-            Protocol::Old,
-            600_000,
-        )
-    };
+/// Restores the metadata while a local transaction has written `ours`.
+fn restore_during_transaction(protocol: Protocol) -> (Promoted, Transactor) {
+    let init =
+        |pair: &Pair| Transactor::init(&mut pair.destination.connect(), "app", protocol, 600_000);
     let mut promoted = Promoted::new(|pair| {
         init(pair);
     });
@@ -163,6 +157,24 @@ fn a_local_transaction_that_spans_the_restore_commits() {
         "ours",
     );
     promoted.restore(&[]);
+    (promoted, transactor)
+}
+
+#[test]
+fn a_local_transaction_that_a_repeated_promotion_aborts_cannot_commit() {
+    for protocol in [Protocol::Old, Protocol::New] {
+        let (promoted, mut transactor) = restore_during_transaction(protocol);
+        promoted.pair.mirror("promote m --force --yes").done();
+        let mut wire = promoted.pair.destination.connect();
+        assert_ne!(transactor.end(&mut wire, true), 0);
+        wait_for_state(&mut wire, "app", "CompleteAbort");
+        assert_eq!(committed_values(&mut wire, &promoted.ours, 0), ["x"; 5]);
+    }
+}
+
+#[test]
+fn a_local_transaction_that_spans_the_restore_commits() {
+    let (promoted, mut transactor) = restore_during_transaction(Protocol::Old);
     transactor.complete(&mut promoted.pair.destination.connect(), true);
     promoted.assert_promoting_keeps_all();
 }

@@ -172,6 +172,12 @@ impl PartitionCopy {
         Some(core.image().mirror_of(self.id.topic_id)?.phase)
     }
 
+    pub(super) fn is_restored(&self, core: &Core) -> bool {
+        core.image()
+            .mirror_of(self.id.topic_id)
+            .is_some_and(|it| it.is_restored)
+    }
+
     /// Returns the stop that lasts until `mirror resume`.
     pub(super) fn lasting_stop(&self) -> Option<MirrorStop> {
         match *self.setback.borrow() {

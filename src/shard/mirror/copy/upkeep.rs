@@ -10,7 +10,7 @@ use crate::batch::{BatchHeader, BatchView, HEAD_SIZE, TransactionMarker, produce
 use crate::log::{LogError, ReadRequest};
 use crate::log_state::LogState;
 use crate::partition::MirrorCursor;
-use crate::shard::core::Core;
+use crate::shard::core::{Core, Shard};
 use crate::shard::replicas::delete_records::raise_start;
 use crate::shard::replicas::replica::Replica;
 use crate::types::{MirrorPhase, Offset, Timestamp};
@@ -55,6 +55,14 @@ impl PartitionCopy {
                 .set(raised.is_err().then(|| core.reactor.now() + RAISE_PAUSE));
         }
         if self.must_seal(core) {
+            let open_count = replica.log().state().producers.transactions.open_count();
+            if open_count > 0 && self.is_restored(core) {
+                let shard = Shard {
+                    core: Rc::clone(core),
+                };
+                let aborted = Box::pin(shard.abort_local_writers(self.id)).await;
+                aborted.map_err(|it| Setback::retry(format!("cannot end transactions: {it}")))?;
+            }
             let now = core.reactor.wall_clock();
             let (records, last) = seal(&replica.log().state(), now);
             self.append(core, MirrorPhase::Promoting, records, last, now)
