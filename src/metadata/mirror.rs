@@ -71,6 +71,8 @@ pub(crate) enum MirrorRecord {
     Stop(TopicIdPartition, MirrorStop),
     /// The highest leader epoch that a mirror has seen at its source.
     SourceEpoch(Arc<str>, LeaderEpoch),
+    /// Addresses that the source has advertised. It needs release 0.5.0 to be finalized.
+    SourceBrokers(Arc<str>, Vec<String>),
     /// Whether a mirror has created an ACL, and so removes it when the source does.
     Acl {
         mirror: Arc<str>,

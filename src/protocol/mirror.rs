@@ -60,6 +60,12 @@ impl MirrorSpec {
             ..MirrorSpec::default()
         }
     }
+
+    /// Returns whether both reach the source at the same addresses, with the same properties.
+    pub(crate) fn has_same_access(&self, other: &MirrorSpec) -> bool {
+        self.bootstrap_servers == other.bootstrap_servers
+            && self.source_config == other.source_config
+    }
 }
 
 /// A mirror and its progress.

@@ -153,7 +153,13 @@ impl Controller {
         check_mirror_spec(&new.name, &new.spec)?;
         self.check_mirror_settings(&new.spec)?;
         if let Some(old) = self.image.mirror(&new.name) {
-            return replace_options(old, new);
+            let mut records = Vec::new();
+            // Credentials must not go to brokers that another address or connection has named.
+            if !old.spec.has_same_access(&new.spec) {
+                records = self.record_source_brokers(old, Vec::new())?;
+            }
+            records.extend(replace_options(old, new)?);
+            return Ok(records);
         }
         if self.image.mirrors().len() >= MIRRORS_MAX {
             let message = format!("A cluster has at most {MIRRORS_MAX} mirrors. Delete one.");

@@ -4,9 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::Overrides;
 use crate::controller::ClusterReply;
+use crate::metadata::MetadataImage;
 use crate::protocol::MirrorSpec;
 use crate::security::acl::Acl;
-use crate::types::{KafkaErrorCode, LeaderEpoch, MirrorStop, Timestamp, TopicId, TopicIdPartition};
+use crate::types::{
+    KafkaErrorCode, LeaderEpoch, MirrorStop, Release, Timestamp, TopicId, TopicIdPartition,
+};
 
 /// A repetition has no further effect.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -56,6 +59,7 @@ pub(crate) enum MirrorStep {
     Acls(Vec<(Acl, bool)>),
     Stop(TopicIdPartition, MirrorStop),
     SourceEpoch(LeaderEpoch),
+    SourceBrokers(Vec<String>),
     /// After a restore, every partition has matched the source.
     ConfirmCopies,
     BeginPromotion {
@@ -89,6 +93,15 @@ impl MirrorRejection {
     /// Nothing has changed, and a later attempt may succeed.
     pub(crate) fn not_ready(message: impl ToString) -> MirrorRejection {
         MirrorRejection::new(KafkaErrorCode::OPERATION_NOT_ATTEMPTED, message)
+    }
+
+    /// Fails until every node can read what release 0.5.0 stores. `what` begins a sentence.
+    pub(crate) fn unless_finalized(
+        image: &MetadataImage,
+        what: &str,
+    ) -> Result<(), MirrorRejection> {
+        let finalized = image.check_finalized(Release::V0_5, what);
+        finalized.map_err(|it| MirrorRejection::new(KafkaErrorCode::UNSUPPORTED_VERSION, it))
     }
 
     pub(crate) fn not_found() -> MirrorRejection {

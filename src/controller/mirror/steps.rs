@@ -83,6 +83,7 @@ impl Controller {
                 let record = MirrorRecord::SourceEpoch(Arc::clone(&mirror.name), epoch);
                 Ok(Vec::from_iter(is_new.then_some(AnyRecord::Mirror(record))))
             }
+            MirrorStep::SourceBrokers(addresses) => self.record_source_brokers(mirror, addresses),
             MirrorStep::ConfirmCopies => Ok(vec![successor(mirror, |it| it.is_restored = false)]),
             MirrorStep::BeginPromotion { verified, end_sum } => {
                 self.begin_promotion(mirror, verified, end_sum)
@@ -91,6 +92,19 @@ impl Controller {
                 Ok(self.finish_promotion(mirror, source_epoch))
             }
         }
+    }
+
+    pub(super) fn record_source_brokers(
+        &self,
+        mirror: &MirrorImage,
+        addresses: Vec<String>,
+    ) -> Decided {
+        if addresses == self.image.mirror_source_brokers(&mirror.name) {
+            return Ok(Vec::new());
+        }
+        MirrorRejection::unless_finalized(&self.image, "Storing the source's brokers")?;
+        let record = MirrorRecord::SourceBrokers(Arc::clone(&mirror.name), addresses);
+        Ok(vec![AnyRecord::Mirror(record)])
     }
 
     /// By default, a copy is as durable as its source if this cluster has the brokers for that.

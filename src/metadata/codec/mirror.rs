@@ -13,9 +13,10 @@ const TOPIC: u64 = 25;
 const STOP: u64 = 26;
 const SOURCE_EPOCH: u64 = 27;
 const ACL: u64 = 28;
+const SOURCE_BROKERS: u64 = 29;
 
 pub(super) const FIRST_KIND: u64 = MIRROR;
-pub(super) const LAST_KIND: u64 = ACL;
+pub(super) const LAST_KIND: u64 = SOURCE_BROKERS;
 
 impl Writer {
     pub(super) fn mirror_record(&mut self, record: &MirrorRecord) {
@@ -58,6 +59,11 @@ impl Writer {
                 self.string(name);
                 self.signed(i64::from(*epoch));
             }
+            MirrorRecord::SourceBrokers(name, addresses) => {
+                self.kind(SOURCE_BROKERS);
+                self.string(name);
+                self.list_of(addresses.iter(), |out, it| out.string(it));
+            }
             MirrorRecord::Acl {
                 mirror,
                 acl,
@@ -84,6 +90,15 @@ impl Writer {
             self.string(value);
         }
         self.unsigned(spec.copies_acls.into());
+    }
+
+    fn list_of<T>(
+        &mut self,
+        items: impl ExactSizeIterator<Item = T>,
+        write: impl Fn(&mut Self, T),
+    ) {
+        self.unsigned(items.len() as u64);
+        items.for_each(|it| write(self, it));
     }
 
     fn optional_unsigned(&mut self, value: Option<u64>) {
@@ -117,6 +132,10 @@ impl Reader<'_> {
                 MirrorRecord::Stop(of, self.mirror_stop()?)
             }
             SOURCE_EPOCH => MirrorRecord::SourceEpoch(self.string()?, self.signed("epoch")?),
+            SOURCE_BROKERS => MirrorRecord::SourceBrokers(
+                self.string()?,
+                self.list_of(|it| Ok(it.string()?.to_string()))?,
+            ),
             ACL => MirrorRecord::Acl {
                 acl: self.acl()?,
                 mirror: self.string()?,
@@ -170,6 +189,13 @@ impl Reader<'_> {
         let number = self.unsigned()?;
         let found = MirrorStop::ALL.into_iter().find(|it| *it as u64 == number);
         found.ok_or(RecordError::Invalid("stop"))
+    }
+
+    fn list_of<T, C: FromIterator<T>>(
+        &mut self,
+        read: impl Fn(&mut Self) -> Result<T, RecordError>,
+    ) -> Result<C, RecordError> {
+        (0..self.count()?).map(|_| read(self)).collect()
     }
 
     fn optional_unsigned(&mut self, field: &'static str) -> Result<Option<u64>, RecordError> {
@@ -244,6 +270,8 @@ mod tests {
         check(stop, &[&[1, 26, 0], &[7; 16], &[2, 6]]);
         let epoch = MirrorRecord::SourceEpoch("m".into(), 5);
         check(epoch, &[&[1, 27, 0, 1, b'm', 10]]);
+        let brokers = MirrorRecord::SourceBrokers("m".into(), vec!["h:1".into()]);
+        check(brokers, &[&[1, 29, 0], b"\x01m\x01\x03h:1"]);
         let acl = MirrorRecord::Acl {
             mirror: "m".into(),
             acl: Acl {

@@ -14,6 +14,7 @@ pub(super) struct Mirrors {
     by_name: Arc<BTreeMap<Arc<str>, Arc<MirrorImage>>>,
     pub(super) topics: Arc<BTreeMap<TopicId, MirroredTopic>>,
     source_epochs: Arc<BTreeMap<Arc<str>, LeaderEpoch>>,
+    source_brokers: Arc<BTreeMap<Arc<str>, Vec<String>>>,
     acls: Arc<BTreeSet<(Arc<str>, Acl)>>,
 }
 
@@ -29,7 +30,13 @@ impl Mirrors {
             acl: acl.clone(),
             is_copied: true,
         });
-        mirrors.chain(topics).chain(epochs).chain(acls)
+        let brokers = (self.source_brokers.iter())
+            .map(|(name, all)| MirrorRecord::SourceBrokers(Arc::clone(name), all.clone()));
+        mirrors
+            .chain(topics)
+            .chain(epochs)
+            .chain(brokers)
+            .chain(acls)
     }
 }
 
@@ -87,6 +94,14 @@ impl MetadataImage {
         self.mirrors.source_epochs.get(name).copied().unwrap_or(-1)
     }
 
+    /// Returns the addresses that a mirror has recorded of its source's brokers.
+    pub(crate) fn mirror_source_brokers(&self, name: &str) -> &[String] {
+        self.mirrors
+            .source_brokers
+            .get(name)
+            .map_or(&[], Vec::as_slice)
+    }
+
     /// Returns the ACLs that a mirror has created.
     pub(crate) fn acls_of_mirror(&self, name: &str) -> impl Iterator<Item = &Acl> {
         let own = (self.mirrors.acls.iter()).filter(move |(mirror, _)| &**mirror == name);
@@ -124,6 +139,10 @@ impl MetadataImage {
                 let topic = topic.ok_or(ApplyError::UnknownTopic(of.topic_id))?;
                 topic.stops.insert(of.partition, *stop);
             }
+            MirrorRecord::SourceBrokers(name, addresses) => {
+                Arc::make_mut(&mut state.source_brokers)
+                    .insert(Arc::clone(name), addresses.clone());
+            }
             MirrorRecord::SourceEpoch(name, epoch) => {
                 Arc::make_mut(&mut state.source_epochs).insert(Arc::clone(name), *epoch);
             }
@@ -149,6 +168,7 @@ impl MetadataImage {
         delta.configs_changed.extend(resources);
         Arc::make_mut(&mut self.mirrors.topics).retain(|_, topic| &*topic.mirror != name);
         Arc::make_mut(&mut self.mirrors.source_epochs).remove(name);
+        Arc::make_mut(&mut self.mirrors.source_brokers).remove(name);
         Arc::make_mut(&mut self.mirrors.acls).retain(|(mirror, _)| &**mirror != name);
     }
 }

@@ -22,7 +22,7 @@ impl Shard {
         check_mirror_spec(name, spec)?;
         let reactor = &self.core.reactor;
         let checked = reactor
-            .timeout(CHECK_TIME_MAX, self.check_source(cluster_id, spec))
+            .timeout(CHECK_TIME_MAX, self.check_source(cluster_id, name, spec))
             .await;
         let checked = checked.unwrap_or_else(|| Err(SourceError::TimedOut.into()));
         let (source, topics) = checked.map_err(MirrorRejection::invalid)?;
@@ -48,9 +48,10 @@ impl Shard {
     async fn check_source(
         &self,
         cluster_id: &str,
+        name: &str,
         spec: &MirrorSpec,
     ) -> Result<(Source, Vec<String>), MirrorRejection> {
-        let source = Source::discover(&self.core, spec).await?;
+        let source = Source::discover(&self.core, name, spec).await?;
         if source.cluster_id == cluster_id {
             return Err(MirrorRejection::invalid(format!(
                 "The source has this cluster's ID, {cluster_id}, so the mirror would be a loop. A \

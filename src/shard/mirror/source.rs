@@ -84,11 +84,12 @@ pub(super) async fn source_client(
     core: &Core,
     mirror: &MirrorImage,
 ) -> Result<Client, SourceError> {
-    connect(core, &mirror.spec).await
+    connect(core, &mirror.name, &mirror.spec).await
 }
 
-/// Reads the properties at each call, so that credentials can be rotated.
-async fn connect(core: &Core, spec: &MirrorSpec) -> Result<Client, SourceError> {
+/// Reads the properties at each call, so that credentials can be rotated. The brokers that mirror
+/// `name` has recorded are tried after the bootstrap servers.
+async fn connect(core: &Core, name: &str, spec: &MirrorSpec) -> Result<Client, SourceError> {
     let defaults = ClientOptions {
         client_id: "ringlog-mirror".to_owned(),
         ..ClientOptions::new(&spec.bootstrap_servers)
@@ -112,6 +113,17 @@ async fn connect(core: &Core, spec: &MirrorSpec) -> Result<Client, SourceError> 
             })?
         }
     };
+    let image = core.image();
+    if image
+        .mirror(name)
+        .is_some_and(|it| it.spec.has_same_access(spec))
+    {
+        for address in image.mirror_source_brokers(name) {
+            if !options.bootstrap_servers.contains(address) {
+                options.bootstrap_servers.push(address.clone());
+            }
+        }
+    }
     options.allow_auto_create_topics = false;
     options.in_flight_max = GROUPS_PER_ROUND_TRIP;
     Ok(Client::with_security(&core.reactor, options, security).await?)
@@ -148,10 +160,14 @@ pub(super) struct Source {
 
 impl Source {
     /// Connects to whichever cluster is at the address.
-    pub(super) async fn discover(core: &Core, spec: &MirrorSpec) -> Result<Source, SourceError> {
+    pub(super) async fn discover(
+        core: &Core,
+        name: &str,
+        spec: &MirrorSpec,
+    ) -> Result<Source, SourceError> {
         let connected = core
             .reactor
-            .timeout(CALL_TIME_MAX, connect(core, spec))
+            .timeout(CALL_TIME_MAX, connect(core, name, spec))
             .await;
         let client = connected.ok_or(SourceError::TimedOut)??;
         Ok(Source {
@@ -166,7 +182,7 @@ impl Source {
     }
 
     pub(super) async fn of(core: &Core, mirror: &MirrorImage) -> Result<Source, SourceError> {
-        let source = Source::discover(core, &mirror.spec).await?;
+        let source = Source::discover(core, &mirror.name, &mirror.spec).await?;
         source.check_cluster(Some(&mirror.source_cluster_id))?;
         Ok(source)
     }

@@ -4,13 +4,18 @@ use std::collections::BTreeMap;
 
 use super::listing::DescribedTopic;
 use super::round::Round;
+use crate::client::BrokerAddress;
 use crate::config::Overrides;
 use crate::controller::{MirrorRejection, MirrorStep};
 use crate::metadata::ConfigResource;
 use crate::protocol::mirror::MirrorOrigin;
-use crate::types::{MirrorStop, NodeId, TopicId};
+use crate::types::{MirrorStop, NodeId, Release, TopicId};
 
 pub(super) const TOPICS_PER_REQUEST: usize = 200;
+
+/// The source's addresses that a mirror records, and the bytes of each.
+const SOURCE_BROKERS_MAX: usize = 16;
+const ADDRESS_SIZE_MAX: usize = 260;
 
 /// Rejects a topic that the source copies from this cluster.
 pub(super) fn check_loop(origins: &[MirrorOrigin], topic: &str) -> Result<(), MirrorRejection> {
@@ -57,6 +62,7 @@ impl Round<'_> {
     /// Creates, grows and configures topics, and follows the ACLs. It never deletes a topic.
     pub(super) async fn follow_metadata(&mut self, topics: &[DescribedTopic]) {
         let (followed, image) = (self.followed, self.followed.shard.image());
+        self.follow_brokers().await;
         // A topic must not become readable before the ACLs that deny access to it exist.
         let may_create = !followed.mirror.spec.copies_acls || self.follow_acls().await;
         let mut origins = None;
@@ -80,6 +86,20 @@ impl Round<'_> {
         if epoch > image.mirror_source_epoch(&followed.mirror.name) {
             self.report
                 .check(followed.submit(MirrorStep::SourceEpoch(epoch)).await);
+        }
+    }
+
+    /// Records the source's brokers when one is new, so that any shard can reach them later.
+    async fn follow_brokers(&mut self) {
+        let (image, view) = (self.followed.shard.image(), self.source.client.view());
+        let addresses = view.brokers.values().map(BrokerAddress::to_string);
+        let valid =
+            addresses.filter(|it| it.len() <= ADDRESS_SIZE_MAX && BrokerAddress::parse(it).is_ok());
+        let live = Vec::from_iter(valid.take(SOURCE_BROKERS_MAX));
+        let known = image.mirror_source_brokers(&self.followed.mirror.name);
+        if image.finalized_release() >= Release::V0_5 && live.iter().any(|it| !known.contains(it)) {
+            let stored = self.followed.submit(MirrorStep::SourceBrokers(live)).await;
+            self.report.check(stored);
         }
     }
 

@@ -17,14 +17,13 @@ use crate::cluster_harness::random_loopback_host;
 type Edit = Arc<dyn Fn(i16, i16, Vec<u8>) -> Vec<u8> + Send + Sync>;
 
 pub(super) struct Proxy {
-    address: SocketAddr,
+    pub(super) address: SocketAddr,
     edit: Arc<Mutex<Option<Edit>>>,
     is_stopped: Arc<AtomicBool>,
 }
 
 impl Proxy {
-    /// Restarts the source so that it advertises a new proxy.
-    pub(super) fn before(pair: &mut Pair) -> Proxy {
+    pub(super) fn to(source: SocketAddr) -> Proxy {
         let listener = TcpListener::bind(format!("{}:0", random_loopback_host())).unwrap();
         let proxy = Proxy {
             address: listener.local_addr().unwrap(),
@@ -32,7 +31,6 @@ impl Proxy {
             is_stopped: Arc::default(),
         };
         let (edit, is_stopped) = (proxy.edit.clone(), proxy.is_stopped.clone());
-        let source = pair.source_address;
         thread::spawn(move || {
             for client in listener
                 .incoming()
@@ -42,6 +40,12 @@ impl Proxy {
                 thread::spawn(move || relay(client?, TcpStream::connect(source)?, &edit));
             }
         });
+        proxy
+    }
+
+    /// Restarts the source so that it advertises a new proxy.
+    pub(super) fn before(pair: &mut Pair) -> Proxy {
+        let proxy = Proxy::to(pair.source_address);
         pair.source.stop();
         pair.start_source(&[&format!(
             "advertised.listeners=PLAINTEXT://{}",

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest};
 
 use super::control::setting;
-use super::fixture::Pair;
+use super::fixture::{Pair, SETTINGS};
 use super::proxy::Proxy;
 use crate::records::batch;
 use crate::topics::{create, produce, text};
@@ -50,4 +50,19 @@ fn a_source_that_cannot_be_copied_is_rejected() {
     pair.create("t").failed("Topic `t` cannot be copied");
     pair.create("t -c compression.type=producer").done();
     pair.wait_for_state("copying");
+}
+
+#[test]
+fn a_mirror_outlives_its_bootstrap_address() {
+    let mut pair = Pair::start();
+    let topic = create(&mut pair.source.connect(), "t", 1, &[]);
+    let bootstrap = Proxy::to(pair.source_address);
+    pair.mirror(&format!("create m --from {} --topics t", bootstrap.address))
+        .done();
+    pair.wait_for_state("copying");
+    drop(bootstrap);
+    pair.destination.restart(&SETTINGS);
+    produce(&mut pair.source.connect(), &topic, 0, &batch(&["a"]));
+    pair.wait_for_ends(&[1]);
+    pair.mirror("promote m --quiet-ms 0").done();
 }

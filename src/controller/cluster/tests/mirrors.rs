@@ -15,10 +15,14 @@ const FIRST: TopicIdPartition = TopicIdPartition {
 };
 
 fn creation(source: &str, topic: &str) -> MirrorChange {
+    definition(source, MirrorSpec::new("source:9092", topic), &[topic])
+}
+
+fn definition(source: &str, spec: MirrorSpec, topics: &[&str]) -> MirrorChange {
     MirrorChange::Create {
-        spec: Box::new(MirrorSpec::new("source:9092", topic)),
+        spec: Box::new(spec),
         source_cluster_id: source.into(),
-        topics: vec![topic.into()],
+        topics: topics.iter().map(|it| it.to_string()).collect(),
     }
 }
 
@@ -173,4 +177,19 @@ fn quorum_recovery_pauses_running_mirrors() {
         (mirror.phase, mirror.is_restored),
         (MirrorPhase::Paused, true)
     );
+}
+
+#[test]
+fn the_sources_brokers_are_forgotten_with_its_address() {
+    let mut cluster = Cluster::mirroring();
+    let step = MirrorStep::SourceBrokers(vec!["other:9092".into()]);
+    assert_eq!(cluster.mirror_step(step), Ok(true));
+    for (address, count) in [("source:9092", 1), ("moved:9092", 0)] {
+        let spec = MirrorSpec {
+            rate_limit: Some(5),
+            ..MirrorSpec::new(address, "t")
+        };
+        assert_eq!(cluster.mirror("m", definition("a", spec, &["t"])), Ok(true));
+        assert_eq!(cluster.image().mirror_source_brokers("m").len(), count);
+    }
 }
