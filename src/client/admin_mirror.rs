@@ -42,19 +42,35 @@ impl Admin {
     /// Creates a mirror; the source must be reachable. If the mirror exists with the same source
     /// cluster and `topics`, this replaces its other options.
     pub async fn create_mirror(&self, name: &str, spec: &MirrorSpec) -> Result<(), ClientError> {
-        let action = MirrorAction::Create(spec.clone());
-        Ok(self.command_mirror(name, action).await?)
+        let spec = spec.clone();
+        let action = if spec.needs_upgrade() {
+            MirrorAction::Define { spec }
+        } else {
+            MirrorAction::Create(spec)
+        };
+        self.change_mirror(name, action).await.map(drop)
     }
 
     /// Stops all reading from the source. The topics stay read-only.
     pub async fn pause_mirror(&self, name: &str) -> Result<(), ClientError> {
-        Ok(self.command_mirror(name, MirrorAction::Pause).await?)
+        self.change_mirror(name, MirrorAction::Pause)
+            .await
+            .map(drop)
     }
 
     /// Ends a pause, and has stopped partitions checked again. `accepts_gaps` accepts that
     /// tombstones or markers of compacted topics may have expired before they were copied.
     pub async fn resume_mirror(&self, name: &str, accepts_gaps: bool) -> Result<(), ClientError> {
         let action = MirrorAction::Resume { accepts_gaps };
+        self.change_mirror(name, action).await.map(drop)
+    }
+
+    /// Returns the broker's sentences for the operator.
+    pub(crate) async fn change_mirror(
+        &self,
+        name: &str,
+        action: MirrorAction,
+    ) -> Result<Vec<String>, ClientError> {
         Ok(self.command_mirror(name, action).await?)
     }
 
@@ -76,7 +92,7 @@ impl Admin {
         action: MirrorAction,
     ) -> Result<MirrorPromotion, ClientError> {
         match self.command_mirror(name, action).await {
-            Ok(()) => Ok(MirrorPromotion::Started),
+            Ok(_) => Ok(MirrorPromotion::Started),
             Err(CallError::Broker {
                 code: KafkaErrorCode::OPERATION_NOT_ATTEMPTED,
                 message: Some(reason),
@@ -89,13 +105,17 @@ impl Admin {
     /// Removes a mirror that is promoted or has no topics. Returns false if it does not exist.
     pub async fn delete_mirror(&self, name: &str) -> Result<bool, ClientError> {
         match self.command_mirror(name, MirrorAction::Delete).await {
-            Ok(()) => Ok(true),
+            Ok(_) => Ok(true),
             Err(it) if it.broker_code() == Some(KafkaErrorCode::RESOURCE_NOT_FOUND) => Ok(false),
             Err(error) => Err(error.into()),
         }
     }
 
-    async fn command_mirror(&self, name: &str, action: MirrorAction) -> Result<(), CallError> {
+    async fn command_mirror(
+        &self,
+        name: &str,
+        action: MirrorAction,
+    ) -> Result<Vec<String>, CallError> {
         let command = MirrorCommand {
             name: name.to_owned(),
             action,
@@ -107,11 +127,13 @@ impl Admin {
             let response = self.call_controller(request).await?;
             let subject = || format!("mirror `{name}`");
             CallError::check(response.error_code, subject, text(&response.error_message))?;
-            if from_tags::<()>(&response.unknown_tagged_fields).is_some() {
-                return Ok(());
+            if let Some(notes) = from_tags::<Vec<String>>(&response.unknown_tagged_fields) {
+                // Most commands return `null`.
+                return Ok(notes.unwrap_or_default());
             }
             let message = Some("the destination must run Ringlog 0.4.0 or later");
             CallError::check(KafkaErrorCode::UNSUPPORTED_VERSION.code(), subject, message)
+                .map(|()| Vec::new())
         })
         .await
     }

@@ -26,7 +26,8 @@ use crate::types::{DirectoryId, Release, TopicId};
 
 const FRAME_VERSION: u8 = 1;
 
-/// The version of every record type but [`PARTITION`], its extra state and [`FEATURE`].
+/// The version of every record type but [`PARTITION`], its extra state, [`FEATURE`], and a mirror
+/// and its topics.
 const RECORD_VERSION: u64 = 0;
 
 /// Of a partition with directories.
@@ -149,7 +150,7 @@ impl AnyRecord {
                     input.cluster_record(kind, version).map(AnyRecord::Cluster)
                 }
                 mirror::FIRST_KIND..=mirror::LAST_KIND => {
-                    input.mirror_record(kind).map(AnyRecord::Mirror)
+                    input.mirror_record(kind, version).map(AnyRecord::Mirror)
                 }
                 GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
                     group_id: input.string()?,
@@ -182,6 +183,7 @@ fn decode<'a, T>(
     let known = match kind {
         PARTITION => PARTITION_VERSION_DIRECTORIES,
         cluster::PARTITION_EXTRA => cluster::EXTRA_VERSION_PIN,
+        mirror::MIRROR | mirror::TOPIC => mirror::VERSION_WAIVERS,
         FEATURE => feature_version(Release::CURRENT),
         _ => RECORD_VERSION,
     };

@@ -1,6 +1,6 @@
 //! Mirrors and their topics, as the metadata log stores them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regex_lite::Regex;
@@ -31,14 +31,33 @@ pub(crate) struct MirrorImage {
     /// The metadata may be a backup from before its promotion, so the logs may have records that
     /// were written here. It lasts until all of them match the source, or the mirror is promoted.
     pub(crate) is_restored: bool,
+    /// While it is restored: the partitions that the operator has declared to be mere copies.
+    pub(crate) trusted: BTreeSet<TopicIdPartition>,
 }
 
 impl MirrorImage {
+    /// Returns whether a partition may have records that were written here.
+    pub(crate) fn needs_proof(&self, of: TopicIdPartition) -> bool {
+        self.is_restored && !self.trusted.contains(&of)
+    }
+
+    /// Returns whether a topic may always skip to the source's log start.
+    pub(crate) fn allows_skips(&self, topic: &str) -> bool {
+        let pattern = self
+            .spec
+            .skippable_topics
+            .as_deref()
+            .filter(|_| !self.is_restored);
+        pattern.is_some_and(|it| mirror_pattern(it).is_ok_and(|it| it.is_match(topic)))
+    }
+
     /// Returns whether a restore of the metadata must be recorded in this mirror.
     pub(crate) fn is_changed_by_restore(&self) -> bool {
         match self.phase {
             MirrorPhase::Running => true,
-            MirrorPhase::Paused | MirrorPhase::Promoting => !self.is_restored,
+            MirrorPhase::Paused | MirrorPhase::Promoting => {
+                !self.is_restored || !self.trusted.is_empty()
+            }
             MirrorPhase::Promoted => false,
         }
     }
@@ -51,6 +70,9 @@ pub(crate) struct MirroredTopic {
     pub(crate) source_topic_id: TopicId,
     pub(crate) created_at: Timestamp,
     pub(crate) stops: BTreeMap<PartitionIndex, MirrorStop>,
+    /// The partitions that may skip to the source's log start until they reach its end: first
+    /// copies, and those of `resume --skip-to-start`. Empty until release 0.5.0 is finalized.
+    pub(crate) catching_up: BTreeSet<PartitionIndex>,
 }
 
 impl MirroredTopic {

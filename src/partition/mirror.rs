@@ -38,6 +38,9 @@ pub(crate) enum CopyStep {
     Append(Range<usize>, BatchHeader),
     /// The source has no records before this offset. The log must end there.
     SkipTo(Offset),
+    /// The source has expired records before this offset that were never copied. The log must end
+    /// there, without records or open transactions.
+    Restart(Offset),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -70,6 +73,10 @@ pub(crate) struct MirrorCursor {
     shorter_since: Option<Monotonic>,
     source_start: Offset,
     source_end: Option<Offset>,
+    /// The source's log start, while it is beyond `end` and the copy may continue there.
+    skip_to: Option<Offset>,
+    /// The first end offset at which the copy had all that the source reported.
+    caught_up_end: Option<Offset>,
     /// The copy has all that the source had at this time, or began at it.
     complete_at: Timestamp,
     /// A source end that the copy has yet to reach, and when it was requested.
@@ -95,6 +102,8 @@ impl MirrorCursor {
             shorter_since: None,
             source_start: 0,
             source_end: None,
+            skip_to: None,
+            caught_up_end: None,
             complete_at: created_at,
             goal: None,
         };
@@ -132,6 +141,9 @@ impl MirrorCursor {
         if self.end == 0 {
             return (self.source_start, NO_LEADER_EPOCH);
         }
+        if let Some(start) = self.skip_to {
+            return (start, NO_LEADER_EPOCH);
+        }
         let overlaps = !self.is_compared && !self.is_probing && self.source_start < self.end;
         (self.end - Offset::from(overlaps), self.last_epoch)
     }
@@ -158,6 +170,32 @@ impl MirrorCursor {
     pub(crate) fn reconnected(&mut self) {
         self.is_compared = false;
         self.source_start = 0;
+        self.skip_to = None;
+    }
+
+    /// Continues at the source's log start, after [`MirrorStop::RecordsExpired`].
+    pub(crate) fn skip_to_start(&mut self, start: Offset) {
+        assert!(
+            start > self.end && !self.lacks_proof(),
+            "only a copy that the source has passed skips"
+        );
+        self.skip_to = Some(start);
+    }
+
+    /// Returns whether the records below `high_watermark` were once all that the source had.
+    pub(crate) fn has_caught_up(&self, high_watermark: Offset) -> bool {
+        self.caught_up_end.is_some_and(|it| it <= high_watermark)
+    }
+
+    fn record_catching_up(&mut self) {
+        self.caught_up_end = self
+            .caught_up_end
+            .or(self.source_end.filter(|&it| it <= self.end));
+    }
+
+    /// The log has followed a [`CopyStep::Restart`], so it is like a new copy.
+    pub(crate) fn restarted(&mut self, sent_at: Timestamp) {
+        (self.last_epoch, self.complete_at) = (NO_LEADER_EPOCH, sent_at);
     }
 
     /// The source, which starts at `start`, has responded with OFFSET_OUT_OF_RANGE.
@@ -222,6 +260,15 @@ impl MirrorCursor {
         }
         self.source_end = Some(fetch.high_watermark);
         self.source_start = self.source_start.max(fetch.log_start_offset);
+        self.record_catching_up();
+        if self.skip_to.is_some() {
+            // The log start may lie inside a batch.
+            let next = first.map(|it| it.base_offset.min(offset));
+            let next = next.or((offset == fetch.high_watermark).then_some(offset));
+            if let Some(next) = next.filter(|&it| it > self.end) {
+                return Ok(CopyStep::Restart(next));
+            }
+        }
         if offset > self.end && offset == fetch.high_watermark {
             return Ok(CopyStep::SkipTo(offset));
         }
@@ -280,6 +327,8 @@ impl MirrorCursor {
         }
         self.is_proven = true;
         (self.end, self.last) = (last.next_offset(), Some(last));
+        self.skip_to.take_if(|start| *start <= self.end);
+        self.record_catching_up();
         // A cleaner's empty batch may carry an earlier epoch than its offset had.
         let has_epoch = last.record_count > 0;
         self.last_epoch = if has_epoch {

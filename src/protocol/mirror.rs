@@ -50,6 +50,8 @@ pub struct MirrorSpec {
     pub configs: BTreeMap<String, String>,
     /// Also copy the ACLs of the mirrored topics, of groups and of transactional IDs.
     pub copies_acls: bool,
+    /// A pattern for topics that continue at the source's log start whenever it passes the copy.
+    pub skippable_topics: Option<String>,
 }
 
 impl MirrorSpec {
@@ -59,6 +61,11 @@ impl MirrorSpec {
             topics: topics.into(),
             ..MirrorSpec::default()
         }
+    }
+
+    /// Returns whether it has an option that release 0.4.0 lacks.
+    pub(crate) fn needs_upgrade(&self) -> bool {
+        self.skippable_topics.is_some()
     }
 
     /// Returns whether both reach the source at the same addresses, with the same properties.
@@ -134,7 +141,7 @@ pub(crate) enum MirrorQuery {
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum MirrorUpdate {
-    /// Returns `null`.
+    /// Returns `null`, or for `ResumePartitions` a sentence about each skip.
     Command(MirrorCommand),
     /// Between brokers: returns a [`CommitReport`].
     Offsets(MirroredCommit),
@@ -161,16 +168,31 @@ pub(crate) struct MirrorCommand {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum MirrorAction {
     Create(MirrorSpec),
+    /// `Create`, with options that release 0.4.0 lacks.
+    Define {
+        spec: MirrorSpec,
+    },
     Pause,
     Resume {
         accepts_gaps: bool,
     },
+    ResumePartitions(ResumedPartitions),
     Promote {
         is_forced: bool,
     },
     /// An unforced promotion in which these groups may skip records.
     PromoteWaiving(BTreeSet<String>),
     Delete,
+}
+
+/// `Resume`, with waivers for stopped partitions.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ResumedPartitions {
+    pub(crate) accepts_gaps: bool,
+    /// They have no records that were written here.
+    pub(crate) trusted: Vec<(String, PartitionIndex)>,
+    /// They continue at the source's log start.
+    pub(crate) skipped: Vec<(String, PartitionIndex)>,
 }
 
 /// Offsets of groups that the receiver coordinates.

@@ -56,9 +56,31 @@ impl MirrorStop {
         )
     }
 
-    pub(crate) fn remedy(self) -> &'static str {
+    /// A topic of a mirror that `is_restored` may have records that exist nowhere else.
+    pub(crate) fn remedy(self, is_restored: bool) -> &'static str {
         match self {
-            MirrorStop::Truncated | MirrorStop::Recreated | MirrorStop::RecordsExpired => {
+            MirrorStop::Truncated
+            | MirrorStop::Recreated
+            | MirrorStop::Deleted
+            | MirrorStop::OldFormat
+                if is_restored =>
+            {
+                "the topic may have records that were written here before the restore; keep them \
+                 with `mirror promote --force`"
+            }
+            MirrorStop::TombstonesExpired if is_restored => {
+                "keep the records with `mirror promote --force`; only if the mirror was never \
+                 promoted, accept stale keys with `mirror resume --accept-gaps`"
+            }
+            MirrorStop::RecordsExpired if is_restored => {
+                "keep the records with `mirror promote --force`; only if the mirror was never \
+                 promoted, give them up with `mirror resume --skip-to-start TOPIC:PARTITION`"
+            }
+            MirrorStop::RecordsExpired => {
+                "continue without them with `mirror resume --skip-to-start TOPIC:PARTITION`, or \
+                 keep this copy with `mirror promote --force`"
+            }
+            MirrorStop::Truncated | MirrorStop::Recreated => {
                 "delete the topic here to copy it again, or keep this copy with `mirror promote \
                  --force`"
             }
@@ -75,7 +97,7 @@ impl MirrorStop {
             }
             MirrorStop::Unconfirmed => {
                 "keep the records with `mirror promote --force`; only if the mirror was never \
-                 promoted, continue with `mirror resume --accept-gaps`"
+                 promoted, continue with `mirror resume --trust-copy TOPIC:PARTITION`"
             }
             MirrorStop::OldFormat => {
                 "delete those records at the source, then delete the topic here to copy it again"
@@ -111,4 +133,19 @@ pub(crate) struct CopyStatus {
     /// The time since the copy last had all of the source's records; 0 while it keeps up.
     pub(crate) lag_ms: u64,
     pub(crate) open_transaction_count: usize,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_remedy_deletes_a_topic_after_a_restore() {
+        for remedy in MirrorStop::ALL.map(|it| it.remedy(true)) {
+            assert!(
+                !remedy.contains("delete") && remedy.contains("--force"),
+                "{remedy}"
+            );
+        }
+    }
 }

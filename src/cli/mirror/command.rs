@@ -5,6 +5,7 @@ use clap::{Args, Subcommand};
 
 use super::create::{self, CreateArgs};
 use super::promote::{self, PromoteArgs};
+use super::resume::{self, ResumeArgs};
 use super::status::{self, StatusArgs, unknown};
 use crate::cli::client::properties::WithProperties;
 use crate::cli::client::session::{self, ServerArgs, Session};
@@ -35,14 +36,7 @@ enum Action {
         name: String,
     },
     /// End a pause, and check stopped partitions again
-    Resume {
-        /// Name of the mirror
-        name: String,
-        /// Accept that compacted topics may keep keys that the source has deleted, and copies that
-        /// the source could not confirm after a restore
-        #[arg(long)]
-        accept_gaps: bool,
-    },
+    Resume(ResumeArgs),
     /// Wait until everything is copied, then make the topics writable; this cannot be undone
     Promote(PromoteArgs),
     /// Remove a mirror that is promoted or has no topics; no records are deleted
@@ -71,10 +65,7 @@ async fn act(session: &Session, action: &Action) -> Result<()> {
             admin.pause_mirror(name).await?;
             tell(&format!("Paused mirror `{name}`."));
         }
-        Action::Resume { name, accept_gaps } => {
-            admin.resume_mirror(name, *accept_gaps).await?;
-            tell(&format!("Resumed mirror `{name}`."));
-        }
+        Action::Resume(args) => resume::run(&admin, args).await?,
         Action::Delete { name } => {
             ensure!(admin.delete_mirror(name).await?, unknown(name));
             tell(&format!("Deleted mirror `{name}`."));

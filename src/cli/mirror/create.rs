@@ -24,6 +24,10 @@ pub(super) struct CreateArgs {
     /// The same for the groups whose offsets are copied [default: all]
     #[arg(long, value_name = "PATTERN")]
     groups: Option<String>,
+    /// The same for topics that continue at the source's log start whenever it passes the copy,
+    /// such as '.*-repartition' [default: only a first copy does]
+    #[arg(long, value_name = "PATTERN")]
+    skip_to_start: Option<String>,
     /// Absolute path, on every broker, of a file with the source's client properties (TLS, SASL)
     #[arg(long, value_name = "PATH")]
     source_config: Option<String>,
@@ -61,6 +65,7 @@ impl CreateArgs {
             replication_factor: self.replication_factor,
             configs: configs.collect::<Result<_>>()?,
             copies_acls: self.acls,
+            skippable_topics: self.skip_to_start.clone(),
             ..MirrorSpec::new(&self.from, &self.topics)
         })
     }

@@ -3,6 +3,7 @@
 mod command;
 mod create;
 mod promote;
+mod resume;
 mod status;
 
 pub(super) use command::{MirrorArgs, run};

@@ -9,7 +9,7 @@ use crate::metadata::{
     AnyRecord, MirrorImage, MirrorRecord, can_be_mirrored, mirror_pattern, validate_topic_name,
 };
 use crate::protocol::MirrorSpec;
-use crate::types::{KafkaErrorCode, MirrorPhase, MirrorStop, Release, Timestamp};
+use crate::types::{KafkaErrorCode, MirrorPhase, Release};
 
 const MIRRORS_MAX: usize = 32;
 
@@ -30,6 +30,7 @@ pub(crate) fn check_mirror_spec(name: &str, spec: &MirrorSpec) -> Result<(), Mir
     for (what, pattern) in [
         ("topics", Some(&spec.topics)),
         ("groups", spec.groups.as_ref()),
+        ("skips", spec.skippable_topics.as_ref()),
     ] {
         if let Some(Err(error)) = pattern.map(|it| mirror_pattern(it)) {
             return invalid(&format!(
@@ -78,6 +79,9 @@ pub(super) fn successor(mirror: &MirrorImage, edit: impl FnOnce(&mut MirrorImage
     let mut next = mirror.clone();
     next.epoch += 1;
     edit(&mut next);
+    if !next.is_restored {
+        next.trusted.clear();
+    }
     AnyRecord::Mirror(MirrorRecord::Mirror(Arc::new(next)))
 }
 
@@ -115,6 +119,7 @@ impl Controller {
                     gaps_accepted_at: 0,
                     verified_end_sum: None,
                     is_restored: false,
+                    trusted: Default::default(),
                 };
                 self.create_mirror(new, &topics)
             }
@@ -126,9 +131,14 @@ impl Controller {
             | (MirrorChange::Pause, Some(Paused))
             | (MirrorChange::ForcePromotion, Some(Promoted)) => Ok(Vec::new()),
             (MirrorChange::Pause, _) => Ok(vec![successor(mirror?, |it| it.phase = Paused)]),
-            (MirrorChange::Resume { gaps_accepted_at }, _) => {
-                Ok(self.resume_mirror(mirror?, gaps_accepted_at))
-            }
+            (
+                MirrorChange::Resume {
+                    gaps_accepted_at,
+                    trusted,
+                    skipped,
+                },
+                _,
+            ) => self.resume_mirror(mirror?, gaps_accepted_at, &trusted, &skipped),
             (MirrorChange::ForcePromotion, _) => Ok(force_promotion(mirror?)),
             (MirrorChange::Delete, _) => self.delete_mirror(mirror?),
             (MirrorChange::Step(epoch, step), _) => {
@@ -137,21 +147,12 @@ impl Controller {
         }
     }
 
-    /// Returns the records that mark mirrors as restored, and pause those that run.
-    pub(crate) fn pause_restored_mirrors(&self) -> Vec<AnyRecord> {
-        let changed = self.image.mirrors().filter(|it| it.is_changed_by_restore());
-        let pause = |it: &mut MirrorImage| {
-            it.is_restored = true;
-            if it.phase == MirrorPhase::Running {
-                it.phase = MirrorPhase::Paused;
-            }
-        };
-        changed.map(|mirror| successor(mirror, pause)).collect()
-    }
-
     fn create_mirror(&self, new: MirrorImage, topics: &[String]) -> Decided {
         check_mirror_spec(&new.name, &new.spec)?;
         self.check_mirror_settings(&new.spec)?;
+        if new.spec.needs_upgrade() {
+            MirrorRejection::unless_finalized(&self.image, "This option of a mirror")?;
+        }
         if let Some(old) = self.image.mirror(&new.name) {
             let mut records = Vec::new();
             // Credentials must not go to brokers that another address or connection has named.
@@ -224,48 +225,25 @@ impl Controller {
         if let Some(mirrored) = self.image.mirrored_topic(topic.topic_id) {
             return Err(already_mirrored(name, &mirrored.mirror));
         }
-        let message = format!(
-            "Topic `{name}` already exists here. Delete it, or use a pattern that excludes it."
-        );
+        let message =
+            format!("Topic `{name}` already exists here. Use a pattern that excludes it.");
         Err(MirrorRejection::new(
             KafkaErrorCode::TOPIC_ALREADY_EXISTS,
             message,
         ))
     }
 
-    fn resume_mirror(&self, mirror: &MirrorImage, accepted: Option<Timestamp>) -> Vec<AnyRecord> {
-        let (mut records, mut is_unconfirmed) = (Vec::new(), false);
-        for (topic, mirrored) in self.image.topics_of_mirror(&mirror.name) {
-            is_unconfirmed |= mirrored
-                .stops
-                .values()
-                .any(|it| *it == MirrorStop::Unconfirmed);
-            if !mirrored.stops.is_empty() {
-                let mut cleared = mirrored.clone();
-                cleared.stops.clear();
-                records.push(AnyRecord::Mirror(MirrorRecord::Topic(
-                    topic.topic_id,
-                    cleared,
-                )));
-            }
-        }
-        if mirror.phase == MirrorPhase::Paused || accepted.is_some() || !records.is_empty() {
-            records.push(successor(mirror, |it| {
-                it.phase = MirrorPhase::Running;
-                // The operator can waive the comparison only after it has failed.
-                it.is_restored &= !(is_unconfirmed && accepted.is_some());
-                it.gaps_accepted_at = accepted.unwrap_or(it.gaps_accepted_at);
-            }));
-        }
-        records
-    }
-
     /// Releasing unsealed topics would leave the source's producers and transactions in them.
     fn delete_mirror(&self, mirror: &MirrorImage) -> Decided {
         if let Some((topic, _)) = self.image.topics_of_mirror(&mirror.name).next() {
+            let alternative = if mirror.is_restored {
+                "They may have records that were written here before the restore."
+            } else {
+                "To discard them, run `mirror pause` and delete them."
+            };
             return Err(MirrorRejection::invalid(format!(
                 "The mirror still has topics, such as `{}`. To keep them, run `mirror promote` \
-                 first. To discard them, run `mirror pause` and delete them.",
+                 first. {alternative}",
                 topic.name
             )));
         }

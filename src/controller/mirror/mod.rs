@@ -5,6 +5,7 @@
 
 mod commands;
 mod request;
+mod resume;
 mod steps;
 
 pub(crate) use commands::check_mirror_spec;

@@ -29,6 +29,10 @@ pub(crate) enum MirrorChange {
     Pause,
     Resume {
         gaps_accepted_at: Option<Timestamp>,
+        #[serde(default)]
+        trusted: Vec<TopicIdPartition>,
+        #[serde(default)]
+        skipped: Vec<TopicIdPartition>,
     },
     ForcePromotion,
     Delete,
@@ -58,6 +62,8 @@ pub(crate) enum MirrorStep {
     /// Each ACL with whether the source has it.
     Acls(Vec<(Acl, bool)>),
     Stop(TopicIdPartition, MirrorStop),
+    /// These partitions have reached the source's end.
+    CaughtUp(Vec<TopicIdPartition>),
     SourceEpoch(LeaderEpoch),
     SourceBrokers(Vec<String>),
     /// After a restore, every partition has matched the source.

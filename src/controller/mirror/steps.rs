@@ -1,6 +1,7 @@
 //! The changes by which a mirror follows its source and is promoted.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::commands::{Decided, successor};
@@ -16,7 +17,8 @@ use crate::metadata::{
 };
 use crate::security::acl::Acl;
 use crate::types::{
-    KafkaErrorCode, LeaderEpoch, MirrorPhase, TopicId, TopicIdPartition, Withdrawal,
+    KafkaErrorCode, LeaderEpoch, MirrorPhase, PartitionIndex, Release, TopicId, TopicIdPartition,
+    Withdrawal,
 };
 
 /// A promotion changes all of a mirror's partitions in one entry of the metadata log.
@@ -65,6 +67,7 @@ impl Controller {
                     source_topic_id,
                     created_at,
                     stops: Default::default(),
+                    catching_up: Default::default(),
                 };
                 self.create_mirrored_topic(&topic, mirrored, directories)
             }
@@ -84,6 +87,7 @@ impl Controller {
                 Ok(Vec::from_iter(is_new.then_some(AnyRecord::Mirror(record))))
             }
             MirrorStep::SourceBrokers(addresses) => self.record_source_brokers(mirror, addresses),
+            MirrorStep::CaughtUp(partitions) => Ok(self.end_catching_up(mirror, partitions)),
             MirrorStep::ConfirmCopies => Ok(vec![successor(mirror, |it| it.is_restored = false)]),
             MirrorStep::BeginPromotion { verified, end_sum } => {
                 self.begin_promotion(mirror, verified, end_sum)
@@ -119,7 +123,7 @@ impl Controller {
         mirror.spec.replication_factor.unwrap_or(factor)
     }
 
-    fn topic_of_mirror(
+    pub(super) fn topic_of_mirror(
         &self,
         mirror: &MirrorImage,
         topic_id: TopicId,
@@ -167,10 +171,7 @@ impl Controller {
         self.create_topic(topic, &mut records, &mut self.directory_placer(directories))
             .map_err(|it| MirrorRejection::new(it.0, it.1))?;
         let mut records = AnyRecord::from_base(records);
-        records.push(AnyRecord::Mirror(MirrorRecord::Topic(
-            topic.topic_id,
-            mirrored,
-        )));
+        records.push(self.with_first_copies(topic.topic_id, mirrored, 0..topic.partition_count));
         Ok(records)
     }
 
@@ -181,7 +182,7 @@ impl Controller {
         count: i32,
         directories: &[DirectorySpace],
     ) -> Decided {
-        let (topic, _) = self.topic_of_mirror(mirror, topic_id)?;
+        let (topic, mirrored) = self.topic_of_mirror(mirror, topic_id)?;
         let added_count = (count as usize).saturating_sub(topic.partitions.len());
         self.check_mirror_size(&mirror.name, added_count)?;
         let grown = GrownTopic {
@@ -189,17 +190,47 @@ impl Controller {
             count,
             assignments: None,
         };
-        let mut records = Vec::new();
-        if added_count > 0 {
-            self.grow(
-                &grown,
-                topic,
-                &mut records,
-                &mut self.directory_placer(directories),
-            )
-            .map_err(|it| MirrorRejection::new(it.0, it.1))?;
+        if added_count == 0 {
+            return Ok(Vec::new());
         }
-        Ok(AnyRecord::from_base(records))
+        let mut records = Vec::new();
+        self.grow(
+            &grown,
+            topic,
+            &mut records,
+            &mut self.directory_placer(directories),
+        )
+        .map_err(|it| MirrorRejection::new(it.0, it.1))?;
+        let (mut records, added) = (
+            AnyRecord::from_base(records),
+            topic.partitions.len() as i32..count,
+        );
+        records.push(self.with_first_copies(topic_id, mirrored.clone(), added));
+        Ok(records)
+    }
+
+    fn with_first_copies(
+        &self,
+        topic_id: TopicId,
+        mut topic: MirroredTopic,
+        added: Range<PartitionIndex>,
+    ) -> AnyRecord {
+        if self.image.finalized_release() >= Release::V0_5 {
+            topic.catching_up.extend(added);
+        }
+        AnyRecord::Mirror(MirrorRecord::Topic(topic_id, topic))
+    }
+
+    fn end_catching_up(&self, mirror: &MirrorImage, done: Vec<TopicIdPartition>) -> Vec<AnyRecord> {
+        let done = BTreeSet::from_iter(done);
+        self.edit_mirrored_topics(mirror, |topic_id, topic| {
+            topic.catching_up.retain(|&partition| {
+                !done.contains(&TopicIdPartition {
+                    topic_id,
+                    partition,
+                })
+            });
+        })
     }
 
     fn configure_mirrored(&self, mirror: &MirrorImage, id: TopicId, configs: Overrides) -> Decided {

@@ -7,13 +7,16 @@ use crate::metadata::{MirrorImage, MirrorRecord, MirroredTopic};
 use crate::protocol::MirrorSpec;
 use crate::types::{MirrorPhase, MirrorStop, TopicIdPartition};
 
-const MIRROR: u64 = 23;
+pub(super) const MIRROR: u64 = 23;
 const REMOVE_MIRROR: u64 = 24;
-const TOPIC: u64 = 25;
+pub(super) const TOPIC: u64 = 25;
 const STOP: u64 = 26;
 const SOURCE_EPOCH: u64 = 27;
 const ACL: u64 = 28;
 const SOURCE_BROKERS: u64 = 29;
+
+/// Of a mirror or topic that uses a field of release 0.5.0. The others keep version 0.
+pub(super) const VERSION_WAIVERS: u64 = 1;
 
 pub(super) const FIRST_KIND: u64 = MIRROR;
 pub(super) const LAST_KIND: u64 = SOURCE_BROKERS;
@@ -21,23 +24,14 @@ pub(super) const LAST_KIND: u64 = SOURCE_BROKERS;
 impl Writer {
     pub(super) fn mirror_record(&mut self, record: &MirrorRecord) {
         match record {
-            MirrorRecord::Mirror(mirror) => {
-                self.kind(MIRROR);
-                self.string(&mirror.name);
-                self.unsigned(mirror.epoch);
-                self.unsigned(mirror.phase as u64);
-                self.string(&mirror.source_cluster_id);
-                self.mirror_spec(&mirror.spec);
-                self.signed(mirror.gaps_accepted_at);
-                self.optional_unsigned(mirror.verified_end_sum);
-                self.unsigned(mirror.is_restored.into());
-            }
+            MirrorRecord::Mirror(mirror) => self.mirror(mirror),
             MirrorRecord::Remove(name) => {
                 self.kind(REMOVE_MIRROR);
                 self.string(name);
             }
             MirrorRecord::Topic(topic_id, topic) => {
-                self.kind(TOPIC);
+                let is_extended = !topic.catching_up.is_empty();
+                self.kind_and_version(TOPIC, if is_extended { VERSION_WAIVERS } else { 0 });
                 self.id(&topic_id.0);
                 self.string(&topic.mirror);
                 self.id(&topic.source_topic_id.0);
@@ -47,11 +41,13 @@ impl Writer {
                     self.signed(partition.into());
                     self.unsigned(stop as u64);
                 }
+                if is_extended {
+                    self.list_of(topic.catching_up.iter(), |out, &it| out.signed(it.into()));
+                }
             }
             MirrorRecord::Stop(of, stop) => {
                 self.kind(STOP);
-                self.id(&of.topic_id.0);
-                self.signed(of.partition.into());
+                self.mirrored_partition(of);
                 self.unsigned(*stop as u64);
             }
             MirrorRecord::SourceEpoch(name, epoch) => {
@@ -74,6 +70,28 @@ impl Writer {
                 self.unsigned(u64::from(*is_copied));
             }
         }
+    }
+
+    fn mirror(&mut self, mirror: &MirrorImage) {
+        let is_extended = mirror.spec.needs_upgrade() || !mirror.trusted.is_empty();
+        self.kind_and_version(MIRROR, if is_extended { VERSION_WAIVERS } else { 0 });
+        self.string(&mirror.name);
+        self.unsigned(mirror.epoch);
+        self.unsigned(mirror.phase as u64);
+        self.string(&mirror.source_cluster_id);
+        self.mirror_spec(&mirror.spec);
+        self.signed(mirror.gaps_accepted_at);
+        self.optional_unsigned(mirror.verified_end_sum);
+        self.unsigned(mirror.is_restored.into());
+        if is_extended {
+            self.optional_string(mirror.spec.skippable_topics.as_deref());
+            self.list_of(mirror.trusted.iter(), Self::mirrored_partition);
+        }
+    }
+
+    fn mirrored_partition(&mut self, of: &TopicIdPartition) {
+        self.id(&of.topic_id.0);
+        self.signed(of.partition.into());
     }
 
     fn mirror_spec(&mut self, spec: &MirrorSpec) {
@@ -110,27 +128,16 @@ impl Writer {
 }
 
 impl Reader<'_> {
-    pub(super) fn mirror_record(&mut self, kind: u64) -> Result<MirrorRecord, RecordError> {
+    pub(super) fn mirror_record(
+        &mut self,
+        kind: u64,
+        version: u64,
+    ) -> Result<MirrorRecord, RecordError> {
         Ok(match kind {
-            MIRROR => MirrorRecord::Mirror(Arc::new(MirrorImage {
-                name: self.string()?,
-                epoch: self.unsigned()?,
-                phase: self.mirror_phase()?,
-                source_cluster_id: self.string()?.to_string(),
-                spec: self.mirror_spec()?,
-                gaps_accepted_at: self.signed("gaps_accepted_at")?,
-                verified_end_sum: self.optional_unsigned("verified_end_sum")?,
-                is_restored: self.boolean("is_restored")?,
-            })),
+            MIRROR => MirrorRecord::Mirror(Arc::new(self.mirror(version)?)),
             REMOVE_MIRROR => MirrorRecord::Remove(self.string()?),
-            TOPIC => MirrorRecord::Topic(self.topic_id()?, self.mirrored_topic()?),
-            STOP => {
-                let of = TopicIdPartition {
-                    topic_id: self.topic_id()?,
-                    partition: self.signed("partition")?,
-                };
-                MirrorRecord::Stop(of, self.mirror_stop()?)
-            }
+            TOPIC => MirrorRecord::Topic(self.topic_id()?, self.mirrored_topic(version)?),
+            STOP => MirrorRecord::Stop(self.mirrored_partition()?, self.mirror_stop()?),
             SOURCE_EPOCH => MirrorRecord::SourceEpoch(self.string()?, self.signed("epoch")?),
             SOURCE_BROKERS => MirrorRecord::SourceBrokers(
                 self.string()?,
@@ -142,6 +149,32 @@ impl Reader<'_> {
                 is_copied: self.boolean("is_copied")?,
             },
             _ => return Err(RecordError::UnknownType(kind)),
+        })
+    }
+
+    fn mirror(&mut self, version: u64) -> Result<MirrorImage, RecordError> {
+        let mut mirror = MirrorImage {
+            name: self.string()?,
+            epoch: self.unsigned()?,
+            phase: self.mirror_phase()?,
+            source_cluster_id: self.string()?.to_string(),
+            spec: self.mirror_spec()?,
+            gaps_accepted_at: self.signed("gaps_accepted_at")?,
+            verified_end_sum: self.optional_unsigned("verified_end_sum")?,
+            is_restored: self.boolean("is_restored")?,
+            trusted: Default::default(),
+        };
+        if version >= VERSION_WAIVERS {
+            mirror.spec.skippable_topics = self.optional_string()?.map(|it| it.to_string());
+            mirror.trusted = self.list_of(Self::mirrored_partition)?;
+        }
+        Ok(mirror)
+    }
+
+    fn mirrored_partition(&mut self) -> Result<TopicIdPartition, RecordError> {
+        Ok(TopicIdPartition {
+            topic_id: self.topic_id()?,
+            partition: self.signed("partition")?,
         })
     }
 
@@ -161,10 +194,11 @@ impl Reader<'_> {
                 .map(|_| Ok((self.string()?.to_string(), self.string()?.to_string())))
                 .collect::<Result<_, RecordError>>()?,
             copies_acls: self.boolean("copies_acls")?,
+            ..MirrorSpec::default()
         })
     }
 
-    fn mirrored_topic(&mut self) -> Result<MirroredTopic, RecordError> {
+    fn mirrored_topic(&mut self, version: u64) -> Result<MirroredTopic, RecordError> {
         Ok(MirroredTopic {
             mirror: self.string()?,
             source_topic_id: self.topic_id()?,
@@ -172,6 +206,10 @@ impl Reader<'_> {
             stops: (0..self.count()?)
                 .map(|_| Ok((self.signed("partition")?, self.mirror_stop()?)))
                 .collect::<Result<_, RecordError>>()?,
+            catching_up: match version {
+                VERSION_WAIVERS.. => self.list_of(|it| it.signed::<i32>("partition"))?,
+                _ => Default::default(),
+            },
         })
     }
 
@@ -218,6 +256,11 @@ mod tests {
     use crate::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
     use crate::types::TopicId;
 
+    const PARTITION: TopicIdPartition = TopicIdPartition {
+        topic_id: TopicId([7; 16]),
+        partition: 1,
+    };
+
     fn check(record: MirrorRecord, parts: &[&[u8]]) {
         let (record, bytes) = (AnyRecord::Mirror(record), parts.concat());
         assert_eq!(record.encode(), bytes);
@@ -227,7 +270,7 @@ mod tests {
 
     #[test]
     fn mirror_records_have_golden_bytes() {
-        let mirror = MirrorImage {
+        let mut mirror = MirrorImage {
             name: "m".into(),
             epoch: 9,
             phase: MirrorPhase::Promoting,
@@ -243,28 +286,43 @@ mod tests {
             gaps_accepted_at: 4,
             verified_end_sum: Some(7),
             is_restored: false,
+            trusted: [].into(),
         };
         let spec = b"\x03h:1\x01t\x00\x03/p\x01\x05\x00\x06\x01\x01k\x01v\x01";
         let head = [1, 23, 0, 1, b'm', 9, 2, 1, b'c'];
         check(
-            MirrorRecord::Mirror(mirror.into()),
+            MirrorRecord::Mirror(mirror.clone().into()),
             &[&head, spec, &[8, 1, 7, 0]],
         );
+        mirror.spec.skippable_topics = Some("s".into());
+        mirror.trusted.insert(PARTITION);
+        let waivers = [&b"\x02s\x01"[..], &[7; 16], &[2]].concat();
+        check(
+            MirrorRecord::Mirror(mirror.into()),
+            &[&[1, 23, 1], &head[3..], spec, &[8, 1, 7, 0], &waivers],
+        );
         check(MirrorRecord::Remove("m".into()), &[&[1, 24, 0, 1, b'm']]);
-        let of = TopicIdPartition {
-            topic_id: TopicId([7; 16]),
-            partition: 1,
-        };
-        let topic = MirroredTopic {
+    }
+
+    #[test]
+    fn the_records_of_a_mirrors_parts_have_golden_bytes() {
+        let of = PARTITION;
+        let mut topic = MirroredTopic {
             mirror: "m".into(),
             source_topic_id: TopicId([8; 16]),
             created_at: 3,
             stops: [(1, MirrorStop::RecordsExpired)].into(),
+            catching_up: [].into(),
         };
-        let topic = MirrorRecord::Topic(of.topic_id, topic);
+        let fields = [&[7; 16][..], b"\x01m", &[8; 16], &[6, 1, 2, 4]].concat();
         check(
-            topic,
-            &[&[1, 25, 0], &[7; 16], b"\x01m", &[8; 16], &[6, 1, 2, 4]],
+            MirrorRecord::Topic(of.topic_id, topic.clone()),
+            &[&[1, 25, 0], &fields],
+        );
+        topic.catching_up.insert(3);
+        check(
+            MirrorRecord::Topic(of.topic_id, topic),
+            &[&[1, 25, 1], &fields, &[1, 6]],
         );
         let stop = MirrorRecord::Stop(of, MirrorStop::OldFormat);
         check(stop, &[&[1, 26, 0], &[7; 16], &[2, 6]]);

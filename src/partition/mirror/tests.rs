@@ -181,3 +181,32 @@ fn after_a_restore_only_an_identical_last_batch_continues_the_copy() {
     cursor.reconnected();
     assert!(cursor.fetched(response(&batch(11, "c"), 12), None).is_ok());
 }
+
+#[test]
+fn a_skip_restarts_the_log_before_the_sources_first_batch() {
+    let adjacent = batch(10, "abcdef");
+    for (records, high_watermark, expected) in [
+        (batch(15, "a"), 20, Ok(CopyStep::Restart(15))),
+        (batch(13, "abc"), 20, Ok(CopyStep::Restart(13))),
+        (batch(17, "a"), 20, Ok(CopyStep::Restart(15))),
+        (Vec::new(), 15, Ok(CopyStep::Restart(15))),
+        (Vec::new(), 20, Ok(CopyStep::FetchAgain)),
+        (
+            adjacent.clone(),
+            20,
+            Ok(CopyStep::Append(0..adjacent.len(), header(&adjacent))),
+        ),
+        (batch(9, "abcdefg"), 20, Err(TRUNCATED)),
+    ] {
+        let mut cursor = new_leader_at_10();
+        cursor.skip_to_start(15);
+        assert_eq!(cursor.position(), (15, -1));
+        assert_eq!(
+            cursor.fetched(response(&records, high_watermark), None),
+            expected
+        );
+        assert!(!cursor.has_caught_up(10));
+        cursor.reconnected();
+        assert_eq!(cursor.position().0, 9);
+    }
+}

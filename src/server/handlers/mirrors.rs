@@ -92,19 +92,21 @@ async fn serve_update(call: &Call, update: Option<MirrorUpdate>) -> Result<Tags,
             call.audit_change(Resource::Cluster, code_of(&outcome), || {
                 match &command.action {
                     // Rejected options have no size limit.
-                    MirrorAction::Create(_) if outcome.is_err() => json!({ "action": "Create" }),
+                    MirrorAction::Create(_) | MirrorAction::Define { .. } if outcome.is_err() => {
+                        json!({ "action": "Create" })
+                    }
                     action if is_too_large(action) => json!({ "action": null }),
                     action => {
                         json!({ "mirror": format!("{:.249}", command.name), "action": action })
                     }
                 }
             });
-            outcome.map(|()| to_tags(&()))
+            outcome.map(|notes| to_tags(&notes))
         }
     }
 }
 
-async fn execute(call: &Call, command: &MirrorCommand) -> Result<(), Rejection> {
+async fn execute(call: &Call, command: &MirrorCommand) -> Result<Option<Vec<String>>, Rejection> {
     call.authorize_on_cluster(AclOperation::Alter)?;
     call.require_finalized(Release::V0_4, "A mirror")?;
     if is_too_large(&command.action) {

@@ -277,6 +277,10 @@ impl ControllerDriver {
         request: MirrorRequest,
     ) -> Result<(Reply, Option<Settling>), ShardError> {
         let respond = |reply: ClusterReply| Ok((Reply::Cluster(Ok(reply)), None));
+        // Leaders on other shards send steps until their logs close.
+        if self.core.supervisor.is_stopped.get() {
+            return respond(MirrorRejection::not_ready("The broker is stopping.").into());
+        }
         let cordoned = self.core.cordoned_directories();
         let directories = self.core.directory_spaces(&cordoned).await;
         let index = self.end_offset().unsigned_abs();

@@ -70,26 +70,38 @@ impl Shard {
         &self,
         cluster_id: &str,
         MirrorCommand { name, action }: &MirrorCommand,
-    ) -> Result<(), MirrorRejection> {
+    ) -> Result<Option<Vec<String>>, MirrorRejection> {
         let change = match *action {
-            MirrorAction::Create(ref spec) => {
-                return self.create_mirror(cluster_id, name, spec).await;
+            MirrorAction::Create(ref spec) | MirrorAction::Define { ref spec } => {
+                return self
+                    .create_mirror(cluster_id, name, spec)
+                    .await
+                    .map(|()| None);
             }
             MirrorAction::Promote { is_forced } => {
                 let followed = self.latest_followed(cluster_id, name).await?;
-                return followed.promote(is_forced, &BTreeSet::new()).await;
+                return followed
+                    .promote(is_forced, &BTreeSet::new())
+                    .await
+                    .map(|()| None);
             }
             MirrorAction::PromoteWaiving(ref groups) => {
                 let followed = self.latest_followed(cluster_id, name).await?;
-                return followed.promote(false, groups).await;
+                return followed.promote(false, groups).await.map(|()| None);
+            }
+            MirrorAction::ResumePartitions(ref resumed) => {
+                let followed = self.latest_followed(cluster_id, name).await?;
+                return followed.resume_partitions(resumed).await.map(Some);
             }
             MirrorAction::Pause => MirrorChange::Pause,
             MirrorAction::Resume { accepts_gaps } => MirrorChange::Resume {
                 gaps_accepted_at: accepts_gaps.then(|| self.core.reactor.wall_clock()),
+                trusted: Vec::new(),
+                skipped: Vec::new(),
             },
             MirrorAction::Delete => MirrorChange::Delete,
         };
-        self.core.change_mirror(name, change).await
+        self.core.change_mirror(name, change).await.map(|()| None)
     }
 
     /// Returns a mirror after this node has applied all earlier changes.

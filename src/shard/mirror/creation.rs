@@ -20,6 +20,10 @@ impl Shard {
         spec: &MirrorSpec,
     ) -> Result<(), MirrorRejection> {
         check_mirror_spec(name, spec)?;
+        if spec.needs_upgrade() {
+            // A controller of release 0.4.0 would ignore the option.
+            MirrorRejection::unless_finalized(&self.image(), "This option of a mirror")?;
+        }
         let reactor = &self.core.reactor;
         let checked = reactor
             .timeout(CHECK_TIME_MAX, self.check_source(cluster_id, name, spec))

@@ -30,6 +30,14 @@ const LIST_OFFSETS_VERSION: i16 = 6;
 /// Makes ListOffsets see the whole log, and needs no further permission.
 const DEBUGGING_REPLICA_ID: i32 = -2;
 
+/// The offset that ListOffsets looks up.
+#[derive(Clone, Copy)]
+pub(super) enum Lookup {
+    /// The high watermark would hide records that were acknowledged with `acks=1`.
+    LogEnd,
+    LogStart,
+}
+
 /// One source broker's metadata, which may be stale.
 #[derive(PartialEq, Eq, Default)]
 pub(super) struct Listing {
@@ -188,19 +196,23 @@ impl Source {
         Ok(described.collect())
     }
 
-    /// Returns the log end offset of every listed partition, from its leader in the listed epoch.
-    /// The high watermark would hide records that were acknowledged with `acks=1`.
-    pub(super) async fn ends(
+    /// Returns an offset of every listed partition, from its leader in the listed epoch.
+    pub(super) async fn offsets(
         &self,
         listing: &Listing,
+        lookup: Lookup,
     ) -> Result<BTreeMap<TopicPartition, Offset>, SourceError> {
+        let (replica_id, timestamp) = match lookup {
+            Lookup::LogEnd => (DEBUGGING_REPLICA_ID, -1),
+            Lookup::LogStart => (-1, -2),
+        };
         let mut by_leader: BTreeMap<NodeId, BTreeMap<&str, Vec<_>>> = BTreeMap::new();
         for (name, topic) in &listing.topics {
             for (&index, &(leader, epoch)) in &topic.leaders {
                 let partition = ListOffsetsPartition::default()
                     .with_partition_index(index)
                     .with_current_leader_epoch(epoch)
-                    .with_timestamp(-1);
+                    .with_timestamp(timestamp);
                 if leader < 0 {
                     let request = format!("Metadata for {name}-{index}");
                     return Err(SourceError::Rejected(
@@ -224,7 +236,7 @@ impl Source {
                     .with_partitions(partitions)
             });
             let request = ListOffsetsRequest::default()
-                .with_replica_id(DEBUGGING_REPLICA_ID.into())
+                .with_replica_id(replica_id.into())
                 .with_topics(topics.collect());
             let connection = self.connection(leader).await?;
             for topic in call(&connection, LIST_OFFSETS_VERSION, &request)

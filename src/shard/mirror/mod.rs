@@ -28,3 +28,4 @@ mod source_groups;
 mod status;
 pub(super) mod supervisor;
 mod topics;
+mod waivers;

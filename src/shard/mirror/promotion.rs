@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::listing::Lookup;
 use super::round::{Followed, Round};
 use super::source::SourceError;
 use super::status::partition_view;
@@ -22,8 +23,7 @@ const NAMED_GROUPS_MAX: usize = 20;
 const OFFSETS_PENDING: &str = "the promotion waits until all groups' offsets are copied";
 
 const WRITTEN_LATE: &str = "the source has changed since the promotion began, so records may be \
-    missing here; accept that with `mirror promote --force`, or delete the topics and the mirror \
-    here and start again";
+    missing here; accept that with `mirror promote --force`";
 
 impl From<SourceError> for MirrorRejection {
     fn from(error: SourceError) -> MirrorRejection {
@@ -160,7 +160,7 @@ impl Round<'_> {
     }
 
     async fn confirmed_ends(&self) -> Result<BTreeMap<TopicPartition, Offset>, SourceError> {
-        let ends = self.source.ends(&self.listing).await?;
+        let ends = self.source.offsets(&self.listing, Lookup::LogEnd).await?;
         self.source
             .confirm(&self.listing, &self.followed.topics)
             .await?;
@@ -189,7 +189,13 @@ impl Round<'_> {
                 .all(|(key, (_, status))| status.end >= ends[key]);
         if !is_unchanged {
             self.report.needs_force = true;
-            self.report.add_problem(WRITTEN_LATE);
+            let alternative = if self.followed.mirror.is_restored {
+                ""
+            } else {
+                ", or delete the topics and the mirror here and start again"
+            };
+            self.report
+                .add_problem(format!("{WRITTEN_LATE}{alternative}"));
         }
         Ok(is_unchanged)
     }

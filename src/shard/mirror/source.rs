@@ -49,7 +49,7 @@ pub(super) enum SourceError {
          2.8); upgrade the source, or use MirrorMaker 2"
     )]
     OldFetch(i16),
-    #[error("{}; {}", MirrorStop::OtherCluster, MirrorStop::OtherCluster.remedy())]
+    #[error("{}; {}", MirrorStop::OtherCluster, MirrorStop::OtherCluster.remedy(false))]
     OtherCluster,
     #[error("the source's topics or leaders are changing")]
     Changing,

@@ -85,15 +85,20 @@ pub(super) fn partition_view(
     of: TopicIdPartition,
     status: Option<&CopyStatus>,
 ) -> MirrorPartitionView {
+    let is_restored = image
+        .mirror_of(of.topic_id)
+        .is_some_and(|it| it.is_restored);
     let stored = image
         .mirrored_topic(of.topic_id)
         .and_then(|it| it.stops.get(&of.partition));
     let (state, reason, remedy) = match (status.map(|it| &it.state), stored) {
         (Some(CopyState::Sealing), _) => ("sealing", None, None),
         (Some(CopyState::Sealed), _) => ("sealed", None, None),
-        (_, Some(stop)) | (Some(CopyState::Stopped(stop)), _) => {
-            ("stopped", Some(stop.to_string()), Some(stop.remedy()))
-        }
+        (_, Some(stop)) | (Some(CopyState::Stopped(stop)), _) => (
+            "stopped",
+            Some(stop.to_string()),
+            Some(stop.remedy(is_restored)),
+        ),
         (Some(CopyState::Starting), _) => ("starting", None, None),
         (Some(CopyState::Copying), _) => ("copying", None, None),
         (Some(CopyState::Paused), _) => ("paused", None, None),

@@ -38,7 +38,7 @@ pub(in crate::shard) struct Supervisor {
     pub(super) links: RefCell<BTreeMap<NodeId, Connection>>,
     /// The mirrors that have a task.
     tasks: RefCell<BTreeMap<Arc<str>, Progress>>,
-    is_stopped: Cell<bool>,
+    pub(in crate::shard) is_stopped: Cell<bool>,
 }
 
 #[derive(Default)]

@@ -126,7 +126,7 @@ impl Round<'_> {
             return followed.submit(step).await;
         };
         let mirrored = image.mirrored_topic(topic.topic_id).ok_or_else(|| {
-            MirrorRejection::invalid("it already exists here; delete it here to have it copied")
+            MirrorRejection::invalid("it already exists here; leave it out with --exclude")
         })?;
         if mirrored.mirror != followed.mirror.name {
             let message = format!("it is already mirrored by `{}`", mirrored.mirror);
@@ -136,7 +136,7 @@ impl Round<'_> {
             let stop = MirrorStop::Recreated;
             return Err(MirrorRejection::invalid(format!(
                 "{stop}; {}",
-                stop.remedy()
+                stop.remedy(followed.mirror.is_restored)
             )));
         }
         if mirrored.source_topic_id == TopicId::ZERO && !mirrored.stops.is_empty() {

@@ -83,7 +83,7 @@ class Surprises:
             self.create(topic)
         self.ringlog("mirror", "create", NAME, "--from", self.source.bootstrap,
                      "--topics", r"stop\..*")
-        self.wait_for(topics, lambda it: it["end_offset"] == 3)
+        self.wait_for(topics, lambda it: it["end_offset"] == 3 and it["state"] == "copying")
         partitions = [(topic, 0) for topic in topics]
         before = read_all(self.source.bootstrap, partitions)
         self.ringlog("mirror", "pause", NAME)

@@ -10,7 +10,7 @@ use super::fixture::{Pair, column};
 use crate::broker::directory;
 use crate::cluster_harness::wait_for;
 use crate::monitoring::metrics::page;
-use crate::program::{ringlog, run_against};
+use crate::program::ringlog;
 use crate::records::batch;
 use crate::topics::{Topic, create, delete_records_in, produce};
 use crate::transactor::committed_values;
@@ -22,6 +22,7 @@ fn mirrored() -> (Pair, Topic) {
     produce(&mut pair.source.connect(), &topic, 0, &batch(&["a"]));
     pair.create("t").done();
     pair.wait_for_ends(&[1]);
+    pair.wait_for_state("copying");
     (pair, topic)
 }
 
@@ -93,7 +94,7 @@ fn a_stop_is_reported_with_a_remedy_that_works() {
     pair.mirror("resume m").done();
     pair.wait_for_state("stopped");
     let fault = "1 partition stopped (t-0): the source has expired records that were not yet \
-                 copied; delete the topic here";
+                 copied; continue without them with `mirror resume --skip-to-start";
     let status = pair.mirror("status --partitions").done();
     assert!(
         status.contains("\nt-0        stopped  1 ") && status.contains(fault),
@@ -102,7 +103,10 @@ fn a_stop_is_reported_with_a_remedy_that_works() {
     pair.mirror("promote m").failed(fault);
     assert_eq!(gauge(&pair, "stopped_partitions"), 1);
 
-    run_against(&pair.destination, "topic delete t").done();
+    pair.mirror("resume m --skip-to-start t:1")
+        .failed("no partition t-1");
+    let said = pair.mirror("resume m --skip-to-start t:0").stderr;
+    assert!(said.contains("t-0 gives up offsets 1 to 1"), "{said}");
     pair.wait_for_ends(&[3]);
     assert_eq!(gauge(&pair, "stopped_partitions"), 0);
 }

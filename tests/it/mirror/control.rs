@@ -87,6 +87,7 @@ pub(super) fn mirror_five(pair: &Pair) -> Topic {
     )
     .unwrap();
     pair.wait_for_ends(&[5]);
+    pair.wait_for_state("copying");
     topic
 }
 

@@ -9,4 +9,5 @@ mod guide;
 mod proxy;
 mod restore;
 mod sample;
+mod skips;
 mod sources;

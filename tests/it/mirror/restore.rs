@@ -5,9 +5,10 @@ use std::fs;
 use tempfile::TempDir;
 
 use super::control::{copy_directory, mirror_five, set, setting, wait_for_problem};
-use super::fixture::{Pair, SETTINGS, column, wait_for_view};
+use super::fixture::{Pair, SETTINGS, column, find_topic, wait_for_view};
 use crate::broker::directory;
 use crate::cluster_harness::{Roles, TestCluster, wait_for};
+use crate::program::run_against;
 use crate::records::batch;
 use crate::topics::{Topic, create, delete_records_in, produce, values};
 use crate::transactor::{Protocol, Transactor, committed_values, wait_for_state};
@@ -222,4 +223,57 @@ fn a_mirror_continues_when_its_single_node_becomes_a_cluster() {
     wait_for("the setting", || {
         (setting(&mut cluster.connect(1), "segment.ms") == "70000").then_some(())
     });
+}
+
+#[test]
+fn neither_a_skip_nor_a_remedy_deletes_records_that_were_written_here() {
+    let mut promoted = Promoted::new(|pair| {
+        pair.create("t.* --skip-to-start t").done();
+    });
+    promoted.diverge();
+    let mut source = promoted.pair.source.connect();
+    produce(&mut source, &promoted.theirs, 0, &batch(&["theirs"]));
+    assert_eq!(delete_records_in(&mut source, 2, "t", 0, 8), (0, 8));
+    promoted.restore(&[]);
+    promoted.assert_resuming_stops("");
+    let pair = &promoted.pair;
+    pair.mirror("resume m --skip-to-start t:0")
+        .failed("written here");
+    run_against(&pair.source, "topic delete t").done();
+    create(&mut source, "t", 1, &[]);
+    pair.mirror("resume m").done();
+    pair.wait_for_state("stopped");
+    let view = wait_for_problem(pair, "recreated").to_string();
+    assert!(!view.contains("delete the topic"), "{view}");
+    pair.mirror("delete m").failed("written here");
+    promoted.assert_promoting_keeps_all();
+}
+
+#[test]
+fn trusting_one_copy_leaves_the_others_stopped() {
+    let mut promoted = Promoted::new(|pair| {
+        let other = create(&mut pair.source.connect(), "t2", 1, &[]);
+        produce(&mut pair.source.connect(), &other, 0, &batch(&["a"]));
+        pair.wait_for_ends(&[5, 1]);
+    });
+    promoted.diverge();
+    let (mut source, other) = (
+        promoted.pair.source.connect(),
+        find_topic(promoted.pair.source_address, "t2"),
+    );
+    for value in ["b", "c"] {
+        produce(&mut source, &other, 0, &batch(&[value]));
+    }
+    assert_eq!(delete_records_in(&mut source, 2, "t2", 0, 2), (0, 2));
+    promoted.restore(&[]);
+    let pair = &promoted.pair;
+    pair.mirror("resume m").done();
+    pair.wait_for_state("stopped");
+    pair.mirror("resume m --accept-gaps --trust-copy t2:0")
+        .done();
+    pair.wait_for_ends(&[7, 3]);
+    pair.wait_for("the verdicts", |it| {
+        column(it, "state") == ["stopped", "copying"]
+    });
+    promoted.assert_promoting_keeps_all();
 }

@@ -8,6 +8,8 @@ const INVALID: Result<bool, KafkaErrorCode> = Err(KafkaErrorCode::INVALID_REQUES
 const EXISTS: Result<bool, KafkaErrorCode> = Err(KafkaErrorCode::TOPIC_ALREADY_EXISTS);
 const RESUME: MirrorChange = MirrorChange::Resume {
     gaps_accepted_at: None,
+    trusted: Vec::new(),
+    skipped: Vec::new(),
 };
 const FIRST: TopicIdPartition = TopicIdPartition {
     topic_id: TopicId([9; 16]),
@@ -191,5 +193,78 @@ fn the_sources_brokers_are_forgotten_with_its_address() {
         };
         assert_eq!(cluster.mirror("m", definition("a", spec, &["t"])), Ok(true));
         assert_eq!(cluster.image().mirror_source_brokers("m").len(), count);
+    }
+}
+
+fn waiver(trusted: &[TopicIdPartition], skipped: &[TopicIdPartition]) -> MirrorChange {
+    MirrorChange::Resume {
+        gaps_accepted_at: None,
+        trusted: trusted.to_vec(),
+        skipped: skipped.to_vec(),
+    }
+}
+
+fn catching_up(cluster: &Cluster) -> Vec<i32> {
+    Vec::from_iter(
+        cluster
+            .image()
+            .mirrored_topic(FIRST.topic_id)
+            .unwrap()
+            .catching_up
+            .clone(),
+    )
+}
+
+#[test]
+fn only_a_first_copy_or_a_waiver_may_skip_and_a_restore_ends_both() {
+    let mut cluster = Cluster::mirroring();
+    assert_eq!(
+        cluster.mirror_step(MirrorStep::Grow(FIRST.topic_id, 2)),
+        Ok(true)
+    );
+    assert_eq!(
+        cluster.mirror_step(MirrorStep::CaughtUp(vec![FIRST])),
+        Ok(true)
+    );
+    assert_eq!(catching_up(&cluster), [1]);
+    assert_eq!(cluster.mirror("m", waiver(&[], &[FIRST])), INVALID);
+    for _ in 0..2 {
+        cluster.send(ClusterRequest::PauseRestoredMirrors);
+        assert!(catching_up(&cluster).is_empty());
+        assert_eq!(cluster.mirror("m", waiver(&[FIRST], &[])), INVALID);
+        assert_eq!(cluster.mirror("m", RESUME), Ok(true));
+        assert_eq!(
+            cluster.mirror_step(MirrorStep::Stop(FIRST, MirrorStop::RecordsExpired)),
+            Ok(true)
+        );
+        assert_eq!(cluster.mirror("m", waiver(&[], &[FIRST])), INVALID);
+        assert_eq!(cluster.mirror("m", waiver(&[FIRST], &[FIRST])), Ok(true));
+        assert_eq!(catching_up(&cluster), [0]);
+        assert_eq!(cluster.mirror("m", MirrorChange::Pause), Ok(true));
+    }
+}
+
+#[test]
+fn nothing_that_release_0_4_cannot_read_is_stored_before_the_finalization() {
+    let mut cluster = Cluster::around(Controller::for_cluster(config(&[])));
+    cluster.controller.set_first_release(Release::V0_4);
+    cluster.send(ClusterRequest::Tick);
+    cluster.restart(1, &[]);
+    assert_eq!(cluster.mirror("m", creation("a", "t")), Ok(true));
+    assert_eq!(cluster.mirror_step(new_topic("t")), Ok(true));
+    assert!(catching_up(&cluster).is_empty());
+    let spec = MirrorSpec {
+        skippable_topics: Some("t".into()),
+        ..MirrorSpec::new("source:9092", "t")
+    };
+    for change in [
+        definition("a", spec, &[]),
+        waiver(&[FIRST], &[]),
+        cluster.fenced(MirrorStep::SourceBrokers(vec!["other:9092".into()])),
+    ] {
+        assert_eq!(
+            cluster.mirror("m", change),
+            Err(KafkaErrorCode::UNSUPPORTED_VERSION)
+        );
     }
 }

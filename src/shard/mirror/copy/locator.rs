@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::link::Link;
 use super::partition::{PartitionCopy, Setback};
 use crate::client::{BrokerAddress, Client, ClusterView};
+use crate::controller::MirrorStep;
 use crate::metadata::MirrorImage;
 use crate::shard::core::Core;
 use crate::shard::mirror::source::source_client;
@@ -42,6 +43,9 @@ impl Source {
         core.reactor
             .spawn(Rc::clone(&source).run(Rc::clone(core)))
             .detach();
+        core.reactor
+            .spawn(Rc::clone(&source).record_caught_up(Rc::clone(core)))
+            .detach();
         source
     }
 
@@ -75,6 +79,30 @@ impl Source {
         }
     }
 
+    /// Stores which partitions have reached the source's end, many in one change.
+    async fn record_caught_up(self: Rc<Source>, core: Rc<Core>) {
+        while !self.is_retired.get() {
+            let is_done = |it: &&Rc<PartitionCopy>| {
+                it.mirror == self.mirror.name && it.has_just_caught_up(&core.image())
+            };
+            let done = Vec::from_iter(
+                core.copies
+                    .partitions
+                    .borrow()
+                    .values()
+                    .filter(is_done)
+                    .map(|it| it.id),
+            );
+            if !done.is_empty() {
+                // The next iteration repeats it after a failure.
+                core.submit_mirror_step(&self.mirror, MirrorStep::CaughtUp(done))
+                    .await
+                    .ok();
+            }
+            core.reactor.sleep(LOOKUP_INTERVAL).await;
+        }
+    }
+
     async fn locate(self: &Rc<Source>, core: &Rc<Core>, copies: Vec<Rc<PartitionCopy>>) {
         let found = Box::pin(self.look_up(core, &copies)).await;
         let now = core.reactor.now();
@@ -87,7 +115,7 @@ impl Source {
                 .map_err(Setback::clone)
                 .and_then(|(client, view)| {
                     let (address, epoch) = leader_of(copy, view)?;
-                    copy.link(epoch, self.mirror.is_restored);
+                    copy.link(epoch, &self.mirror);
                     let start = || Link::start(core, self, client.clone(), address.clone());
                     let mut links = self.links.borrow_mut();
                     links

@@ -7,6 +7,7 @@
 //! | `link` | Fetches from one source broker |
 //! | `fetch_set` | Which partitions a link asks for |
 //! | `partition` | One partition's state and appends |
+//! | `skip` | Continuing at the source's log start |
 //! | `upkeep` | Its log start, its stored stop and the markers of a promotion |
 
 mod fetch_set;
@@ -14,6 +15,7 @@ mod link;
 mod locator;
 mod partition;
 mod registry;
+mod skip;
 mod upkeep;
 
 pub(in crate::shard) use registry::Copies;

@@ -15,7 +15,7 @@ use crate::batch::{
 use crate::client::{Backoff, ClientError};
 use crate::io::Task;
 use crate::log::ReplicateError;
-use crate::metadata::{MetadataImage, MirroredTopic};
+use crate::metadata::{MetadataImage, MirrorImage, MirroredTopic};
 use crate::partition::{CopyFault, CopyStep, GapPolicy, MirrorCursor, SourceFetch};
 use crate::protocol::messages::fetch_response::PartitionData;
 use crate::shard::core::Core;
@@ -42,7 +42,7 @@ const LAG_MS_MIN: u64 = 1500;
 /// Why a partition leaves its link.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum Setback {
-    #[error("{0}; {remedy}", remedy = .0.remedy())]
+    #[error("{0}")]
     Stop(#[from] MirrorStop),
     #[error("{0}")]
     Retry(String),
@@ -195,10 +195,11 @@ impl PartitionCopy {
             && self.lasting_stop().is_none()
     }
 
-    pub(super) fn link(&self, source_epoch: LeaderEpoch, is_restored: bool) {
+    pub(super) fn link(&self, source_epoch: LeaderEpoch, mirror: &MirrorImage) {
         let start = self.leader().and_then(|it| it.readable_start());
         let has_records = start < Some(self.cursor().end());
-        self.cursor().set_needs_proof(is_restored && has_records);
+        self.cursor()
+            .set_needs_proof(mirror.needs_proof(self.id) && has_records);
         self.is_linked.set(true);
         self.retry_at.set(None);
         self.source_epoch.update(|it| it.max(source_epoch));
@@ -230,15 +231,19 @@ impl PartitionCopy {
         self.retry_at
             .set(Some(core.reactor.now() + backoff.next(&core.reactor)));
         let (mirror, partition) = (&self.mirror, &self.name);
+        let remedy = match setback {
+            Setback::Stop(stop) => Some(stop.remedy(self.is_restored(core))),
+            Setback::Retry(_) => None,
+        };
         if matches!(setback, Setback::Stop(stop) if stop.is_stored()) {
-            tracing::error!(%mirror, %partition, "stopped copying: {setback}");
+            tracing::error!(%mirror, %partition, remedy, "stopped copying: {setback}");
         } else if backoff.attempts() == LOGGED_ATTEMPT {
-            tracing::warn!(%mirror, %partition, "cannot copy: {setback}");
+            tracing::warn!(%mirror, %partition, remedy, "cannot copy: {setback}");
         }
         self.setback.replace(Some(setback));
     }
 
-    fn cursor(&self) -> RefMut<'_, MirrorCursor> {
+    pub(super) fn cursor(&self) -> RefMut<'_, MirrorCursor> {
         RefMut::map(self.cursor.borrow_mut(), |it| {
             it.as_mut().expect("the cursor is loaded")
         })
@@ -262,7 +267,9 @@ impl PartitionCopy {
 
     pub(super) fn out_of_range(&self, core: &Core, source_start: Offset) {
         let outcome = self.cursor().out_of_range(source_start, core.reactor.now());
-        if let Err(fault) = outcome {
+        if outcome == Err(MirrorStop::RecordsExpired.into()) && self.may_skip(&core.image()) {
+            self.cursor().skip_to_start(source_start);
+        } else if let Err(fault) = outcome {
             self.set_back(core, fault.into());
         }
     }
@@ -297,26 +304,37 @@ impl PartitionCopy {
             diverging_end: Some(data.diverging_epoch.end_offset).filter(|&it| it >= 0),
         };
         let step = self.cursor().fetched(fetch, self.gap_policy(core));
-        let (records, last) = match step.map_err(|it| self.set_back(core, it.into())).ok()? {
-            CopyStep::FetchAgain => return None,
-            CopyStep::Append(range, last) => (records.slice(range), last),
-            CopyStep::SkipTo(end) => {
-                let batch = empty_batch(end - 1, NO_LEADER_EPOCH, NO_TIMESTAMP);
-                (
-                    Bytes::copy_from_slice(&batch),
-                    BatchHeader::parse(&batch).ok()?,
-                )
-            }
-        };
+        let step = step.map_err(|it| self.set_back(core, it.into())).ok();
+        let step = step.filter(|it| *it != CopyStep::FetchAgain)?;
         self.is_appending.set(true);
         let (copy, task_core) = (Rc::clone(self), Rc::clone(core));
         Some(core.reactor.spawn(async move {
-            let appended = copy.append(&task_core, MirrorPhase::Running, records, last, sent_at);
-            if let Err(setback) = appended.await {
+            if let Err(setback) = copy.take_step(&task_core, step, records, sent_at).await {
                 copy.set_back(&task_core, setback);
             }
             copy.is_appending.set(false);
         }))
+    }
+
+    async fn take_step(
+        &self,
+        core: &Rc<Core>,
+        step: CopyStep,
+        records: Bytes,
+        sent_at: Timestamp,
+    ) -> Result<(), Setback> {
+        let (records, last) = match step {
+            CopyStep::FetchAgain => return Ok(()),
+            CopyStep::Restart(next) => return Box::pin(self.restart_at(core, next, sent_at)).await,
+            CopyStep::Append(range, last) => (records.slice(range), last),
+            CopyStep::SkipTo(end) => {
+                let batch = empty_batch(end - 1, NO_LEADER_EPOCH, NO_TIMESTAMP);
+                let header = BatchHeader::parse(&batch).map_err(Setback::retry)?;
+                (Bytes::copy_from_slice(&batch), header)
+            }
+        };
+        self.append(core, MirrorPhase::Running, records, last, sent_at)
+            .await
     }
 
     fn gap_policy(&self, core: &Core) -> Option<GapPolicy> {
@@ -388,6 +406,8 @@ impl PartitionCopy {
             }
             (_, Some(Setback::Stop(stop))) => CopyState::Retrying(stop.to_string()),
             (_, Some(Setback::Retry(reason))) => CopyState::Retrying(reason),
+            // An operator who has seen a complete copy can rely on it not to skip.
+            _ if self.has_just_caught_up(&core.image()) => CopyState::Starting,
             _ if self.is_linked.get() && cursor.is_some_and(MirrorCursor::is_compared) => {
                 CopyState::Copying
             }

@@ -16,7 +16,7 @@ use crate::shard::replicas::replica::Replica;
 use crate::types::{MirrorPhase, Offset, Timestamp};
 
 /// How long a new log start waits for the object store.
-const STORE_WAIT_MAX: Duration = Duration::from_secs(5);
+pub(super) const STORE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The pause after a failure to raise the log start offset.
 const RAISE_PAUSE: Duration = Duration::from_secs(30);
@@ -120,11 +120,19 @@ async fn last_batch(replica: &Replica, end: Offset) -> Result<Option<BatchHeader
 
 /// Returns an abort marker for each open transaction followed by a producer reset, and its header.
 fn seal(log: &LogState, now: Timestamp) -> (Bytes, BatchHeader) {
+    place(
+        abort_markers(log, now)
+            .chain([producer_reset_batch(now)])
+            .zip(log.log_end_offset..),
+    )
+}
+
+pub(super) fn abort_markers(log: &LogState, now: Timestamp) -> impl Iterator<Item = Bytes> {
     let open = log
         .producers
         .iter()
         .filter(|it| it.current_txn_first_offset.is_some());
-    let aborts = open.map(|it| {
+    open.map(move |it| {
         let marker = TransactionMarker {
             producer_id: it.producer_id,
             producer_epoch: it.producer_epoch,
@@ -133,12 +141,13 @@ fn seal(log: &LogState, now: Timestamp) -> (Bytes, BatchHeader) {
             is_epoch_bumped: false,
         };
         marker.bytes(now)
-    });
+    })
+}
+
+/// Gives at least one batch its offset. Returns them all, and the last one's header.
+pub(super) fn place(batches: impl Iterator<Item = (Bytes, Offset)>) -> (Bytes, BatchHeader) {
     let (mut records, mut last_at) = (Vec::new(), 0);
-    for (bytes, offset) in aborts
-        .chain([producer_reset_batch(now)])
-        .zip(log.log_end_offset..)
-    {
+    for (bytes, offset) in batches {
         let batch = BatchView::parse(&bytes).expect("it was just built");
         last_at = records.len();
         records.extend_from_slice(&batch.head(offset, batch.partition_leader_epoch));
