@@ -40,11 +40,11 @@ impl Admin {
     }
 
     /// Creates a mirror; the source must be reachable. If the mirror exists with the same source
-    /// cluster and `topics`, this replaces its other options.
+    /// cluster, this replaces its options.
     pub async fn create_mirror(&self, name: &str, spec: &MirrorSpec) -> Result<(), ClientError> {
         let spec = spec.clone();
         let action = if spec.needs_upgrade() {
-            MirrorAction::Define { spec }
+            MirrorAction::Define { spec, start: None }
         } else {
             MirrorAction::Create(spec)
         };

@@ -10,7 +10,8 @@ use crate::config::regex::{Dialect, Pattern, PatternError};
 use crate::protocol::mirror::MirrorSpec;
 use crate::security::acl::Acl;
 use crate::types::{
-    LeaderEpoch, MirrorPhase, MirrorStop, PartitionIndex, Timestamp, TopicId, TopicIdPartition,
+    LeaderEpoch, MirrorPhase, MirrorStop, Offset, PartitionIndex, Timestamp, TopicId,
+    TopicIdPartition,
 };
 
 /// The bytes of a compiled pattern, which may list a thousand names.
@@ -33,9 +34,30 @@ pub(crate) struct MirrorImage {
     pub(crate) is_restored: bool,
     /// While it is restored: the partitions that the operator has declared to be mere copies.
     pub(crate) trusted: BTreeSet<TopicIdPartition>,
+    /// The topics that have moved to another mirror, and that this one never copies again.
+    pub(crate) split_topics: BTreeSet<String>,
+    /// Where copies begin, by the source's topic ID.
+    pub(crate) start_offsets: BTreeMap<TopicIdPartition, Offset>,
 }
 
 impl MirrorImage {
+    /// Returns the offset below which the operator wants no records of a source's partition.
+    pub(crate) fn start_offset(
+        &self,
+        source_topic_id: TopicId,
+        partition: PartitionIndex,
+    ) -> Offset {
+        let of = TopicIdPartition {
+            topic_id: source_topic_id,
+            partition,
+        };
+        self.start_offsets.get(&of).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn selection(&self) -> Result<TopicSelection, PatternError> {
+        TopicSelection::new(&self.spec, self.split_topics.clone())
+    }
+
     /// Returns whether a partition may have records that were written here.
     pub(crate) fn needs_proof(&self, of: TopicIdPartition) -> bool {
         self.is_restored && !self.trusted.contains(&of)
@@ -101,6 +123,33 @@ pub(crate) enum MirrorRecord {
         acl: Acl,
         is_copied: bool,
     },
+}
+
+/// The source's topics of which a mirror creates copies.
+pub(crate) struct TopicSelection {
+    included: Regex,
+    excluded: Option<Regex>,
+    split: BTreeSet<String>,
+}
+
+impl TopicSelection {
+    pub(crate) fn new(spec: &MirrorSpec, split: BTreeSet<String>) -> Result<Self, PatternError> {
+        Ok(TopicSelection {
+            included: mirror_pattern(&spec.topics)?,
+            excluded: spec
+                .excluded_topics
+                .as_deref()
+                .map(mirror_pattern)
+                .transpose()?,
+            split,
+        })
+    }
+
+    pub(crate) fn contains(&self, topic: &str) -> bool {
+        self.included.is_match(topic)
+            && !self.split.contains(topic)
+            && self.excluded.as_ref().is_none_or(|it| !it.is_match(topic))
+    }
 }
 
 /// Compiles a mirror's pattern for topics or groups.

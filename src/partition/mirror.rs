@@ -71,6 +71,8 @@ pub(crate) struct MirrorCursor {
     /// it succeeds even if the last record is gone.
     is_probing: bool,
     shorter_since: Option<Monotonic>,
+    /// The operator wants no records below this offset.
+    wanted_start: Offset,
     source_start: Offset,
     source_end: Option<Offset>,
     /// The source's log start, while it is beyond `end` and the copy may continue there.
@@ -100,6 +102,7 @@ impl MirrorCursor {
             is_proven: end == 0,
             is_probing: false,
             shorter_since: None,
+            wanted_start: 0,
             source_start: 0,
             source_end: None,
             skip_to: None,
@@ -153,6 +156,13 @@ impl MirrorCursor {
         self.needs_proof = needs_proof;
     }
 
+    /// Makes an empty copy begin at `start`, from the next connection on.
+    pub(crate) fn set_wanted_start(&mut self, start: Offset) {
+        if self.end == 0 || start <= self.end {
+            self.wanted_start = start;
+        }
+    }
+
     fn lacks_proof(&self) -> bool {
         self.needs_proof && !self.is_proven
     }
@@ -169,7 +179,7 @@ impl MirrorCursor {
     /// The next fetch goes to another broker or connection.
     pub(crate) fn reconnected(&mut self) {
         self.is_compared = false;
-        self.source_start = 0;
+        self.source_start = self.wanted_start;
         self.skip_to = None;
     }
 
@@ -207,6 +217,9 @@ impl MirrorCursor {
             // A source that does not know the epoch responds in the same way.
             self.last_epoch = NO_LEADER_EPOCH;
             return Err(self.is_shorter(now));
+        }
+        if start < self.wanted_start {
+            return Err(CopyFault::Shorter);
         }
         self.source_start = start;
         Ok(())

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::types::{CopyStatus, Offset, PartitionIndex, TopicIdPartition};
+use crate::types::{CopyStatus, Offset, PartitionIndex, Timestamp, TopicIdPartition};
 
 const TAG: i32 = 10_101;
 
@@ -52,6 +52,8 @@ pub struct MirrorSpec {
     pub copies_acls: bool,
     /// A pattern for topics that continue at the source's log start whenever it passes the copy.
     pub skippable_topics: Option<String>,
+    /// A pattern for topics that are left out. An existing copy continues until it is deleted.
+    pub excluded_topics: Option<String>,
 }
 
 impl MirrorSpec {
@@ -65,7 +67,7 @@ impl MirrorSpec {
 
     /// Returns whether it has an option that release 0.4.0 lacks.
     pub(crate) fn needs_upgrade(&self) -> bool {
-        self.skippable_topics.is_some()
+        self.skippable_topics.is_some() || self.excluded_topics.is_some()
     }
 
     /// Returns whether both reach the source at the same addresses, with the same properties.
@@ -171,6 +173,12 @@ pub(crate) enum MirrorAction {
     /// `Create`, with options that release 0.4.0 lacks.
     Define {
         spec: MirrorSpec,
+        start: Option<MirrorStart>,
+    },
+    /// Moves the topics that match a pattern to a new mirror.
+    Split {
+        into: String,
+        topics: String,
     },
     Pause,
     Resume {
@@ -183,6 +191,13 @@ pub(crate) enum MirrorAction {
     /// An unforced promotion in which these groups may skip records.
     PromoteWaiving(BTreeSet<String>),
     Delete,
+}
+
+/// Where the topics that a command adds begin, instead of at the source's log start.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum MirrorStart {
+    Latest,
+    Time(Timestamp),
 }
 
 /// `Resume`, with waivers for stopped partitions.

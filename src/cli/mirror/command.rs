@@ -11,6 +11,7 @@ use crate::cli::client::properties::WithProperties;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::cluster::tell;
 use crate::client::{Admin, ClientRole};
+use crate::protocol::mirror::MirrorAction;
 
 /// The arguments of `ringlog mirror`.
 #[derive(Args, Clone, Debug)]
@@ -25,8 +26,8 @@ pub(in crate::cli) struct MirrorArgs {
 enum Action {
     /// Start to copy topics and group offsets from another cluster; the copies are read-only
     ///
-    /// To change a mirror, repeat the command with the same name, source cluster and --topics. An
-    /// option that you leave out returns to its default.
+    /// To change a mirror, repeat the command with the same name and source cluster. An option
+    /// that you leave out returns to its default.
     Create(CreateArgs),
     /// Show the lag of mirrors, their faults and the remedies
     Status(StatusArgs),
@@ -37,6 +38,16 @@ enum Action {
     },
     /// End a pause, and check stopped partitions again
     Resume(ResumeArgs),
+    /// Move some topics to a new mirror with the same options, to promote them before the others
+    Split {
+        /// Name of the mirror
+        name: String,
+        /// Name of the new mirror
+        new_name: String,
+        /// Regular expression that matches the whole name of each topic to move
+        #[arg(long, value_name = "PATTERN")]
+        topics: String,
+    },
     /// Wait until everything is copied, then make the topics writable; this cannot be undone
     Promote(PromoteArgs),
     /// Remove a mirror that is promoted or has no topics; no records are deleted
@@ -58,7 +69,7 @@ pub(in crate::cli) fn run(args: &MirrorArgs) -> Result<()> {
 async fn act(session: &Session, action: &Action) -> Result<()> {
     let admin = Admin::new(&session.client);
     match action {
-        Action::Create(args) => create::run(&admin, args).await?,
+        Action::Create(args) => create::run(&admin, args, session.reactor.wall_clock()).await?,
         Action::Status(args) => status::run(&admin, args).await?,
         Action::Promote(args) => promote::run(session, &admin, args).await?,
         Action::Pause { name } => {
@@ -66,6 +77,19 @@ async fn act(session: &Session, action: &Action) -> Result<()> {
             tell(&format!("Paused mirror `{name}`."));
         }
         Action::Resume(args) => resume::run(&admin, args).await?,
+        Action::Split {
+            name,
+            new_name,
+            topics,
+        } => {
+            let action = MirrorAction::Split {
+                into: new_name.clone(),
+                topics: topics.clone(),
+            };
+            admin.change_mirror(name, action).await?;
+            let moved = status::describe(&admin, new_name).await?.spec.topics;
+            tell(&format!("Mirror `{new_name}` now copies {moved}."));
+        }
         Action::Delete { name } => {
             ensure!(admin.delete_mirror(name).await?, unknown(name));
             tell(&format!("Deleted mirror `{name}`."));

@@ -5,11 +5,13 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result};
 use clap::Args;
 
-use super::status::describe;
+use super::status::{describe, listed};
 use crate::cli::cluster::{counted, parse_rate, tell};
-use crate::cli::time_options::{parse_milliseconds, setting_value};
+use crate::cli::time_options::{PointInTime, parse_milliseconds, setting_value};
 use crate::client::Admin;
-use crate::protocol::mirror::MirrorSpec;
+use crate::metadata::TopicSelection;
+use crate::protocol::mirror::{MirrorAction, MirrorSpec, MirrorStart};
+use crate::types::Timestamp;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct CreateArgs {
@@ -21,6 +23,9 @@ pub(super) struct CreateArgs {
     /// Regular expression that matches the whole name of each topic, such as 'orders|logs-.*'
     #[arg(long, value_name = "PATTERN")]
     topics: String,
+    /// The same for topics to leave out; an existing copy continues until you delete it here
+    #[arg(long, value_name = "PATTERN")]
+    exclude: Option<String>,
     /// The same for the groups whose offsets are copied [default: all]
     #[arg(long, value_name = "PATTERN")]
     groups: Option<String>,
@@ -28,6 +33,10 @@ pub(super) struct CreateArgs {
     /// such as '.*-repartition' [default: only a first copy does]
     #[arg(long, value_name = "PATTERN")]
     skip_to_start: Option<String>,
+    /// Where the topics that this command adds begin: `latest`, an ISO 8601 time, or an age such as
+    /// 2d [default: the source's log start]
+    #[arg(long, value_name = "TIME", value_parser = parse_start)]
+    start_at: Option<Start>,
     /// Absolute path, on every broker, of a file with the source's client properties (TLS, SASL)
     #[arg(long, value_name = "PATH")]
     source_config: Option<String>,
@@ -50,6 +59,23 @@ pub(super) struct CreateArgs {
     acls: bool,
 }
 
+#[derive(Clone, Copy, Debug)]
+enum Start {
+    Latest,
+    At(PointInTime),
+}
+
+fn parse_start(text: &str) -> Result<Start, &'static str> {
+    match PointInTime::parse(text) {
+        _ if text == "latest" => Ok(Start::Latest),
+        // A number could be meant as an offset.
+        None | Some(PointInTime::Number(_)) => {
+            Err("expected latest, an ISO 8601 time, or an age such as 2d")
+        }
+        Some(time) => Ok(Start::At(time)),
+    }
+}
+
 impl CreateArgs {
     fn spec(&self) -> Result<MirrorSpec> {
         let configs = self.configs.iter().map(|setting| {
@@ -65,14 +91,26 @@ impl CreateArgs {
             replication_factor: self.replication_factor,
             configs: configs.collect::<Result<_>>()?,
             copies_acls: self.acls,
+            excluded_topics: self.exclude.clone(),
             skippable_topics: self.skip_to_start.clone(),
             ..MirrorSpec::new(&self.from, &self.topics)
         })
     }
 }
 
-pub(super) async fn run(admin: &Admin, args: &CreateArgs) -> Result<()> {
-    admin.create_mirror(&args.name, &args.spec()?).await?;
+pub(super) async fn run(admin: &Admin, args: &CreateArgs, now: Timestamp) -> Result<()> {
+    let spec = args.spec()?;
+    let start = args.start_at.map(|it| match it {
+        Start::Latest => MirrorStart::Latest,
+        Start::At(time) => MirrorStart::Time(time.timestamp(now)),
+    });
+    if start.is_some() {
+        admin
+            .change_mirror(&args.name, MirrorAction::Define { spec, start })
+            .await?;
+    } else {
+        admin.create_mirror(&args.name, &spec).await?;
+    }
     let view = describe(admin, &args.name).await?;
     let topics: BTreeSet<_> = view.partitions.iter().map(|it| &it.topic).collect();
     tell(&format!(
@@ -86,6 +124,19 @@ pub(super) async fn run(admin: &Admin, args: &CreateArgs) -> Result<()> {
             "Topics are added when they match. --topics is a regular expression for whole names, \
              such as 'orders|logs-.*', and the source hides topics that its user may not describe.",
         );
+    }
+    let selection = TopicSelection::new(&view.spec, BTreeSet::new())?;
+    let left = Vec::from_iter(
+        topics
+            .into_iter()
+            .filter(|it| !selection.contains(it))
+            .cloned(),
+    );
+    if !left.is_empty() {
+        let names = listed(&left);
+        tell(&format!(
+            "No longer selected, but copied while they exist here: {names}."
+        ));
     }
     for problem in &view.problems {
         tell(&format!("Problem: {problem}"));

@@ -1,5 +1,6 @@
 //! `ringlog mirror promote`. It keeps no state, so it can be interrupted and repeated.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use crate::cli::terminal::prompt::ask_to_proceed;
 use crate::cli::time_options::parse_milliseconds;
 use crate::client::{Admin, MirrorPromotion};
 use crate::protocol::mirror::{MirrorAction, MirrorView};
+use crate::types::{Offset, PartitionIndex};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -79,18 +81,31 @@ impl Promotion<'_> {
             MirrorAction::PromoteWaiving(args.waive_group.iter().cloned().collect())
         };
         let reactor = &self.session.reactor;
-        let (mut ends, mut changed_at) = (Vec::new(), reactor.now());
+        let (mut ends, mut changed_at) = (Ends::new(), reactor.now());
+        let mut written = BTreeSet::new();
         loop {
             let view = describe(self.admin, self.name).await?;
             if matches!(view.phase.as_str(), "promoting" | "promoted") {
                 return Ok(());
             }
             check_can_catch_up(&view)?;
-            let latest = Vec::from_iter(view.partitions.iter().map(|it| it.source_end_offset));
+            let latest = Ends::from_iter(
+                view.partitions
+                    .iter()
+                    .map(|it| ((it.topic.clone(), it.partition), it.source_end_offset)),
+            );
+            written.extend(grown_topics(&ends, &latest));
             if latest != ends {
                 (ends, changed_at) = (latest, reactor.now());
             }
             let mut lines = warnings(&view);
+            if !written.is_empty() {
+                lines.push(format!(
+                    "The source has had new records in {}. Stop their producers, or take the \
+                     topics out with `mirror split`.",
+                    listed(&Vec::from_iter(written.iter().cloned()))
+                ));
+            }
             if let Some(obstacle) = obstacle(&view) {
                 lines.push(format!("Waiting: {obstacle}"));
             } else if reactor.now().since(changed_at) < quiet_time {
@@ -165,6 +180,18 @@ impl Promotion<'_> {
         }
         self.shown = lines;
     }
+}
+
+/// The source's end offsets, by topic and partition.
+type Ends = BTreeMap<(String, PartitionIndex), Option<Offset>>;
+
+fn grown_topics(before: &Ends, after: &Ends) -> impl Iterator<Item = String> {
+    let grown = after.iter().filter(|(key, end)| {
+        before
+            .get(key)
+            .is_some_and(|old| old.is_some() && old < *end)
+    });
+    grown.map(|(key, _)| key.0.clone())
 }
 
 /// Fails if only the operator can make the copy complete.

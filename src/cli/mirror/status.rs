@@ -109,6 +109,7 @@ fn summary(view: &MirrorView) -> impl Iterator<Item = (&'static str, String)> {
         ("Source", Some(source)),
         ("Properties", spec.source_config.clone()),
         ("Topics", Some(spec.topics.clone())),
+        ("Excluded", spec.excluded_topics.clone()),
         ("Skip to start", spec.skippable_topics.clone()),
         ("Groups", spec.groups.clone()),
         ("Replicas", spec.replication_factor.map(|it| it.to_string())),

@@ -1,8 +1,10 @@
 //! An operator's commands: create, pause, resume, force a promotion, and delete.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::request::{MirrorChange, MirrorRejection, MirrorRequest};
+use super::steps::PARTITIONS_MAX;
 use crate::config::{Overrides, RESTORED_FROM};
 use crate::controller::{Controller, DirectorySpace};
 use crate::metadata::{
@@ -30,6 +32,7 @@ pub(crate) fn check_mirror_spec(name: &str, spec: &MirrorSpec) -> Result<(), Mir
     for (what, pattern) in [
         ("topics", Some(&spec.topics)),
         ("groups", spec.groups.as_ref()),
+        ("exclusions", spec.excluded_topics.as_ref()),
         ("skips", spec.skippable_topics.as_ref()),
     ] {
         if let Some(Err(error)) = pattern.map(|it| mirror_pattern(it)) {
@@ -106,6 +109,7 @@ impl Controller {
                     spec,
                     source_cluster_id,
                     topics,
+                    start_offsets,
                 },
                 _,
             ) => {
@@ -120,10 +124,15 @@ impl Controller {
                     verified_end_sum: None,
                     is_restored: false,
                     trusted: Default::default(),
+                    split_topics: Default::default(),
+                    start_offsets: start_offsets.into_iter().collect(),
                 };
                 self.create_mirror(new, &topics)
             }
-            (MirrorChange::Pause | MirrorChange::Resume { .. }, Some(Promoting | Promoted)) => {
+            (
+                MirrorChange::Pause | MirrorChange::Resume { .. } | MirrorChange::Split { .. },
+                Some(Promoting | Promoted),
+            ) => {
                 let message = "The mirror is promoted or being promoted, which cannot be undone.";
                 Err(MirrorRejection::invalid(message))
             }
@@ -140,6 +149,9 @@ impl Controller {
                 _,
             ) => self.resume_mirror(mirror?, gaps_accepted_at, &trusted, &skipped),
             (MirrorChange::ForcePromotion, _) => Ok(force_promotion(mirror?)),
+            (MirrorChange::Split { into, topics }, _) => {
+                self.split_mirror(mirror?, &into, &topics, index)
+            }
             (MirrorChange::Delete, _) => self.delete_mirror(mirror?),
             (MirrorChange::Step(epoch, step), _) => {
                 self.decide_mirror_step(mirror?, epoch, step, directories)
@@ -150,39 +162,90 @@ impl Controller {
     fn create_mirror(&self, new: MirrorImage, topics: &[String]) -> Decided {
         check_mirror_spec(&new.name, &new.spec)?;
         self.check_mirror_settings(&new.spec)?;
-        if new.spec.needs_upgrade() {
+        if new.spec.needs_upgrade() || !new.start_offsets.is_empty() {
             MirrorRejection::unless_finalized(&self.image, "This option of a mirror")?;
         }
+        if new.start_offsets.len() > PARTITIONS_MAX {
+            let message = format!("A mirror has at most {PARTITIONS_MAX} partitions. Use several.");
+            return Err(MirrorRejection::invalid(message));
+        }
         if let Some(old) = self.image.mirror(&new.name) {
-            let mut records = Vec::new();
-            // Credentials must not go to brokers that another address or connection has named.
-            if !old.spec.has_same_access(&new.spec) {
-                records = self.record_source_brokers(old, Vec::new())?;
-            }
-            records.extend(replace_options(old, new)?);
-            return Ok(records);
+            return self.replace_mirror_options(old, new, topics);
         }
-        if self.image.mirrors().len() >= MIRRORS_MAX {
-            let message = format!("A cluster has at most {MIRRORS_MAX} mirrors. Delete one.");
-            return Err(MirrorRejection::new(
-                KafkaErrorCode::POLICY_VIOLATION,
-                message,
-            ));
+        self.check_mirror_count()?;
+        self.check_added_topics(&new, topics)?;
+        Ok(vec![AnyRecord::Mirror(MirrorRecord::Mirror(Arc::new(new)))])
+    }
+
+    pub(super) fn check_mirror_count(&self) -> Result<(), MirrorRejection> {
+        if self.image.mirrors().len() < MIRRORS_MAX {
+            return Ok(());
         }
+        let message = format!("A cluster has at most {MIRRORS_MAX} mirrors. Delete one.");
+        Err(MirrorRejection::new(
+            KafkaErrorCode::POLICY_VIOLATION,
+            message,
+        ))
+    }
+
+    fn check_added_topics(
+        &self,
+        mirror: &MirrorImage,
+        topics: &[String],
+    ) -> Result<(), MirrorRejection> {
         // Another mirror may not have created its topics yet.
         for other in self.image.mirrors() {
             if other.phase != MirrorPhase::Promoted
-                && other.source_cluster_id == new.source_cluster_id
-                && let Ok(pattern) = mirror_pattern(&other.spec.topics)
-                && let Some(topic) = topics.iter().find(|it| pattern.is_match(it))
+                && other.source_cluster_id == mirror.source_cluster_id
+                && let Ok(selection) = other.selection()
+                && let Some(topic) = topics.iter().find(|it| selection.contains(it))
             {
                 return Err(already_mirrored(topic, &other.name));
             }
         }
         topics
             .iter()
-            .try_for_each(|it| self.check_mirror_target(it))?;
-        Ok(vec![AnyRecord::Mirror(MirrorRecord::Mirror(Arc::new(new)))])
+            .try_for_each(|it| self.check_mirror_target(it))
+    }
+
+    fn replace_mirror_options(
+        &self,
+        old: &MirrorImage,
+        new: MirrorImage,
+        topics: &[String],
+    ) -> Decided {
+        check_same_mirror(old, &new)?;
+        if old.spec.topics != new.spec.topics {
+            MirrorRejection::unless_finalized(&self.image, "Changing a mirror's topics")?;
+        }
+        let selected = old.selection().map_err(MirrorRejection::invalid)?;
+        let is_added =
+            |it: &&String| !selected.contains(it) && !self.image.mirror_has_topic(&old.name, it);
+        self.check_added_topics(
+            old,
+            &Vec::from_iter(topics.iter().filter(is_added).cloned()),
+        )?;
+        let copied = BTreeSet::from_iter(
+            self.image
+                .topics_of_mirror(&old.name)
+                .map(|it| it.1.source_topic_id),
+        );
+        let mut next = MirrorImage {
+            spec: new.spec,
+            ..old.clone()
+        };
+        // An existing copy keeps its start.
+        next.start_offsets
+            .retain(|of, _| copied.contains(&of.topic_id));
+        let starts = new.start_offsets.into_iter();
+        next.start_offsets
+            .extend(starts.filter(|(of, _)| !copied.contains(&of.topic_id)));
+        let mut records = Vec::from_iter((next != *old).then(|| successor(&next, |_| ())));
+        // Credentials must not go to brokers that another address or connection has named.
+        if !old.spec.has_same_access(&next.spec) {
+            records.extend(self.record_source_brokers(old, Vec::new())?);
+        }
+        Ok(records)
     }
 
     fn check_mirror_settings(&self, spec: &MirrorSpec) -> Result<(), MirrorRejection> {
@@ -262,17 +325,13 @@ fn force_promotion(mirror: &MirrorImage) -> Vec<AnyRecord> {
     })]
 }
 
-fn replace_options(old: &MirrorImage, new: MirrorImage) -> Decided {
+fn check_same_mirror(old: &MirrorImage, new: &MirrorImage) -> Result<(), MirrorRejection> {
     let conflict = if matches!(old.phase, MirrorPhase::Promoting | MirrorPhase::Promoted) {
         "is promoted or being promoted"
     } else if old.source_cluster_id != new.source_cluster_id {
         "copies another cluster"
-    } else if old.spec.topics != new.spec.topics {
-        "has another pattern for topics"
-    } else if old.spec == new.spec {
-        return Ok(Vec::new());
     } else {
-        return Ok(vec![successor(old, |it| it.spec = new.spec)]);
+        return Ok(());
     };
     let message = format!("The mirror already exists, and {conflict}. Choose another name.");
     Err(MirrorRejection::new(

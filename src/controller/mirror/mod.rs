@@ -6,6 +6,7 @@
 mod commands;
 mod request;
 mod resume;
+mod split;
 mod steps;
 
 pub(crate) use commands::check_mirror_spec;

@@ -8,7 +8,7 @@ use crate::metadata::MetadataImage;
 use crate::protocol::MirrorSpec;
 use crate::security::acl::Acl;
 use crate::types::{
-    KafkaErrorCode, LeaderEpoch, MirrorStop, Release, Timestamp, TopicId, TopicIdPartition,
+    KafkaErrorCode, LeaderEpoch, MirrorStop, Offset, Release, Timestamp, TopicId, TopicIdPartition,
 };
 
 /// A repetition has no further effect.
@@ -25,6 +25,13 @@ pub(crate) enum MirrorChange {
         source_cluster_id: String,
         /// The source's topics that match.
         topics: Vec<String>,
+        /// Of the topics that have no copy yet, by the source's topic ID.
+        #[serde(default)]
+        start_offsets: Vec<(TopicIdPartition, Offset)>,
+    },
+    Split {
+        into: String,
+        topics: String,
     },
     Pause,
     Resume {

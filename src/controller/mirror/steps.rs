@@ -22,7 +22,7 @@ use crate::types::{
 };
 
 /// A promotion changes all of a mirror's partitions in one entry of the metadata log.
-const PARTITIONS_MAX: usize = 20_000;
+pub(super) const PARTITIONS_MAX: usize = 20_000;
 
 /// A faulty source must not use up this cluster's leader epochs.
 const SOURCE_EPOCH_MAX: LeaderEpoch = 1 << 30;

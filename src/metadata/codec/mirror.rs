@@ -73,7 +73,10 @@ impl Writer {
     }
 
     fn mirror(&mut self, mirror: &MirrorImage) {
-        let is_extended = mirror.spec.needs_upgrade() || !mirror.trusted.is_empty();
+        let is_extended = mirror.spec.needs_upgrade()
+            || !mirror.trusted.is_empty()
+            || !mirror.split_topics.is_empty()
+            || !mirror.start_offsets.is_empty();
         self.kind_and_version(MIRROR, if is_extended { VERSION_WAIVERS } else { 0 });
         self.string(&mirror.name);
         self.unsigned(mirror.epoch);
@@ -86,6 +89,12 @@ impl Writer {
         if is_extended {
             self.optional_string(mirror.spec.skippable_topics.as_deref());
             self.list_of(mirror.trusted.iter(), Self::mirrored_partition);
+            self.optional_string(mirror.spec.excluded_topics.as_deref());
+            self.list_of(mirror.split_topics.iter(), |out, it| out.string(it));
+            self.list_of(mirror.start_offsets.iter(), |out, (of, &offset)| {
+                out.mirrored_partition(of);
+                out.signed(offset);
+            });
         }
     }
 
@@ -163,10 +172,16 @@ impl Reader<'_> {
             verified_end_sum: self.optional_unsigned("verified_end_sum")?,
             is_restored: self.boolean("is_restored")?,
             trusted: Default::default(),
+            split_topics: Default::default(),
+            start_offsets: Default::default(),
         };
         if version >= VERSION_WAIVERS {
             mirror.spec.skippable_topics = self.optional_string()?.map(|it| it.to_string());
             mirror.trusted = self.list_of(Self::mirrored_partition)?;
+            mirror.spec.excluded_topics = self.optional_string()?.map(|it| it.to_string());
+            mirror.split_topics = self.list_of(|it| Ok(it.string()?.to_string()))?;
+            mirror.start_offsets =
+                self.list_of(|it| Ok((it.mirrored_partition()?, it.signed("start_offset")?)))?;
         }
         Ok(mirror)
     }
@@ -287,6 +302,8 @@ mod tests {
             verified_end_sum: Some(7),
             is_restored: false,
             trusted: [].into(),
+            split_topics: [].into(),
+            start_offsets: [].into(),
         };
         let spec = b"\x03h:1\x01t\x00\x03/p\x01\x05\x00\x06\x01\x01k\x01v\x01";
         let head = [1, 23, 0, 1, b'm', 9, 2, 1, b'c'];
@@ -296,10 +313,21 @@ mod tests {
         );
         mirror.spec.skippable_topics = Some("s".into());
         mirror.trusted.insert(PARTITION);
+        mirror.spec.excluded_topics = Some("e".into());
+        mirror.split_topics.insert("u".into());
+        mirror.start_offsets.insert(PARTITION, 5);
+        let topics = [&b"\x02e\x01\x01u\x01"[..], &[7; 16], &[2, 10]].concat();
         let waivers = [&b"\x02s\x01"[..], &[7; 16], &[2]].concat();
         check(
             MirrorRecord::Mirror(mirror.into()),
-            &[&[1, 23, 1], &head[3..], spec, &[8, 1, 7, 0], &waivers],
+            &[
+                &[1, 23, 1],
+                &head[3..],
+                spec,
+                &[8, 1, 7, 0],
+                &waivers,
+                &topics,
+            ],
         );
         check(MirrorRecord::Remove("m".into()), &[&[1, 24, 0, 1, b'm']]);
     }

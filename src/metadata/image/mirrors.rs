@@ -60,6 +60,13 @@ impl MetadataImage {
         self.mirror(&self.mirrored_topic(topic_id)?.mirror)
     }
 
+    pub(crate) fn mirror_has_topic(&self, mirror: &str, topic: &str) -> bool {
+        let mirrored = self
+            .topic_by_name(topic)
+            .and_then(|it| self.mirrored_topic(it.topic_id));
+        mirrored.is_some_and(|it| &*it.mirror == mirror)
+    }
+
     pub(crate) fn mirrored_topics(&self) -> impl Iterator<Item = (TopicId, &MirroredTopic)> {
         self.mirrors.topics.iter().map(|(id, topic)| (*id, topic))
     }

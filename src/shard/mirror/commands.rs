@@ -72,11 +72,27 @@ impl Shard {
         MirrorCommand { name, action }: &MirrorCommand,
     ) -> Result<Option<Vec<String>>, MirrorRejection> {
         let change = match *action {
-            MirrorAction::Create(ref spec) | MirrorAction::Define { ref spec } => {
+            MirrorAction::Create(ref spec) => {
                 return self
-                    .create_mirror(cluster_id, name, spec)
+                    .create_mirror(cluster_id, name, spec, None)
                     .await
                     .map(|()| None);
+            }
+            MirrorAction::Define { ref spec, start } => {
+                return self
+                    .create_mirror(cluster_id, name, spec, start)
+                    .await
+                    .map(|()| None);
+            }
+            MirrorAction::Split {
+                ref into,
+                ref topics,
+            } => {
+                MirrorRejection::unless_finalized(&self.image(), "Splitting a mirror")?;
+                MirrorChange::Split {
+                    into: into.clone(),
+                    topics: topics.clone(),
+                }
             }
             MirrorAction::Promote { is_forced } => {
                 let followed = self.latest_followed(cluster_id, name).await?;

@@ -1,16 +1,16 @@
 //! Checks that a source can be copied, and creates or changes its mirror.
 
 use super::commands::{CHECK_TIME_MAX, OPTIONAL_TIME_MAX};
-use super::listing::Listing;
+use super::listing::{Listing, Lookup};
 use super::round::Round;
 use super::source::{FETCH_BY_NAME, Source, SourceError, fetch_version};
 use super::topics::{TOPICS_PER_REQUEST, check_loop};
 use crate::config::Overrides;
 use crate::controller::{MirrorChange, MirrorRejection, check_mirror_spec};
-use crate::metadata::mirror_pattern;
-use crate::protocol::mirror::MirrorSpec;
+use crate::metadata::TopicSelection;
+use crate::protocol::mirror::{MirrorSpec, MirrorStart};
 use crate::shard::core::Shard;
-use crate::types::NodeId;
+use crate::types::{NodeId, Offset, TopicId, TopicIdPartition};
 
 impl Shard {
     pub(super) async fn create_mirror(
@@ -18,23 +18,31 @@ impl Shard {
         cluster_id: &str,
         name: &str,
         spec: &MirrorSpec,
+        start: Option<MirrorStart>,
     ) -> Result<(), MirrorRejection> {
         check_mirror_spec(name, spec)?;
-        if spec.needs_upgrade() {
+        if spec.needs_upgrade() || start.is_some() {
             // A controller of release 0.4.0 would ignore the option.
             MirrorRejection::unless_finalized(&self.image(), "This option of a mirror")?;
         }
         let reactor = &self.core.reactor;
-        let checked = reactor
-            .timeout(CHECK_TIME_MAX, self.check_source(cluster_id, name, spec))
-            .await;
-        let checked = checked.unwrap_or_else(|| Err(SourceError::TimedOut.into()));
-        let (source, topics) = checked.map_err(MirrorRejection::invalid)?;
-        let change = MirrorChange::Create {
-            spec: Box::new(spec.clone()),
-            source_cluster_id: source.cluster_id.clone(),
-            topics,
+        let check = async {
+            let (source, mut listing) = self.check_source(cluster_id, name, spec).await?;
+            let topics = listing.topics.keys().cloned().collect();
+            listing
+                .topics
+                .retain(|name, _| self.topic_by_name(name).is_none());
+            let change = MirrorChange::Create {
+                spec: Box::new(spec.clone()),
+                source_cluster_id: source.cluster_id.clone(),
+                topics,
+                start_offsets: start_offsets(&source, &listing, start).await?,
+            };
+            Ok::<_, MirrorRejection>((source, change))
         };
+        let checked = reactor.timeout(CHECK_TIME_MAX, check).await;
+        let checked = checked.unwrap_or_else(|| Err(SourceError::TimedOut.into()));
+        let (source, change) = checked.map_err(MirrorRejection::invalid)?;
         self.core.change_mirror(name, change).await?;
         // A client that asks for a topic before the supervisor's first round could auto-create it.
         let create_topics = async {
@@ -54,7 +62,7 @@ impl Shard {
         cluster_id: &str,
         name: &str,
         spec: &MirrorSpec,
-    ) -> Result<(Source, Vec<String>), MirrorRejection> {
+    ) -> Result<(Source, Listing), MirrorRejection> {
         let source = Source::discover(&self.core, name, spec).await?;
         if source.cluster_id == cluster_id {
             return Err(MirrorRejection::invalid(format!(
@@ -62,8 +70,10 @@ impl Shard {
                  cluster cannot mirror itself, or another that was formatted with the same ID."
             )));
         }
-        let pattern = mirror_pattern(&spec.topics).map_err(MirrorRejection::invalid)?;
-        let (node, listing) = source.list(&pattern).await?;
+        let split = self.image().mirror(name).map(|it| it.split_topics.clone());
+        let selection = TopicSelection::new(spec, split.unwrap_or_default())
+            .map_err(MirrorRejection::invalid)?;
+        let (node, listing) = source.list(&|it| selection.contains(it)).await?;
         fetch_version(&source.connection(node).await?, FETCH_BY_NAME)?;
         self.check_source_settings(&source, node, &listing, spec)
             .await?;
@@ -78,7 +88,7 @@ impl Shard {
                  Promote or delete the source's mirror first.",
             ));
         }
-        Ok((source, listing.topics.into_keys().collect()))
+        Ok((source, listing))
     }
 
     /// Rejects a new topic that has a setting which is invalid here, and which `spec` leaves alone.
@@ -111,4 +121,43 @@ impl Shard {
         }
         Ok(())
     }
+}
+
+/// Resolves `start` once, so that no later leader begins at a later offset.
+async fn start_offsets(
+    source: &Source,
+    listing: &Listing,
+    start: Option<MirrorStart>,
+) -> Result<Vec<(TopicIdPartition, Offset)>, MirrorRejection> {
+    let Some(start) = start else {
+        return Ok(Vec::new());
+    };
+    let mut offsets = source.offsets(listing, Lookup::StableEnd).await?;
+    if let MirrorStart::Time(time) = start {
+        let found = source.offsets(listing, Lookup::Time(time)).await?;
+        offsets.extend(found.into_iter().filter(|it| it.1 >= 0));
+    }
+    let starts = offsets
+        .into_iter()
+        .filter(|it| it.1 > 0)
+        .map(|(key, offset)| {
+            let topic_id = listing
+                .topics
+                .get(&*key.topic)
+                .ok_or(SourceError::Changing)?
+                .topic_id;
+            if topic_id == TopicId::ZERO {
+                return Err(MirrorRejection::invalid(
+                    "--start-at needs a source that has topic IDs.",
+                ));
+            }
+            Ok((
+                TopicIdPartition {
+                    topic_id,
+                    partition: key.partition,
+                },
+                offset,
+            ))
+        });
+    starts.collect()
 }

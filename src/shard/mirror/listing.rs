@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use regex_lite::Regex;
-
 use super::settings::{self, SourceSettings};
 use super::source::{Source, SourceError, call};
 use crate::metadata::{ConfigResourceType, GROUP_METADATA_TOPIC, can_be_mirrored};
@@ -18,7 +16,7 @@ use crate::protocol::messages::{
 use crate::protocol::mirror::{MirrorOrigin, MirrorQuery, from_tags, to_tags};
 use crate::protocol::{StrBytes, from_uuid};
 use crate::types::{
-    KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicPartition,
+    KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
 };
 
 /// The names that are matched with a pattern before other tasks may run.
@@ -36,13 +34,16 @@ pub(super) enum Lookup {
     /// The high watermark would hide records that were acknowledged with `acks=1`.
     LogEnd,
     LogStart,
+    StableEnd,
+    /// It is -1 if no stable record is as late.
+    Time(Timestamp),
 }
 
 /// One source broker's metadata, which may be stale.
 #[derive(PartialEq, Eq, Default)]
 pub(super) struct Listing {
     pub(super) brokers: Vec<NodeId>,
-    /// Those that match the mirror's pattern.
+    /// Those that the mirror has or selects.
     pub(super) topics: BTreeMap<String, SourceTopic>,
     /// `__consumer_offsets`, if the mirror may describe it.
     pub(super) offsets_topic: Option<SourceTopic>,
@@ -89,12 +90,15 @@ fn wire(name: &str) -> StrBytes {
 
 impl Source {
     /// Asks a random broker, so that a stale one hides nothing for long. Also returns that broker.
-    pub(super) async fn list(&self, pattern: &Regex) -> Result<(NodeId, Listing), SourceError> {
+    pub(super) async fn list(
+        &self,
+        is_listed: &dyn Fn(&str) -> bool,
+    ) -> Result<(NodeId, Listing), SourceError> {
         let brokers = self.brokers().await?;
         let first = self.client.reactor().random() as usize % brokers.len().max(1);
         let mut failure = SourceError::Changing;
         for &node in brokers[first..].iter().chain(&brokers[..first]) {
-            match self.list_at(node, pattern).await {
+            match self.list_at(node, is_listed).await {
                 Ok(listing) => return Ok((node, listing)),
                 Err(error) => failure = error,
             }
@@ -106,17 +110,21 @@ impl Source {
     pub(super) async fn confirm(
         &self,
         listing: &Listing,
-        pattern: &Regex,
+        is_listed: &dyn Fn(&str) -> bool,
     ) -> Result<(), SourceError> {
         for &node in &listing.brokers {
-            if self.list_at(node, pattern).await? != *listing {
+            if self.list_at(node, is_listed).await? != *listing {
                 return Err(SourceError::Changing);
             }
         }
         Ok(())
     }
 
-    async fn list_at(&self, node: NodeId, pattern: &Regex) -> Result<Listing, SourceError> {
+    async fn list_at(
+        &self,
+        node: NodeId,
+        is_listed: &dyn Fn(&str) -> bool,
+    ) -> Result<Listing, SourceError> {
         let request = MetadataRequest::default()
             .with_topics(None)
             .with_allow_auto_topic_creation(false);
@@ -137,7 +145,7 @@ impl Source {
                 };
                 if name == GROUP_METADATA_TOPIC {
                     listing.offsets_topic = Some(SourceTopic::of(topic));
-                } else if !topic.is_internal && can_be_mirrored(name) && pattern.is_match(name) {
+                } else if !topic.is_internal && can_be_mirrored(name) && is_listed(name) {
                     listing
                         .topics
                         .insert(name.to_owned(), SourceTopic::of(topic));
@@ -205,6 +213,8 @@ impl Source {
         let (replica_id, timestamp) = match lookup {
             Lookup::LogEnd => (DEBUGGING_REPLICA_ID, -1),
             Lookup::LogStart => (-1, -2),
+            Lookup::StableEnd => (-1, -1),
+            Lookup::Time(time) => (-1, time.max(0)),
         };
         let mut by_leader: BTreeMap<NodeId, BTreeMap<&str, Vec<_>>> = BTreeMap::new();
         for (name, topic) in &listing.topics {
@@ -237,6 +247,7 @@ impl Source {
             });
             let request = ListOffsetsRequest::default()
                 .with_replica_id(replica_id.into())
+                .with_isolation_level((replica_id != DEBUGGING_REPLICA_ID).into())
                 .with_topics(topics.collect());
             let connection = self.connection(leader).await?;
             for topic in call(&connection, LIST_OFFSETS_VERSION, &request)

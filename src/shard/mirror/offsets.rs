@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use super::listing::DescribedTopic;
 use super::round::{REPORTED_MAX, Round};
-use super::source_groups::{OFFSET_SIZE, SourceGroups};
+use super::source_groups::{OFFSET_SIZE, SourceGroups, SourceOffset};
 use crate::controller::MirrorRejection;
 use crate::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse};
 use crate::metadata::GROUP_METADATA_TOPIC;
@@ -72,7 +72,8 @@ impl Round<'_> {
 
     /// Returns false if it left an offset out.
     async fn commit(&mut self, found: SourceGroups, topics: &[DescribedTopic]) -> bool {
-        let shard = &self.followed.shard;
+        let followed = self.followed;
+        let shard = &followed.shard;
         if shard.topic_by_name(GROUP_METADATA_TOPIC).is_none() {
             shard
                 .auto_create_topics(vec![GROUP_METADATA_TOPIC.to_owned()])
@@ -107,6 +108,7 @@ impl Round<'_> {
                     is_complete &= !listed.leaders.contains_key(&source.partition.partition);
                     continue;
                 };
+                self.check_start(&group_id, partition, &source);
                 let offset = MirroredOffset {
                     partition,
                     offset: source.offset.min(status.end),
@@ -126,6 +128,23 @@ impl Round<'_> {
             }
         }
         is_complete
+    }
+
+    /// Records a skip if a group has yet to read records from before the copy's chosen start.
+    fn check_start(&mut self, group_id: &str, partition: TopicIdPartition, source: &SourceOffset) {
+        let topic_id = self.listing.topics[&*source.partition.topic].topic_id;
+        let start = self
+            .followed
+            .mirror
+            .start_offset(topic_id, partition.partition);
+        if source.offset < start {
+            let offset = UncopiedOffset {
+                partition,
+                source: source.offset,
+                local: Some(start),
+            };
+            self.skips.insert(group_id.to_owned(), offset);
+        }
     }
 
     async fn send_commits(

@@ -162,7 +162,7 @@ impl Round<'_> {
     async fn confirmed_ends(&self) -> Result<BTreeMap<TopicPartition, Offset>, SourceError> {
         let ends = self.source.offsets(&self.listing, Lookup::LogEnd).await?;
         self.source
-            .confirm(&self.listing, &self.followed.topics)
+            .confirm(&self.listing, &|it| self.followed.follows(it))
             .await?;
         Ok(ends)
     }

@@ -8,7 +8,7 @@ use regex_lite::Regex;
 use super::listing::Listing;
 use super::source::{Source, SourceError};
 use crate::controller::{MirrorRejection, MirrorStep};
-use crate::metadata::{MirrorImage, mirror_pattern};
+use crate::metadata::{MirrorImage, TopicSelection, mirror_pattern};
 use crate::protocol::mirror::{SupervisorReport, UncopiedOffset};
 use crate::shard::core::Shard;
 use crate::types::NodeId;
@@ -25,7 +25,7 @@ pub(super) struct Followed {
     /// This cluster's.
     pub(super) cluster_id: String,
     pub(super) mirror: MirrorImage,
-    pub(super) topics: Regex,
+    pub(super) topics: TopicSelection,
     pub(super) groups: Option<Regex>,
 }
 
@@ -39,10 +39,19 @@ impl Followed {
         Ok(Followed {
             shard: shard.clone(),
             cluster_id: cluster_id.to_owned(),
-            topics: compile(&mirror.spec.topics)?,
+            topics: mirror.selection().map_err(MirrorRejection::invalid)?,
             groups: mirror.spec.groups.as_deref().map(compile).transpose()?,
             mirror: mirror.clone(),
         })
+    }
+
+    /// An existing copy continues even if it is no longer selected.
+    pub(super) fn follows(&self, topic: &str) -> bool {
+        self.topics.contains(topic)
+            || self
+                .shard
+                .image()
+                .mirror_has_topic(&self.mirror.name, topic)
     }
 
     pub(super) async fn connect(&self) -> Result<Source, SourceError> {
@@ -84,7 +93,7 @@ impl<'a> Round<'a> {
         followed: &'a Followed,
         source: &'a Source,
     ) -> Result<Round<'a>, SourceError> {
-        let (node, listing) = source.list(&followed.topics).await?;
+        let (node, listing) = source.list(&|it| followed.follows(it)).await?;
         Ok(Round {
             followed,
             source,

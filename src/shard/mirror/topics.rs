@@ -112,6 +112,9 @@ impl Round<'_> {
         let (followed, image) = (self.followed, self.followed.shard.image());
         let partition_count = source.partition_count as i32;
         let Some(topic) = image.topic_by_name(&source.name) else {
+            if !followed.topics.contains(&source.name) {
+                return Ok(());
+            }
             let origins = origins.ok_or_else(|| MirrorRejection::not_ready("not yet created"))?;
             check_loop(origins, &source.name)?;
             let step = MirrorStep::CreateTopic {

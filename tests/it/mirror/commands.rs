@@ -33,6 +33,10 @@ fn gauge(pair: &Pair, name: &str) -> u64 {
 
 /// Starts `promote`, and interrupts it once it has printed `text`.
 fn interrupt_promotion(pair: &Pair, text: &str) {
+    interrupt_busy_promotion(pair, text, || ());
+}
+
+fn interrupt_busy_promotion(pair: &Pair, text: &str, meanwhile: impl Fn()) {
     let files = directory();
     let log = files.path().join("stderr");
     let arguments = format!(
@@ -46,7 +50,10 @@ fn interrupt_promotion(pair: &Pair, text: &str) {
         .spawn()
         .unwrap();
     let has_printed = |text| fs::read_to_string(&log).unwrap().contains(text);
-    wait_for(text, || has_printed(text).then_some(()));
+    wait_for(text, || {
+        meanwhile();
+        has_printed(text).then_some(())
+    });
     kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGINT).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(130));
     assert!(has_printed("repeat the command"));
@@ -158,4 +165,12 @@ fn options_reach_the_broker_and_mistakes_are_explained() {
     );
     pair.mirror("delete m").done();
     assert_eq!(pair.mirror("status --json").done(), "");
+}
+
+#[test]
+fn a_promotion_names_the_topic_that_is_still_written() {
+    let (pair, topic) = mirrored();
+    interrupt_busy_promotion(&pair, "new records in t.", || {
+        produce(&mut pair.source.connect(), &topic, 0, &batch(&["beat"]));
+    });
 }

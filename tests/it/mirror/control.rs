@@ -445,8 +445,12 @@ fn acls_follow_on_request_and_commands_need_alter() {
         .with_host_filter(None)
         .with_operation(ALL)
         .with_permission_type(ALLOW);
+    // The old mirror leaves the ACL of a topic that it has split off.
+    pair.mirror("split m first --topics t").done();
+    pair.mirror("pause first").done();
     source.call(3, &DeleteAclsRequest::default().with_filters(vec![groups]));
     wait_for_acls(&["own", "t"]);
+    pair.mirror("resume first").done();
 
     add_acl(&mut wire, CLUSTER, "kafka-cluster", DESCRIBE, ALLOW);
     let offsets = json!({"Offsets": {"mirror_epoch": 0, "groups": {}}});

@@ -9,5 +9,6 @@ mod guide;
 mod proxy;
 mod restore;
 mod sample;
+mod selection;
 mod skips;
 mod sources;

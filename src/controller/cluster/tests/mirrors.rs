@@ -25,6 +25,7 @@ fn definition(source: &str, spec: MirrorSpec, topics: &[&str]) -> MirrorChange {
         spec: Box::new(spec),
         source_cluster_id: source.into(),
         topics: topics.iter().map(|it| it.to_string()).collect(),
+        start_offsets: Vec::new(),
     }
 }
 
@@ -259,6 +260,8 @@ fn nothing_that_release_0_4_cannot_read_is_stored_before_the_finalization() {
     };
     for change in [
         definition("a", spec, &[]),
+        creation("a", "t|u"),
+        split("n", "t"),
         waiver(&[FIRST], &[]),
         cluster.fenced(MirrorStep::SourceBrokers(vec!["other:9092".into()])),
     ] {
@@ -267,4 +270,45 @@ fn nothing_that_release_0_4_cannot_read_is_stored_before_the_finalization() {
             Err(KafkaErrorCode::UNSUPPORTED_VERSION)
         );
     }
+}
+
+fn split(into: &str, topics: &str) -> MirrorChange {
+    MirrorChange::Split {
+        into: into.into(),
+        topics: topics.into(),
+    }
+}
+
+#[test]
+fn a_split_topic_keeps_its_stops_its_restore_and_the_sources_epoch() {
+    let mut cluster = Cluster::mirroring();
+    assert_eq!(cluster.mirror_step(MirrorStep::SourceEpoch(40)), Ok(true));
+    assert_eq!(
+        cluster.mirror_step(MirrorStep::Stop(FIRST, MirrorStop::Truncated)),
+        Ok(true)
+    );
+    cluster.send(ClusterRequest::PauseRestoredMirrors);
+    assert_eq!(cluster.mirror("m", split("n", "u")), INVALID);
+    assert_eq!(cluster.mirror("m", split("n n", "t")), INVALID);
+    assert_eq!(
+        cluster.mirror("m", split("m", "t")),
+        Err(KafkaErrorCode::DUPLICATE_RESOURCE)
+    );
+    assert_eq!(cluster.mirror("m", split("n", ".*")), Ok(true));
+    let image = cluster.image();
+    let new = image.mirror_of(FIRST.topic_id).unwrap();
+    assert_eq!(
+        (&*new.name, &*new.spec.topics, new.phase),
+        ("n", "t", MirrorPhase::Paused)
+    );
+    assert!(new.needs_proof(FIRST) && image.mirror_source_epoch("n") == 40);
+    assert_eq!(image.mirrored_topic(FIRST.topic_id).unwrap().stops.len(), 1);
+    assert!(
+        !image
+            .mirror("m")
+            .unwrap()
+            .selection()
+            .unwrap()
+            .contains("t")
+    );
 }

@@ -143,7 +143,8 @@ impl PartitionCopy {
 
     /// Adopts a stored stop, and returns whether the copy goes on.
     pub(super) fn is_current(&self, image: &MetadataImage) -> bool {
-        let Some(topic) = image.mirrored_topic(self.id.topic_id) else {
+        let topic = image.mirrored_topic(self.id.topic_id);
+        let Some(topic) = topic.filter(|it| it.mirror == self.mirror) else {
             return false;
         };
         let stop = topic.stops.get(&self.id.partition);
@@ -200,6 +201,8 @@ impl PartitionCopy {
         let has_records = start < Some(self.cursor().end());
         self.cursor()
             .set_needs_proof(mirror.needs_proof(self.id) && has_records);
+        self.cursor()
+            .set_wanted_start(mirror.start_offset(self.source_topic_id, self.id.partition));
         self.is_linked.set(true);
         self.retry_at.set(None);
         self.source_epoch.update(|it| it.max(source_epoch));
