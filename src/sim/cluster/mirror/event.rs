@@ -19,6 +19,7 @@ events! {
     TopicAdded, "source: topic added";
     PartitionAdded, "source: partition added";
     Trimmed, "source: records deleted";
+    Purged, "source: purge passes the copy";
     Truncated, "surprise: truncation";
     Deleted, "surprise: deletion";
     Recreated, "surprise: recreation";

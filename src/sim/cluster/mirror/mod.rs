@@ -7,6 +7,7 @@
 //! | `run` | The phases of a seed, and the faults and changes that must not stop a partition |
 //! | `pair` | The two clusters, their topics, and requests to them |
 //! | `surprises` | Changes of the source that must stop a partition, and their remedies |
+//! | `skips` | A purge that passes the copy |
 //! | `promotion` | The promotion, and writes after it |
 //! | `restores` | Moved nodes and restored backups |
 //! | `checks` | Checks during the faults, and the conditions that a healed mirror must meet |
@@ -27,6 +28,7 @@ mod pair;
 mod promotion;
 mod restores;
 mod run;
+mod skips;
 mod surprises;
 #[cfg(test)]
 mod tests;

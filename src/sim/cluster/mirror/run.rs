@@ -57,6 +57,9 @@ impl Pair {
         if self.source.nodes.len() == 1 && self.below(3) == 0 {
             self.deny_access()?;
         }
+        if options.seed % 3 == 1 {
+            self.purge_past_copy()?;
+        }
         // A copy of a tiered node is a matter for the operator simulation.
         let is_local = self.destination.shared.store.is_none();
         if is_local && self.below(3) == 0 {
@@ -122,6 +125,7 @@ impl Pair {
         });
         let mut spec = MirrorSpec::new(servers_of(&self.source.shared), ".*");
         spec.sync_interval_ms = Some(shared.pick(&[300, 1_000, 2_000]));
+        spec.skippable_topics = self.allows_skips().then(|| TRANSACTIONAL.to_owned());
         spec.rate_limit = shared.one_in(4).then(|| 30_000 + shared.below(100_000));
         if let (Some(store), Some(retention)) =
             (&shared.store, shared.plan.topics()[0].local_retention)

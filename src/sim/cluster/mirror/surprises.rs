@@ -122,7 +122,7 @@ impl Pair {
         self.settle()
     }
 
-    fn pause_all(&mut self) -> Verdict {
+    pub(super) fn pause_all(&mut self) -> Verdict {
         self.eventually("pause", |pair| {
             pair.pause()?;
             let active = pair
@@ -180,7 +180,7 @@ impl Pair {
         })
     }
 
-    /// Follows [`MirrorStop::remedy`].
+    /// Removes the cause of a stop, and copies the topic again.
     pub(super) fn apply_remedy(&mut self, stop: MirrorStop) -> Verdict {
         if stop == MirrorStop::TombstonesExpired {
             self.accept_gaps()?;
