@@ -1,5 +1,9 @@
 //! The mirrors of a Ringlog cluster, which copy topics from another cluster with their offsets.
 
+use std::collections::BTreeSet;
+
+use serde::de::DeserializeOwned;
+
 use super::admin::{Admin, millis};
 use super::admin_cluster::text;
 use super::error::CallError;
@@ -8,8 +12,8 @@ use crate::protocol::messages::{
     AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
 };
 use crate::protocol::mirror::{
-    MirrorAction, MirrorCommand, MirrorQuery, MirrorSpec, MirrorUpdate, MirrorView, from_tags,
-    to_tags,
+    MirrorAction, MirrorCommand, MirrorOrigin, MirrorQuery, MirrorSpec, MirrorUpdate, MirrorView,
+    from_tags, to_tags,
 };
 use crate::types::KafkaErrorCode;
 
@@ -26,10 +30,29 @@ pub enum MirrorPromotion {
 impl Admin {
     /// Returns all mirrors by name. It is `None` for Apache Kafka and releases before 0.4.0.
     pub async fn describe_mirrors(&self) -> Result<Option<Vec<MirrorView>>, ClientError> {
+        self.query_mirrors(MirrorQuery::Describe).await
+    }
+
+    /// Returns the topics that mirrors make read-only. It waits for no partition's leader.
+    pub async fn mirrored_topics(&self) -> Result<BTreeSet<String>, ClientError> {
+        let origins = self
+            .query_mirrors::<Vec<MirrorOrigin>>(MirrorQuery::Origins)
+            .await?;
+        Ok(origins
+            .into_iter()
+            .flatten()
+            .flat_map(|it| it.topics)
+            .collect())
+    }
+
+    async fn query_mirrors<T: DeserializeOwned>(
+        &self,
+        query: MirrorQuery,
+    ) -> Result<Option<T>, ClientError> {
         let request = &ListPartitionReassignmentsRequest::default()
             .with_topics(Some(Vec::new()))
             .with_timeout_ms(millis(self.client.options().request_timeout))
-            .with_unknown_tagged_fields(to_tags(&MirrorQuery::Describe));
+            .with_unknown_tagged_fields(to_tags(&query));
         let views = self.read(|| async move {
             let response = self.call_controller(request).await?;
             let subject = || "the cluster's mirrors".into();

@@ -34,6 +34,12 @@ async fn the_page_shows_the_lag_and_the_stops_of_permitted_topics() {
     let is_copied =
         |it: &Value| it["partitions"]["total"] == 2 && it["mirrors"][0]["lag_records"] == 0;
     admin.json_when(PAGE, is_copied).await;
+    let topic = format!("{TOPICS}/orders");
+    admin
+        .json_when(TOPICS, |it| it.to_string().contains("orders"))
+        .await;
+    assert!(admin.html(&topic).await.contains("is read-only until"));
+    assert!(!owner.html(&topic).await.contains("is read-only until"));
 
     owner
         .change(

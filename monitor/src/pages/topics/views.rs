@@ -1,9 +1,11 @@
 //! The topic list, and a topic's partitions, consumers and configuration.
 
+use std::time::Duration;
+
 use askama::Template;
 use axum::response::Response;
 use axum::routing::{get, post};
-use ringlog::client::ConfigTarget;
+use ringlog::client::{Admin, ConfigTarget};
 use serde::Serialize;
 
 use super::{changes, send};
@@ -12,6 +14,9 @@ use crate::history::{Metric, charts};
 use crate::pages::settings::{self, Setting};
 use crate::pages::shared;
 use crate::web::{Chart, Context, Key, Result, Routes, Table, format};
+
+/// The rest of a topic's page needs no broker.
+const MIRROR_WAIT_MAX: Duration = Duration::from_secs(2);
 
 pub(in crate::pages) fn routes() -> Routes {
     let path = |rest: &str| format!("/clusters/{{cluster}}/topics/{{topic}}{rest}");
@@ -79,6 +84,19 @@ struct OverviewPage<'a> {
     topic: &'a Topic,
     partitions: Table<&'a Partition>,
     charts: Vec<Chart>,
+    /// `None` if the cluster does not say so in time.
+    is_mirrored: Option<bool>,
+}
+
+async fn is_mirrored(cx: &Context, topic: &str) -> Option<bool> {
+    let asked = cx
+        .cluster
+        .admin(async |admin: Admin| admin.mirrored_topics().await);
+    let topics = tokio::time::timeout(MIRROR_WAIT_MAX, asked)
+        .await
+        .ok()?
+        .ok()?;
+    Some(topics.contains(topic))
 }
 
 async fn overview(cx: Context) -> Result<Response> {
@@ -89,6 +107,7 @@ async fn overview(cx: Context) -> Result<Response> {
     let size = line("topics.all_replicas", Metric::SIZE);
     let plan = [("dashboard.throughput", rate), ("topics.size", size)];
     let charts = charts(&cx, &plan).await;
+    let is_mirrored = is_mirrored(&cx, &topic.name).await;
     let rows = topic.partitions.iter().collect();
     let partitions = Table::new(&cx, rows, "index", |it: &&Partition, column| match column {
         "leader" => Key::number(it.leader),
@@ -106,6 +125,7 @@ async fn overview(cx: Context) -> Result<Response> {
         topic,
         partitions,
         charts,
+        is_mirrored,
     })
 }
 
