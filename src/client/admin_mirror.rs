@@ -45,7 +45,7 @@ impl Admin {
             .collect())
     }
 
-    async fn query_mirrors<T: DeserializeOwned>(
+    pub(crate) async fn query_mirrors<T: DeserializeOwned>(
         &self,
         query: MirrorQuery,
     ) -> Result<Option<T>, ClientError> {

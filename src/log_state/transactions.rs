@@ -65,6 +65,10 @@ impl Transactions {
         self.open.len()
     }
 
+    pub(crate) fn open_producer_ids(&self) -> impl Iterator<Item = ProducerId> {
+        self.open.keys().map(|(_, producer_id)| *producer_id)
+    }
+
     fn first_open(&self) -> Option<Offset> {
         self.open.first_key_value().map(|((offset, _), _)| *offset)
     }

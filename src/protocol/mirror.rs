@@ -137,6 +137,8 @@ pub(crate) enum MirrorQuery {
     Describe,
     /// Returns a [`MirrorOrigin`] for each mirror that is not promoted.
     Origins,
+    /// Returns a sentence about each of up to 100 transactions that are open in a mirror.
+    OpenTransactions(String),
     /// Between brokers: returns a [`BrokerReport`].
     Report,
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{LeaderEpoch, Offset};
+use super::{LeaderEpoch, Offset, ProducerId};
 
 /// The numbers are stored in the metadata log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -133,6 +133,9 @@ pub(crate) struct CopyStatus {
     /// The time since the copy last had all of the source's records; 0 while it keeps up.
     pub(crate) lag_ms: u64,
     pub(crate) open_transaction_count: usize,
+    /// The producers of up to 100 of them. Release 0.4.0 reports none.
+    #[serde(default)]
+    pub(crate) open_producer_ids: Vec<ProducerId>,
 }
 
 #[cfg(test)]

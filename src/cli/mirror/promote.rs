@@ -16,7 +16,7 @@ use crate::cli::terminal::output::Output;
 use crate::cli::terminal::prompt::ask_to_proceed;
 use crate::cli::time_options::parse_milliseconds;
 use crate::client::{Admin, MirrorPromotion};
-use crate::protocol::mirror::{MirrorAction, MirrorView};
+use crate::protocol::mirror::{MirrorAction, MirrorQuery, MirrorView};
 use crate::types::{Offset, PartitionIndex};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -112,15 +112,17 @@ impl Promotion<'_> {
                 lines.push(format!(
                     "Waiting until the source has had no new records for {quiet_time:?}."
                 ));
-            } else if let MirrorPromotion::NotReady(reason) = self
-                .admin
-                .request_promotion(self.name, action.clone())
-                .await?
-            {
-                lines.push(format!("Waiting: {reason}"));
             } else {
-                self.show(lines);
-                return Ok(());
+                lines.extend(self.open_transactions(&view).await);
+                self.show_more(&lines);
+                match self
+                    .admin
+                    .request_promotion(self.name, action.clone())
+                    .await?
+                {
+                    MirrorPromotion::NotReady(reason) => lines.push(format!("Waiting: {reason}")),
+                    MirrorPromotion::Started => return Ok(()),
+                }
             }
             self.show(lines);
             reactor.sleep(POLL_INTERVAL).await;
@@ -137,6 +139,9 @@ impl Promotion<'_> {
         // A closed pipe would otherwise end the command as a success.
         if let Err(error) = written {
             bail!("cannot print what may be missing, so nothing was changed: {error}");
+        }
+        for line in self.open_transactions(&view).await {
+            tell(&line);
         }
         if !is_confirmed {
             ask_to_proceed(&self.session.signal)?;
@@ -174,11 +179,34 @@ impl Promotion<'_> {
         }
     }
 
-    fn show(&mut self, lines: Vec<String>) {
-        for line in lines.iter().filter(|it| !self.shown.contains(it)) {
-            tell(line);
+    /// Names the transactions that the promotion would abort. It can do without their names.
+    async fn open_transactions(&self, view: &MirrorView) -> Vec<String> {
+        if view
+            .partitions
+            .iter()
+            .all(|it| it.open_transaction_count == 0)
+        {
+            return Vec::new();
         }
+        let query = MirrorQuery::OpenTransactions(self.name.to_owned());
+        match self.admin.query_mirrors::<Vec<String>>(query).await {
+            Ok(lines) => lines.unwrap_or_default(),
+            Err(error) => vec![format!("The transactions cannot be named: {error}")],
+        }
+    }
+
+    fn show(&mut self, lines: Vec<String>) {
+        self.show_more(&lines);
         self.shown = lines;
+    }
+
+    fn show_more(&mut self, lines: &[String]) {
+        for line in lines {
+            if !self.shown.contains(line) {
+                tell(line);
+                self.shown.push(line.clone());
+            }
+        }
     }
 }
 

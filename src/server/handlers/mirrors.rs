@@ -65,11 +65,18 @@ async fn serve_query(call: &Call, query: Option<MirrorQuery>) -> Result<Tags, Re
     let (shard, query) = (&call.node.shard, query.ok_or_else(malformed)?);
     call.authorize_on_cluster(match query {
         MirrorQuery::Describe | MirrorQuery::Origins => AclOperation::Describe,
+        // It uses the mirror's credentials at the source.
+        MirrorQuery::OpenTransactions(_) => AclOperation::Alter,
         MirrorQuery::Report => AclOperation::ClusterAction,
     })?;
     Ok(match query {
         MirrorQuery::Describe => to_tags(&shard.describe_mirrors().await),
         MirrorQuery::Origins => to_tags(&shard.mirror_origins()),
+        MirrorQuery::OpenTransactions(name) => to_tags(
+            &shard
+                .name_open_transactions(&call.node.cluster_id, &name)
+                .await?,
+        ),
         MirrorQuery::Report => to_tags(&shard.mirror_report().await),
     })
 }

@@ -19,6 +19,7 @@ mod gauges;
 mod listing;
 mod local_writers;
 mod offsets;
+mod open_transactions;
 mod promotion;
 pub(super) mod restore;
 mod round;

@@ -2,18 +2,20 @@
 
 use std::fs::{self, File};
 
+use kafka_protocol::messages::ListTransactionsRequest;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
 
 use super::fixture::{Pair, column};
+use super::proxy::Proxy;
 use crate::broker::directory;
 use crate::cluster_harness::wait_for;
 use crate::monitoring::metrics::page;
 use crate::program::ringlog;
 use crate::records::batch;
 use crate::topics::{Topic, create, delete_records_in, produce};
-use crate::transactor::committed_values;
+use crate::transactor::{LONG_TIMEOUT_MS, Protocol, Transactor, committed_values};
 
 /// Returns a pair that has copied the record `a`, and the source's topic.
 fn mirrored() -> (Pair, Topic) {
@@ -173,4 +175,34 @@ fn a_promotion_names_the_topic_that_is_still_written() {
     interrupt_busy_promotion(&pair, "new records in t.", || {
         produce(&mut pair.source.connect(), &topic, 0, &batch(&["beat"]));
     });
+}
+
+#[test]
+fn a_promotion_first_names_the_open_transactions() {
+    let mut pair = Pair::start();
+    let proxy = Proxy::before(&mut pair);
+    // Kafka leaves out the IDs that the user may not describe.
+    proxy.edit::<ListTransactionsRequest>(|it| {
+        it.transaction_states
+            .retain(|it| it.transactional_id.as_str() != "hidden")
+    });
+    let mut wire = pair.source.connect();
+    let topic = create(&mut wire, "t", 1, &[]);
+    for id in ["job", "hidden"] {
+        Transactor::init(&mut wire, id, Protocol::Old, LONG_TIMEOUT_MS).write(
+            &mut wire,
+            (&topic, 0),
+            "open",
+        );
+    }
+    pair.create("t").done();
+    pair.wait_for_ends(&[2]);
+    for (option, step) in [("--force", "Proceed?"), ("--quiet-ms 0", "has started")] {
+        let said = pair.mirror(&format!("promote m {option}")).stderr;
+        let (before, _) = said.split_once(step).unwrap();
+        assert!(
+            before.contains("transactional ID `job`") && before.contains("does not list"),
+            "{said}"
+        );
+    }
 }

@@ -19,6 +19,7 @@ use crate::metadata::{MetadataImage, MirrorImage, MirroredTopic};
 use crate::partition::{CopyFault, CopyStep, GapPolicy, MirrorCursor, SourceFetch};
 use crate::protocol::messages::fetch_response::PartitionData;
 use crate::shard::core::Core;
+use crate::shard::mirror::round::REPORTED_MAX;
 use crate::shard::mirror::source::SourceError;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::replication::BrokenReplication;
@@ -420,6 +421,7 @@ impl PartitionCopy {
         let complete_at = cursor.map_or(self.created_at, MirrorCursor::complete_at);
         let lag_ms = u64::try_from(core.reactor.wall_clock() - complete_at).unwrap_or(0);
         let log = replica.log().state();
+        let open = log.producers.transactions.open_producer_ids();
         Some(CopyStatus {
             state,
             end,
@@ -427,6 +429,7 @@ impl PartitionCopy {
             source_epoch: self.source_epoch.get(),
             lag_ms: if lag_ms < LAG_MS_MIN { 0 } else { lag_ms },
             open_transaction_count: log.producers.transactions.open_count(),
+            open_producer_ids: open.take(REPORTED_MAX).collect(),
         })
     }
 }

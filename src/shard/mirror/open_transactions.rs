@@ -1,0 +1,73 @@
+//! Names the transactions that a promotion would abort. A log has only their producer IDs.
+
+use std::collections::BTreeMap;
+
+use super::commands::OPTIONAL_TIME_MAX;
+use super::round::{Followed, REPORTED_MAX};
+use super::source::{SourceError, call};
+use crate::controller::MirrorRejection;
+use crate::protocol::messages::ListTransactionsRequest;
+use crate::shard::core::Shard;
+use crate::types::ProducerId;
+
+impl Shard {
+    /// Returns a sentence about each transaction, also if the source does not name it.
+    pub(crate) async fn name_open_transactions(
+        &self,
+        cluster_id: &str,
+        name: &str,
+    ) -> Result<Vec<String>, MirrorRejection> {
+        let followed = self.followed(cluster_id, name)?;
+        let statuses = self.gather_mirror_reports().await.partitions;
+        let mut open = BTreeMap::new();
+        for (topic, of) in self.image().partitions_of_mirror(name) {
+            for &id in statuses
+                .get(&of)
+                .into_iter()
+                .flat_map(|it| &it.open_producer_ids)
+            {
+                if open.len() < REPORTED_MAX {
+                    open.entry(id)
+                        .or_insert_with(|| format!("{topic}-{}", of.partition));
+                }
+            }
+        }
+        // After a restore, the producer IDs may be this cluster's.
+        if open.is_empty() || followed.mirror.is_restored {
+            return Ok(Vec::new());
+        }
+        let ids = Vec::from_iter(open.keys().copied());
+        let listed = self
+            .core
+            .reactor
+            .timeout(OPTIONAL_TIME_MAX, followed.transactional_ids(&ids));
+        let listed = listed.await.unwrap_or(Err(SourceError::TimedOut));
+        let sentences = open.iter().map(|(id, partition)| {
+            let owner = match listed.as_ref().map(|it| it.get(id)) {
+                Ok(Some(name)) => format!("transactional ID `{name:.249}`"),
+                Ok(None) => format!("producer {id}, which the source does not list"),
+                Err(error) => format!("producer {id}, which cannot be looked up: {error}"),
+            };
+            format!("A transaction in {partition} belongs to {owner}.")
+        });
+        Ok(sentences.collect())
+    }
+}
+
+impl Followed {
+    async fn transactional_ids(
+        &self,
+        producer_ids: &[ProducerId],
+    ) -> Result<BTreeMap<ProducerId, String>, SourceError> {
+        let filters = producer_ids.iter().map(|&it| it.into()).collect();
+        let request = ListTransactionsRequest::default().with_producer_id_filters(filters);
+        let (source, mut found) = (self.connect().await?, BTreeMap::new());
+        for node in source.brokers().await? {
+            let response = call(&source.connection(node).await?, 0, &request).await?;
+            SourceError::check(response.error_code, || "ListTransactions".into())?;
+            let states = response.transaction_states.iter();
+            found.extend(states.map(|it| (it.producer_id.0, it.transactional_id.to_string())));
+        }
+        Ok(found)
+    }
+}
