@@ -87,8 +87,12 @@ fn a_sole_replica_that_opens_late_is_listed_before_it_takes_records() {
     rig.send(1, 7, creation("large", 300, &[1]));
     rig.sim.run_for(SECOND / 2);
     rig.send(1, 7, creation("small", 1, &[1]));
-    for index in [100, 180, 299] {
-        rig.within(30 * SECOND, || rig.produce(1, "large", index).is_some());
+    for index in (0..300).step_by(7) {
+        let is_served = |_| {
+            rig.sim.run_for(SECOND / 200);
+            rig.produce(1, "large", index).is_some()
+        };
+        assert!((0..2_000).any(is_served));
         let list = rig
             .sim
             .file_contents(rig.node(1).machine, "/data/ringlog-partitions".as_ref());

@@ -88,13 +88,16 @@ fn a_large_group_is_written_while_an_earlier_one_runs() {
 fn a_stream_of_small_appends_gets_at_most_five_commits_in_a_millisecond() {
     run(&simulation(4), async |reactor| {
         let (directory, logs) = warm(&reactor, 1).await;
-        let ([_, before], began) = (disk_operations(&directory), reactor.now());
-        while reactor.now().since(began) < Duration::from_millis(20) {
+        let (mut starts, mut known) = (Vec::new(), disk_operations(&directory));
+        while starts.len() < 50 {
             append_sized(&reactor, &logs[0], 100);
             reactor.sleep(Duration::from_micros(10)).await;
+            if std::mem::replace(&mut known, disk_operations(&directory)) != known {
+                starts.push(reactor.now());
+            }
         }
-        let count = disk_operations(&directory)[1] - before;
-        assert!(count <= 102, "{count} commits");
+        let shortest = starts.windows(2).map(|it| it[1].since(it[0])).min();
+        assert!(shortest >= Some(Duration::from_micros(180)), "{shortest:?}");
     });
 }
 
