@@ -140,6 +140,10 @@ pub(crate) struct Origin {
     pub(crate) product: Option<String>,
     /// The permanent MAC address of the first network card.
     pub(crate) mac: Option<String>,
+    /// The permanent MAC addresses of the other cards.
+    pub(crate) other_macs: Vec<String>,
+    /// The btrfs subvolume and its attached devices. Unlike the rest, it lasts only for one boot.
+    pub(crate) subvolume: Option<String>,
 }
 
 /// The disk, as one shard sees it.

@@ -38,6 +38,7 @@
     reason = "what the rest of the crate calls instead"
 )]
 
+mod btrfs;
 mod cpu_profile;
 mod descriptors;
 mod direct;

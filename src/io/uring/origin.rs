@@ -1,5 +1,6 @@
 //! Identifies the disk and the machine of a directory, to distinguish it from a disk image.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -7,6 +8,7 @@ use std::time::UNIX_EPOCH;
 
 use nix::sys::statfs::{FsType, OVERLAYFS_SUPER_MAGIC, TMPFS_MAGIC, statfs};
 
+use super::btrfs::subvolume_id;
 use super::facts::{device_directory, disk_of, lowest_disks};
 use super::handle::Handle;
 use crate::io::Origin;
@@ -35,12 +37,15 @@ fn origin_of(path: &Path) -> Origin {
             (origin.disk, origin.volume) = (disk_id(&device), Some(volume_id(&device)));
         }
     }
+    origin.subvolume = subvolume_id(path);
     // A container may be created again with another machine ID, and on another host.
     if !is_in_container() {
         // With a read-only /etc, systemd mounts a new ID at each boot.
         origin.machine = read(MACHINE_ID).filter(|_| !is_on(MACHINE_ID, TMPFS_MAGIC));
         origin.product = read(PRODUCT_UUID);
-        origin.mac = mac_address(Path::new(INTERFACES));
+        let mut addresses = mac_addresses(Path::new(INTERFACES));
+        origin.mac = addresses.next().flatten();
+        origin.other_macs = addresses.flatten().collect();
     }
     origin
 }
@@ -74,14 +79,19 @@ fn volume_id(device: &Path) -> String {
     id.unwrap_or_default()
 }
 
-/// Returns the MAC address of the first network card in sysfs, if that is permanent. A hypervisor
+/// Returns the MAC address of each network card in sysfs, if that is permanent. A hypervisor
 /// gives a clone a new one. The order is that of the bus, because names and indexes can change.
-fn mac_address(interfaces: &Path) -> Option<String> {
-    let paths = fs::read_dir(interfaces).ok()?.flatten().map(|it| it.path());
+fn mac_addresses(interfaces: &Path) -> impl Iterator<Item = Option<String>> + use<> {
+    let paths = fs::read_dir(interfaces)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|it| it.path());
     let cards = paths.filter_map(|it| Some((fs::canonicalize(it.join("device")).ok()?, it)));
-    let (_, first) = cards.min()?;
-    let is_permanent = read(first.join("addr_assign_type"))? == "0";
-    read(first.join("address")).filter(|_| is_permanent)
+    BTreeSet::from_iter(cards).into_iter().map(|(_, card)| {
+        let is_permanent = read(card.join("addr_assign_type"))? == "0";
+        read(card.join("address")).filter(|_| is_permanent)
+    })
 }
 
 #[cfg(test)]
@@ -108,7 +118,11 @@ mod tests {
                 fs::create_dir(&device).unwrap();
                 symlink(device, interface.join("device")).unwrap();
             }
-            assert_eq!(mac_address(&interfaces).as_deref(), expected, "{name}");
+            assert_eq!(
+                mac_addresses(&interfaces).next().flatten().as_deref(),
+                expected,
+                "{name}"
+            );
         }
     }
 
