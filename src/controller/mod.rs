@@ -39,6 +39,7 @@ mod tests;
 
 pub(crate) use balance::{
     DirectoryMove, DiskLoad, GeneratedCluster, LeaderTraffic, LoadReport, ReplicaLoad, counts,
+    racks,
 };
 pub use brokers::bootstrap_records;
 pub(crate) use brokers::bootstrap_records_at;

@@ -36,6 +36,11 @@ gauges! {
     cluster_offline_partitions, "Partitions of the whole cluster that have no leader.";
     cluster_active_brokers, "Registered brokers that are not fenced.";
     cluster_fenced_brokers, "Registered brokers that are fenced.";
+    balancer_moves, "On the active controller: running and planned moves.";
+    balancer_stalled_moves, "On the active controller: moves that are stuck or impossible.";
+    balancer_remaining_bytes, "On the active controller: bytes that all moves have yet to copy.";
+    balancer_shared_rack_partitions,
+        "On the active controller: partitions with two replicas in one rack and none in another.";
 }
 
 const FOLLOWER_LAG: Metric = gauge(

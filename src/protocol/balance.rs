@@ -57,10 +57,15 @@ pub struct BalanceView {
     /// `None` if there is no plan.
     pub plan_age_ms: Option<u64>,
     pub brokers: Vec<BrokerLoadView>,
-    /// Up to 200 running moves, followed by up to 200 planned ones.
+    /// Up to 200 running moves, followed by up to 200 planned ones. Each part begins with those
+    /// that have stalled.
     pub moves: Vec<MoveView>,
     /// Includes the moves that are not listed.
     pub move_count: usize,
+    /// Includes the stalled moves that are not listed.
+    pub stalled_move_count: usize,
+    /// The partitions with two replicas in one rack and none in another.
+    pub shared_rack_partition_count: usize,
     /// The bytes that all moves have yet to copy.
     pub remaining_bytes: u64,
     /// Sentences that say what the balancer waits for or cannot do.
@@ -100,6 +105,8 @@ pub struct MoveView {
     /// `operator` for a manual move.
     pub reason: String,
     pub is_running: bool,
+    /// It runs without progress, or is needed but impossible. `blocked_by` has the cause.
+    pub is_stalled: bool,
     /// The bytes to copy, including `copied_bytes`.
     pub total_bytes: u64,
     pub copied_bytes: u64,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::activity::Sample;
 use super::balance::{ShardLoad, Step, StepResult};
+use super::cluster::load::MeasuredReplicas;
 use super::coordinators::group_metrics::HighWatermarks;
 use super::directories::DirectoryPlan;
 use super::error::ShardError;
@@ -30,7 +31,7 @@ use super::replication::status::ReplicaStatus;
 use super::share::message::{ShareNotice, ShareReply, ShareRequest};
 use super::startup::lifecycle::ServerStart;
 use crate::batch::{TransactionMarker, ValidatedBatch};
-use crate::controller::{ClusterReply, ControllerResponse, LogEndReport, ReplicaLoad};
+use crate::controller::{ClusterReply, ControllerResponse, LogEndReport};
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{GroupRequest, GroupResponse};
 use crate::coordinator::share::{ShareStateRequest, ShareStateResponse};
@@ -219,7 +220,7 @@ pub(super) enum Reply {
     LogEnds(Vec<Option<LogEndReport>>),
     FaultsReported,
     ReplicaStates(Vec<ReplicaStatus>),
-    ReplicaLoads(Vec<(TopicIdPartition, ReplicaLoad)>),
+    ReplicaLoads(MeasuredReplicas),
     MirrorReport(BrokerReport),
     Health(ShardReport),
     Opened(Result<OpenedLogs, ShardError>),

@@ -26,6 +26,7 @@ impl Withdrawal {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum MoveReason {
     Drain = 1,
+    /// Also for a failed disk.
     DeadBroker = 2,
     Rack = 3,
     Disk = 4,
@@ -40,6 +41,11 @@ impl MoveReason {
         MoveReason::Disk,
         MoveReason::Load,
     ];
+
+    /// Returns whether the move only improves a placement that works.
+    pub(crate) fn is_optional(self) -> bool {
+        matches!(self, MoveReason::Rack | MoveReason::Load)
+    }
 
     pub(crate) fn name(self) -> &'static str {
         match self {

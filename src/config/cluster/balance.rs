@@ -34,6 +34,7 @@ pub(crate) struct BalanceSettings {
     pub(crate) tolerance_bytes: u64,
     pub(crate) disk_percent_max: u64,
     pub(crate) move_count_max: usize,
+    pub(crate) may_share_racks: bool,
     pub(crate) excluded_topics: Vec<String>,
 }
 
@@ -58,6 +59,7 @@ impl BalanceSettings {
             tolerance_bytes: number("cluster.balance.tolerance.bytes"),
             disk_percent_max: number("cluster.balance.disk.max.percent"),
             move_count_max: number("cluster.balance.max.moves.per.broker") as usize,
+            may_share_racks: settings.boolean("cluster.balance.rack.sharing.enable"),
             excluded_topics: settings.list("cluster.balance.excluded.topics").to_vec(),
         }
     }

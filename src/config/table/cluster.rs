@@ -162,7 +162,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
         Kind::Long,
         "1800000",
     )
-    .doc("The time after which a broker that is down has its replicas rebuilt on others."),
+    .doc("The time after which the replicas of a failed broker or disk are rebuilt."),
     balance("cluster.balance.tolerance.percent", Kind::Int, "10")
         .doc("How far a broker's bytes or traffic may be from the mean."),
     balance("cluster.balance.tolerance.bytes", Kind::Long, "1073741824").doc(
@@ -183,6 +183,13 @@ pub(in crate::config) const KEYS: &[Key] = &[
         "The rate at which a broker copies replicas for the balancer, in addition to the rate at \
          which they are written.",
     ),
+    balance(
+        "cluster.balance.rack.sharing.enable",
+        Kind::Boolean,
+        "false",
+    )
+    .valid(Valid::Any)
+    .doc("Whether drains and repairs may put replicas into one rack instead of waiting."),
     balance("cluster.balance.excluded.topics", Kind::List, "")
         .valid(Valid::Any)
         .doc("Topics whose replicas move only off brokers that are draining or dead."),

@@ -8,14 +8,19 @@ use super::conditions::{BrokerCondition, Conditions, Member};
 use super::history::History;
 use super::report::{DirectoryMove, LoadReport};
 use super::round::Round;
+use super::running::Revision;
 use super::schedule::{Schedule, Start};
 use crate::config::{BalanceMode, BalanceSettings};
+use crate::controller::BrokerHealth;
 use crate::metadata::MetadataImage;
 use crate::protocol::balance::{BalanceView, BrokerLoadView};
 use crate::types::{Monotonic, NodeId, Withdrawal};
 
 /// The longest interval between reports, and between rounds, while partitions move.
 const BUSY_INTERVAL_MAX: Duration = Duration::from_secs(4);
+
+/// A copy must gain on its source within the lifetime of a report, or this time if it is shorter.
+const STALL_PERIOD_MAX: Duration = Duration::from_secs(60);
 
 /// The pause after a round is at least this many times its duration, up to an interval.
 const PAUSE_FACTOR: u32 = 10;
@@ -30,6 +35,7 @@ struct Watch {
     /// The time of the open request for a report.
     asked_at: Option<Monotonic>,
     report: Option<Arc<LoadReport>>,
+    health: BrokerHealth,
 }
 
 impl Watch {
@@ -70,6 +76,7 @@ impl Balancer {
         session_timeout: Duration,
     ) {
         self.report_age_max = conditions.settings.interval * 2 + session_timeout;
+        self.history.stall_period = self.report_age_max.min(STALL_PERIOD_MAX);
         for broker in &conditions.brokers {
             let is_up = broker.is_active || !self.watches.contains_key(&broker.id);
             let watch = self.watches.entry(broker.id).or_default();
@@ -82,6 +89,7 @@ impl Balancer {
             if !broker.is_active || watch.broker_epoch != broker.broker_epoch {
                 (watch.broker_epoch, watch.asked_at, watch.report) =
                     (broker.broker_epoch, None, None);
+                watch.health = BrokerHealth::default();
             }
         }
         if conditions == self.conditions {
@@ -97,6 +105,7 @@ impl Balancer {
         if !old.iter().map(role).eq(new.iter().map(role)) || conditions.settings != *self.settings()
         {
             self.history.reset_window();
+            self.history.overflows.clear();
         }
         if !conditions.settings.is_auto() {
             self.history.end_episode();
@@ -114,6 +123,7 @@ impl Balancer {
     fn discard_plan(&mut self) {
         self.round = None;
         self.schedule.starts.clear();
+        self.schedule.revisions.clear();
         self.schedule.directory_moves.clear();
         self.is_outdated = true;
     }
@@ -130,10 +140,19 @@ impl Balancer {
     }
 
     fn interval(&self) -> Duration {
-        if self.reassignment_count > 0 {
+        if self.reassignment_count > 0 || !self.schedule.running.is_empty() {
             return self.settings().interval.min(BUSY_INTERVAL_MAX);
         }
         self.settings().interval
+    }
+
+    /// Takes a heartbeat's health. It is no part of the conditions, because a connection that is
+    /// reopened must not restart the timers.
+    pub(in crate::controller) fn record_health(&mut self, id: NodeId, health: &BrokerHealth) {
+        if let Some(watch) = self.watches.get_mut(&id) {
+            self.is_outdated |= watch.health.connected != health.connected;
+            watch.health.clone_from(health);
+        }
     }
 
     /// Takes a heartbeat's report. Returns the request for the next one once that is due, and the
@@ -205,6 +224,7 @@ impl Balancer {
             Member {
                 condition: broker.clone(),
                 report: watch.report_within(now, self.report_age_max).cloned(),
+                health: watch.health.clone(),
                 down_for: now.since(watch.excused_at),
                 ..Member::default()
             }
@@ -234,6 +254,14 @@ impl Balancer {
         starts
     }
 
+    /// Like [`Balancer::take_starts`], for the changes to running moves.
+    pub(in crate::controller) fn take_revisions(&mut self, now: Monotonic) -> Vec<Revision> {
+        let mut revisions = std::mem::take(&mut self.schedule.revisions);
+        self.is_outdated |= !revisions.is_empty();
+        revisions.retain(|_| self.has_recent_plan(now));
+        revisions
+    }
+
     pub(in crate::controller) fn record_start(&mut self, now: Monotonic, start: &Start) {
         self.history.count_move(start.of);
         let departures = start
@@ -252,6 +280,17 @@ impl Balancer {
             .filter(|_| self.settings().is_auto());
         let logged = std::mem::replace(&mut self.logged_outage, outage.clone());
         outage.filter(|it| Some(it) != logged.as_ref())
+    }
+
+    /// Returns only the totals of the latest plan.
+    pub(in crate::controller) fn totals(&self) -> BalanceView {
+        BalanceView {
+            move_count: self.schedule.move_count,
+            stalled_move_count: self.schedule.stalled_count,
+            remaining_bytes: self.schedule.remaining_bytes,
+            shared_rack_partition_count: self.schedule.crowded_count,
+            ..BalanceView::default()
+        }
     }
 
     /// Returns the latest plan, with the brokers' current states and counts.
@@ -288,14 +327,13 @@ impl Balancer {
             plan_age_ms: self.planned_at.map(|at| now.since(at).as_millis() as u64),
             brokers,
             moves: [&schedule.running[..], &schedule.waiting[..]].concat(),
-            move_count: schedule.move_count,
-            remaining_bytes: schedule.remaining_bytes,
             notes: schedule
                 .outage
                 .iter()
                 .chain(&schedule.notes)
                 .cloned()
                 .collect(),
+            ..self.totals()
         }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::report::LoadReport;
 use crate::config::BalanceSettings;
+use crate::controller::BrokerHealth;
 use crate::types::{DirectoryId, NodeId, Withdrawal};
 
 /// What a plan assumes. Any change discards the moves that have not started.
@@ -22,7 +23,9 @@ pub(in crate::controller) struct BrokerCondition {
     pub(in crate::controller) rack: Option<Arc<str>>,
     pub(in crate::controller) is_active: bool,
     pub(in crate::controller) withdrawal: Option<Withdrawal>,
-    /// The directories that are neither cordoned nor impaired.
+    /// The directories that have neither failed nor stalled.
+    pub(in crate::controller) working: Vec<DirectoryId>,
+    /// Those of them that are neither cordoned nor full.
     pub(in crate::controller) open: Vec<DirectoryId>,
 }
 
@@ -32,6 +35,7 @@ pub(super) struct Member {
     pub(super) condition: BrokerCondition,
     /// Set if the broker is active and its report is recent.
     pub(super) report: Option<Arc<LoadReport>>,
+    pub(super) health: BrokerHealth,
     pub(super) down_for: Duration,
     pub(super) has_replicas: bool,
     pub(super) size: u64,
@@ -40,6 +44,13 @@ pub(super) struct Member {
 }
 
 impl Member {
+    /// Returns whether the broker runs without this log directory.
+    pub(super) fn has_failed(&self, directory: DirectoryId) -> bool {
+        self.condition.is_active
+            && directory != DirectoryId::UNASSIGNED
+            && !self.condition.working.contains(&directory)
+    }
+
     /// Returns whether the broker is down, and an operator has not given it up.
     pub(super) fn is_missing(&self) -> bool {
         let is_draining = self.condition.withdrawal == Some(Withdrawal::Drain);

@@ -3,6 +3,8 @@
 //! They are not in the metadata. A heartbeat response orders them and voids the broker's report,
 //! and the next report lists them. No plan can therefore overlook the space that they will take.
 
+use std::collections::BTreeSet;
+
 use super::history::History;
 use super::report::DirectoryMove;
 use super::round::Round;
@@ -11,22 +13,53 @@ use crate::protocol::balance::MoveView;
 use crate::types::{MoveReason, NodeId};
 
 impl Round {
+    fn reported_directory_moves(&self) -> Vec<(NodeId, DirectoryMove)> {
+        let all = self.members.iter().flat_map(|member| {
+            let moves = member.report.iter().flat_map(|it| &it.directory_moves);
+            moves.map(|it| (member.condition.id, *it))
+        });
+        all.filter(|it| self.image.partition(it.1.of).is_some())
+            .collect()
+    }
+
     /// Counts the reported moves as done. Call it before the first step.
     pub(super) fn count_directory_moves(&mut self, history: &mut History) {
-        let members = self.members.iter();
-        let reports = members.filter_map(|it| Some((it.condition.id, it.report.clone()?)));
-        for (id, report) in Vec::from_iter(reports) {
-            for running in &report.directory_moves {
-                if self.image.partition(running.of).is_none() {
-                    continue;
-                }
-                if let Some(&disk) = self.disks.get(&running.to) {
-                    let left = running.total_bytes.saturating_sub(running.copied_bytes);
-                    self.planner.disks[disk].used += left as f64;
-                }
-                history.record_departure(self.now, running);
-                self.list_directory_move(id, running, None, history);
+        for (_, running) in self.reported_directory_moves() {
+            if let Some(&disk) = self.disks.get(&running.to) {
+                self.planner.disks[disk].used += running.sizes().remaining() as f64;
             }
+            history.record_departure(self.now, &running);
+        }
+    }
+
+    /// Lists the reported moves, and cancels those of the balancer that no longer fit.
+    pub(super) fn review_directory_moves(&mut self, history: &mut History) {
+        let mut all = self.reported_directory_moves();
+        all.sort_by_key(|it| it.1.copied_bytes);
+        let copying =
+            BTreeSet::from_iter(all.iter().filter(|it| it.1.copied_bytes > 0).map(|it| it.0));
+        for (id, running) in all {
+            let (of, sizes) = (running.of, running.sizes());
+            if running.is_automatic && sizes.remaining() > 0 && self.exceeds_limit(running.to) {
+                self.discard_copy(running.to, sizes);
+                history
+                    .departures
+                    .insert((of, running.to), (sizes.copy as f64, self.now));
+                let cancellation = DirectoryMove {
+                    to: running.from,
+                    total_bytes: 0,
+                    ..running
+                };
+                self.schedule.directory_moves.push((id, cancellation));
+            }
+            let mut view = self.count_directory_move(id, &running, None, history);
+            // A broker copies only a few logs at a time, and the others wait with an empty copy.
+            if sizes.copy > 0 || !copying.contains(&id) {
+                let stall = history.track_copy(self.now, of, id, Some(sizes));
+                view.is_stalled = stall.is_some();
+                view.blocked_by = stall.map(|it| it.cause().to_owned());
+            }
+            self.schedule.list(view);
         }
     }
 
@@ -39,16 +72,15 @@ impl Round {
                 continue;
             };
             let (id, open) = (self.planner.brokers[new.broker].id, &self.open[disk]);
-            let state = self.image.partition(of).expect("the round has read it");
             let planned = DirectoryMove {
                 of,
-                from: state.directory_of(id),
+                from: self.state(of).directory_of(id),
                 to: open[index % open.len()],
                 total_bytes: partition.size as u64,
                 copied_bytes: 0,
                 is_automatic: true,
             };
-            let is_full = self.schedule.directory_moves.len() == STARTS_MAX;
+            let is_full = self.schedule.directory_moves.len() >= STARTS_MAX;
             let obstacle = self
                 .schedule
                 .delays
@@ -59,17 +91,19 @@ impl Round {
             if obstacle.is_none() {
                 self.schedule.directory_moves.push((id, planned));
             }
-            self.list_directory_move(id, &planned, obstacle, history);
+            let view = self.count_directory_move(id, &planned, obstacle, history);
+            self.schedule.list(view);
         }
     }
 
-    fn list_directory_move(
+    /// Counts a move against the limits unless it is blocked, and describes it.
+    fn count_directory_move(
         &mut self,
         id: NodeId,
         one: &DirectoryMove,
         blocked_by: Option<String>,
         history: &History,
-    ) {
+    ) -> MoveView {
         if blocked_by.is_none() {
             let rates = history
                 .rates
@@ -90,6 +124,6 @@ impl Round {
         if one.is_automatic {
             view.reason = "log-dir".to_owned();
         }
-        self.schedule.list(view);
+        view
     }
 }

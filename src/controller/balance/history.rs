@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::planner::Imbalance;
+use super::progress::{Progress, Sizes, Stall};
 use super::report::{DirectoryMove, LeaderTraffic};
-use crate::types::{DirectoryId, Monotonic, TopicId, TopicIdPartition};
+use crate::types::{DirectoryId, Monotonic, NodeId, TopicId, TopicIdPartition};
 
 /// The window stops doubling here, where it covers a daily cycle.
 const WINDOW_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -58,6 +59,14 @@ pub(super) struct History {
     /// The sizes of replicas that were moving off a disk within the last window. Their files may
     /// still exist, which must not cause further moves.
     pub(super) departures: BTreeMap<(TopicIdPartition, DirectoryId), (f64, Monotonic)>,
+    /// The copies that were cancelled for lack of space within the last window. Each partition
+    /// avoids that disk, where it may seem to fit again once its copy is deleted.
+    pub(super) overflows: BTreeMap<(TopicIdPartition, DirectoryId), Monotonic>,
+    pub(super) failed_since: BTreeMap<DirectoryId, Monotonic>,
+    /// By partition and destination.
+    pub(super) copies: BTreeMap<(TopicIdPartition, NodeId), Progress>,
+    /// The time in which a copy must gain on its source.
+    pub(super) stall_period: Duration,
     /// When a broker's state last changed, or an operator reassigned a partition.
     pub(super) stable_since: Monotonic,
     /// When several brokers or a whole rack were last down.
@@ -120,6 +129,21 @@ impl History {
     pub(super) fn record_departure(&mut self, now: Monotonic, one: &DirectoryMove) {
         self.departures
             .insert((one.of, one.from), (one.total_bytes as f64, now));
+    }
+
+    /// Records the sizes of a copy to broker `to`, and returns whether it has stalled.
+    pub(super) fn track_copy(
+        &mut self,
+        now: Monotonic,
+        of: TopicIdPartition,
+        to: NodeId,
+        sizes: Option<Sizes>,
+    ) -> Option<Stall> {
+        let new = Progress::new(now, sizes.unwrap_or_default());
+        self.copies
+            .entry((of, to))
+            .or_insert(new)
+            .update(now, sizes, self.stall_period)
     }
 
     pub(super) fn may_move(&self, of: TopicIdPartition) -> bool {

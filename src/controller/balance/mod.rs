@@ -6,6 +6,9 @@
 //! the result into records. `counts` plans for `ringlog cluster rebalance` and `decommission`,
 //! which work without reports.
 //!
+//! Before it plans, a round finds the `losses` that need a repair, and checks the `running` moves
+//! and their `progress`.
+//!
 //! # Non-obvious
 //! - No plan is stored. Each round starts from the metadata and counts running moves as done, so a
 //!   new controller needs only drains, maintenance and the reason of each running move.
@@ -18,13 +21,18 @@ pub(crate) mod counts;
 mod directories;
 mod generated;
 mod history;
+mod losses;
 mod planner;
+mod progress;
+pub(crate) mod racks;
 mod report;
 mod round;
+mod running;
 mod schedule;
 
 pub(super) use balancer::Balancer;
 pub(super) use conditions::{BrokerCondition, Conditions};
 pub(crate) use generated::GeneratedCluster;
 pub(crate) use report::{DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
+pub(super) use running::{Revision, Verdict};
 pub(super) use schedule::Start;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::progress::Sizes;
 use crate::types::{DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition};
 
 /// The most replicas in one report. A partition that no replica reports is not moved.
@@ -17,11 +18,18 @@ pub(crate) struct LoadReport {
     /// Those in progress, including an operator's.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) directory_moves: Vec<DirectoryMove>,
+    /// The number of replicas that its limit of open files allows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replica_count_max: Option<u32>,
+    /// Why new replicas keep failing to fetch.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) copy_errors: Vec<(TopicIdPartition, String)>,
     /// Sorted by topic and partition.
     topics: Vec<(TopicId, Vec<(PartitionIndex, ReplicaLoad)>)>,
 }
 
-/// A move of a replica between two log directories of its broker.
+/// A move of a replica between two log directories of its broker. An order whose two directories
+/// are equal cancels the balancer's move; release 0.4.0 ignores it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct DirectoryMove {
     pub(crate) of: TopicIdPartition,
@@ -31,6 +39,15 @@ pub(crate) struct DirectoryMove {
     pub(crate) copied_bytes: u64,
     /// It is the balancer's.
     pub(crate) is_automatic: bool,
+}
+
+impl DirectoryMove {
+    pub(super) fn sizes(&self) -> Sizes {
+        Sizes {
+            source: self.total_bytes,
+            copy: self.copied_bytes,
+        }
+    }
 }
 
 /// A file system. Its sizes exclude `log.disk.reserve.bytes` and the blocks reserved for root.
@@ -68,8 +85,14 @@ impl LoadReport {
             measured_at,
             disks,
             directory_moves: Vec::new(),
+            replica_count_max: None,
+            copy_errors: Vec::new(),
             topics: topics.collect(),
         }
+    }
+
+    pub(super) fn copy_error(&self, of: TopicIdPartition) -> Option<&str> {
+        Some(&self.copy_errors.iter().find(|it| it.0 == of)?.1)
     }
 
     pub(super) fn replica(&self, of: TopicIdPartition) -> Option<ReplicaLoad> {

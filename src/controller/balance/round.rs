@@ -5,11 +5,16 @@ use std::sync::Arc;
 
 use super::conditions::{BrokerCondition, Member, disturbance, outage};
 use super::history::{History, Rates};
+use super::losses::FailedDirectory;
 use super::planner::{Broker, Disk, Mobility, Partition, Planner, Replica, Standing};
+use super::progress::Sizes;
+use super::racks::Racks;
 use super::report::ReplicaLoad;
+use super::running::Running;
 use super::schedule::Schedule;
 use crate::config::{BalanceMode, BalanceSettings};
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::controller::cluster::without;
+use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::types::{
     DirectoryId, Monotonic, MoveReason, NodeId, PartitionIndex, TopicIdPartition, Withdrawal,
 };
@@ -20,6 +25,7 @@ const STEP_PARTITIONS_MAX: usize = 128;
 #[derive(Clone, Copy, Debug)]
 enum Phase {
     Read { topic: usize, partition: usize },
+    Review { position: usize },
     Plan,
     Schedule { position: usize },
 }
@@ -38,6 +44,9 @@ pub(super) struct Round {
     pub(super) schedule: Schedule,
     pub(super) indexes: BTreeMap<NodeId, usize>,
     pub(super) disks: BTreeMap<DirectoryId, usize>,
+    pub(super) racks: Racks,
+    pub(super) running: Vec<Running>,
+    pub(super) failed: BTreeMap<DirectoryId, FailedDirectory>,
     topics: Vec<Arc<TopicImage>>,
     phase: Phase,
 }
@@ -59,6 +68,9 @@ impl Round {
             schedule: Schedule::default(),
             indexes: BTreeMap::new(),
             disks: BTreeMap::new(),
+            racks: Racks::of(image),
+            running: Vec::new(),
+            failed: BTreeMap::new(),
             topics: image.topics().cloned().collect(),
             phase: Phase::Read {
                 topic: 0,
@@ -66,7 +78,63 @@ impl Round {
             },
         };
         members.for_each(|member| round.add_member(member));
+        round.find_disconnections();
         round
+    }
+
+    /// Records which brokers cannot connect to each other, and closes those that none can reach.
+    fn find_disconnections(&mut self) {
+        let active = || {
+            self.members
+                .iter()
+                .enumerate()
+                .filter(|it| it.1.condition.is_active)
+        };
+        for (to, member) in active() {
+            let (id, mut is_reached) = (member.condition.id, None);
+            for (from, peer) in active().filter(|it| it.0 != to) {
+                let reaches = peer.health.reaches(id);
+                if !reaches {
+                    self.planner.disconnected.extend([(from, to), (to, from)]);
+                }
+                is_reached = is_reached.max(peer.report.is_some().then_some(reaches));
+            }
+            let standing = &mut self.planner.brokers[to].standing;
+            if is_reached == Some(false) && *standing == Standing::Ready {
+                *standing = Standing::Closed;
+                self.schedule.notes.push(format!(
+                    "Broker {id} gets no replicas, because no other broker can connect to it. \
+                     Check its inter-broker listener and the firewall."
+                ));
+            }
+        }
+    }
+
+    /// Describes a missing connection between two running brokers.
+    pub(super) fn disconnection(&self, from: NodeId, to: NodeId) -> Option<String> {
+        let is_missing = from != to
+            && self.image.is_active(to)
+            && !self.members[self.indexes[&from]].health.reaches(to);
+        is_missing.then(|| format!("broker {from} cannot connect to broker {to}"))
+    }
+
+    pub(super) fn state(&self, of: TopicIdPartition) -> &PartitionImage {
+        self.image.partition(of).expect("the round has read it")
+    }
+
+    /// Returns whether a directory's disk is above the limit once the copies to it are complete.
+    pub(super) fn exceeds_limit(&self, directory: DirectoryId) -> bool {
+        self.disks
+            .get(&directory)
+            .is_some_and(|it| self.planner.peaks_above_limit(*it))
+    }
+
+    /// Returns the space of a cancelled copy to its disk.
+    pub(super) fn discard_copy(&mut self, directory: DirectoryId, sizes: Sizes) {
+        if let Some(&disk) = self.disks.get(&directory) {
+            self.planner.disks[disk].used -= sizes.remaining() as f64;
+            self.planner.disks[disk].departing += sizes.copy as f64;
+        }
     }
 
     fn add_member(&mut self, member: Member) {
@@ -95,6 +163,11 @@ impl Round {
                 .iter()
                 .position(shares_rack)
                 .unwrap_or(self.members.len()),
+            has_rack: condition.rack.is_some(),
+            replicas_left: member
+                .report
+                .as_ref()
+                .and_then(|it| it.replica_count_max.map(i64::from)),
             standing: match condition.withdrawal {
                 Some(Withdrawal::Drain) => Standing::Leaving(MoveReason::Drain),
                 None if is_open => Standing::Ready,
@@ -113,7 +186,7 @@ impl Round {
             self.phase = match self.phase {
                 Phase::Read { topic, partition } => match self.topics.get(topic).cloned() {
                     Some(image) if partition < image.partitions.len() => {
-                        self.read(&image, partition, history);
+                        self.read(&image, topic, partition, history);
                         Phase::Read {
                             topic,
                             partition: partition + 1,
@@ -125,12 +198,22 @@ impl Round {
                     },
                     None => {
                         self.begin_planning(history);
-                        Phase::Plan
+                        self.review_directory_moves(history);
+                        self.rank_running();
+                        Phase::Review { position: 0 }
                     }
                 },
+                Phase::Review { position } if position < self.running.len() => {
+                    self.review(position, history);
+                    Phase::Review {
+                        position: position + 1,
+                    }
+                }
+                Phase::Review { .. } => Phase::Plan,
                 Phase::Plan if self.planner.step() => return true,
                 Phase::Plan => {
                     self.find_delays(history);
+                    self.put_repairs_first();
                     Phase::Schedule { position: 0 }
                 }
                 Phase::Schedule { position } if position < self.planner.changed.len() => {
@@ -160,7 +243,13 @@ impl Round {
         })
     }
 
-    fn read(&mut self, topic: &TopicImage, number: usize, history: &mut History) {
+    fn read(
+        &mut self,
+        topic: &TopicImage,
+        topic_index: usize,
+        number: usize,
+        history: &mut History,
+    ) {
         let of = TopicIdPartition {
             topic_id: topic.topic_id,
             partition: number as PartitionIndex,
@@ -193,6 +282,8 @@ impl Round {
         }
         let (rates, extra) = (*rates, self.image.partition_extra(of));
         let partition = Partition {
+            topic: topic_index,
+            leader: self.indexes.get(&state.leader).copied(),
             size: size.unwrap_or(0) as f64,
             written: rates.written,
             consumed: rates.consumed,
@@ -200,35 +291,78 @@ impl Round {
             slots: 0..state.isr.len(),
             reason: None,
         };
-        let (mut target, mut copied) = (Vec::with_capacity(copies.len()), 0_u64);
+        self.schedule.pinned_count += usize::from(extra.is_pinned);
+        if extra.is_reassigning() {
+            self.schedule.has_manual_moves |= extra.move_reason.is_none();
+            let added = copies.iter().filter(|it| extra.adding.contains(&it.0));
+            self.running.push(Running {
+                of,
+                size,
+                copies: added.map(|it| (it.0, it.2)).collect(),
+                urgency: None,
+                slots: Vec::new(),
+            });
+        }
+        if self
+            .racks
+            .is_crowded(&without(&state.replicas, &extra.adding))
+        {
+            self.schedule.crowded_count += 1;
+        }
+        self.add_partition(of, partition, copies, history);
+    }
+
+    /// Counts a partition's replicas, which come with their sizes, and gives it to the planner.
+    fn add_partition(
+        &mut self,
+        of: TopicIdPartition,
+        partition: Partition,
+        copies: Vec<(NodeId, Replica, u64)>,
+        history: &mut History,
+    ) {
+        let state = self.image.partition(of).expect("the round has read it");
+        let (extra, mut target) = (
+            self.image.partition_extra(of),
+            Vec::with_capacity(copies.len()),
+        );
         for (id, replica, own_size) in copies {
-            let member = &mut self.members[replica.broker];
+            let (member, directory) = (&mut self.members[replica.broker], state.directory_of(id));
             member.has_replicas = true;
             member.size = member.size.saturating_add(own_size);
             member.traffic += partition.load(id == state.leader)[1];
+            self.planner.brokers[replica.broker].open_replicas(1);
             if let Some(disk) = replica.disk {
                 self.planner.disks[disk].used += (partition.size - own_size as f64).max(0.0);
             }
-            if extra.removing.contains(&id) {
-                let departure = (partition.size, self.now);
+            let is_kept = !extra.removing.contains(&id);
+            if !state.isr.contains(&id) && member.has_failed(directory) {
+                let failed = self.failed.entry(directory).or_default();
+                failed.broker = replica.broker;
+                failed
+                    .slots
+                    .extend(is_kept.then_some(self.planner.planned.len() + target.len()));
+            }
+            if is_kept {
+                target.push(replica);
+            } else {
                 history
                     .departures
-                    .insert((of, state.directory_of(id)), departure);
-            } else {
-                target.push(replica);
-            }
-            if extra.adding.contains(&id) {
-                copied = copied.saturating_add(own_size);
+                    .insert((of, directory), (partition.size, self.now));
             }
         }
-        self.schedule.pinned_count += usize::from(extra.is_pinned);
-        if extra.is_reassigning() {
-            self.count_running(of, partition.size, copied, rates);
+        if target.is_empty() {
+            return;
         }
-        if !target.is_empty() {
-            self.planner.add(partition, &target);
-            self.keys.push(of);
+        let overflows = history.overflows.range((of, DirectoryId([0; 16]))..);
+        for ((_, directory), _) in overflows.take_while(|it| it.0.0 == of) {
+            let avoided = self
+                .disks
+                .get(directory)
+                .map(|disk| (self.keys.len(), *disk));
+            self.planner.avoided.extend(avoided);
         }
+        self.planner.add(partition, &target);
+        self.keys.push(of);
     }
 
     fn mobility(
@@ -271,6 +405,9 @@ impl Round {
         history
             .departures
             .retain(|_, (_, at)| self.now.since(*at) < window);
+        history
+            .overflows
+            .retain(|_, at| self.now.since(*at) < window);
         for ((_, directory), (size, _)) in &history.departures {
             if let Some(&disk) = self.disks.get(directory) {
                 self.planner.disks[disk].departing += size;
@@ -295,32 +432,10 @@ impl Round {
         } else {
             MoveReason::Load
         };
+        self.find_lost_directories(history);
         if last < MoveReason::Load {
             history.end_episode();
         }
         self.planner.begin(last, history.is_in_episode());
-    }
-
-    fn find_dead_broker(&mut self, history: &History) {
-        let settings = &self.planner.settings;
-        // After an outage, one broker is always the last to return.
-        let grace = history
-            .outage_at
-            .map(|at| (at + settings.window).since(self.now));
-        for (member, broker) in self.members.iter().zip(&mut self.planner.brokers) {
-            if !member.is_missing() || member.condition.withdrawal.is_some() {
-                continue;
-            }
-            let left = settings.dead_after.saturating_sub(member.down_for);
-            let left = left.max(grace.unwrap_or_default());
-            if left.is_zero() {
-                broker.standing = Standing::Leaving(MoveReason::DeadBroker);
-            } else {
-                let (id, seconds) = (broker.id, left.as_secs() + 1);
-                self.schedule
-                    .notes
-                    .push(format!("Broker {id} counts as dead in {seconds} s."));
-            }
-        }
     }
 }

@@ -6,6 +6,7 @@ use super::history::{History, Rates};
 use super::planner::{Mobility, Replica};
 use super::report::DirectoryMove;
 use super::round::Round;
+use super::running::Revision;
 use crate::controller::cluster::without;
 use crate::protocol::balance::{BrokerLoadView, MoveView};
 use crate::types::{DirectoryId, MoveReason, NodeId, Release, TopicIdPartition};
@@ -32,9 +33,12 @@ pub(in crate::controller) struct Start {
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     pub(super) starts: Vec<Start>,
+    pub(super) revisions: Vec<Revision>,
     /// Each starts with its broker's next heartbeat.
     pub(super) directory_moves: Vec<(NodeId, DirectoryMove)>,
     pub(super) pinned_count: usize,
+    pub(super) crowded_count: usize,
+    pub(super) stalled_count: usize,
     /// The bytes per second that are written to the partitions that each broker is copying.
     pub(super) inflows: BTreeMap<NodeId, f64>,
     pub(super) loads: BTreeMap<NodeId, BrokerLoadView>,
@@ -45,7 +49,7 @@ pub(super) struct Schedule {
     pub(super) outage: Option<String>,
     pub(super) notes: Vec<String>,
     pub(super) has_manual_moves: bool,
-    has_load_moves: bool,
+    pub(super) has_load_moves: bool,
     /// Whether the load is within the tolerance, or as even as moves can make it.
     ignores_load: bool,
     pub(super) delays: BTreeMap<MoveReason, String>,
@@ -63,9 +67,14 @@ impl Schedule {
         } else {
             &mut self.waiting
         };
-        if list.len() < LISTED_MAX {
-            list.push(view);
-        }
+        self.stalled_count += usize::from(view.is_stalled);
+        let position = list.partition_point(|it| it.is_stalled || !view.is_stalled);
+        list.insert(position, view);
+        list.truncate(LISTED_MAX);
+    }
+
+    pub(super) fn free_slot(&mut self, id: NodeId) {
+        *self.busy.get_mut(&id).expect("a move holds the slot") -= 1;
     }
 
     pub(super) fn count_copy(&mut self, leader: NodeId, to: NodeId, rates: Option<Rates>) {
@@ -89,41 +98,6 @@ impl Round {
             reason: reason.map_or("operator", MoveReason::name).to_owned(),
             ..MoveView::default()
         }
-    }
-
-    /// Lists a reassignment in progress, and counts it against the limits.
-    pub(super) fn count_running(
-        &mut self,
-        of: TopicIdPartition,
-        size: f64,
-        copied: u64,
-        rates: Rates,
-    ) {
-        let extra = self.image.partition_extra(of);
-        let state = self.image.partition(of).expect("the round has read it");
-        let mut view = self.view(of, extra.move_reason);
-        view.to = without(&state.replicas, &extra.removing);
-        view.from = without(&state.replicas, &extra.adding);
-        view.is_running = true;
-        view.total_bytes = (size * extra.adding.len() as f64) as u64;
-        view.copied_bytes = copied.min(view.total_bytes);
-        let copying = without(&extra.adding, &state.isr);
-        view.blocked_by = if state.leader < 0 {
-            Some("it has no leader to copy from".to_owned())
-        } else if let Some(id) = copying.iter().find(|id| !self.image.is_active(**id)) {
-            Some(format!("broker {id} is down"))
-        } else {
-            copying
-                .is_empty()
-                .then(|| "too few of its replicas are in sync".to_owned())
-        };
-        for id in copying {
-            self.schedule
-                .count_copy(state.leader, id, extra.move_reason.map(|_| rates));
-        }
-        self.schedule.has_manual_moves |= extra.move_reason.is_none();
-        self.schedule.has_load_moves |= extra.move_reason == Some(MoveReason::Load);
-        self.schedule.list(view);
     }
 
     /// Finds the reasons whose moves must wait, and begins an episode if one is due.
@@ -197,13 +171,14 @@ impl Round {
     }
 
     /// Schedules the partition at this position of the planner's changes.
-    pub(super) fn schedule_change(&mut self, position: usize, history: &History) {
+    pub(super) fn schedule_change(&mut self, position: usize, history: &mut History) {
         let index = self.planner.changed[position];
         self.schedule_directory_moves(index, history);
         let (of, partition) = (self.keys[index], &self.planner.partitions[index]);
         let mut view = self.view(of, partition.reason);
         if let Mobility::Blocked(cause) = partition.mobility {
             view.blocked_by = Some(cause.to_owned());
+            view.is_stalled = true;
             return self.schedule.list(view);
         }
         let is_for_load = partition.reason == Some(MoveReason::Load);
@@ -214,7 +189,16 @@ impl Round {
         let leader = self.image.partition(of).map_or(-1, |it| it.leader);
         view.to.clone_from(&start.target);
         view.total_bytes = (start.size * start.added.len() as f64) as u64;
-        view.blocked_by = self.obstacle(&start, leader, position, history);
+        let disconnection = start.target.iter().find_map(|id| {
+            self.disconnection(*id, leader)
+                .or_else(|| self.disconnection(*id, start.target[0]))
+        });
+        let obstacle = self.obstacle(&start, position, history);
+        view.is_stalled =
+            obstacle.is_none() && disconnection.is_some() && !start.reason.is_optional();
+        view.blocked_by = obstacle
+            .or(disconnection)
+            .or_else(|| self.claim_slots(&start, leader, history));
         view.is_running = view.blocked_by.is_none();
         self.schedule.has_load_moves |= is_for_load;
         if view.is_running {
@@ -227,13 +211,7 @@ impl Round {
         self.schedule.list(view);
     }
 
-    fn obstacle(
-        &self,
-        start: &Start,
-        leader: NodeId,
-        position: usize,
-        history: &History,
-    ) -> Option<String> {
+    fn obstacle(&self, start: &Start, position: usize, history: &History) -> Option<String> {
         let schedule = &self.schedule;
         if let Some(delay) = schedule.delays.get(&start.reason) {
             return Some(delay.clone());
@@ -243,20 +221,42 @@ impl Round {
         let assumes_copies = start.added.is_empty()
             && self.planner.load_copy_count > 0
             && (history.has_moved() || self.planner.first_load_copy <= Some(position));
-        if assumes_copies || schedule.starts.len() == STARTS_MAX {
-            return Some("other moves go first".to_owned());
+        let must_wait = assumes_copies || schedule.starts.len() == STARTS_MAX;
+        must_wait.then(|| "other moves go first".to_owned())
+    }
+
+    /// Frees the slots that a move needs, or says why it must wait for them.
+    fn claim_slots(
+        &mut self,
+        start: &Start,
+        leader: NodeId,
+        history: &mut History,
+    ) -> Option<String> {
+        let involved = Vec::from_iter(start.added.iter().flat_map(|(id, _)| [*id, leader]));
+        if !start.reason.is_optional() {
+            let removed = without(&self.state(start.of).replicas, &start.target);
+            self.preempt(
+                &involved,
+                self.urgency(start.of, start.reason, &removed),
+                history,
+            );
         }
-        let mut involved = start.added.iter().flat_map(|(id, _)| [*id, leader]);
-        involved.find_map(|id| self.overload(id))
+        involved.into_iter().find_map(|id| self.overload(id))
+    }
+
+    /// Returns how many of a broker's copies must end before it can take part in another.
+    pub(super) fn missing_slots(&self, id: NodeId) -> usize {
+        let count = self.schedule.busy.get(&id).copied().unwrap_or(0);
+        (count + 1).saturating_sub(self.planner.settings.move_count_max)
     }
 
     /// Says why a broker cannot take part in another copy.
     pub(super) fn overload(&self, id: NodeId) -> Option<String> {
-        let is_busy = *self.schedule.busy.get(&id)? >= self.planner.settings.move_count_max;
-        is_busy.then(|| format!("broker {id} is busy with other moves"))
+        (self.missing_slots(id) > 0).then(|| format!("broker {id} is busy with other moves"))
     }
 
     pub(super) fn finish(mut self, history: &mut History) -> Schedule {
+        history.copies.retain(|_, it| it.updated_at == self.now);
         if history.is_in_episode() && !self.schedule.has_load_moves {
             history.end_episode();
         }
@@ -274,6 +274,12 @@ impl Round {
                 ..BrokerLoadView::default()
             };
             self.schedule.loads.insert(broker.id, load);
+            if !broker.can_open_replica() {
+                self.schedule.notes.push(format!(
+                    "Broker {} needs a higher limit of open files to take more replicas.",
+                    broker.id
+                ));
+            }
             if broker.disks.clone().any(|it| self.planner.is_overfull(it)) {
                 self.schedule.notes.push(format!(
                     "A disk of broker {} stays above cluster.balance.disk.max.percent.",
@@ -284,6 +290,12 @@ impl Round {
         if self.planner.stays_uneven() && !self.schedule.has_load_moves {
             let note = "The load stays uneven, because no permitted move improves it enough.";
             self.schedule.notes.push(note.to_owned());
+        }
+        if let count @ 1.. = self.schedule.crowded_count {
+            self.schedule.notes.push(format!(
+                "Partitions that could span more racks: {count}. `ringlog cluster status` lists \
+                 them."
+            ));
         }
         if let count @ 1.. = self.schedule.pinned_count {
             self.schedule.notes.push(format!(

@@ -11,14 +11,23 @@ use super::reassignment::without;
 use super::request::{ClusterReply, Rejection};
 use crate::config::BalanceSettings;
 use crate::controller::Controller;
-use crate::controller::balance::{BrokerCondition, Conditions, Start};
+use crate::controller::balance::racks::Racks;
+use crate::controller::balance::{BrokerCondition, Conditions, Revision, Start, Verdict};
 use crate::metadata::MetadataImage;
-use crate::types::{DirectoryId, Monotonic, MoveReason, NodeId, Release, Withdrawal};
+use crate::protocol::balance::BalanceView;
+use crate::types::{
+    DirectoryId, Monotonic, MoveReason, NodeId, Release, TopicIdPartition, Withdrawal,
+};
 
 impl Controller {
     /// Does one short step of planning. Returns whether more are pending.
     pub(crate) fn step_balancer(&mut self, now: Monotonic) -> bool {
         self.soft.balancer.step(now)
+    }
+
+    /// Returns only the totals of the balancer's latest plan.
+    pub(crate) fn balance_totals(&self) -> BalanceView {
+        self.soft.balancer.totals()
     }
 
     pub(super) fn describe_balance(&mut self, draft: &Draft) -> Result<ClusterReply, Rejection> {
@@ -32,21 +41,24 @@ impl Controller {
         self.observe_conditions(draft)?;
         self.move_leaders_for_maintenance(draft);
         let (now, mut count) = (draft.now, 0);
+        let (racks, revisions) = (
+            Racks::of(&draft.image),
+            self.soft.balancer.take_revisions(now),
+        );
+        for revision in &revisions {
+            self.revise_move(draft, &racks, revision);
+        }
         for (of, extra) in self.image.partition_extras() {
             count += usize::from(extra.is_reassigning());
             if extra.move_reason.is_some()
-                && let Some(cause) = draft
-                    .change(of, |it, image| self.review(now, it, image))
-                    .flatten()
+                && let Some(Some(cause)) =
+                    draft.change(of, |it, image| self.objection(now, it, image, &racks))
             {
-                let name = partition_name(&self.image, of);
-                draft
-                    .notices
-                    .push(format!("ended the move of {name}: {cause}"));
+                self.end_move(draft, &racks, of, cause);
             }
         }
         let starts = self.soft.balancer.take_starts(now);
-        if starts.is_empty() {
+        if starts.is_empty() && revisions.is_empty() {
             self.soft.balancer.plan_if_due(now, &self.image, count);
         }
         for start in starts {
@@ -64,6 +76,7 @@ impl Controller {
             rack: broker.rack.clone(),
             is_active: image.is_active(broker.node_id),
             withdrawal: image.withdrawal(broker.node_id),
+            working: self.working_directories(broker.node_id),
             open: self.open_directories(broker.node_id),
         });
         let conditions = Conditions {
@@ -75,10 +88,21 @@ impl Controller {
         Ok(())
     }
 
+    fn working_directories(&self, id: NodeId) -> Vec<DirectoryId> {
+        let mut working = self.image.broker_directories(id).to_vec();
+        working.retain(|it| {
+            self.health(id)
+                .is_none_or(|health| !health.failed.contains(it))
+        });
+        working
+    }
+
     fn open_directories(&self, id: NodeId) -> Vec<DirectoryId> {
         let mut open = self.uncordoned_directories(id);
         if let Some(health) = self.health(id) {
-            open.retain(|it| !health.is_stalled && !health.impaired.contains(it));
+            open.retain(|it| {
+                !health.is_stalled && !health.impaired.contains(it) && !health.failed.contains(it)
+            });
         }
         open
     }
@@ -88,11 +112,7 @@ impl Controller {
         let Some(state) = state.filter(|it| it.partition_epoch == start.partition_epoch) else {
             return;
         };
-        let cannot_connect = |id: &NodeId| {
-            self.cannot_reach(*id, state.leader) || self.cannot_reach(*id, start.target[0])
-        };
-        let mut active = start.target.iter().filter(|id| self.image.is_active(**id));
-        if draft.has_touched(start.of) || active.any(cannot_connect) {
+        if draft.has_touched(start.of) {
             return;
         }
         assert_eq!(start.target.len(), state.replicas.len());
@@ -118,15 +138,57 @@ impl Controller {
         self.soft.balancer.record_start(draft.now, start);
     }
 
-    /// Ends a move that is unwanted or cannot complete, and returns why. The partition keeps its
-    /// replication factor, and as many in-sync replicas as that allows.
-    fn review(
+    fn revise_move(&self, draft: &mut Draft, racks: &Racks, revision: &Revision) {
+        let of = revision.of;
+        let epoch = self.image.partition(of).map(|it| it.partition_epoch);
+        if epoch != Some(revision.partition_epoch) || draft.has_touched(of) {
+            return;
+        }
+        assert!(self.image.partition_extra(of).move_reason.is_some());
+        match &revision.verdict {
+            Verdict::Cancel(cause) => self.end_move(draft, racks, of, cause),
+            Verdict::Retarget { target, reason } => {
+                draft.change(of, |change, _| {
+                    change
+                        .start_reassignment(target.clone(), |_| unreachable!("it adds no replica"));
+                    change.extra.move_reason = Some(*reason);
+                });
+                let name = partition_name(&self.image, of);
+                draft.notices.push(format!(
+                    "changed the move of {name} to {target:?}, to replace a lost replica"
+                ));
+            }
+        }
+    }
+
+    /// Ends a move, unless that would do harm.
+    fn end_move(&self, draft: &mut Draft, racks: &Racks, of: TopicIdPartition, cause: &str) {
+        let ended = draft.change(of, |change, image| {
+            let kept = self.replicas_to_keep(change, image, racks);
+            kept.map(|it| change.end_reassignment(it))
+        });
+        if ended.flatten().is_some() {
+            let name = partition_name(&self.image, of);
+            draft
+                .notices
+                .push(format!("ended the move of {name}: {cause}"));
+        }
+    }
+
+    fn breaks_rack_rule(&self, change: &PartitionChange, racks: &Racks, target: &[NodeId]) -> bool {
+        let original = without(&change.state.replicas, &change.extra.adding);
+        !self.soft.balancer.settings().may_share_racks && racks.is_worse(&original, target)
+    }
+
+    /// Returns the replicas after a move that ends early, or `None` if it must go on. The partition
+    /// keeps its replication factor and its racks, and as many in-sync replicas as those allow.
+    fn replicas_to_keep(
         &self,
-        now: Monotonic,
-        change: &mut PartitionChange,
+        change: &PartitionChange,
         image: &MetadataImage,
-    ) -> Option<&'static str> {
-        let cause = self.objection(now, change, image)?;
+        racks: &Racks,
+    ) -> Option<Vec<NodeId>> {
+        change.extra.move_reason?;
         // Without a leader, any replica may have the only complete log.
         if change.state.leader < 0 {
             return None;
@@ -143,15 +205,22 @@ impl Controller {
             )
         });
         kept.truncate(state.replicas.len() - extra.adding.len());
-        change.end_reassignment(kept);
-        Some(cause)
+        if !self.breaks_rack_rule(change, racks, &kept) {
+            return Some(kept);
+        }
+        let original = without(&state.replicas, &extra.adding);
+        let is_harmless = change.harm_of_reverting(image, &original).is_none()
+            && extra.elr.iter().all(|id| original.contains(id));
+        is_harmless.then_some(original)
     }
 
+    /// Returns why a move is unwanted or cannot complete.
     fn objection(
         &self,
         now: Monotonic,
         change: &PartitionChange,
         image: &MetadataImage,
+        racks: &Racks,
     ) -> Option<&'static str> {
         let (balancer, state, extra) = (&self.soft.balancer, &change.state, &change.extra);
         let settings = balancer.settings();
@@ -167,6 +236,7 @@ impl Controller {
                     .contains(&state.directory_of(*id))
         };
         let copying = without(&extra.adding, &state.isr);
+        let target = without(&state.replicas, &extra.removing);
         // Unregistering a broker ends its drain, but its replicas must still move.
         let is_leaving = |id: &NodeId| is_draining(id) || image.broker(*id).is_none();
         let is_drain = extra.move_reason? == MoveReason::Drain;
@@ -178,12 +248,15 @@ impl Controller {
             Some("its destination is down")
         } else if copying.iter().any(is_closed) {
             Some("its destination is draining, cordoned, full or offline")
-        } else if copying.is_empty()
-            && without(&state.replicas, &extra.removing)
-                .iter()
-                .any(is_gone)
+        } else if copying
+            .iter()
+            .any(|id| self.cannot_reach(state.leader, *id))
         {
-            Some("a replica that it needs for min.insync.replicas is down")
+            Some("its leader cannot connect to its destination")
+        } else if self.breaks_rack_rule(change, racks, &target) {
+            Some("it would put replicas into one rack")
+        } else if copying.is_empty() && target.iter().any(is_gone) {
+            Some("a replica that it would keep is down")
         } else {
             None
         }

@@ -23,6 +23,15 @@ impl Controller {
             .is_some_and(|it| it.unreachable.contains(&to))
     }
 
+    /// Returns whether there are other active brokers, and none can connect to this one.
+    pub(super) fn is_unreachable(&self, id: NodeId) -> bool {
+        let ids = self.image.brokers().map(|it| it.node_id);
+        let mut others = ids
+            .filter(|it| *it != id && self.image.is_active(*it))
+            .peekable();
+        others.peek().is_some() && others.all(|it| self.cannot_reach(it, id))
+    }
+
     /// Returns whether min ISR other members of the ISR have recently reported good health.
     fn has_substitutes(&self, now: Monotonic, change: &PartitionChange, node_id: NodeId) -> bool {
         let is_healthy = |id: NodeId| {

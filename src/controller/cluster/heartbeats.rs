@@ -125,6 +125,7 @@ impl Controller {
         self.take_reports(draft, &heartbeat);
         self.record_cordon(draft, &heartbeat)?;
         let balancer = &mut self.soft.balancer;
+        balancer.record_health(node_id, &heartbeat.health);
         let (load_request, directory_moves) =
             balancer.exchange(draft.now, node_id, heartbeat.load.map(|it| *it));
         Ok(ClusterReply::Heartbeat {

@@ -1,7 +1,10 @@
 //! The controller's invariants, which tests and simulations check after every entry.
 
 use super::draft::all_partitions;
+use super::reassignment::without;
+use crate::config::BalanceSettings;
 use crate::controller::Controller;
+use crate::controller::racks::Racks;
 use crate::metadata::MetadataImage;
 use crate::types::TopicIdPartition;
 
@@ -42,6 +45,23 @@ fn check_move(before: &MetadataImage, image: &MetadataImage, of: TopicIdPartitio
 }
 
 impl Controller {
+    /// Asserts that a move that has been started or changed keeps the rack rule.
+    fn check_racks(&self, before: &MetadataImage, of: TopicIdPartition) {
+        let (image, extra) = (&self.image, self.image.partition_extra(of));
+        if extra.move_reason.is_some() && extra.removing != before.partition_extra(of).removing {
+            let replicas = &image.partition(of).expect("exists").replicas;
+            let (from, to) = (
+                without(replicas, &extra.adding),
+                without(replicas, &extra.removing),
+            );
+            let is_waived = BalanceSettings::of(self.dynamic().settings()).may_share_racks;
+            assert!(
+                is_waived || !Racks::of(image).is_worse(&from, &to),
+                "{from:?} to {to:?} shares a rack"
+            );
+        }
+    }
+
     /// Asserts what must hold after an entry has changed the metadata from `before`. It includes
     /// `ValidControllerIsrAndElr` of the specification of KIP-966.
     pub(crate) fn check_invariants(&self, before: &MetadataImage) {
@@ -55,6 +75,7 @@ impl Controller {
         for (of, state) in all_partitions(image) {
             let extra = image.partition_extra(of);
             check_move(before, image, of);
+            self.check_racks(before, of);
             let context = (state, extra);
             let members = [&state.isr[..], &extra.elr[..], &extra.last_known_elr[..]].concat();
             for list in [&state.replicas, &members, &extra.adding, &extra.removing] {

@@ -20,6 +20,7 @@ enum Fitness {
     Ready,
     /// Active, but all its directories are full or offline.
     NoSpace,
+    Unreachable,
     Fenced,
 }
 
@@ -88,6 +89,7 @@ impl Controller {
                 _ if is_draining && !with_draining => continue,
                 BrokerState::ShuttingDown => continue,
                 BrokerState::Fenced => Fitness::Fenced,
+                BrokerState::Active if self.is_unreachable(broker.node_id) => Fitness::Unreachable,
                 BrokerState::Active if spaces.is_some_and(Vec::is_empty) => Fitness::NoSpace,
                 BrokerState::Active => Fitness::Ready,
             };

@@ -10,7 +10,7 @@ use crate::controller::Controller;
 use crate::controller::placement::Refusal;
 use crate::metadata::MetadataImage;
 use crate::types::{
-    DirectoryId, KafkaErrorCode, NodeId, PartitionIndex, Release, TopicIdPartition,
+    DirectoryId, KafkaErrorCode, MoveReason, NodeId, PartitionIndex, Release, TopicIdPartition,
 };
 
 /// The most partitions that one request unpins.
@@ -138,6 +138,13 @@ impl PartitionChange {
         {
             return;
         }
+        // The copy may be needed to replace the broker that is down, instead of a live replica.
+        let is_down = |id: &NodeId| !image.is_active(*id) && !image.is_in_maintenance(*id);
+        if self.extra.move_reason.is_some_and(MoveReason::is_optional)
+            && lagging.iter().any(is_down)
+        {
+            return;
+        }
         let is_move = self.extra.move_reason.is_some();
         self.end_reassignment(target);
         if is_move {
@@ -179,7 +186,7 @@ impl PartitionChange {
         Ok(())
     }
 
-    fn harm_of_reverting(
+    pub(super) fn harm_of_reverting(
         &self,
         image: &MetadataImage,
         original: &[NodeId],

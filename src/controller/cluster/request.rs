@@ -142,9 +142,20 @@ pub(crate) struct BrokerHealth {
     pub(crate) is_stalled: bool,
     /// The log directories that are full or have stalled.
     pub(crate) impaired: Vec<DirectoryId>,
+    /// The registered log directories that have gone offline or have stalled.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) failed: Vec<DirectoryId>,
+    /// The brokers that respond on a connection that it has opened.
+    pub(crate) connected: Option<Vec<NodeId>>,
 }
 
 impl BrokerHealth {
+    /// Returns whether it has a connection to a broker. For release 0.4.0 and earlier, that is
+    /// assumed until it reports a failure.
+    pub(crate) fn reaches(&self, id: NodeId) -> bool {
+        !self.unreachable.contains(&id) && self.connected.as_ref().is_none_or(|it| it.contains(&id))
+    }
+
     pub(crate) fn is_impaired(&self) -> bool {
         self.is_stalled || !self.impaired.is_empty()
     }

@@ -176,6 +176,11 @@ pub(super) fn review(core: &Core, node: &ClusterNode) {
     let impaired = directories
         .iter()
         .filter(|(id, it)| it.is_at_reserve() || is_stalled(Part::Disk(*id)));
+    let mut failed = core
+        .image()
+        .broker_directories(core.config.node_id)
+        .to_vec();
+    failed.retain(|id| is_stalled(Part::Disk(*id)) || directories.iter().all(|it| it.0 != *id));
     let reported = BrokerHealth {
         is_slow: paces.values().any(|it| it.is_slow()),
         is_stalled: core
@@ -184,6 +189,8 @@ pub(super) fn review(core: &Core, node: &ClusterNode) {
             .chain(first_disk)
             .any(is_stalled),
         impaired: impaired.map(|(id, _)| *id).collect(),
+        failed,
+        connected: Some(core.replication.brokers.connected(core)),
         unreachable: suspects.iter().filter(|it| *it.1).map(|it| *it.0).collect(),
         is_verified: reports.values().filter(|it| it.is_verified).count()
             == core.reactor.shard_count(),

@@ -8,10 +8,22 @@ use super::node::ClusterNode;
 use crate::controller::{DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
 use crate::shard::core::Core;
 use crate::shard::message::{Command, Reply};
+use crate::shard::metadata::descriptors::replica_count_max;
+use crate::shard::replication::status::copy_error;
 use crate::types::TopicIdPartition;
 
 /// The replicas that a shard measures before it lets other work in.
 const REPLICAS_PER_STEP: usize = 512;
+
+/// The most errors of new replicas in one report.
+const COPY_ERRORS_MAX: usize = 200;
+
+/// One shard's part of a report.
+#[derive(Default)]
+pub(in crate::shard) struct MeasuredReplicas {
+    replicas: Vec<(TopicIdPartition, ReplicaLoad)>,
+    copy_errors: Vec<(TopicIdPartition, String)>,
+}
 
 #[derive(Default)]
 pub(super) struct LoadMeter {
@@ -45,11 +57,13 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
         return;
     };
     let (measured_at, mut replicas) = (core.reactor.now(), Vec::new());
+    let mut copy_errors = Vec::new();
     for reply in core.ask_all(|| Command::ReplicaLoads) {
         let Some(Reply::ReplicaLoads(of_shard)) = reply.await else {
             return;
         };
-        replicas.extend(of_shard);
+        replicas.extend(of_shard.replicas);
+        copy_errors.extend(of_shard.copy_errors);
     }
     // Disks come last, so that bytes that arrive in between count twice instead of never.
     let mut disks: BTreeMap<u64, DiskLoad> = BTreeMap::new();
@@ -74,15 +88,18 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
         replicas,
     );
     report.directory_moves = directory_moves;
+    copy_errors.truncate(COPY_ERRORS_MAX);
+    report.copy_errors = copy_errors;
+    report.replica_count_max = replica_count_max(&core, &core.image());
     node.load.report.set(Some(report));
 }
 
 impl Core {
     /// On any shard: measures its replicas.
-    pub(in crate::shard) async fn replica_loads(&self) -> Vec<(TopicIdPartition, ReplicaLoad)> {
+    pub(in crate::shard) async fn replica_loads(&self) -> MeasuredReplicas {
         let replicas = self.replicas.all().into_iter();
         let partitions: Vec<_> = replicas.map(|it| it.partition()).collect();
-        let mut loads = Vec::with_capacity(partitions.len());
+        let mut load = MeasuredReplicas::default();
         for some in partitions.chunks(REPLICAS_PER_STEP) {
             self.reactor.yield_now().await;
             let image = self.image();
@@ -91,9 +108,12 @@ impl Core {
                 let led = image.partition(of).filter(|_| replica.is_leader());
                 let (written, consumed) = counter.written_and_consumed();
                 let traffic = led.map(|it| LeaderTraffic(it.leader_epoch, written, consumed));
-                loads.push((of, ReplicaLoad(replica.log().size_in_bytes(), traffic)));
+                load.copy_errors
+                    .extend(copy_error(self, &image, of).map(|it| (of, it)));
+                load.replicas
+                    .push((of, ReplicaLoad(replica.log().size_in_bytes(), traffic)));
             }
         }
-        loads
+        load
     }
 }

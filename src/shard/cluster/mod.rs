@@ -9,7 +9,7 @@ mod conversion;
 pub(super) mod forward;
 mod health;
 mod heartbeat;
-mod load;
+pub(super) mod load;
 mod loader;
 pub(super) mod node;
 mod pace;

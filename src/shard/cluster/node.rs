@@ -12,6 +12,7 @@ use super::loader::{AcceptClient, Loader};
 use crate::controller::DirectorySpace;
 use crate::io::{Notify, Semaphore};
 use crate::metadata::MetadataImage;
+use crate::protocol::BalanceView;
 use crate::quorum::Quorum;
 use crate::shard::core::{Core, Shard};
 use crate::shard::metadata::log_work;
@@ -72,6 +73,12 @@ impl ClusterNode {
     pub(super) fn enter(&self, phase: Phase) {
         self.phase.set(self.phase.get().max(phase));
         self.changed.notify_all();
+    }
+
+    /// Returns the totals of the balancer's plan, if this node is the active controller.
+    pub(in crate::shard) fn balance_totals(&self) -> Option<BalanceView> {
+        self.quorum.active_term()?;
+        Some(self.loader.controller.borrow().balance_totals())
     }
 
     pub(super) fn is_stopped(&self) -> bool {

@@ -34,6 +34,12 @@ pub(in crate::shard) fn partitions_left(core: &Core, image: &MetadataImage) -> O
     Some(left(expected(core)?, taken_by(core, image)))
 }
 
+/// Returns how many replicas this node can have, including those in the image.
+pub(in crate::shard) fn replica_count_max(core: &Core, image: &MetadataImage) -> Option<u32> {
+    let taken = taken_by(core, image);
+    u32::try_from(taken / PER_PARTITION + left(expected(core)?, taken) as u64).ok()
+}
+
 /// How many partitions a coordinator's topic may be created with. It is exempt from the partitions'
 /// share, so that groups and transactions also work on a broker whose topics have used that up.
 pub(super) fn coordinator_partitions_left(core: &Core, image: &MetadataImage) -> Option<usize> {

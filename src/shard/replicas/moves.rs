@@ -27,6 +27,8 @@ pub(crate) struct MoveRequest {
     index: usize,
     /// The balancer's request never replaces a running move.
     is_automatic: bool,
+    /// It only cancels the balancer's move, if that is running.
+    is_cancellation: bool,
 }
 
 /// The moves of one shard.
@@ -60,6 +62,12 @@ pub(super) struct Move {
 }
 
 impl Move {
+    async fn cancel(&self) {
+        self.is_cancelled.set(true);
+        self.changed.notify_all();
+        self.wait_until(|it| it.has_ended.get()).await;
+    }
+
     pub(super) async fn wait_until(&self, condition: impl Fn(&Move) -> bool) {
         while !condition(self) {
             self.changed.notified().await;
@@ -86,6 +94,7 @@ impl Shard {
             partition,
             index,
             is_automatic: false,
+            is_cancellation: false,
         };
         self.core
             .request_moves(items.into_iter().map(request).collect())
@@ -98,7 +107,7 @@ impl Shard {
 }
 
 impl Core {
-    /// Starts the balancer's moves, except those of replicas that have moved since its plan.
+    /// Starts or cancels the balancer's moves, except for replicas that have moved since its plan.
     pub(in crate::shard) async fn start_directory_moves(
         self: &Rc<Core>,
         moves: Vec<DirectoryMove>,
@@ -111,6 +120,7 @@ impl Core {
                 partition: it.of,
                 index,
                 is_automatic: true,
+                is_cancellation: it.from == it.to,
             })
         });
         // The balancer plans a failed move again after a window.
@@ -202,15 +212,18 @@ async fn alter(core: &Rc<Core>, request: MoveRequest) -> Result<(), KafkaErrorCo
     let started = loop {
         let running = moves.running.borrow().get(&partition).cloned();
         match running {
+            Some(own) if request.is_cancellation && own.is_automatic.get() => {
+                own.cancel().await;
+                return Ok(());
+            }
+            None if request.is_cancellation => return Ok(()),
             Some(_) if request.is_automatic => return Ok(()),
             Some(same) if same.target_id == target_id && !same.is_cancelled.get() => {
                 same.is_automatic.set(false);
                 break same;
             }
             Some(other) => {
-                other.is_cancelled.set(true);
-                other.changed.notify_all();
-                other.wait_until(|it| it.has_ended.get()).await;
+                other.cancel().await;
                 continue;
             }
             None => {}

@@ -59,6 +59,17 @@ impl Brokers {
         silent.map(report).collect()
     }
 
+    /// Returns the brokers that respond on this shard's connections for fetches.
+    pub(in crate::shard) fn connected(&self, core: &Core) -> Vec<NodeId> {
+        let known = self.known.borrow();
+        let open = known
+            .values()
+            .filter(|it| it.for_fetches.current().is_some());
+        open.filter(|it| !it.for_fetches.is_silent(core))
+            .map(|it| it.node_id)
+            .collect()
+    }
+
     pub(in crate::shard) fn spare_connection(&self, node_id: NodeId) -> Option<Connection> {
         self.known.borrow().get(&node_id)?.spare.current()
     }

@@ -130,6 +130,8 @@ struct Fetcher {
 pub(super) struct Followed {
     pub(super) replica: Rc<Replica>,
     failure_count: Cell<u32>,
+    /// The error that was logged, until a fetch succeeds.
+    pub(super) error: RefCell<Option<String>>,
     retry_at: Cell<Monotonic>,
     pushable_at: Cell<Monotonic>,
     /// When it last entered a fetcher.
@@ -146,6 +148,7 @@ impl Followed {
         Rc::new(Followed {
             replica: Rc::clone(replica),
             failure_count: Cell::new(0),
+            error: RefCell::default(),
             retry_at: Cell::default(),
             pushable_at: Cell::default(),
             added_at: Cell::default(),
@@ -177,6 +180,7 @@ impl Followed {
 
     pub(super) fn succeeded(&self) {
         self.failure_count.set(0);
+        self.error.take();
     }
 
     /// Ends a pause after failures.
@@ -197,6 +201,7 @@ impl Followed {
         ));
         let partition = self.replica.log().partition();
         if count == LOGGED_FAILURE {
+            self.error.replace(Some(reason.to_string()));
             tracing::warn!(%partition, %reason, "cannot replicate the partition; retrying");
         } else {
             tracing::debug!(%partition, %reason, "cannot replicate the partition; retrying");

@@ -2,6 +2,7 @@
 
 use crate::metrics::ReplicationScrape;
 use crate::shard::core::Shard;
+use crate::shard::gauges::gauge;
 
 impl Shard {
     /// On shard 0: returns the current values, or `None` on a single node.
@@ -17,6 +18,12 @@ impl Shard {
             node_isolated: self.is_isolated().into(),
             ..ReplicationScrape::default()
         };
+        if let Some(plan) = self.core.cluster_node().and_then(|it| it.balance_totals()) {
+            scrape.balancer_moves = gauge(plan.move_count);
+            scrape.balancer_stalled_moves = gauge(plan.stalled_move_count);
+            scrape.balancer_remaining_bytes = gauge(plan.remaining_bytes);
+            scrape.balancer_shared_rack_partitions = gauge(plan.shared_rack_partition_count);
+        }
         for broker in image.brokers() {
             match image.is_unfenced(broker.node_id) {
                 true => scrape.cluster_active_brokers += 1,

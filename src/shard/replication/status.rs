@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use crate::controller::{LogEndReport, LogEvidence};
+use crate::metadata::MetadataImage;
 use crate::shard::core::{Core, Shard};
 use crate::shard::message::{Command, Reply, Request};
 use crate::types::{NodeId, Offset, TopicIdPartition};
@@ -18,6 +19,28 @@ pub(crate) struct ReplicaStatus {
     /// On a leader: each follower and its log end offset, if it has fetched.
     pub(crate) followers: Vec<(NodeId, Option<Offset>)>,
     pub(crate) leader_high_watermark: Offset,
+}
+
+/// Returns why a replica that a reassignment adds keeps failing to fetch, if it does.
+pub(in crate::shard) fn copy_error(
+    core: &Core,
+    image: &MetadataImage,
+    of: TopicIdPartition,
+) -> Option<String> {
+    if !image
+        .partition_extra(of)
+        .adding
+        .contains(&core.config.node_id)
+    {
+        return None;
+    }
+    let leader = Some(image.partition(of)?.leader).filter(|it| *it >= 0)?;
+    core.replication
+        .fetchers
+        .followed(leader, &of)?
+        .error
+        .borrow()
+        .clone()
 }
 
 impl Shard {

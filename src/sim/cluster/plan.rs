@@ -175,6 +175,8 @@ pub(super) struct Plan {
     transactional_topics: Vec<TopicPlan>,
     pub(super) has_tiering: bool,
     pub(super) has_balancer: bool,
+    /// The nodes take turns in this many racks. With 0 they have none.
+    pub(super) rack_count: NodeId,
     /// Whether the administrator may reassign partitions, also to a broker that is down.
     pub(super) may_reassign: bool,
     pub(super) faults: Vec<Event>,
@@ -231,6 +233,7 @@ impl Plan {
             transactional_topics: Vec::new(),
             has_tiering: is_tiered_seed(sim.seed()),
             has_balancer,
+            rack_count: 0,
             may_reassign: true,
             faults,
             background_faults: draw_background_faults(random),
@@ -282,6 +285,7 @@ impl Plan {
             transactional_topics: Vec::new(),
             has_tiering,
             has_balancer: false,
+            rack_count: 0,
             may_reassign: true,
             faults: Vec::new(),
             background_faults: draw_background_faults(random),
@@ -329,6 +333,7 @@ impl Plan {
             .push(format!("replica.push.window.max.bytes={window_size}"));
         self.fetching_node = push.between(1, 12) as NodeId;
         if self.has_balancer {
+            self.rack_count = [0, 2, 3][sim.random("racks").below(3) as usize];
             self.settings
                 .extend(draw_balancer_settings(&mut sim.random("balancer")));
         }
@@ -475,6 +480,10 @@ impl Plan {
         settings.extend(GROUP_SETTINGS.map(|(key, value)| format!("group.{key}={value}")));
         settings.push(format!("log.dirs={}", self.directories.join(",")));
         settings.push(format!("cluster.id={}", self.cluster_id.get()));
+        settings.extend(
+            id.checked_rem(self.rack_count)
+                .map(|it| format!("broker.rack={it}")),
+        );
         settings.push(format!("node.id={id}"));
         settings.push(format!("replica.push.enable={}", id != self.fetching_node));
         settings.push(format!("listeners={}", listeners.join(",")));

@@ -191,7 +191,8 @@ fn full_replication_returns_while_a_broker_stays_down() {
         ..ClusterOptions::new(0)
     };
     // The balancer leaves an operator's reassignment to the dead broker alone.
-    let adjust = |plan: &mut Plan| plan.may_reassign = false;
+    // It also waits for a rack whose only broker is down.
+    let adjust = |plan: &mut Plan| (plan.may_reassign, plan.rack_count) = (false, 0);
     assert_eq!(run_script(&options, adjust, script).violation, None);
 }
 

@@ -1,5 +1,6 @@
 //! Scenarios on a simulated cluster with the default timeouts, which `cluster` shortens.
 
+mod balancer;
 mod connections;
 mod large_changes;
 mod rig;

@@ -4,6 +4,9 @@
 //! tolerances. A move's *gain* is half the fall in the sum of the squared deviations, per unit of
 //! weight. Each pass demands less gain than the last, so the moves that achieve the most for their
 //! bytes come first, and the others are rarely needed.
+//!
+//! The passes first keep each topic spread evenly, because topics peak at different times. They
+//! repeat without that rule if the load is still uneven.
 
 use super::model::{Broker, Planner, Standing};
 use super::passes::Pass;
@@ -132,9 +135,29 @@ impl Planner {
         let gains = gains
             .take_while(|it| *it > GAIN_MIN)
             .chain([GAIN_MIN; FINAL_PASS_COUNT]);
-        self.passes.extend(gains.clone().map(Pass::Leaders));
-        self.passes
-            .extend(gains.flat_map(|it| [Pass::Replicas(it), Pass::Leaders(it)]));
+        let leaders = Vec::from_iter(gains.clone().map(Pass::Leaders));
+        let copies = Vec::from_iter(gains.flat_map(|it| [Pass::Replicas(it), Pass::Leaders(it)]));
+        for passes in [leaders, copies] {
+            for spreads_topics in [true, false] {
+                self.passes.push_back(Pass::SpreadTopics(spreads_topics));
+                self.passes.extend(&passes);
+            }
+        }
+    }
+
+    /// Returns whether the topic's spread lets broker `to` take the role of the replica in `slot`.
+    fn suits_topic(&self, index: usize, slot: usize, to: usize) -> bool {
+        if !self.spreads_topics {
+            return true;
+        }
+        let (old, new) = (
+            self.share(index, self.planned[slot].broker),
+            self.share(index, to),
+        );
+        let is_follower = slot != self.partitions[index].slots.start;
+        let has_replica = self.replicas(index).iter().any(|it| it.broker == to);
+        (is_follower || new.leader_count < old.leader_count)
+            && (has_replica || new.replica_count < old.replica_count)
     }
 
     /// Returns the imbalances that the complete plan reduces.
@@ -179,6 +202,7 @@ impl Planner {
         for slot in partition.slots.start + 1..partition.slots.end {
             if let Some(to) = self.deviation_at(slot)
                 && let Some(gain) = gain(weight, weight[1], from, to, least)
+                && self.suits_topic(index, partition.slots.start, self.planned[slot].broker)
             {
                 (least, best) = (gain, Some(slot));
             }
@@ -212,6 +236,7 @@ impl Planner {
             for (to, broker) in self.brokers.iter().enumerate() {
                 if let Some(gain) = gain(weight, length, from, self.scale.deviation(broker), least)
                     && self.crowding(index, slot, to) <= crowding
+                    && self.suits_topic(index, slot, to)
                     && let Some(replica) = self.fit(index, to, MoveReason::Load)
                 {
                     (least, best) = (gain, Some((slot, replica)));

@@ -4,7 +4,8 @@
 //! leaders in turn. A partition changes for only one reason in a plan.
 //!
 //! **Invariant:** a plan keeps each replication factor, adds replicas only to ready brokers, and
-//! keeps their disks within the limit even if no replica is deleted.
+//! keeps their disks within the limit even if no replica is deleted. It keeps the
+//! [rack rule](super::racks), unless the operator has waived that.
 
 mod load;
 mod model;

@@ -1,7 +1,7 @@
 //! The planner's model of a cluster. It refers to brokers, disks and partitions by index.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 use super::load::{Load, Scale};
@@ -26,10 +26,30 @@ pub(crate) enum Standing {
 pub(crate) struct Broker {
     pub(crate) id: NodeId,
     pub(crate) rack: usize,
+    pub(crate) has_rack: bool,
     pub(crate) standing: Standing,
     pub(crate) disks: Range<usize>,
     pub(crate) load: Load,
     pub(crate) replica_count: f64,
+    /// How many more replicas it has open files for, even if none is deleted.
+    pub(crate) replicas_left: Option<i64>,
+}
+
+impl Broker {
+    pub(crate) fn open_replicas(&mut self, count: i64) {
+        self.replicas_left = self.replicas_left.map(|it| it - count);
+    }
+
+    pub(crate) fn can_open_replica(&self) -> bool {
+        self.replicas_left.is_none_or(|it| it > 0)
+    }
+}
+
+/// What a broker has of one topic.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Share {
+    pub(super) replica_count: i32,
+    pub(super) leader_count: i32,
 }
 
 /// Sizes are bytes.
@@ -62,6 +82,9 @@ pub(crate) enum Mobility {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Partition {
+    pub(crate) topic: usize,
+    /// The broker that new replicas copy from.
+    pub(crate) leader: Option<usize>,
     pub(crate) size: f64,
     /// Bytes per second.
     pub(crate) written: f64,
@@ -83,7 +106,7 @@ impl Partition {
         let is_allowed = match self.mobility {
             Mobility::Moving | Mobility::Blocked(_) => false,
             Mobility::UpTo(last) => reason <= last,
-            Mobility::Pinned => !matches!(reason, MoveReason::Rack | MoveReason::Load),
+            Mobility::Pinned => !reason.is_optional(),
         };
         is_allowed && self.reason.is_none_or(|own| own == reason)
     }
@@ -97,6 +120,16 @@ pub(crate) struct Planner {
     pub(crate) partitions: Vec<Partition>,
     pub(crate) original: Vec<Replica>,
     pub(crate) planned: Vec<Replica>,
+    /// The slots whose original replicas are on a disk that counts as lost.
+    pub(crate) lost_slots: BTreeSet<usize>,
+    /// The pairs of brokers of which either cannot connect to the other.
+    pub(crate) disconnected: BTreeSet<(usize, usize)>,
+    /// Partitions, each with a disk that it must not move to.
+    pub(crate) avoided: BTreeSet<(usize, usize)>,
+    /// By topic and broker.
+    shares: Vec<BTreeMap<usize, Share>>,
+    /// Whether the load passes skip the moves that spread a topic less evenly.
+    pub(super) spreads_topics: bool,
     /// The partitions that have a reason, most urgent first. Some may have ended up unchanged.
     pub(crate) changed: Vec<usize>,
     /// The position in `changed` from which changes assume that replicas were copied for load.
@@ -126,6 +159,8 @@ impl Planner {
         partition.slots = self.planned.len()..self.planned.len() + replicas.len();
         self.original.extend(replicas);
         self.planned.extend(replicas);
+        self.shares
+            .resize_with(self.shares.len().max(partition.topic + 1), BTreeMap::new);
         self.partitions.push(partition);
         self.count(self.partitions.len() - 1, 1.0);
     }
@@ -139,7 +174,20 @@ impl Planner {
             broker.load[0] += sign * load[0];
             broker.load[1] += sign * load[1];
             broker.replica_count += sign;
+            let share = self.shares[partition.topic]
+                .entry(self.planned[slot].broker)
+                .or_default();
+            share.replica_count += sign as i32;
+            share.leader_count += sign as i32 * i32::from(slot == partition.slots.start);
         }
+    }
+
+    /// Returns what a broker has of a partition's topic.
+    pub(super) fn share(&self, index: usize, broker: usize) -> Share {
+        self.shares[self.partitions[index].topic]
+            .get(&broker)
+            .copied()
+            .unwrap_or_default()
     }
 
     pub(super) fn replicas(&self, index: usize) -> &[Replica] {
@@ -165,9 +213,14 @@ impl Planner {
         let old = std::mem::replace(&mut self.planned[slot], new);
         self.count(index, 1.0);
         let partition = &self.partitions[index];
-        for (replica, size) in [(old, -partition.size), (new, partition.size)] {
+        let original = &self.original[partition.slots.clone()];
+        for (replica, sign) in [(old, -1), (new, 1)] {
+            if original.iter().all(|it| it.broker != replica.broker) {
+                self.brokers[replica.broker].open_replicas(sign);
+            }
+            let size = partition.size * sign as f64;
             let Some(disk) = replica.disk else { continue };
-            if self.original[partition.slots.clone()].contains(&replica) {
+            if original.contains(&replica) {
                 self.disks[disk].departing -= size;
             } else {
                 self.disks[disk].used += size;
@@ -194,6 +247,17 @@ impl Planner {
         disk.used - disk.departing > disk.total * self.disk_limit()
     }
 
+    /// Like [`Planner::is_overfull`], but before any replica is deleted.
+    pub(crate) fn peaks_above_limit(&self, disk: usize) -> bool {
+        self.disks[disk].used / self.disks[disk].total > self.disk_limit()
+    }
+
+    /// Returns whether `broker` and a partition's leader can connect to each other.
+    pub(super) fn is_connected(&self, index: usize, broker: usize) -> bool {
+        let leader = self.partitions[index].leader;
+        leader.is_none_or(|it| !self.disconnected.contains(&(it, broker)))
+    }
+
     pub(super) fn is_candidate(&self, index: usize, broker: usize) -> bool {
         self.brokers[broker].standing == Standing::Ready
             && self.replicas(index).iter().all(|it| it.broker != broker)
@@ -209,21 +273,26 @@ impl Planner {
         if let Some(existing) = original.find(|it| it.broker == broker) {
             return (reason == MoveReason::Load).then_some(*existing);
         }
-        self.emptiest_disk(partition.size, broker, reason)
+        if !self.is_connected(index, broker) || !self.brokers[broker].can_open_replica() {
+            return None;
+        }
+        self.emptiest_disk(index, broker, reason)
     }
 
-    /// Returns the open disk of `broker` that has the most space for `size` more bytes, if any has.
+    /// Returns the open disk of `broker` that has the most space for a partition, if any has.
     pub(super) fn emptiest_disk(
         &self,
-        size: f64,
+        index: usize,
         broker: usize,
         reason: MoveReason,
     ) -> Option<Replica> {
+        let size = self.partitions[index].size;
         let is_optional = reason > MoveReason::DeadBroker;
         let limit = self.disk_limit() - if is_optional { DISK_MARGIN } else { 0.0 };
         let share = |it: usize| (self.disks[it].used + size) / self.disks[it].total;
         let disks = self.brokers[broker].disks.clone();
         let disks = disks.filter(|&it| self.disks[it].is_open && share(it) <= limit);
+        let disks = disks.filter(|&it| !self.avoided.contains(&(index, it)));
         let disk = Some(disks.min_by(|&a, &b| share(a).total_cmp(&share(b)))?);
         Some(Replica { broker, disk })
     }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::load::dot;
-use super::model::{Mobility, Planner, Replica, Standing};
+use super::model::{Mobility, Planner, Standing};
 use crate::types::MoveReason;
 
 /// The pairs of a partition and a broker that one step may look at.
@@ -17,6 +17,8 @@ pub(super) enum Pass {
     Disks,
     /// Queues the load passes if a broker deviates by more than this many tolerances.
     Load(f64),
+    /// Sets [`Planner::spreads_topics`].
+    SpreadTopics(bool),
     /// With the least gain of a move.
     Leaders(f64),
     Replicas(f64),
@@ -55,7 +57,7 @@ impl Planner {
                 Pass::Disks => self.relieve_disks(self.order[position]),
                 Pass::Leaders(gain) => self.shift_leader(self.order[position], gain),
                 Pass::Replicas(gain) => self.shift_replica(self.order[position], gain),
-                Pass::Load(_) => {}
+                Pass::Load(_) | Pass::SpreadTopics(_) => {}
             }
         }
         self.cursor = end;
@@ -65,6 +67,7 @@ impl Planner {
             match pass {
                 Pass::Sort => self.order = self.classes.values().flatten().copied().collect(),
                 Pass::Load(deviation_max) => self.queue_load_passes(deviation_max),
+                Pass::SpreadTopics(is_on) => self.spreads_topics = is_on,
                 _ => {}
             }
         }
@@ -76,9 +79,10 @@ impl Planner {
             Pass::Sort | Pass::Racks => true,
             Pass::Evacuate(reason) => {
                 (self.brokers.iter()).any(|it| it.standing == Standing::Leaving(reason))
+                    || (reason == MoveReason::DeadBroker && !self.lost_slots.is_empty())
             }
             Pass::Disks => (0..self.disks.len()).any(|it| self.is_overfull(it)),
-            Pass::Load(_) => false,
+            Pass::Load(_) | Pass::SpreadTopics(_) => false,
             Pass::Leaders(_) | Pass::Replicas(_) => !self.scale.is_even(),
         }
     }
@@ -92,13 +96,24 @@ impl Planner {
             .push(index);
     }
 
-    /// Replaces a partition's replicas on all leaving brokers, if one leaves for `reason`.
+    /// Returns why the original replica in a slot must be replaced.
+    fn departure(&self, slot: usize) -> Option<MoveReason> {
+        match self.brokers[self.original[slot].broker].standing {
+            Standing::Leaving(reason) => Some(reason),
+            _ => self
+                .lost_slots
+                .contains(&slot)
+                .then_some(MoveReason::DeadBroker),
+        }
+    }
+
+    /// Replaces all of a partition's leaving replicas, if one leaves for `reason`.
     fn evacuate(&mut self, index: usize, reason: MoveReason) {
         let partition = &self.partitions[index];
-        let leaves = |it: &Replica| self.brokers[it.broker].standing == Standing::Leaving(reason);
+        let leaves = |slot| self.departure(slot) == Some(reason);
         if partition.mobility == Mobility::Moving
             || partition.reason.is_some()
-            || !self.replicas(index).iter().any(leaves)
+            || !partition.slots.clone().any(leaves)
         {
             return;
         }
@@ -110,25 +125,59 @@ impl Planner {
         if !may_move {
             return;
         }
-        let cause = |slot: &usize| match self.brokers[self.planned[*slot].broker].standing {
-            // A drain starts in any mode, so it must not bring along a move that is only advised.
-            Standing::Leaving(cause) if cause == reason || self.settings.is_auto() => Some(cause),
-            _ => None,
+        // A drain starts in any mode, so it must not bring along a move that is only advised.
+        let cause = |slot: &usize| {
+            self.departure(*slot)
+                .filter(|it| *it == reason || self.settings.is_auto())
         };
         slots.retain(|slot| cause(slot).is_some());
         // If destinations are scarce, they go to the copies that are already lost.
         slots.sort_by_key(|slot| Reverse(cause(slot)));
         let mut has_moved = false;
         for slot in slots {
-            has_moved |= self.relocate(index, slot, reason, usize::MAX);
+            has_moved |= self.relocate(index, slot, reason, self.crowding_max(index, slot));
         }
         if !has_moved {
-            let has_candidate = (0..self.brokers.len()).any(|it| self.is_candidate(index, it));
-            self.partitions[index].mobility = Mobility::Blocked(if has_candidate {
-                "no other broker has enough disk space"
-            } else {
-                "no other broker can take a replica"
-            });
+            self.partitions[index].mobility = Mobility::Blocked(self.shortage(index, reason));
+        }
+    }
+
+    /// Returns the highest crowding that the replacement of a leaving replica may have.
+    fn crowding_max(&self, index: usize, slot: usize) -> usize {
+        let own = self.planned[slot].broker;
+        if self.settings.may_share_racks {
+            return usize::MAX;
+        }
+        if self.brokers[own].has_rack {
+            return self.crowding(index, slot, own);
+        }
+        // Without a rack to compare with, the best one that remains counts, even if it is down.
+        let remaining = self.brokers.iter().enumerate().filter(|(other, broker)| {
+            broker.has_rack
+                && !matches!(broker.standing, Standing::Leaving(_))
+                && self.replicas(index).iter().all(|it| it.broker != *other)
+        });
+        remaining
+            .map(|it| self.crowding(index, slot, it.0))
+            .min()
+            .unwrap_or(usize::MAX)
+    }
+
+    /// Says why a partition's leaving replicas have no destination.
+    fn shortage(&self, index: usize, reason: MoveReason) -> &'static str {
+        let candidates = || (0..self.brokers.len()).filter(|it| self.is_candidate(index, *it));
+        let connected = || candidates().filter(|it| self.is_connected(index, *it));
+        if candidates().any(|it| self.fit(index, it, reason).is_some()) {
+            "no broker in a suitable rack can take it; start or add one, or set \
+             cluster.balance.rack.sharing.enable"
+        } else if connected().any(|it| self.brokers[it].can_open_replica()) {
+            "no other broker has enough disk space"
+        } else if connected().next().is_some() {
+            "no other broker can open more files"
+        } else if candidates().next().is_some() {
+            "its leader and the other brokers cannot connect to each other"
+        } else {
+            "no other broker can take a replica"
         }
     }
 
@@ -151,8 +200,7 @@ impl Planner {
             }
             // Another disk of the same broker needs no network and keeps the assignment.
             if self.brokers[replica.broker].standing == Standing::Ready
-                && let Some(own) =
-                    self.emptiest_disk(partition.size, replica.broker, MoveReason::Disk)
+                && let Some(own) = self.emptiest_disk(index, replica.broker, MoveReason::Disk)
             {
                 self.mark(index, MoveReason::Disk);
                 self.replace(index, slot, own);
@@ -163,7 +211,8 @@ impl Planner {
         }
     }
 
-    /// Moves a replica to the least loaded broker of the least crowded rack, if there is one.
+    /// Moves a replica to the least crowded rack, if it can. There it chooses the broker with the
+    /// fewest replicas of the topic, and then with the least load.
     fn relocate(
         &mut self,
         index: usize,
@@ -179,7 +228,12 @@ impl Planner {
             let crowding =
                 Some(self.crowding(index, slot, broker)).filter(|it| *it <= crowding_max)?;
             let cost = self.scale.cost(&self.brokers[broker], weight);
-            Some((crowding, cost, self.fit(index, broker, reason)?))
+            let replica = self.fit(index, broker, reason)?;
+            Some((
+                (crowding, self.share(index, broker).replica_count),
+                cost,
+                replica,
+            ))
         });
         let best = candidates.min_by(|a, b| a.0.cmp(&b.0).then(a.1.total_cmp(&b.1)));
         if let Some((_, _, replica)) = best {

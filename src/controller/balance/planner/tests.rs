@@ -25,6 +25,7 @@ fn brokers(count: usize, rack_count: usize) -> Planner {
         planner.brokers.push(Broker {
             id: index as i32,
             rack: index % rack_count,
+            has_rack: true,
             standing: Standing::Ready,
             disks: index..index + 1,
             ..Broker::default()
@@ -50,6 +51,8 @@ fn add(planner: &mut Planner, random: &mut Rng, among: usize, factor: usize) {
         disk: Some(broker),
     });
     let partition = Partition {
+        topic: planner.partitions.len() % 3,
+        leader: chosen.first().copied(),
         size,
         written,
         consumed,
@@ -146,7 +149,7 @@ fn no_plan_does_harm() {
             assert!(before.partitions[index].may_move(reason), "{seed}");
             match reason {
                 MoveReason::Drain | MoveReason::DeadBroker => assert!(
-                    old.iter().all(|it| leaves(it) || new.contains(it)),
+                    old.iter().all(|it| leaves(it) || new.contains(it)) && racks(new) >= racks(old),
                     "{seed}"
                 ),
                 MoveReason::Rack => assert!(racks(new) > racks(old), "{seed}"),

@@ -1,6 +1,9 @@
 //! The balancer, with brokers that report a synthetic load.
 
-use std::collections::BTreeMap;
+mod faults;
+mod random;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::protocol::balance::{BalanceView, WithdrawalChange};
@@ -23,6 +26,13 @@ struct Loaded {
     ordered: Vec<DirectoryMove>,
     /// An empty second disk of broker 1.
     spare: Option<DiskLoad>,
+    /// The bytes of other files on each broker's disk.
+    ballast: BTreeMap<NodeId, u64>,
+    /// The brokers whose disk has failed.
+    failed: BTreeSet<NodeId>,
+    /// A broker to which no other has a connection.
+    firewalled: Option<NodeId>,
+    edit_report: fn(NodeId, &mut LoadReport),
 }
 
 impl Loaded {
@@ -67,7 +77,29 @@ impl Loaded {
             started: Vec::new(),
             ordered: Vec::new(),
             spare: None,
+            ballast: BTreeMap::new(),
+            failed: BTreeSet::new(),
+            firewalled: None,
+            edit_report: |_, _| (),
         }
+    }
+
+    fn used_bytes(&self, id: NodeId) -> u64 {
+        let own = all_partitions(self.cluster.image()).filter(|(_, it)| it.isr.contains(&id));
+        own.count() as u64 * SIZE + self.ballast.get(&id).unwrap_or(&0)
+    }
+
+    fn fail_disk(&mut self, id: NodeId) {
+        self.failed.insert(id);
+        for (of, _) in all_partitions(&self.cluster.image().clone()) {
+            self.cluster.fail(id, of, ReplicaFault::MayLackTail);
+        }
+    }
+
+    fn restart_in_rack(&mut self, id: NodeId, rack: &str) {
+        let mut registration = self.cluster.registration(id);
+        registration.broker.rack = Some(rack.into());
+        self.cluster.start(registration);
     }
 
     fn report(&self, id: NodeId, request: u64) -> LoadReport {
@@ -82,7 +114,7 @@ impl Loaded {
         }));
         let disk = DiskLoad {
             directories: vec![directory(id, 1)],
-            used_bytes: own.len() as u64 * SIZE,
+            used_bytes: self.used_bytes(id),
             total_bytes: self.capacities.get(&id).copied().unwrap_or(1 << 40),
         };
         let disks = [disk]
@@ -92,15 +124,23 @@ impl Loaded {
         report
             .directory_moves
             .extend(self.ordered.iter().filter(|_| id == 1));
+        (self.edit_report)(id, &mut report);
         report
     }
 
     /// Returns the controller's request for a report.
     fn beat(&mut self, id: NodeId, load: Option<LoadReport>) -> Option<u64> {
         let cordoned = Vec::from_iter(self.cordoned);
+        let ids = self.cluster.image().brokers().map(|it| it.node_id);
+        let health = BrokerHealth {
+            failed: Vec::from_iter(self.failed.contains(&id).then_some(directory(id, 1))),
+            connected: Some(ids.filter(|it| self.firewalled != Some(*it)).collect()),
+            ..BrokerHealth::default()
+        };
         let heartbeat = Heartbeat {
             load: load.map(Box::new),
             cordoned,
+            health,
             ..self.cluster.heartbeat(id)
         };
         match self.cluster.send(ClusterRequest::Heartbeat(heartbeat)) {
@@ -126,7 +166,7 @@ impl Loaded {
         for (of, state) in all_partitions(&image) {
             *self.written.entry(of.partition).or_default() += (self.rate)(of.partition, second);
             let mut isr = state.replicas.clone();
-            isr.retain(|id| image.is_active(*id));
+            isr.retain(|id| image.is_active(*id) && !self.failed.contains(id));
             if self.copies && isr.len() > state.isr.len() {
                 self.cluster.set_isr(of, &isr);
             }
@@ -145,7 +185,16 @@ impl Loaded {
         self.started
             .extend(notices.filter(|it| it.starts_with("moving")));
         for (of, state) in all_partitions(&image) {
-            assert!(self.cluster.state(of).isr.len() >= state.isr.len().min(3));
+            // A move that ends early gives up a copy in sync only to keep the racks.
+            let adding = &image.partition_extra(of).adding;
+            let has_racks = image.brokers().any(|it| it.rack.is_some());
+            let spare_count = state
+                .isr
+                .iter()
+                .filter(|id| has_racks && adding.contains(id))
+                .count();
+            let least = (state.isr.len() - spare_count).clamp(state.isr.len().min(2), 3);
+            assert!(self.cluster.state(of).isr.len() >= least);
         }
     }
 
@@ -211,9 +260,7 @@ impl Loaded {
 
     fn set_racks(&mut self, racks: &[&str]) {
         for (id, rack) in (1..).zip(racks) {
-            let mut registration = self.cluster.registration(id);
-            registration.broker.rack = Some((*rack).into());
-            self.cluster.start(registration);
+            self.restart_in_rack(id, rack);
             assert_eq!(self.run(5), 0);
         }
     }
