@@ -82,6 +82,22 @@ groups:
           summary: >-
             {{ $value }} partitions led by {{ $labels.instance }} have replicas outside the ISR.
 
+      - alert: RinglogMovesStalled
+        expr: max by (job) (ringlog_balancer_stalled_moves) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $value }} partition moves cannot proceed. `ringlog cluster balance` gives the causes.
+
+      - alert: RinglogReplicasShareRack
+        expr: max by (job) (ringlog_balancer_shared_rack_partitions) > 0
+        for: 60m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $value }} partitions could span more racks. `ringlog cluster status` lists them.
+
       - alert: RinglogFencedBrokers
         expr: max by (job) (ringlog_cluster_fenced_brokers) > 0
         for: 10m
@@ -138,6 +154,15 @@ groups:
           summary: >-
             {{ $value }} partitions led by {{ $labels.instance }} cannot use the remote store, so
             their local logs keep growing. The broker's log gives the reason.
+
+      - alert: RinglogCopyHold
+        expr: max by (job) (ringlog_remote_copy_hold) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Tiered storage deletes nothing, because a node was copied or moved. If the other
+            copy will not run again, run `ringlog cluster lift-hold`.
 
       # Downloads fail without making a partition fail, and clients retry them.
       - alert: RinglogRemoteErrors

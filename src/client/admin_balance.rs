@@ -1,4 +1,5 @@
-//! The balancer of a Ringlog cluster: its plan, drains, maintenance and pins.
+//! The balancer of a Ringlog cluster: its plan, drains, maintenance and pins. The copy hold is
+//! lifted through the same tagged field.
 
 use serde::de::DeserializeOwned;
 
@@ -10,6 +11,7 @@ use crate::protocol::balance::{BalanceChange, BalanceView, WithdrawalChange, fro
 use crate::protocol::messages::{
     AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
 };
+use crate::types::NodeId;
 
 impl Admin {
     /// Returns the brokers' load and the controller's plan. It is `None` for a single node, for
@@ -42,6 +44,25 @@ impl Admin {
             .map_or("all topics".to_owned(), |it| format!("topic {it}"));
         self.change_balance(BalanceChange::Unpin { topic }, &subject)
             .await
+    }
+
+    /// Has a broker that reports a copy hold remove it from the store. It is not retried, because a
+    /// later hold needs its own confirmation.
+    pub(crate) async fn lift_copy_hold(&self, broker: NodeId) -> Result<(), ClientError> {
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_unknown_tagged_fields(to_tags(&BalanceChange::LiftCopyHold));
+        let response = self
+            .client
+            .connection(broker)
+            .await?
+            .request(0, &request)
+            .await?;
+        let subject = || format!("broker {broker}");
+        Ok(CallError::check(
+            response.error_code,
+            subject,
+            text(&response.error_message),
+        )?)
     }
 
     async fn change_balance<T: DeserializeOwned>(

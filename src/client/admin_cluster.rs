@@ -24,6 +24,17 @@ const FENCED_BROKERS_FROM: i16 = 2;
 /// Marks the DescribeCluster response of an impaired broker. Kafka's clients skip unknown tags.
 pub(crate) const IMPAIRED_TAG: i32 = 10_000;
 
+/// Marks the DescribeCluster response of a broker whose tiered storage is on a copy hold.
+pub(crate) const COPY_HOLD_TAG: i32 = 10_001;
+
+/// What a broker says about itself in those tags.
+#[derive(Clone, Copy)]
+pub(crate) struct BrokerFlags {
+    /// A log directory is full or has stalled.
+    pub(crate) is_impaired: bool,
+    pub(crate) has_copy_hold: bool,
+}
+
 /// In a FindCoordinator request, asks the coordinator itself for its shard. The response then has a
 /// uint16 under the same tag.
 pub(crate) const OWNER_SHARD_TAG: i32 = 10_000;
@@ -99,14 +110,17 @@ impl Admin {
         Ok(brokers)
     }
 
-    /// Asks a broker once whether one of its log directories is full or has stalled.
-    pub(crate) async fn is_impaired(&self, broker: NodeId) -> Result<bool, ClientError> {
+    /// Asks a broker once for its flags.
+    pub(crate) async fn broker_flags(&self, broker: NodeId) -> Result<BrokerFlags, ClientError> {
         let connection = self.client.connection(broker).await?;
         let version = connection.negotiate_for::<DescribeClusterRequest>(i16::MAX)?;
         let response = connection
             .request(version, &DescribeClusterRequest::default())
             .await?;
-        Ok(response.unknown_tagged_fields.contains_key(&IMPAIRED_TAG))
+        Ok(BrokerFlags {
+            is_impaired: response.unknown_tagged_fields.contains_key(&IMPAIRED_TAG),
+            has_copy_hold: response.unknown_tagged_fields.contains_key(&COPY_HOLD_TAG),
+        })
     }
 
     /// Asks a group's coordinator once on which shard it runs. Releases before 0.4.0 do not say.

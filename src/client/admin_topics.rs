@@ -170,6 +170,16 @@ impl Admin {
             .all(|it| it.is_cordoned || it.error_code != 0))
     }
 
+    /// Returns the paths of a broker's offline log directories.
+    pub(crate) async fn offline_log_dirs(
+        &self,
+        broker: NodeId,
+    ) -> Result<Vec<String>, ClientError> {
+        let results = self.log_dirs(broker, false).await?;
+        let offline = results.iter().filter(|it| it.error_code != 0);
+        Ok(offline.map(|it| it.log_dir.to_string()).collect())
+    }
+
     async fn log_dirs(
         &self,
         broker: NodeId,

@@ -57,8 +57,8 @@ mod transaction_admin;
 
 pub(crate) use admin::OffsetLookup;
 pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
+pub(crate) use admin_cluster::{BrokerFlags, COPY_HOLD_TAG, IMPAIRED_TAG, OWNER_SHARD_TAG};
 pub use admin_cluster::{BrokerView, QuorumMember, QuorumView};
-pub(crate) use admin_cluster::{IMPAIRED_TAG, OWNER_SHARD_TAG};
 pub(crate) use admin_features::FeatureView;
 pub(crate) use admin_metrics::BOUND_METRICS_LISTENER;
 pub use admin_mirror::MirrorPromotion;

@@ -231,6 +231,8 @@ metrics! {
             "Partitions led here whose latest upload, deletion or manifest access failed.";
         RemoteReadMemoryBytes, "remote_read_memory_bytes", Bytes,
             "Memory of downloaded records and indexes.";
+        RemoteCopyHold, "remote_copy_hold", Count,
+            "1 on shard 0 while a copy hold prevents deletions in the store, otherwise 0.";
     }
 }
 

@@ -5,6 +5,7 @@
 //! | ListPartitionReassignments | `null` | A [`BalanceView`] |
 //! | AlterPartitionReassignments | A [`WithdrawalChange`] | `null` |
 //! | AlterPartitionReassignments | A [`BalanceChange::Unpin`] | The number of partitions |
+//! | AlterPartitionReassignments | A [`BalanceChange::LiftCopyHold`] | `null` |
 //!
 //! Kafka and older releases skip the field, so their responses lack it.
 
@@ -35,6 +36,8 @@ pub(crate) fn from_tags<T: DeserializeOwned>(
 pub(crate) enum BalanceChange {
     /// Unpins some partitions of a topic, or of all topics. Repeat it until the response is 0.
     Unpin { topic: Option<String> },
+    /// Ends tiered storage's copy hold. The broker that receives it does so itself.
+    LiftCopyHold,
     #[serde(untagged)]
     Withdrawal(WithdrawalChange),
 }

@@ -66,13 +66,10 @@ impl Lease {
         location: Location,
         known: &str,
     ) -> Lease {
-        let mut cluster =
-            cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
-        cluster.truncate(CLUSTER_NAME_SIZE_MAX);
         Lease {
             store,
             prefix: format!("{LEASES}{id}/"),
-            cluster_prefix: format!("{LEASES}{cluster}/"),
+            cluster_prefix: cluster_prefix(cluster_id),
             location,
             seen: Default::default(),
             change_count: 0,
@@ -173,10 +170,15 @@ impl Lease {
         self.is_copied.then(|| {
             format!(
                 "the log directories were copied or moved, and the other copy may need the \
-                 objects. If it will not run again, delete {}",
+                 objects. If it will not run again, run `ringlog cluster lift-hold`, or delete {}",
                 self.store.url_of(&self.copied_key())
             )
         })
+    }
+
+    /// Removes a cluster's hold. Each node notices that at its next [`Lease::check`].
+    pub(crate) async fn lift_copy_hold(store: &Store, cluster_id: &str) -> Result<(), RemoteError> {
+        store.delete(&[cluster_prefix(cluster_id) + COPIED]).await
     }
 
     /// Returns whether [`Lease::check`] has found a renewal that these log directories do not know.
@@ -229,6 +231,12 @@ impl Lease {
     pub(crate) async fn delete_previous(&self) -> Result<(), RemoteError> {
         self.store.delete(&self.seen.0).await
     }
+}
+
+fn cluster_prefix(cluster_id: &str) -> String {
+    let mut cluster = cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
+    cluster.truncate(CLUSTER_NAME_SIZE_MAX);
+    format!("{LEASES}{cluster}/")
 }
 
 fn location_of(key: &str) -> Option<Location> {

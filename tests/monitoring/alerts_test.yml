@@ -310,6 +310,52 @@ tests:
                 3 partitions led by a cannot use the remote store, so their local logs keep growing.
                 The broker's log gives the reason.
 
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_balancer_stalled_moves{job="ringlog", instance="a"}'
+        values: 1x10 0
+    alert_rule_test:
+      - {alertname: RinglogMovesStalled, eval_time: 9m}
+      - {alertname: RinglogMovesStalled, eval_time: 11m}
+      - alertname: RinglogMovesStalled
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog}
+            exp_annotations:
+              summary: >-
+                1 partition moves cannot proceed. `ringlog cluster balance` gives the causes.
+
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_balancer_shared_rack_partitions{job="ringlog", instance="a"}'
+        values: 1x60 0
+    alert_rule_test:
+      - {alertname: RinglogReplicasShareRack, eval_time: 59m}
+      - {alertname: RinglogReplicasShareRack, eval_time: 61m}
+      - alertname: RinglogReplicasShareRack
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog}
+            exp_annotations:
+              summary: >-
+                1 partitions could span more racks. `ringlog cluster status` lists them.
+
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_remote_copy_hold{job="ringlog", instance="a", shard="0"}'
+        values: 1x5 0
+    alert_rule_test:
+      - {alertname: RinglogCopyHold, eval_time: 4m}
+      - {alertname: RinglogCopyHold, eval_time: 6m}
+      - alertname: RinglogCopyHold
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog}
+            exp_annotations:
+              summary: >-
+                Tiered storage deletes nothing, because a node was copied or moved. If the other
+                copy will not run again, run `ringlog cluster lift-hold`.
+
   # Instance b has one burst of errors, and c raises RinglogRemoteStoreFailing instead.
   - interval: 1m
     input_series:

@@ -1,4 +1,4 @@
-//! `ringlog cluster balance`, `drain`, `maintenance` and `unpin`. The controller does the work.
+//! `ringlog cluster balance`, `drain` and `unpin`. The controller does the work.
 
 use std::io::Write;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::client::{Admin, ClientRole, ConfigEdit, ConfigTarget};
 use crate::protocol::balance::{BalanceView, MoveView, WithdrawalChange};
 use crate::types::{NodeId, Withdrawal};
 
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The moves that the table lists.
 const ROWS_MAX: usize = 40;
@@ -45,15 +45,15 @@ pub(super) struct BalanceArgs {
 pub(super) struct WithdrawArgs {
     /// ID of the broker; it may be running or stopped
     #[arg(value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
-    node_id: NodeId,
+    pub(super) node_id: NodeId,
     #[command(flatten)]
-    server: ServerArgs,
+    pub(super) server: ServerArgs,
     /// Return the broker to normal service
     #[arg(long)]
-    cancel: bool,
+    pub(super) cancel: bool,
     /// Exit at once instead of showing the progress
     #[arg(long, conflicts_with = "cancel")]
-    no_wait: bool,
+    pub(super) no_wait: bool,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -173,8 +173,11 @@ fn write_plan(out: &mut impl Write, view: &BalanceView) -> std::io::Result<()> {
     Ok(())
 }
 
-fn status(one: &MoveView) -> String {
+pub(super) fn status(one: &MoveView) -> String {
     match &one.blocked_by {
+        Some(cause) if one.is_running => {
+            format!("stalled at {}: {cause}", size_text(one.copied_bytes))
+        }
         Some(cause) => format!("waits: {cause}"),
         None => format!("running, {} copied", size_text(one.copied_bytes)),
     }
@@ -199,40 +202,51 @@ pub(super) fn unpin(args: &UnpinArgs) -> Result<()> {
     })
 }
 
-pub(super) fn withdraw(args: &WithdrawArgs, withdrawal: Withdrawal) -> Result<()> {
+pub(super) fn drain(args: &WithdrawArgs) -> Result<()> {
     let properties = args.server.load(&PropertyArgs::default(), &[])?;
-    let (id, name, waits) = (
-        args.node_id,
-        withdrawal.name(),
-        !args.no_wait && !args.cancel,
-    );
+    let args = args.clone();
+    session::run(&properties, ClientRole::Admin, move |session| {
+        let args = args.clone();
+        async move {
+            let following = async {
+                if !args.no_wait {
+                    follow(&session, args.node_id, Withdrawal::Drain).await?;
+                }
+                Ok(())
+            };
+            withdraw(&session, &args, Withdrawal::Drain, following).await
+        }
+    })
+}
+
+/// Ends a drain or maintenance, or starts it and then runs `following`.
+pub(super) async fn withdraw(
+    session: &Session,
+    args: &WithdrawArgs,
+    withdrawal: Withdrawal,
+    following: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    let (id, name) = (args.node_id, withdrawal.name());
     let change = WithdrawalChange {
         node_id: id,
         withdrawal,
         is_cancelled: args.cancel,
     };
-    session::run(&properties, ClientRole::Admin, move |session| async move {
-        ensure!(
-            Admin::new(&session.client).withdraw(change).await?,
-            "{UNSUPPORTED}"
-        );
-        let verb = if change.is_cancelled {
-            "Ended"
-        } else {
-            "Started"
-        };
-        tell(&format!("{verb} the {name} of broker {id}."));
-        if !waits {
-            return Ok(());
-        }
-        let rest =
-            format!("but the {name} continues; `ringlog cluster {name} {id} --cancel` ends it");
-        until_stopped(&session, &rest, follow(&session, id, withdrawal)).await
-    })
+    ensure!(
+        Admin::new(&session.client).withdraw(change).await?,
+        "{UNSUPPORTED}"
+    );
+    if args.cancel {
+        tell(&format!("Ended the {name} of broker {id}."));
+        return Ok(());
+    }
+    tell(&format!("Started the {name} of broker {id}."));
+    let rest = format!("but the {name} continues; `ringlog cluster {name} {id} --cancel` ends it");
+    until_stopped(session, &rest, following).await
 }
 
 /// Prints the progress until the broker has no replicas, or in maintenance no leaders.
-async fn follow(session: &Session, id: NodeId, withdrawal: Withdrawal) -> Result<()> {
+pub(super) async fn follow(session: &Session, id: NodeId, withdrawal: Withdrawal) -> Result<()> {
     let (admin, name, mut last) = (
         Admin::new(&session.client),
         withdrawal.name(),
@@ -252,9 +266,10 @@ async fn follow(session: &Session, id: NodeId, withdrawal: Withdrawal) -> Result
             return Ok(());
         }
         let mut line = format!("{} left", counted(count, noun));
+        let own = view.moves.iter().filter(|it| it.from.contains(&id));
         if withdrawal == Withdrawal::Maintenance {
             line += "; each moves once another broker has an in-sync replica";
-        } else if let Some(one) = view.moves.iter().find(|it| it.from.contains(&id)) {
+        } else if let Some(one) = own.min_by_key(|it| !it.is_stalled) {
             line += &format!("; {}-{} {}", one.topic, one.partition, status(one));
         }
         if line != last {

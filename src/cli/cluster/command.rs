@@ -6,15 +6,16 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 
 use super::balance::{self, BalanceArgs, UnpinArgs, WithdrawArgs};
+use super::copy_hold::{self, LiftHoldArgs};
 use super::decommission::{self, DecommissionArgs};
 use super::features::{self, FeaturesArgs, FinalizeArgs};
 use super::local::{self, LocalArgs};
+use super::maintenance::{self, MaintenanceArgs};
 use super::rebalance::{self, RebalanceArgs};
 use super::recover::{self, RecoverArgs};
 use super::status::{self, StatusArgs};
 use super::time_plan::{self, TimePlanArgs};
 use crate::cli::format::random_cluster_id;
-use crate::types::Withdrawal;
 
 #[derive(Args, Debug)]
 pub(in crate::cli) struct ClusterArgs {
@@ -31,13 +32,15 @@ enum ClusterCommand {
     /// Have the controller move all replicas off a broker
     Drain(WithdrawArgs),
     /// Have the controller move a broker's leaders away, and not replace it while it is down
-    Maintenance(WithdrawArgs),
+    Maintenance(MaintenanceArgs),
     /// Let the balancer move partitions that were reassigned manually
     Unpin(UnpinArgs),
     /// Spread replicas and leaders evenly over the brokers and racks
     Rebalance(RebalanceArgs),
     /// Move a node's replicas to other brokers and remove it from the cluster
     Decommission(DecommissionArgs),
+    /// Let tiered storage delete objects again, after a node was moved, restored or copied
+    LiftHold(LiftHoldArgs),
     /// Show the feature levels in force, and the highest that each broker supports
     Features(FeaturesArgs),
     /// Turn on the features of a new release after an upgrade; no node can go back afterwards
@@ -57,8 +60,9 @@ pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
     match &args.command {
         ClusterCommand::Status(args) => status::run(args),
         ClusterCommand::Balance(args) => balance::show(args),
-        ClusterCommand::Drain(args) => balance::withdraw(args, Withdrawal::Drain),
-        ClusterCommand::Maintenance(args) => balance::withdraw(args, Withdrawal::Maintenance),
+        ClusterCommand::Drain(args) => balance::drain(args),
+        ClusterCommand::Maintenance(args) => maintenance::run(args),
+        ClusterCommand::LiftHold(args) => copy_hold::lift(args),
         ClusterCommand::Unpin(args) => balance::unpin(args),
         ClusterCommand::TimePlan(args) => time_plan::run(args),
         ClusterCommand::Rebalance(args) => rebalance::run(args),

@@ -73,6 +73,7 @@ async fn decommission(session: &Session, args: &DecommissionArgs) -> Result<()> 
     let cordoned = layout.cordoned(&mover.admin).await?;
     let moves = layout.plan(&mover.scope, Goal::Drain(id), &cordoned);
     let moves = moves.map_err(|error| refusal(format!("{error}; start another broker first")))?;
+    layout.check_racks(&moves, &cordoned)?;
     let mut steps = Vec::new();
     if !own_votes.is_empty() {
         let count = other_voters.len();

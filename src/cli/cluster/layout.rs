@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 
 use crate::client::{Admin, BrokerView, ClientError, PartitionView, Reassignment};
 use crate::controller::counts::{self, Goal};
+use crate::controller::racks::Racks;
 use crate::types::{NodeId, TopicPartition, Withdrawal};
 
 pub(super) struct Layout {
@@ -102,6 +103,47 @@ impl Layout {
             }
         }
         Ok(cordoned)
+    }
+
+    pub(super) fn racks(&self) -> Racks {
+        Racks::new(
+            self.brokers
+                .iter()
+                .map(|it| (it.node_id, it.rack.as_deref())),
+        )
+    }
+
+    /// Fails if a move breaks the rack rule only because a broker is fenced, unless that broker is
+    /// `cordoned`, which includes draining.
+    pub(super) fn check_racks(&self, moves: &[Move], cordoned: &[NodeId]) -> Result<()> {
+        let racks = self.racks();
+        let fenced = self
+            .brokers
+            .iter()
+            .filter(|it| it.is_fenced)
+            .map(|it| it.node_id);
+        let fenced = Vec::from_iter(fenced.filter(|id| !cordoned.contains(id)));
+        for one in moves
+            .iter()
+            .filter(|it| !it.is_running && racks.is_worse(&it.from, &it.to))
+        {
+            for id in fenced
+                .iter()
+                .filter(|id| !one.from.contains(id) && !one.to.contains(id))
+            {
+                let is_improved = |added: NodeId| {
+                    let other = one.to.iter().map(|it| if *it == added { *id } else { *it });
+                    racks.shared_pairs(&Vec::from_iter(other)) < racks.shared_pairs(&one.to)
+                };
+                ensure!(
+                    !one.adding().any(is_improved),
+                    "replicas of {} would share a rack, because broker {id} is fenced; start it, \
+                     or run `ringlog cluster drain {id} --no-wait` if it will not return",
+                    one.key
+                );
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn is_live(&self, id: NodeId) -> bool {

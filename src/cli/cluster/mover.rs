@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use futures_lite::future::or;
 
+use super::balance::status;
 use super::confirm::{ConfirmArgs, Plan, copy_size, counted, partition_size, size_text};
 use super::layout::{Layout, Move, Scope, id_list};
 use super::throttles::{self, Unused};
@@ -16,6 +17,7 @@ use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::log_output::LogOutput;
 use crate::cli::topic::sizes::Sizes;
 use crate::client::{Admin, Election, PartitionChanges};
+use crate::protocol::MoveView;
 use crate::types::{KafkaErrorCode, Monotonic, NodeId, TopicPartition};
 
 /// The partitions that move at the same time. This bounds the extra disk space, and keeps a
@@ -28,7 +30,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a broker's metadata may take to show a reassignment that the controller has accepted.
 const METADATA_LAG_MAX: Duration = Duration::from_secs(10);
 
-/// Sizes are only shown, so the command does not wait long for them.
+/// Sizes and stalls are only shown, so the command does not wait long for them.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) const MOVES_CONTINUE: &str = "but reassignments in progress continue; run the command \
@@ -81,6 +83,17 @@ impl Mover<'_> {
                 counted(copy_count, "replica"),
                 size_text(moves.iter().map(|one| copy_size(&sizes, one)).sum()),
                 limit.unwrap_or_default(),
+            ));
+        }
+        let racks = layout.racks();
+        if let count @ 1.. = moves
+            .iter()
+            .filter(|it| racks.is_worse(&it.from, &it.to))
+            .count()
+        {
+            let partitions = counted(count, "partition");
+            steps.push(format!(
+                "Accept that more replicas of {partitions} share a rack."
             ));
         }
         steps.push("Remove replication throttles and elect preferred leaders.".to_owned());
@@ -215,10 +228,22 @@ impl Mover<'_> {
             let fenced: Vec<NodeId> = fenced.into_iter().collect();
             line += &format!("; waiting for fenced brokers: {}", id_list(&fenced));
         }
+        if let Some(one) = self.stalled_move().await {
+            line += &format!("; {}-{} {}", one.topic, one.partition, status(&one));
+        }
         if line != progress.last_report {
             tell(&line);
             progress.last_report = line;
         }
+    }
+
+    async fn stalled_move(&self) -> Option<MoveView> {
+        let asked = self
+            .session
+            .reactor
+            .timeout(SIZES_TIMEOUT, self.admin.describe_balance());
+        let mut moves = asked.await?.ok()??.moves.into_iter();
+        moves.find(|it| it.is_running && it.is_stalled && self.scope.includes(&it.topic))
     }
 
     async fn sizes(&self) -> Option<Sizes> {

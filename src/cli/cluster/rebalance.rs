@@ -74,6 +74,7 @@ async fn rebalance(mover: &Mover<'_>, args: &RebalanceArgs, layout: &Layout) -> 
     let cordoned = layout.cordoned(&mover.admin).await?;
     let moves = layout.plan(&mover.scope, Goal::Balance { factor_min }, &cordoned);
     let moves = moves.map_err(|error| anyhow!("{error}; start more brokers"))?;
+    layout.check_racks(&moves, &cordoned)?;
     if moves.is_empty()
         && layout.electable(&mover.scope).is_empty()
         && Unused::find(&mover.admin, layout, &mover.scope)

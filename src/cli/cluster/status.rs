@@ -8,13 +8,14 @@ use anyhow::{Result, anyhow};
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::copy_hold::HOLD_NOTICE;
 use super::layout::{Layout, id_list};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{or_dash, write_json, write_table};
-use crate::client::{Admin, ClientRole, PartitionView, QuorumMember, QuorumView};
+use crate::client::{Admin, BrokerFlags, ClientRole, PartitionView, QuorumMember, QuorumView};
 use crate::types::{NodeId, Offset, Timestamp, TopicPartition};
 
 /// Without a quorum leader, the rest of the status is still printed after this time.
@@ -56,12 +57,24 @@ struct Counts {
     replicas: usize,
 }
 
+struct Health {
+    flags: BrokerFlags,
+    /// `None` if the broker did not list its directories in time.
+    offline_log_dirs: Option<Vec<String>>,
+}
+
+impl Health {
+    fn offline_log_dirs(&self) -> &[String] {
+        self.offline_log_dirs.as_deref().unwrap_or_default()
+    }
+}
+
 struct Status {
     cluster_id: Option<String>,
     layout: Layout,
     counts: BTreeMap<NodeId, Counts>,
-    /// Whether each broker that responded has a full or stalled log directory.
-    impaired: BTreeMap<NodeId, bool>,
+    /// Of each broker that responded.
+    health: BTreeMap<NodeId, Health>,
     quorum: Result<QuorumView, String>,
     now: Timestamp,
 }
@@ -93,7 +106,7 @@ impl Status {
         };
         Ok(Status {
             cluster_id: session.client.view().cluster_id.clone(),
-            impaired: read_health(session, &layout).await,
+            health: read_health(session, &layout).await,
             layout,
             counts,
             quorum,
@@ -119,6 +132,36 @@ impl Status {
         partitions.filter(|(_, it)| it.leader.is_none()).collect()
     }
 
+    fn sharing_racks(&self) -> Listed<'_> {
+        let (racks, partitions) = (self.layout.racks(), self.layout.partitions.iter());
+        partitions
+            .filter(|(key, _)| racks.is_crowded(&self.layout.original(key)))
+            .collect()
+    }
+
+    fn has_copy_hold(&self) -> bool {
+        self.health.values().any(|it| it.flags.has_copy_hold)
+    }
+
+    fn write_health(&self, out: &mut impl Write) -> std::io::Result<()> {
+        for (id, health) in &self.health {
+            if health.flags.is_impaired {
+                writeln!(
+                    out,
+                    "A log directory of broker {id} is full or has stalled."
+                )?;
+            }
+            for path in health.offline_log_dirs() {
+                let path = escape_control(path);
+                writeln!(out, "The log directory {path} of broker {id} is offline.")?;
+            }
+        }
+        if self.has_copy_hold() {
+            writeln!(out, "{HOLD_NOTICE}")?;
+        }
+        Ok(())
+    }
+
     fn write(&self, out: &mut impl Write) -> std::io::Result<()> {
         let cluster_id = escape_control(&or_dash(self.cluster_id.as_ref()));
         writeln!(out, "Cluster {cluster_id}\n")?;
@@ -129,9 +172,9 @@ impl Status {
         writeln!(out)?;
         let brokers = self.layout.brokers.iter().map(|broker| {
             let counts = self.counts(broker.node_id);
-            let state = match self.impaired.get(&broker.node_id) {
+            let state = match self.health.get(&broker.node_id) {
                 _ if broker.is_fenced => "fenced",
-                Some(true) => "impaired",
+                Some(it) if it.flags.is_impaired || !it.offline_log_dirs().is_empty() => "impaired",
                 _ => "live",
             };
             [
@@ -145,12 +188,7 @@ impl Status {
         });
         let titles = ["BROKER", "ADDRESS", "RACK", "STATE", "LEADERS", "REPLICAS"];
         write_table(out, titles, brokers)?;
-        for (id, _) in self.impaired.iter().filter(|it| *it.1) {
-            writeln!(
-                out,
-                "A log directory of broker {id} is full or has stalled."
-            )?;
-        }
+        self.write_health(out)?;
         let (under_replicated, offline) = (self.under_replicated(), self.offline());
         let reassignments = &self.layout.reassignments;
         writeln!(
@@ -161,7 +199,11 @@ impl Status {
             offline.len(),
             reassignments.len(),
         )?;
-        for (title, listed) in [("OFFLINE", offline), ("UNDER-REPLICATED", under_replicated)] {
+        for (title, listed) in [
+            ("OFFLINE", offline),
+            ("UNDER-REPLICATED", under_replicated),
+            ("SHARED-RACK", self.sharing_racks()),
+        ] {
             let rows = listed.iter().map(|(key, it)| {
                 let (replicas, isr) = (id_list(&it.replicas), id_list(&it.isr));
                 [key.to_string(), or_dash(it.leader), replicas, isr]
@@ -206,12 +248,14 @@ impl Status {
     fn json(&self) -> Value {
         let brokers = self.layout.brokers.iter().map(|broker| {
             let counts = self.counts(broker.node_id);
+            let health = self.health.get(&broker.node_id);
             json!({
                 "node_id": broker.node_id,
                 "address": broker.address.to_string(),
                 "rack": broker.rack,
                 "is_fenced": broker.is_fenced,
-                "is_impaired": self.impaired.get(&broker.node_id),
+                "is_impaired": health.map(|it| it.flags.is_impaired),
+                "offline_log_dirs": health.map(|it| &it.offline_log_dirs),
                 "leader_count": counts.leaders,
                 "replica_count": counts.replicas,
             })
@@ -232,12 +276,14 @@ impl Status {
             "partition_count": self.layout.partitions.len(),
             "under_replicated": partitions_json(self.under_replicated()),
             "offline": partitions_json(self.offline()),
+            "shared_rack": partitions_json(self.sharing_racks()),
+            "has_copy_hold": self.has_copy_hold(),
             "reassignments": reassignments.collect::<Value>(),
         })
     }
 }
 
-async fn read_health(session: &Session, layout: &Layout) -> BTreeMap<NodeId, bool> {
+async fn read_health(session: &Session, layout: &Layout) -> BTreeMap<NodeId, Health> {
     let live = layout.brokers.iter().filter(|it| !it.is_fenced);
     let asked = live.map(|broker| {
         let (reactor, admin, id) = (
@@ -246,15 +292,27 @@ async fn read_health(session: &Session, layout: &Layout) -> BTreeMap<NodeId, boo
             broker.node_id,
         );
         session.reactor.spawn(async move {
-            let is_impaired = reactor.timeout(HEALTH_TIMEOUT, admin.is_impaired(id)).await;
-            Some((id, is_impaired?.ok()?))
+            let flags = reactor
+                .timeout(HEALTH_TIMEOUT, admin.broker_flags(id))
+                .await?
+                .ok()?;
+            let listed = reactor
+                .timeout(HEALTH_TIMEOUT, admin.offline_log_dirs(id))
+                .await;
+            Some((
+                id,
+                Health {
+                    flags,
+                    offline_log_dirs: listed.and_then(Result::ok),
+                },
+            ))
         })
     });
-    let mut impaired = BTreeMap::new();
+    let mut health = BTreeMap::new();
     for task in asked.collect::<Vec<_>>() {
-        impaired.extend(task.await);
+        health.extend(task.await);
     }
-    impaired
+    health
 }
 
 /// Returns the number of committed entries that a member lacks.

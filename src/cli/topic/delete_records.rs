@@ -5,6 +5,7 @@ use std::io::Write;
 use anyhow::{Context, Result};
 use clap::Args;
 
+use crate::cli::cluster::explain_hold;
 use crate::cli::terminal::output::Output;
 use crate::client::Admin;
 use crate::types::Offset;
@@ -52,7 +53,10 @@ pub(super) async fn run(admin: &Admin, args: &DeleteRecordsArgs, out: &mut Outpu
     };
     let deleted = admin.delete_records(topic, &[(*partition, offset)]).await?;
     let start = deleted.into_iter().next();
-    let log_start_offset = start.context("the broker's response omits the partition")??;
+    let log_start_offset = match start.context("the broker's response omits the partition")? {
+        Ok(offset) => offset,
+        Err(error) => return Err(explain_hold(admin, error).await),
+    };
     if args.json {
         let line = serde_json::json!({
             "topic": topic,

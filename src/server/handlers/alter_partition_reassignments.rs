@@ -6,14 +6,14 @@
 //! replication factor (KIP-860). The timeout and the size limit are those of ElectLeaders.
 //!
 //! With Ringlog's [tagged field](crate::protocol::balance), it starts or ends a drain or
-//! maintenance, or unpins partitions, instead.
+//! maintenance, unpins partitions, or lifts a copy hold, instead.
 //! Another field changes [mirrors].
 
 use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::cluster_access::{Rejection, bounded, by_topic, code_of};
+use super::cluster_access::{Outcome, Rejection, bounded, by_topic, code_of};
 use super::mirrors;
 use crate::controller::ClusterRequest;
 use crate::protocol::balance::{BalanceChange, from_tags, to_tags};
@@ -26,7 +26,7 @@ use crate::protocol::messages::{
 use crate::protocol::{CheckedBody, mirror};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::Release;
+use crate::types::{KafkaErrorCode, Release};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterPartitionReassignmentsRequest = call.decode(body)?;
@@ -85,27 +85,39 @@ fn change_balance(
             .and_then(|()| {
                 let message = "The balancer's field is malformed, or comes with partitions.";
                 let change = change.clone().filter(|_| request.topics.is_empty());
-                let (subject, request) = match change.ok_or_else(|| Rejection::invalid(message))? {
-                    BalanceChange::Unpin { topic } => {
-                        ("Unpinning", ClusterRequest::Unpin { topic })
-                    }
-                    BalanceChange::Withdrawal(it) => {
-                        ("A drain or maintenance", ClusterRequest::Withdraw(it))
-                    }
-                };
-                call.require_finalized(Release::V0_4, subject)?;
-                Ok(request)
+                change.ok_or_else(|| Rejection::invalid(message))
             });
-        let is_unpin = matches!(change, Some(BalanceChange::Unpin { .. }));
-        let outcome = call.ask_controller(checked).await?;
+        let outcome = match checked {
+            Ok(change) => apply(&call, change).await?,
+            Err(rejection) => Err(call.count_rejection(rejection)),
+        };
         call.audit_change(Resource::Cluster, code_of(&outcome), || json!(change));
         call.finish(&match outcome {
-            Ok(changed) => AlterPartitionReassignmentsResponse::default()
+            Ok(count) => AlterPartitionReassignmentsResponse::default()
                 .with_error_message(None)
-                .with_unknown_tagged_fields(to_tags(&is_unpin.then_some(changed.len()))),
+                .with_unknown_tagged_fields(to_tags(&count)),
             Err(rejection) => rejected(&request, rejection),
         })
     })
+}
+
+/// Returns the number of partitions, if it unpins.
+async fn apply(call: &Call, change: BalanceChange) -> Outcome<Option<usize>> {
+    let is_unpin = matches!(change, BalanceChange::Unpin { .. });
+    let (subject, request) = match change {
+        BalanceChange::Unpin { topic } => ("Unpinning", ClusterRequest::Unpin { topic }),
+        BalanceChange::Withdrawal(it) => ("A drain or maintenance", ClusterRequest::Withdraw(it)),
+        BalanceChange::LiftCopyHold => {
+            let lifted = call.node.shard.lift_copy_hold().await;
+            return Ok(lifted.map(|()| None).map_err(|error| {
+                let code = call.counted(KafkaErrorCode::KAFKA_STORAGE_ERROR.code());
+                Rejection::new(code, format!("Cannot lift the copy hold: {error}"))
+            }));
+        }
+    };
+    let checked = call.require_finalized(Release::V0_4, subject);
+    let outcome = call.ask_controller(checked.map(|()| request)).await?;
+    Ok(outcome.map(|changed| is_unpin.then_some(changed.len())))
 }
 
 fn reassignments(

@@ -192,7 +192,7 @@ impl Call {
         Ok(Err(self.count_rejection(rejection)))
     }
 
-    fn count_rejection(&self, rejection: Rejection) -> Rejection {
+    pub(super) fn count_rejection(&self, rejection: Rejection) -> Rejection {
         self.counted(rejection.code);
         rejection
     }

@@ -2,14 +2,14 @@
 //!
 //! Brokers and the controller ID are those of Metadata. From v2, a request can also ask for fenced
 //! brokers (KIP-1073). A cluster member whose log directory is full or has stalled adds an empty
-//! tagged field, number 10000, for `ringlog cluster status`.
+//! tagged field, number 10000, for `ringlog cluster status`. A broker on a copy hold adds 10001.
 //!
 //! The controller listener serves endpoint type 2 instead, which as in Kafka needs ALTER on the
 //! cluster. It lists the voters and the node itself, with the quorum's leader as the controller.
 
 use super::cluster_access::Rejection;
 use super::topology::{NO_BROKER, Topology};
-use crate::client::IMPAIRED_TAG;
+use crate::client::{COPY_HOLD_TAG, IMPAIRED_TAG};
 use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
@@ -45,6 +45,9 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
         .with_cluster_authorized_operations(operations);
     if call.node.shard.has_impaired_directory() {
         response = response.with_unknown_tagged_field(IMPAIRED_TAG, bytes::Bytes::new());
+    }
+    if call.node.shard.has_copy_hold() {
+        response = response.with_unknown_tagged_field(COPY_HOLD_TAG, bytes::Bytes::new());
     }
     call.reply_now(&response)
 }

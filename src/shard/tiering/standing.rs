@@ -11,7 +11,7 @@ use super::session::{Failure, Leadership};
 use crate::config::is_tiered;
 use crate::metadata::{ConfigResource, MetadataImage};
 use crate::remote::{Lease, Location, RemoteError, Store, deletion};
-use crate::shard::core::Core;
+use crate::shard::core::{Core, Shard};
 use crate::types::{DirectoryId, Monotonic, Offset, Timestamp, TopicId};
 
 /// The lease is renewed after this many task intervals, within the limits below.
@@ -105,6 +105,32 @@ impl Core {
                 None => self.reactor.sleep(poll_interval(self)).await,
             }
         }
+    }
+}
+
+impl Shard {
+    pub(crate) fn has_copy_hold(&self) -> bool {
+        self.core.tiering.node.standing.state().copy_hold.is_some()
+    }
+
+    /// Removes the cluster's copy hold, if this node has seen one. It fails without the lease,
+    /// because the other copy may then be running.
+    pub(crate) async fn lift_copy_hold(&self) -> Result<(), RemoteError> {
+        let tiering = &self.core.tiering;
+        let Some(store) = tiering.store.as_ref().filter(|_| self.has_copy_hold()) else {
+            return Ok(());
+        };
+        self.core.require_lease().await?;
+        let cluster_id = tiering.node.standing.state().cluster_id.clone();
+        Lease::lift_copy_hold(store, &cluster_id).await?;
+        // An early renewal finds the hold gone.
+        tiering
+            .node
+            .standing
+            .state()
+            .requested
+            .get_or_insert_default();
+        Ok(())
     }
 }
 

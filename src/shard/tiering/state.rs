@@ -189,6 +189,9 @@ impl Core {
         // The gauges of all shards are added up.
         if self.reactor.shard() == ShardId(0) {
             memory_size += self.tiering.node.read_memory.used_size();
+            let is_held = self.tiering.node.standing.copy_hold().is_some();
+            self.metrics
+                .set_gauge(ShardGauge::RemoteCopyHold, is_held.into());
         }
         for (name, value) in [
             (ShardGauge::RemoteSizeBytes, gauge(size)),

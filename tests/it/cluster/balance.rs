@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::broker::TestBroker;
 use crate::cluster::admin::reassign;
+use crate::cluster::push::metric;
 use crate::cluster::replication::{MIN_ISR_2, with_own_controller};
 use crate::cluster_harness::{Roles, TestCluster, reserve_host, wait_for};
 use crate::commands::cluster::{finish, spawn};
@@ -106,6 +107,17 @@ fn guide_commands() -> impl Iterator<Item = &'static str> {
 fn the_guide_adds_drains_and_loses_a_broker() {
     let settings = [&QUICK[..], &["cluster.balance.dead.broker.timeout.ms=2000"]].concat();
     let mut cluster = TestCluster::new(&[111, 222, 333].map(|id| (id, Roles::Combined)), &settings);
+    let equip = |cluster: &TestCluster, id: i32, rack: &str| {
+        let (first, second) = (cluster.data(id), cluster.data(id).with_extension("second"));
+        cluster.configure(
+            id,
+            &format!("log.dirs={},{}", first.display(), second.display()),
+        );
+        cluster.configure(id, &format!("broker.rack={rack}"));
+    };
+    for (id, rack) in [(111, "a"), (222, "b"), (333, "a")] {
+        equip(&cluster, id, rack);
+    }
     cluster.format_and_start(&[111, 222, 333]);
     let topic = cluster.create_topic("orders", &[&[333, 111, 222][..]; 4], &[MIN_ISR_2]);
     let value = "x".repeat(100_000);
@@ -121,6 +133,7 @@ fn the_guide_adds_drains_and_loses_a_broker() {
         |cluster: &TestCluster, counts: [u64; 4]| wait_for_counts(cluster, 111, &counts);
 
     cluster.add_node(444, Roles::Broker);
+    equip(&cluster, 444, "b");
     cluster.format_and_start(&[444]);
     wait_for_view(&cluster, 111, "a plan", |it| it["remaining_bytes"] != 0);
     next(&cluster, "waits: the mode is not auto");
@@ -128,6 +141,7 @@ fn the_guide_adds_drains_and_loses_a_broker() {
     wait_for_counts(&cluster, [3; 4]);
 
     next(&cluster, "Broker 333 has no leaders.");
+    next(&cluster, "It is safe to stop node 333.");
     cluster.restart(333);
     next(&cluster, "Ended the maintenance of broker 333.");
 
@@ -334,11 +348,24 @@ fn a_replica_moves_from_a_nearly_full_disk_to_another_of_its_broker() {
     cluster.wait_for_log(1, "cancelled the move of the replica");
     assert!(full.join("t-0").exists());
 
+    run(&cluster, 1, "balance --mode auto");
+    let count = |text| cluster.log(1).matches(text).count();
+    wait_for("a second move", || {
+        (count("moving the replica") == 2).then_some(())
+    });
+    let ballast = second.path().join("ballast");
+    assert!(runs(
+        Command::new("fallocate").args(["-l", "90M"]).arg(&ballast)
+    ));
+    wait_for("the end of a move that no longer fits", || {
+        (count("cancelled the move") == 2).then_some(())
+    });
+    fs::remove_file(ballast).unwrap();
+
     set(
         &cluster,
         "replica.alter.log.dirs.io.max.bytes.per.second=10000000",
     );
-    run(&cluster, 1, "balance --mode auto");
     cluster.wait_for_log(1, "moved the replica");
     wait_for_view(&cluster, 1, "no further move", |it| it["move_count"] == 0);
     assert!(spare.join("t-0").exists() && !full.join("t-0").exists());
@@ -352,4 +379,96 @@ fn a_plan_can_be_timed_without_a_cluster() {
     let rest = text.strip_prefix("10 brokers, 2001 replicas: ").unwrap();
     let move_count: usize = rest.split(' ').next().unwrap().parse().unwrap();
     assert!(move_count > 200, "the drain alone has a ninth: {text}");
+}
+
+#[test]
+fn maintenance_says_whether_it_is_safe_to_stop() {
+    let mut cluster = TestCluster::start(3, &QUICK);
+    let topic = cluster.create_topic("t", &[&[1, 2, 3]], &[MIN_ISR_2]);
+    cluster.stop(2);
+    cluster.wait_for_isr(&topic, 0, &[1, 3]);
+    let start =
+        |arguments: &str| spawn(cluster.address(1), &format!("maintenance {arguments}"), "");
+    let (unknown, impatient) = (start("7 --check"), start("1 --check --wait-until-safe 1"));
+    let patient = start("3 --wait-until-safe 600");
+    for (command, code) in [(start("3"), 0), (start("1 --check"), 1)] {
+        let text = finish(command, code);
+        assert!(
+            text.contains("reject writes: t-0 (ISR") && text.contains("1 of 3 voters"),
+            "{text}"
+        );
+    }
+    assert!(finish(unknown, 1).contains("no such node"));
+    assert!(finish(impatient, 1).contains("not safe to stop node 1 after 1 s"));
+    wait_for_view(&cluster, 1, "no change", |it| {
+        it["brokers"][0]["withdrawal"].is_null()
+    });
+    cluster.start_nodes(&[2]);
+    assert!(finish(patient, 0).contains("It is safe to stop node 3."));
+}
+
+#[test]
+fn decommissioning_shares_a_rack_only_after_its_other_broker_is_given_up() {
+    let mut cluster = TestCluster::new(&[(1, Roles::Combined)], &QUICK);
+    (2..=4).for_each(|id| cluster.add_node(id, Roles::Broker));
+    (1..=4).for_each(|id| cluster.configure(id, &format!("broker.rack={}", id % 2)));
+    cluster.format_and_start(&[1, 2, 3, 4]);
+    cluster.create_topic("t", &[&[1, 2]], &[]);
+    cluster.stop(4);
+    cluster.wait_for_brokers(1, &[1, 2, 3]);
+    let command = "decommission 2 --yes --no-wait";
+    let error = finish(spawn(cluster.address(1), command, ""), 1);
+    assert!(
+        error.contains("share a rack, because broker 4 is fenced"),
+        "{error}"
+    );
+    run(&cluster, 1, "drain 4 --no-wait");
+    assert!(run(&cluster, 1, command).contains("replicas of 1 partition share a rack"));
+    wait_for("the reports of the shared rack", || {
+        let is_listed = run(&cluster, 1, "status").contains("SHARED-RACK");
+        (is_listed && metric(&cluster, 1, "balancer_shared_rack_partitions") == 1.0).then_some(())
+    });
+}
+
+#[test]
+fn a_failed_disk_is_shown_and_rebuilt_and_may_return() {
+    let Some(disk) = SmallDisk::mount(128 << 20) else {
+        return;
+    };
+    let more = [
+        "cluster.balance.mode=auto",
+        "cluster.balance.dead.broker.timeout.ms=500",
+    ];
+    let nodes = [(1, Roles::Combined), (2, Roles::Broker), (3, Roles::Broker)];
+    let mut cluster = TestCluster::new(&nodes, &[&QUICK[..], &more].concat());
+    let [good, bad] = [cluster.data(2), disk.path().join("log")].map(|it| it.display().to_string());
+    cluster.configure(2, &format!("log.dirs={good},{bad}"));
+    cluster.configure(2, &format!("cordoned.log.dirs={good}"));
+    cluster.format_and_start(&[1, 2, 3]);
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[]);
+    cluster.produce(&topic, 0, &batch(&["a"]));
+    disk.break_down();
+    cluster.produce(&topic, 0, &batch(&["b"]));
+    wait_for_counts(&cluster, 1, &[1, 0, 1]);
+    let status = run(&cluster, 1, "status");
+    assert!(
+        status.contains(&format!("{bad} of broker 2 is offline")),
+        "{status}"
+    );
+
+    // The partition returns to the broker's good disk, and then the outdated copy reappears.
+    cluster.kill(2);
+    cluster.configure(2, &format!("log.dirs={good}"));
+    cluster.configure(2, "cordoned.log.dirs=");
+    cluster.start_nodes(&[2]);
+    assert_eq!(reassign(&mut cluster.connect(1), "t", 0, Some(&[2])), 0);
+    cluster.wait_for_isr(&topic, 0, &[2]);
+    cluster.kill(2);
+    disk.lose_memory();
+    cluster.configure(2, &format!("log.dirs={good},{bad}"));
+    cluster.start_nodes(&[2]);
+    assert_eq!(
+        values(&mut cluster.leader(&topic, 0), &topic, 0),
+        ["a", "b"]
+    );
 }

@@ -5,6 +5,7 @@ pub(crate) mod copies;
 mod copy_hold;
 mod deletions;
 pub(crate) mod failures;
+mod lift_hold;
 mod new_nodes;
 pub(crate) mod restore;
 mod samples;
