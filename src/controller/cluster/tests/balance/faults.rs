@@ -191,10 +191,12 @@ fn a_load_move_replaces_a_dead_replica_instead_of_a_live_one() {
         it.copies = false;
         assert_eq!(it.run(20), 2);
         it.cluster.kill(dead);
-        let mut start_count = it.run(copy_seconds);
+        assert_eq!(it.run(copy_seconds), 0);
         assert!(copy_seconds == 1 || running(&mut it, "dead-broker") == 2);
         it.copies = true;
-        start_count += it.run(80);
+        it.run(80);
+        // Leaders may move for load afterwards.
+        let start_count = it.started.concat().matches("dead-broker").count();
         assert_eq!(
             (start_count, it.replica_counts()[dead as usize - 1]),
             (10, 0)
