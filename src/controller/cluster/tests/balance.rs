@@ -32,6 +32,8 @@ struct Loaded {
     failed: BTreeSet<NodeId>,
     /// A broker to which no other has a connection.
     firewalled: Option<NodeId>,
+    /// The test cancels moves whose copies would break the rack rule.
+    may_drop_copies: bool,
     edit_report: fn(NodeId, &mut LoadReport),
 }
 
@@ -80,6 +82,7 @@ impl Loaded {
             ballast: BTreeMap::new(),
             failed: BTreeSet::new(),
             firewalled: None,
+            may_drop_copies: false,
             edit_report: |_, _| (),
         }
     }
@@ -187,11 +190,10 @@ impl Loaded {
         for (of, state) in all_partitions(&image) {
             // A move that ends early gives up a copy in sync only to keep the racks.
             let adding = &image.partition_extra(of).adding;
-            let has_racks = image.brokers().any(|it| it.rack.is_some());
             let spare_count = state
                 .isr
                 .iter()
-                .filter(|id| has_racks && adding.contains(id))
+                .filter(|id| self.may_drop_copies && adding.contains(id))
                 .count();
             let least = (state.isr.len() - spare_count).clamp(state.isr.len().min(2), 3);
             assert!(self.cluster.state(of).isr.len() >= least);

@@ -6,6 +6,7 @@ use super::*;
 fn in_racks(mode: &str, racks: &[&str]) -> Loaded {
     let mut it = Loaded::new("off", racks.len() as NodeId);
     it.set_racks(racks);
+    it.may_drop_copies = !racks.is_empty();
     it.set("mode", mode);
     it
 }

@@ -61,6 +61,7 @@ fn moves_keep_the_racks_and_the_disk_limit_and_end_or_say_why_not() {
     for seed in 0..count {
         let (mut it, random) = (Loaded::new("off", 6), &mut Rng::with_seed(seed));
         it.set_racks(&RACKS);
+        it.may_drop_copies = true;
         it.capacities = (1..=6).map(|id| (id, CAPACITY)).collect();
         it.set("dead.broker.timeout.ms", "8000");
         it.set("mode", "auto");
