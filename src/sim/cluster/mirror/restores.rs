@@ -56,7 +56,12 @@ impl Pair {
         self.eventually("delete records", |it| {
             it.delete_records(partition, before.end)
         })?;
-        let is_metadata = |path: &Path| path.to_string_lossy().contains(CLUSTER_METADATA_TOPIC);
+        // A backup can name a partition whose directory was still being created. With the newer
+        // list of partitions, the node would rightly keep it offline once that is set aside.
+        let is_metadata = |path: &Path| {
+            path.to_string_lossy().contains(CLUSTER_METADATA_TOPIC)
+                || path.ends_with("ringlog-partitions")
+        };
         let mut mixed = self.destination.back_up();
         for (files, old) in mixed.values_mut().zip(backup.into_values()) {
             files.retain(|it| !is_metadata(&it.0));
