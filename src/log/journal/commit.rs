@@ -155,18 +155,6 @@ impl Group {
 }
 
 impl Commits {
-    fn is_due(&self) -> bool {
-        let (size, running_count) = (self.next.borrow().size, self.running_count.get());
-        (size > 0 && running_count == 0)
-            || (size >= PIPELINED_SIZE_MIN && running_count < RUNNING_COUNT_MAX)
-    }
-
-    fn start_if_due(&self) {
-        if self.is_due() {
-            self.changed.notify_all();
-        }
-    }
-
     /// Waits for other commits. One that fails has failed the directory.
     async fn wait_until(
         &self,
@@ -181,6 +169,22 @@ impl Commits {
 }
 
 impl Journal {
+    fn is_commit_due(&self) -> bool {
+        let (next, running_count) = (self.commits.next.borrow(), self.commits.running_count.get());
+        // A group can be released while its write is stuck, which must not land on the next lap.
+        let is_within_lap = || next.range().end <= self.commits.written.get() + self.ring_size();
+        (next.size > 0 && running_count == 0)
+            || (next.size >= PIPELINED_SIZE_MIN
+                && running_count < RUNNING_COUNT_MAX
+                && is_within_lap())
+    }
+
+    fn commit_if_due(&self) {
+        if self.is_commit_due() {
+            self.commits.changed.notify_all();
+        }
+    }
+
     /// Adds a batch to the next group commit. Returns whether the direct ring had space.
     pub(super) fn stage(
         self: &Rc<Self>,
@@ -210,7 +214,7 @@ impl Journal {
             group.unflushed.push(log, run);
         }
         drop(group);
-        self.commits.start_if_due();
+        self.commit_if_due();
         true
     }
 
@@ -318,7 +322,7 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
     let (commits, reactor) = (&journal.commits, directory.reactor());
     let mut started_at = Monotonic(0);
     while !directory.is_stopped() {
-        if !commits.is_due() {
+        if !journal.is_commit_due() {
             commits.changed.notified().await;
             continue;
         }
@@ -347,7 +351,7 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
             directory.unwritten().journal_write_ended(group.size);
             journal.commits.running_count.update(|it| it - 1);
             journal.commits.progressed.notify_all();
-            journal.commits.start_if_due();
+            journal.commit_if_due();
         };
         reactor.spawn(committing).detach();
     }

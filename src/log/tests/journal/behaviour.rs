@@ -320,3 +320,43 @@ fn slow_logs_get_their_checkpoints_in_turn_and_a_release_adds_no_segment_write()
         assert!(logs.iter().all(|(_, ends)| ends.len() == 1 + 4));
     });
 }
+
+#[test]
+fn the_next_lap_of_the_ring_waits_for_a_stuck_write() {
+    let sim = Rc::new(simulation(10));
+    let world = Rc::clone(&sim);
+    run(&sim, async move |reactor| {
+        let options = JournalOptions {
+            is_cached: false,
+            ..OPTIONS
+        };
+        let (_directory, [_, log]) = start(&reactor, options).await;
+        for _ in 0..40 {
+            append_sized(&reactor, &log, 60_000);
+            reactor.sleep(Duration::from_millis(10)).await;
+        }
+        let mut others = Vec::new();
+        for topic in ["a", "b", "c", "d", "e"] {
+            others.push(open_log(&log.inner.directory, topic, config(false)).await);
+        }
+        reactor.sleep(Duration::from_secs(20)).await;
+        world.delay_disk(
+            MachineId::FIRST,
+            DiskFault::Write,
+            Duration::from_millis(900),
+        );
+        // These logs gather too little for writes of their own, so only the journal's is stuck.
+        others
+            .iter()
+            .for_each(|it| _ = append_sized(&reactor, it, 60_000));
+        reactor.sleep(Duration::from_millis(1)).await;
+        world.end_disk_delays(MachineId::FIRST);
+        for _ in 0..3 {
+            (0..5).for_each(|_| _ = append_sized(&reactor, &log, 60_000));
+            reactor.sleep(Duration::from_millis(50)).await;
+        }
+        // The simulated disk panics if two writes of one unit are in flight.
+        acknowledged(&log).await;
+        assert_eq!(log.written_end(), 55);
+    });
+}
