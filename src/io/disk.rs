@@ -485,13 +485,7 @@ impl File {
         let size = buffer.size();
         self.disk.reactor.spawn(async move {
             let _permit = file.disk.budget(class, size).await;
-            let metrics = &file.disk.metrics;
-            metrics.count_one(ShardCounter::DiskWrites);
-            metrics.count(ShardCounter::DiskWrittenBytes, size as u64);
-            if position + size as u64 > file.size() {
-                metrics.count(ShardCounter::DiskExtendingWrites, 1);
-            }
-            metrics.record(Distribution::DiskWriteSize, size as u64);
+            file.count_write(position, size as u64);
             let writing = file.write_now(buffer, position, false);
             let measured = (class, size, Distribution::DiskWriteTime);
             file.disk.measure(measured, writing).await
@@ -503,11 +497,19 @@ impl File {
     pub(crate) async fn write_durably(&self, buffer: WriteBuffer, position: u64) -> Result<()> {
         let (disk, size) = (&self.disk, buffer.size() as u64);
         assert!(position.is_multiple_of(WRITE_UNIT as u64) && position + size <= self.size());
-        disk.metrics.count_one(ShardCounter::DiskWrites);
-        disk.metrics.count(ShardCounter::DiskWrittenBytes, size);
-        disk.metrics.record(Distribution::DiskWriteSize, size);
+        self.count_write(position, size);
         let writing = async { self.write_now(buffer, position, true).await.map(drop) };
         disk.measure_flush(disk.devices.sync(writing)).await
+    }
+
+    fn count_write(&self, position: u64, size: u64) {
+        let metrics = &self.disk.metrics;
+        metrics.count_one(ShardCounter::DiskWrites);
+        metrics.count(ShardCounter::DiskWrittenBytes, size);
+        if position + size > self.size() {
+            metrics.count_one(ShardCounter::DiskExtendingWrites);
+        }
+        metrics.record(Distribution::DiskWriteSize, size);
     }
 
     async fn write_now(
