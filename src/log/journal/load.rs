@@ -158,7 +158,7 @@ fn incomplete(present: &File, missing: Ring, shard: u16) -> LogError {
 fn unusable(file: &File, cause: &str) -> LogError {
     let text = format!(
         "{cause}. You can restore the journal, or move its .direct and .cached files away to start \
-         without the records that were acknowledged in the last seconds before the crash"
+         without the records that were acknowledged up to about a minute before the crash"
     );
     LogError::io(file.path(), Error::new(ErrorKind::InvalidData, text))
 }
