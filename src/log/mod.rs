@@ -49,6 +49,7 @@ mod replica;
 mod retention;
 mod segment;
 mod segment_index;
+mod segment_state;
 mod space;
 mod stop;
 #[cfg(test)]

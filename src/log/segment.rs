@@ -9,6 +9,7 @@ use super::LogError;
 use super::aborts::aborted::AbortIndex;
 use super::log::LogInner;
 use super::segment_index::SegmentIndex;
+use super::segment_state::{Phase, Preparation, Presence, SegmentState, Unflushed};
 use super::write::allocate_ahead::Allocation;
 use super::write::written_mark::WrittenMark;
 use super::zero_copy::CachedSegment;
@@ -93,33 +94,20 @@ pub(super) struct Segment {
     pub(super) max_timestamp: Cell<Option<(Timestamp, Offset)>>,
     /// No batch has a later one: not only its time index says so.
     pub(super) is_max_timestamp_sure: Cell<bool>,
-    pub(super) is_sealed: Cell<bool>,
+    pub(super) state: Cell<SegmentState>,
     /// Present if the cleaner wrote the segment.
     pub(super) manifest: Cell<Option<SegmentManifest>>,
-    /// Its files are being taken away: not to be opened any more. Whoever has one open keeps it.
-    pub(super) is_dropped: Cell<bool>,
-    /// Somebody has removed its file, as it was last looked for.
-    pub(super) is_gone: Cell<bool>,
     /// Reads of its file under way.
     pub(super) reader_count: Cell<usize>,
-    /// Its name, and the snapshot that belongs to it, survive a power cut.
-    pub(super) names_synced: Cell<bool>,
-    /// Writes have completed since the last flush was submitted.
-    pub(super) has_unflushed: Cell<bool>,
-    /// Some of them are not covered by a flush of the device alone.
-    pub(super) needs_file_sync: Cell<bool>,
     pub(super) covered: Cell<Covered>,
     /// Of a recycled file: the writer stays before its end.
     pub(super) mark: Cell<Option<WrittenMark>>,
     /// Its end was taken back, by recovery or a truncation of this process.
     pub(super) was_cut: Cell<bool>,
-    /// The part that is being zeroed, or a mark moved: nothing else may be written there. It is
-    /// empty while the file only grows.
-    pub(super) zeroing: Cell<Option<(u64, u64)>>,
     /// Bytes of the directory's budget for zeros and allocated blocks that it holds.
     pub(super) zero_reserved: Cell<u64>,
     pub(super) allocation: Cell<Allocation>,
-    /// Told when sealed, or when zeroing has ended.
+    /// Notified when the phase changes or a preparation ends.
     pub(super) changed: Notify,
 }
 
@@ -159,8 +147,7 @@ impl Segment {
     /// An empty segment that has no file yet.
     pub(super) fn new(base_offset: Offset, created_at: Timestamp) -> Rc<Segment> {
         let segment = Segment::sealed(base_offset, 0, base_offset, created_at);
-        segment.is_sealed.set(false);
-        segment.names_synced.set(false);
+        segment.state.set(SegmentState::new(Phase::Creating));
         segment.created_at.set(created_at);
         segment
             .index
@@ -189,18 +176,12 @@ impl Segment {
             modified_at: Cell::new(now),
             max_timestamp: Cell::new(None),
             is_max_timestamp_sure: Cell::new(false),
-            is_sealed: Cell::new(true),
+            state: Cell::new(SegmentState::new(Phase::Sealed)),
             manifest: Cell::new(None),
-            is_dropped: Cell::new(false),
-            is_gone: Cell::new(false),
             reader_count: Cell::new(0),
-            names_synced: Cell::new(true),
-            has_unflushed: Cell::new(false),
-            needs_file_sync: Cell::new(false),
             covered: Cell::new(Covered::default()),
             mark: Cell::new(None),
             was_cut: Cell::new(false),
-            zeroing: Cell::new(None),
             zero_reserved: Cell::new(0),
             allocation: Cell::default(),
             changed: Notify::new(),
@@ -215,10 +196,49 @@ impl Segment {
 
     /// As [`Segment::activate`], before the file is ready.
     pub(super) fn reopen(&self, index: SegmentIndex, now: Timestamp) {
-        self.is_sealed.set(false);
+        self.change(SegmentState::reopen);
         self.created_at.set(now);
         self.modified_at.set(now);
         self.index.replace(Some(Rc::new(RefCell::new(index))));
+    }
+
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut SegmentState) -> T) -> T {
+        let mut state = self.state.get();
+        let result = change(&mut state);
+        self.state.set(state);
+        result
+    }
+
+    pub(super) fn has_durable_name(&self) -> bool {
+        self.state.get().phase != Phase::Creating
+    }
+
+    pub(super) fn is_sealed(&self) -> bool {
+        self.state.get().phase == Phase::Sealed
+    }
+
+    pub(super) fn is_present(&self) -> bool {
+        self.state.get().presence == Presence::Present
+    }
+
+    pub(super) fn is_dropped(&self) -> bool {
+        self.state.get().presence == Presence::Dropped
+    }
+
+    pub(super) fn is_being_prepared(&self) -> bool {
+        self.state.get().preparation != Preparation::None
+    }
+
+    /// Begins a preparation, or its next step.
+    pub(super) fn prepare(&self, step: Preparation) {
+        assert!(!self.is_sealed(), "a sealed file never changes");
+        self.change(|it| it.preparation = step);
+    }
+
+    pub(super) fn end_preparation(&self) {
+        assert!(self.is_being_prepared(), "a preparation ends once");
+        self.change(|it| it.preparation = Preparation::None);
+        self.changed.notify_all();
     }
 
     /// The index of a segment that has it in memory, as the active one always does.
@@ -246,7 +266,7 @@ impl Segment {
 
     /// Whether a flush of the device makes all completed writes durable.
     pub(super) fn is_covered(&self) -> bool {
-        self.names_synced.get() && !self.needs_file_sync.get()
+        self.has_durable_name() && self.state.get().unflushed != Unflushed::InNewBlocks
     }
 
     pub(super) fn update_covered(&self, change: impl FnOnce(&mut Covered)) {
@@ -269,11 +289,11 @@ impl Segment {
         ReadLease(Rc::clone(self))
     }
 
-    /// Waits until nothing of it is being zeroed and its mark is not being moved.
-    pub(super) async fn not_zeroing(&self, log: &LogInner) -> Result<(), LogError> {
+    /// Waits until no [`Preparation`] is running.
+    pub(super) async fn prepared(&self, log: &LogInner) -> Result<(), LogError> {
         loop {
             let changed = self.changed.notified();
-            if self.zeroing.get().is_none() {
+            if !self.is_being_prepared() {
                 return Ok(());
             }
             log.directory.check_works()?;
@@ -283,7 +303,7 @@ impl Segment {
 
     /// Nobody finds the segment any more; reads under way go on.
     pub(super) fn take_out_of_use(&self) {
-        self.is_dropped.set(true);
+        self.change(|it| it.presence = Presence::Dropped);
         self.file.replace(None);
         self.index.replace(None);
     }
@@ -310,15 +330,9 @@ pub(super) struct ReadLease(Rc<Segment>);
 
 impl Drop for ReadLease {
     fn drop(&mut self) {
-        let Segment {
-            reader_count,
-            is_dropped,
-            changed,
-            ..
-        } = &*self.0;
-        reader_count.set(reader_count.get() - 1);
-        if is_dropped.get() {
-            changed.notify_all();
+        self.0.reader_count.update(|it| it - 1);
+        if self.0.is_dropped() {
+            self.0.changed.notify_all();
         }
     }
 }

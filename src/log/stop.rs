@@ -58,7 +58,7 @@ pub(super) async fn end_rolls(log: &LogInner) -> Result<(), LogError> {
         let is_active = Rc::ptr_eq(&segment, log.core.borrow().active());
         loop {
             let changed = segment.changed.notified();
-            if segment.names_synced.get() && (is_active || segment.is_sealed.get()) {
+            if segment.has_durable_name() && (is_active || segment.is_sealed()) {
                 break;
             }
             log.directory.check_works()?;

@@ -183,7 +183,7 @@ impl Unsaved {
         for (segment, count) in self.0 {
             if segment.aborted.borrow().is_file_outdated {
                 let _names = log.names.acquire(1).await;
-                if segment.is_dropped.get() {
+                if segment.is_dropped() {
                     continue;
                 }
                 let entries = segment.aborted.borrow().loaded().unwrap_or_default();
@@ -195,7 +195,7 @@ impl Unsaved {
                 index.is_file_outdated = !is_written || index.count() > count;
             }
             let mut index = segment.aborted.borrow_mut();
-            if segment.is_sealed.get()
+            if segment.is_sealed()
                 && !index.is_file_outdated
                 && let Some(entries) = index.held.take()
             {
@@ -225,7 +225,7 @@ pub(in crate::log) async fn load(
     }
     let names = log.names.acquire(1).await;
     log.check_readable()?;
-    if segment.is_dropped.get() {
+    if segment.is_dropped() {
         return Ok(None);
     }
     let place = (&log.directory, log.path.as_path());
@@ -241,7 +241,7 @@ pub(in crate::log) async fn load(
 }
 
 async fn rebuild(log: &Rc<LogInner>, segment: &Rc<Segment>) -> Result<Option<Entries>, LogError> {
-    while !segment.is_dropped.get() {
+    while !segment.is_dropped() {
         let segments: Vec<_> = {
             let core = log.core.borrow();
             let until = core.segments.range(..=segment.base_offset);
@@ -254,7 +254,7 @@ async fn rebuild(log: &Rc<LogInner>, segment: &Rc<Segment>) -> Result<Option<Ent
         // The files were opened by name. A swap holds this lock until its inputs are dropped.
         let _names = log.names.acquire(1).await;
         log.check_readable()?;
-        if segments[first..].iter().any(|it| it.is_dropped.get()) {
+        if segments[first..].iter().any(|it| it.is_dropped()) {
             continue;
         }
         let entries = rebuilt.inspect_err(|error| log.note_corruption(error))?;

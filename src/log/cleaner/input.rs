@@ -130,7 +130,7 @@ impl<'a> Input<'a> {
 
 /// Cancels the pass if retention has deleted the segment.
 pub(super) fn check_in_use(segment: &Segment) -> Result<(), LogError> {
-    match segment.is_dropped.get() {
+    match segment.is_dropped() {
         true => Err(LogError::Closed),
         false => Ok(()),
     }

@@ -75,7 +75,7 @@ impl Log {
 fn sealed_segments(log: &LogInner, end: Offset) -> Vec<Rc<Segment>> {
     let (start, core) = (log.state.borrow().log_start_offset, log.core.borrow());
     let is_final = |segment: &&Rc<Segment>| {
-        segment.is_sealed.get() && segment.names_synced.get() && segment.end_offset.get() <= end
+        segment.is_sealed() && segment.has_durable_name() && segment.end_offset.get() <= end
     };
     let sealed = core.segments.values().take_while(is_final);
     let live = sealed.filter(|segment| segment.end_offset.get() > start);
@@ -108,7 +108,7 @@ async fn count_old_enough(
     }
     for (index, segment) in dirty.iter().enumerate() {
         let found = time_lookup::segment_max_timestamp(job.log, segment).await;
-        if segment.is_dropped.get() {
+        if segment.is_dropped() {
             return Err(LogError::Closed);
         }
         let latest = match found?.0 {

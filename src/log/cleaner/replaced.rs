@@ -10,6 +10,7 @@ use crate::log::read::reader::{self, Turn};
 use crate::log::recovery::open::SMALL_FILE_SIZE_MAX;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::SegmentIndex;
+use crate::log::segment_state::{Phase, Presence};
 use crate::log::{Log, LogError, ReadBatches, ReadRequest};
 use crate::types::Offset;
 
@@ -67,8 +68,7 @@ impl Replaced {
         let segment = Segment::sealed(old.base_offset, old.size.get(), old.end_offset.get(), 0);
         let index = SegmentIndex::decode(old.base_offset, &entries, &[]);
         segment.activate(file.ok()?, index, 0);
-        segment.is_sealed.set(true);
-        segment.is_dropped.set(true);
+        segment.change(|it| (it.phase, it.presence) = (Phase::Sealed, Presence::Dropped));
         segment.manifest.set(old.manifest.get());
         Some(segment)
     }

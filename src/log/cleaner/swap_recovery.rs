@@ -155,7 +155,7 @@ pub(in crate::log) fn attach_manifests(
 ) -> Vec<Offset> {
     let mut unused = Vec::new();
     for (&base_offset, &manifest) in manifests {
-        let segment = segments.get(&base_offset).filter(|it| it.is_sealed.get());
+        let segment = segments.get(&base_offset).filter(|it| it.is_sealed());
         match segment.zip(manifest) {
             Some((segment, manifest)) if manifest.end_offset <= segment.end_offset.get() => {
                 segment.manifest.set(Some(manifest));

@@ -8,6 +8,7 @@ use super::copied_cells;
 use crate::io::{CachedFile, DetachedCachedFile, Notify};
 use crate::log::aborts::aborted::{AbortIndex, DetachedAborts};
 use crate::log::segment::{Covered, Segment};
+use crate::log::segment_state::SegmentState;
 use crate::log::write::allocate_ahead::Allocation;
 use crate::log::write::written_mark::WrittenMark;
 use crate::log::{LogDirectory, zero_copy};
@@ -24,13 +25,8 @@ copied_cells! {
         modified_at: Timestamp,
         max_timestamp: Option<(Timestamp, Offset)>,
         is_max_timestamp_sure: bool,
-        is_sealed: bool,
+        state: SegmentState,
         manifest: Option<SegmentManifest>,
-        is_dropped: bool,
-        is_gone: bool,
-        names_synced: bool,
-        has_unflushed: bool,
-        needs_file_sync: bool,
         covered: Covered,
         mark: Option<WrittenMark>,
         was_cut: bool,
@@ -43,7 +39,6 @@ copied_cells! {
         index: RefCell::default(),
         aborted: RefCell::new(AbortIndex::in_memory(0, Vec::new(), false)),
         reader_count: Cell::new(0),
-        zeroing: Cell::new(None),
         changed: Notify::new(),
     }
 }
@@ -59,7 +54,7 @@ pub(super) struct DetachedSegment {
 impl DetachedSegment {
     fn take(segment: &Rc<Segment>) -> DetachedSegment {
         assert_eq!(segment.reader_count.get(), 0, "a read holds its log");
-        assert_eq!(segment.zeroing.get(), None, "zeroing holds its log");
+        assert!(!segment.is_being_prepared(), "a preparation holds its log");
         DetachedSegment {
             base_offset: segment.base_offset,
             cells: SegmentCells::of(segment),

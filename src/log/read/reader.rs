@@ -163,13 +163,13 @@ pub(in crate::log) async fn read_cold(
         match found {
             Ok(Some(batches)) => return Ok(batches),
             // The segment was deleted or replaced since it was found: look again.
-            Ok(None) | Err(LogError::Io { .. }) if segment.is_dropped.get() => {
+            Ok(None) | Err(LogError::Io { .. }) if segment.is_dropped() => {
                 search_from = request.offset;
                 continue;
             }
             // Likewise. This would also hide a file that is recycled during a read.
             Err(LogError::Corrupt { .. })
-                if segment.is_dropped.get()
+                if segment.is_dropped()
                     && !log
                         .directory
                         .breaks(crate::log::BrokenRule::RecyclesWhileRead) =>
@@ -193,7 +193,7 @@ pub(in crate::log) async fn read_cold(
             .map(|(&b, _)| b);
         match next {
             Some(base_offset) if base_offset < request.end_bound => search_from = base_offset,
-            Some(_) if segment.is_sealed.get() => return Ok(ReadBatches::empty(request.end_bound)),
+            Some(_) if segment.is_sealed() => return Ok(ReadBatches::empty(request.end_bound)),
             _ => return Ok(ReadBatches::empty(request.offset)),
         }
     }
@@ -294,7 +294,7 @@ async fn read_from(
         // Only what is written: whole batches if the segment takes no more, or up to the end of
         // what is written of the log.
         let end = segment.written_position.get();
-        let is_whole = segment.is_sealed.get() || request.offset < log.core.borrow().written_end;
+        let is_whole = segment.is_sealed() || request.offset < log.core.borrow().written_end;
         place.continuity.extend_to(segment.end_offset.get());
         let position = place.position;
         if position >= end {
@@ -490,7 +490,7 @@ fn follow(bytes: &[u8], continuity: &mut Continuity) -> Result<BatchHeader, Stri
 
 fn take_read_ahead(log: &LogInner, segment: &Segment, offset: Offset) -> Option<ReadAhead> {
     // The positions would be those of its replacement, which has the same base offset.
-    if segment.is_dropped.get() {
+    if segment.is_dropped() {
         return None;
     }
     let mut places = log.read_ahead.borrow_mut();
@@ -503,7 +503,7 @@ fn take_read_ahead(log: &LogInner, segment: &Segment, offset: Offset) -> Option<
 /// Remembers where a reader will go on; one that has come back to its place before also gets its
 /// next bytes read ahead, if so many are written: the disk works while the client takes the last.
 fn remember(log: &LogInner, segment: &Segment, file: &File, next_offset: Offset, place: &Place) {
-    if segment.is_dropped.get() {
+    if segment.is_dropped() {
         return;
     }
     let position = place.position;
@@ -536,7 +536,7 @@ async fn open(log: &LogInner, segment: &Rc<Segment>) -> Result<File, LogError> {
             return Ok(file);
         }
         // A truncation may still replace the file of the segment that it cuts.
-        if !log.is_truncating.get() || segment.is_sealed.get() || segment.is_dropped.get() {
+        if !log.is_truncating.get() || segment.is_sealed() || segment.is_dropped() {
             break;
         }
         log.directory.check_works()?;
@@ -548,7 +548,7 @@ async fn open(log: &LogInner, segment: &Rc<Segment>) -> Result<File, LogError> {
         return Ok(file);
     }
     let file = open_by_name(log, segment).await?;
-    if segment.is_sealed.get() {
+    if segment.is_sealed() {
         segment.file.replace(Some(file.clone()));
         log.directory.keep_open(segment);
     }
@@ -574,7 +574,7 @@ async fn open_by_name(log: &LogInner, segment: &Segment) -> Result<File, LogErro
     let opened = disk.open(&path, OpenOptions::default()).await;
     let is_missing = matches!(&opened, Err(error) if error.kind() == std::io::ErrorKind::NotFound);
     let is_gone = is_missing && disk.list_dir(&log.path).await.is_ok();
-    segment.is_gone.set(is_gone);
+    segment.change(|it| it.set_missing(is_gone));
     if is_gone {
         // Somebody has removed it, and not the whole log: damage as any other, so that retention
         // and readers get past it.
@@ -588,7 +588,7 @@ pub(in crate::log) fn check_in_use(
     segment: &Segment,
     path: &std::path::Path,
 ) -> Result<(), LogError> {
-    match segment.is_dropped.get() {
+    match segment.is_dropped() {
         true => Err(LogError::io(path, std::io::ErrorKind::NotFound.into())),
         false => Ok(()),
     }

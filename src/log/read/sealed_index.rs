@@ -97,7 +97,7 @@ pub(in crate::log) async fn is_true(
     if !(segment.base_offset..segment.end_offset.get()).contains(&indexed.offset) {
         return Ok(false);
     }
-    let has_no_file = !segment.is_sealed.get() && segment.open_file().is_none();
+    let has_no_file = !segment.is_sealed() && segment.open_file().is_none();
     if has_no_file || indexed.offset >= log.core.borrow().written_end {
         // The batch is not in the file yet, so the entry was not read from disk either.
         return Ok(true);
@@ -137,7 +137,7 @@ pub(in crate::log) async fn make_anew(
     let _names = log.names.acquire(1).await;
     log.check_readable()?;
     reader::check_in_use(segment, &path)?;
-    if let Some(index) = segment.loaded_index().filter(|_| !segment.is_sealed.get()) {
+    if let Some(index) = segment.loaded_index().filter(|_| !segment.is_sealed()) {
         // A truncation has made it the active one.
         return Ok(index);
     }

@@ -81,7 +81,7 @@ async fn search_start(
     if sealed_index::is_true(log, segment, chosen).await? {
         return Ok(chosen.offset);
     }
-    if segment.is_sealed.get() {
+    if segment.is_sealed() {
         sealed_index::make_anew(log, segment, extension::TIME_INDEX, WRONG_TIME).await?;
     }
     Ok(segment.base_offset)
@@ -167,12 +167,12 @@ async fn latest_in_segment(
 /// Whether a segment has nothing to find: the log has dropped it meanwhile, or somebody has removed
 /// its file. What is behind it is there all the same.
 fn is_lost(segment: &Segment) -> bool {
-    segment.is_dropped.get() || segment.is_gone.get()
+    !segment.is_present()
 }
 
 /// Returns whether another segment may have taken over this one's records since `generation`.
 fn may_be_replaced(log: &LogInner, segment: &Segment, generation: u64) -> bool {
-    segment.is_dropped.get() && log.generation.get() != generation
+    segment.is_dropped() && log.generation.get() != generation
 }
 
 fn segments(log: &LogInner) -> Vec<Rc<Segment>> {
@@ -192,7 +192,7 @@ pub(in crate::log) async fn segment_max_timestamp(
     }
     let index = sealed_index::load(log, segment).await?;
     let latest = index.borrow().latest();
-    if segment.is_sealed.get() {
+    if segment.is_sealed() {
         let is_true = match latest.timestamp {
             // Rarely so: then no record has a time.
             NO_TIMESTAMP => sealed_index::scan(log, segment).await?.latest() == latest,
@@ -202,7 +202,7 @@ pub(in crate::log) async fn segment_max_timestamp(
             return make_times_anew(log, segment, WRONG_TIME).await;
         }
         // Unless a truncation has made it the active one meanwhile.
-        if segment.is_sealed.get() {
+        if segment.is_sealed() {
             let known = (latest.timestamp, latest.offset);
             segment.max_timestamp.set(Some(known));
         }
@@ -217,7 +217,7 @@ async fn make_times_anew(
 ) -> Result<(Timestamp, Offset), LogError> {
     let index = sealed_index::make_anew(log, segment, extension::TIME_INDEX, fault).await?;
     let index = index.borrow();
-    if segment.is_sealed.get() {
+    if segment.is_sealed() {
         segment.remember_max_timestamp(&index);
     }
     Ok((index.max_timestamp, index.max_timestamp_offset))
@@ -230,7 +230,7 @@ pub(in crate::log) async fn sure_max_timestamp(
     segment: &Rc<Segment>,
 ) -> Result<Timestamp, LogError> {
     let (latest, offset) = segment_max_timestamp(log, segment).await?;
-    if latest == NO_TIMESTAMP || !segment.is_sealed.get() || segment.is_max_timestamp_sure.get() {
+    if latest == NO_TIMESTAMP || !segment.is_sealed() || segment.is_max_timestamp_sure.get() {
         return Ok(latest);
     }
     let mut found = latest;

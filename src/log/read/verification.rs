@@ -71,7 +71,7 @@ pub(in crate::log) async fn verify(log: &Rc<LogInner>, pace: VerifyPace) -> Resu
 
 /// Whether the file stays as it is, for all that is known now.
 fn is_settled(segment: &Rc<Segment>) -> bool {
-    segment.is_sealed.get() && !segment.is_dropped.get() && segment.is_all_written()
+    segment.is_sealed() && !segment.is_dropped() && segment.is_all_written()
 }
 
 /// A walk through one segment.

@@ -302,7 +302,7 @@ pub(in crate::log) async fn make(log: &Rc<LogInner>) -> Result<(), LogError> {
             .map(|(_, s)| Rc::clone(s))
             .collect()
     };
-    if older.iter().any(|segment| !segment.is_sealed.get()) {
+    if older.iter().any(|segment| !segment.is_sealed()) {
         log.directory.reached(Landmark::CheckpointDuringRoll);
     }
     if !log.directory.breaks(BrokenRule::CheckpointsAhead) {
@@ -311,7 +311,7 @@ pub(in crate::log) async fn make(log: &Rc<LogInner>) -> Result<(), LogError> {
     for segment in older {
         loop {
             let changed = segment.changed.notified();
-            if segment.is_sealed.get() {
+            if segment.is_sealed() {
                 break;
             }
             log.directory.check_works()?;
@@ -385,7 +385,7 @@ async fn write_new_entries(
     checkpoint: &mut RecoveryCheckpoint,
 ) -> Result<(), LogError> {
     let _sealing = log.sealing.acquire(1).await;
-    if segment.is_sealed.get() {
+    if segment.is_sealed() {
         return Ok(());
     }
     let mut synced = log.checkpoint.index_synced.get();

@@ -126,7 +126,7 @@ async fn replay_stretches(
     (ids, kept): (&[ProducerId], &ProducerState),
 ) -> Result<Option<Replayed>, LogError> {
     let active = segment.open_file().zip(segment.loaded_index());
-    let Some((file, whole)) = active.filter(|_| !segment.is_sealed.get()) else {
+    let Some((file, whole)) = active.filter(|_| !segment.is_sealed()) else {
         return Ok(None);
     };
     if kept.may_have_transactions_from(offset) || ids.iter().any(|&id| kept.is_transactional(id)) {

@@ -151,7 +151,7 @@ impl FutureLog {
             .core
             .borrow()
             .segment_of(read.next_offset - 1);
-        if read.size > 0 && last.is_some_and(|it| !it.is_sealed.get()) {
+        if read.size > 0 && last.is_some_and(|it| !it.is_sealed()) {
             // A power loss must not leave the copy ahead of the source: startup would keep it.
             self.source.flush_all().await?;
         }

@@ -138,7 +138,7 @@ async fn settle(log: &LogInner) -> Result<(), LogError> {
         progressed.await;
     }
     let active = Rc::clone(log.core.borrow().active());
-    active.not_zeroing(log).await?;
+    active.prepared(log).await?;
     zero_ahead::release(log, &active);
     Ok(())
 }
@@ -172,7 +172,7 @@ pub(in crate::log) fn take_back(
     log.read_ahead.borrow_mut().clear();
     let dropped: Vec<_> = dropped.into_values().collect();
     let file = dropped[0].open_file();
-    let file = file.filter(|_| !dropped[0].is_sealed.get());
+    let file = file.filter(|_| !dropped[0].is_sealed());
     for segment in &dropped {
         segment.take_out_of_use();
         segment.changed.notify_all();

@@ -74,8 +74,7 @@ pub(super) async fn expired_end(
         return Ok(None);
     };
     log.check_open()?;
-    if log.is_truncating.get() || last.is_dropped.get() || *end > log.state.borrow().log_end_offset
-    {
+    if log.is_truncating.get() || last.is_dropped() || *end > log.state.borrow().log_end_offset {
         return Ok(None);
     }
     let active = Rc::clone(log.core.borrow().active());
@@ -157,7 +156,7 @@ async fn add_too_old(
         let (segment, _) = bounded;
         let said = segment_max_timestamp(log, segment).await;
         // The cleaner may have replaced the segment; the next round looks at the new one.
-        if segment.is_dropped.get()
+        if segment.is_dropped()
             || !is_too_old(latest_time(segment, said.map(|(latest, _)| latest))?)
         {
             break;
@@ -166,7 +165,7 @@ async fn add_too_old(
         if sure.as_ref().is_ok_and(|&latest| is_too_old(latest)) {
             sure = check_end(log, bounded).await.and(sure);
         }
-        if segment.is_dropped.get() || !is_too_old(latest_time(segment, sure)?) {
+        if segment.is_dropped() || !is_too_old(latest_time(segment, sure)?) {
             break;
         }
         count += 1;
@@ -190,7 +189,7 @@ async fn check_end(log: &Rc<LogInner>, (segment, end): &Bounded) -> Result<(), L
         Err(LogError::OffsetOutOfRange { .. }) => return Ok(()),
         read => read?,
     };
-    if read.size > 0 || segment.manifest.get().is_some() || segment.is_dropped.get() {
+    if read.size > 0 || segment.manifest.get().is_some() || segment.is_dropped() {
         return Ok(());
     }
     // Kafka's compaction also leaves such a gap, so it must not delay retention.
@@ -279,7 +278,7 @@ fn take_out(log: &LogInner, below: Offset) -> Vec<Rc<Segment>> {
     let mut dropped = Vec::new();
     while core.segments.len() > 1
         && let Some(first) = core.segments.first_entry()
-        && first.get().is_sealed.get()
+        && first.get().is_sealed()
         && first.get().end_offset.get() <= below
         && (log.checkpoint.is_done_with(first.get()) || drops_ahead(log, first.get()))
     {

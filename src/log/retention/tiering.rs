@@ -34,14 +34,14 @@ impl Log {
         let (segment, end_offset) = {
             let core = log.core.borrow();
             let next = core.segments.range(offset + 1..).next();
-            let next = next.filter(|(_, next)| next.names_synced.get());
+            let next = next.filter(|(_, next)| next.has_durable_name());
             match core.segment_of(offset).zip(next) {
-                Some((segment, (&end, _))) if segment.is_sealed.get() => (segment, end),
+                Some((segment, (&end, _))) if segment.is_sealed() => (segment, end),
                 _ => return Ok(None),
             }
         };
         let found = segment_max_timestamp(log, &segment).await;
-        if segment.is_dropped.get() {
+        if segment.is_dropped() {
             return Ok(None);
         }
         Ok(Some(SealedSegment {

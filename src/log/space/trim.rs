@@ -7,6 +7,7 @@ use std::rc::Rc;
 use crate::io::File;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_up};
+use crate::log::segment_state::Preparation;
 use crate::log::write::{allocate_ahead, zero_ahead};
 use crate::log::{Log, LogError};
 
@@ -24,19 +25,18 @@ impl Log {
         let segment = Rc::clone(log.core.borrow().active());
         let size = align_up(segment.size.get());
         let is_idle = segment.is_all_written()
-            && segment.names_synced.get()
-            && segment.zeroing.get().is_none()
+            && segment.has_durable_name()
+            && !segment.is_being_prepared()
             && !log.is_truncating.get();
         let file = segment.open_file();
         let Some(file) = file.filter(|file| is_idle && file.size() > size) else {
             return Ok(());
         };
         // Keeps the writer out of the whole file until the new size is durable.
-        segment.zeroing.set(Some((0, u64::MAX)));
+        segment.prepare(Preparation::Trimming);
         let trimmed = trim(log, &segment, &file, size).await;
         let trimmed = trimmed.inspect_err(|error| log.directory.fail(error));
-        segment.zeroing.set(None);
-        segment.changed.notify_all();
+        segment.end_preparation();
         log.directory.mark_dirty(log);
         trimmed
     }

@@ -73,7 +73,7 @@ fn the_next_segment_takes_over_the_file_of_a_dropped_one() {
             "whole units of the old one"
         );
         assert!(segment.covered.get().contains(0, file.size()));
-        assert!(!segment.needs_file_sync.get());
+        assert!(segment.state.get().unflushed != segment_state::Unflushed::InNewBlocks);
     });
     sim.power_cut(MachineId::FIRST);
     run(&sim, |reactor| async move {

@@ -17,7 +17,7 @@ fn unsealed_and_written(log: &Log) -> usize {
     let core = log.inner.core.borrow();
     let segments = core.segments.values();
     let begun = segments.filter(|segment| segment.submitted_position.get() > 0);
-    begun.filter(|segment| !segment.is_sealed.get()).count()
+    begun.filter(|segment| !segment.is_sealed()).count()
 }
 
 #[test]

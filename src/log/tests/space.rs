@@ -249,7 +249,7 @@ fn a_segment_is_sealed_without_indexes_if_they_do_not_fit() {
         let active = Rc::clone(log.inner.core.borrow().active());
         roll::roll(&log.inner, &active, reactor.wall_clock());
         reactor.sleep(SETTLE).await;
-        assert!(active.is_sealed.get() && !directory.has_failed());
+        assert!(active.is_sealed() && !directory.has_failed());
         assert_eq!(files(&reactor, "index").await, [""; 0]);
     });
     sim.power_cut(MachineId::FIRST);

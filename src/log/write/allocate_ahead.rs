@@ -6,7 +6,7 @@
 //!
 //! # Non-obvious
 //! - Allocating changes no data, so the writer does not wait for it. Whatever truncates the file
-//!   does ([`Segment::zeroing`]), or the file could grow again afterwards.
+//!   does ([`Segment::prepare`]), or the file could grow again afterwards.
 
 use std::io::ErrorKind;
 use std::rc::Rc;
@@ -16,6 +16,7 @@ use crate::io::{File, FileSystem};
 use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, align_up};
+use crate::log::segment_state::Preparation;
 use crate::log::space::space_wait::is_out_of_space;
 
 /// An allocation costs as much as one write on a worker, so it must serve many.
@@ -58,14 +59,13 @@ pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     if size == 0 {
         return;
     }
-    segment.zeroing.set(Some((from, from)));
+    segment.prepare(Preparation::Growing);
     let (reactor, log, segment) = (&log.reactor, Rc::clone(log), Rc::clone(segment));
     let allocating = async move {
         let allocation = allocate(&log, &file, from, size).await;
         log.directory.space().settle(size);
         segment.allocation.set(allocation);
-        segment.zeroing.set(None);
-        segment.changed.notify_all();
+        segment.end_preparation();
     };
     reactor.spawn(allocating).detach();
 }

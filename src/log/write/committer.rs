@@ -14,6 +14,7 @@ use crate::io::{Notify, OneshotSender, Semaphore, oneshot};
 use crate::log::journal::placement;
 use crate::log::log::{Core, LogInner};
 use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::segment_state::Unflushed;
 use crate::log::{BrokenRule, LogDirectory, LogError};
 use crate::metrics::Distribution;
 use crate::types::{Monotonic, Offset};
@@ -238,7 +239,7 @@ async fn sync_files(log: Rc<LogInner>) {
                 // Of a log that is deleted from a full directory the files may be closed.
                 return;
             }
-            if segment.names_synced.get() {
+            if segment.has_durable_name() {
                 break;
             }
             changed.await;
@@ -292,8 +293,7 @@ fn take_unflushed(core: &mut Core) -> Vec<(Rc<Segment>, u64)> {
     std::mem::take(&mut core.unflushed)
         .into_iter()
         .map(|segment| {
-            segment.has_unflushed.set(false);
-            segment.needs_file_sync.set(false);
+            segment.change(|it| it.unflushed = Unflushed::None);
             let position = segment.written_position.get();
             (segment, position)
         })

@@ -13,6 +13,7 @@ use crate::log::log::LogInner;
 use crate::log::retention::removal;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::NO_TIMESTAMP;
+use crate::log::segment_state::SegmentState;
 use crate::log::{AppendPlan, Landmark, LogError};
 use crate::metrics::ShardCounter;
 use crate::types::Timestamp;
@@ -122,7 +123,7 @@ pub(in crate::log) async fn create(
     log.space_wait().write_file(&path, &snapshot).await?;
     let synced = disk.sync_dir(&log.path).await;
     synced.map_err(|error| LogError::flush(&log.path, error))?;
-    segment.names_synced.set(true);
+    segment.change(SegmentState::name_synced);
     segment.changed.notify_all();
     Ok(())
 }
@@ -157,7 +158,7 @@ async fn seal(
     let names = log.names.acquire(1).await;
     files.write_or_remove(&log.directory, &log.path).await?;
     drop(names);
-    segment.is_sealed.set(true);
+    segment.change(SegmentState::seal);
     segment.file.replace(None);
     segment.changed.notify_all();
     log.directory.keep_index(&segment);
@@ -168,7 +169,7 @@ async fn seal(
 /// Cuts a wholly written segment to its logical size.
 pub(in crate::log) async fn finish_file(log: &LogInner, segment: &Segment) -> Result<(), LogError> {
     assert!(segment.is_all_written(), "only what is written is cut");
-    segment.not_zeroing(log).await?;
+    segment.prepared(log).await?;
     zero_ahead::release(log, segment);
     let file = segment
         .open_file()

@@ -20,6 +20,7 @@ use crate::io::{BufferFiller, File, IoClass, WRITE_UNIT, WriteBuffer};
 use crate::log::journal::placement;
 use crate::log::log::{Core, LogInner};
 use crate::log::segment::{Segment, align_down, align_up, extension, segment_path};
+use crate::log::segment_state::Unflushed;
 use crate::log::{BrokenRule, LogError};
 use crate::types::Offset;
 
@@ -64,7 +65,7 @@ impl Plan {
             ..
         } = self;
         assert!(
-            !segment.is_sealed.get() && !segment.is_dropped.get(),
+            !segment.is_sealed() && !segment.is_dropped(),
             "the segment is in use"
         );
         assert_eq!(
@@ -206,10 +207,11 @@ fn plan_write(core: &Core, limits: &Limits) -> Option<Plan> {
     } else {
         end
     };
-    if let Some((from, to)) = segment.zeroing.get()
-        && from < to
-        && align_up(end) > from
-        && align_down(start) < to
+    if segment
+        .state
+        .get()
+        .preparation
+        .blocks(align_down(start)..align_up(end))
     {
         return None;
     }
@@ -227,7 +229,7 @@ pub(in crate::log) fn is_sealing_behind(core: &Core, segment: &Segment) -> bool 
     let before = core.segments.range(..segment.base_offset).rev();
     // One may be sealed ahead of those before it.
     let last = before.take(2 * UNSEALED_SEGMENTS_MAX);
-    let unsealed = last.filter(|(_, segment)| !segment.is_sealed.get());
+    let unsealed = last.filter(|(_, segment)| !segment.is_sealed());
     unsealed.count() >= UNSEALED_SEGMENTS_MAX
 }
 
@@ -412,10 +414,12 @@ fn completed(
     if waits_for_flush {
         core.unflushed_share = Some(share.and(core.unflushed_share));
     }
-    if !is_covered {
-        segment.needs_file_sync.set(true);
-    }
-    if !segment.has_unflushed.replace(true) {
+    let unflushed = if is_covered {
+        Unflushed::InCoveredBlocks
+    } else {
+        Unflushed::InNewBlocks
+    };
+    if segment.change(|it| it.add_unflushed(unflushed)) {
         core.unflushed.push(Rc::clone(segment));
     }
     let was_awaited = core.placement.written.bytes < core.submitted_bytes;

@@ -17,7 +17,7 @@
 //!   So either it is there, or less than a step of the file was left.
 //! - The segment's base offset is in it: the mark of an earlier use of the file says nothing.
 //! - While it is being moved nothing else is written there, and nobody cuts the file
-//!   ([`Segment::zeroing`]).
+//!   ([`Segment::prepare`]).
 
 use std::rc::Rc;
 
@@ -25,6 +25,7 @@ use super::zero_ahead;
 use crate::io::{File, IoClass, WRITE_UNIT};
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_up, extension, segment_path};
+use crate::log::segment_state::Preparation;
 use crate::log::{Landmark, LogError};
 use crate::types::Offset;
 
@@ -163,7 +164,7 @@ pub(in crate::log) fn move_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>, 
         }
         return;
     }
-    if segment.zeroing.get().is_some() {
+    if segment.is_being_prepared() {
         return;
     }
     let is_active = Rc::ptr_eq(log.core.borrow().active(), segment) && !log.is_closed.get();
@@ -177,7 +178,10 @@ pub(in crate::log) fn move_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>, 
         return;
     };
     let next = WrittenMark::next(mark.place, submitted, step);
-    segment.zeroing.set(Some((mark.place, mark.place + UNIT)));
+    segment.prepare(Preparation::Writing {
+        from: mark.place,
+        to: mark.place + UNIT,
+    });
     let reactor = log.reactor.clone();
     let (log, segment) = (Rc::clone(log), Rc::clone(segment));
     reactor
@@ -186,8 +190,7 @@ pub(in crate::log) fn move_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>, 
                 Ok(()) => segment.mark.set(Some(next)),
                 Err(error) => log.directory.fail(&error),
             }
-            segment.zeroing.set(None);
-            segment.changed.notify_all();
+            segment.end_preparation();
             log.directory.mark_dirty(&log);
         })
         .detach();

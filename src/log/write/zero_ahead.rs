@@ -6,7 +6,7 @@
 //!
 //! # Non-obvious
 //! - Zeros must never land on records. While a chunk is being zeroed the writer stays out of it
-//!   ([`Segment::zeroing`]); a chunk begins only where nothing has been submitted.
+//!   ([`Segment::prepare`]); a chunk begins only where nothing has been submitted.
 //! - Who waits for a turn keeps no writer out: what was written meanwhile is not zeroed.
 
 use std::rc::Rc;
@@ -16,6 +16,7 @@ use super::{allocate_ahead, written_mark};
 use crate::io::IoClass;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, align_up, extension, segment_path};
+use crate::log::segment_state::Preparation;
 use crate::log::{BrokenRule, LogError};
 use crate::types::Monotonic;
 
@@ -86,7 +87,7 @@ pub(in crate::log) fn prepare_ahead(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     if let Some(mark) = segment.mark.get() {
         written_mark::move_if_needed(log, segment, mark);
     }
-    let is_busy = segment.mark.get().is_some() || segment.zeroing.get().is_some();
+    let is_busy = segment.mark.get().is_some() || segment.is_being_prepared();
     if is_busy || log.is_closed.get() || !Rc::ptr_eq(log.core.borrow().active(), segment) {
         return;
     }
@@ -122,7 +123,7 @@ fn zero_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     if granted == 0 {
         return;
     }
-    segment.zeroing.set(Some((from, from)));
+    segment.prepare(Preparation::Growing);
     let reactor = log.reactor.clone();
     let (log, segment) = (Rc::clone(log), Rc::clone(segment));
     reactor
@@ -133,8 +134,7 @@ fn zero_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
             }
             drop(turn);
             log.directory.space().settle(granted);
-            segment.zeroing.set(None);
-            segment.changed.notify_all();
+            segment.end_preparation();
             log.directory.mark_dirty(&log);
         })
         .detach();
@@ -175,13 +175,16 @@ async fn zero(
         if is_overtaken || log.is_closed.get() || log.directory.is_low_on_space() {
             break;
         }
-        segment.zeroing.set(Some((at, chunk_end)));
+        segment.prepare(Preparation::Writing {
+            from: at,
+            to: chunk_end,
+        });
         let write = || file.write_zeros(at, chunk_end, IoClass::Background);
         let zeroed = log.space_wait().retry(write).await;
         zeroed.map_err(|error| LogError::io(&path, error))?;
         at = chunk_end;
         // The writer may enter what is zeroed; nothing is being zeroed while the size is synced.
-        segment.zeroing.set(Some((at, at)));
+        segment.prepare(Preparation::Growing);
         log.directory.mark_dirty(log);
     }
     if at > from && log.directory.breaks(BrokenRule::CountsUnsyncedZeros) {

@@ -46,7 +46,7 @@ impl CachedSegment {
         let before = self.version.get();
         let is_idle = segment.is_all_written()
             && before.is_none_or(|before| before.written_position == written_position);
-        let is_sealed = segment.is_sealed.get();
+        let is_sealed = segment.is_sealed();
         let stamp = (is_idle || is_sealed).then(|| self.file.stamp()).flatten();
         let is_changed = match before.and_then(|before| before.stamp) {
             Some(earlier) => is_idle && stamp != Some(earlier),
@@ -137,7 +137,7 @@ pub(super) async fn open(log: &LogInner, segment: &Rc<Segment>) -> Option<Rc<Cac
         return Some(cached);
     }
     let files = log.directory.cold_reads().cached_files();
-    let is_readable = log.check_readable().is_ok() && !segment.is_dropped.get();
+    let is_readable = log.check_readable().is_ok() && !segment.is_dropped();
     // A truncation may still replace the file of the segment that it cuts.
     if !is_readable || log.is_truncating.get() || !files.make_room(log.reactor.now()) {
         return None;

@@ -190,7 +190,7 @@ impl Source {
         self.remember(&batches[..count], loaded.cached_end);
         self.remember(&batches[count..], loaded.cached_end);
         let slice_end = run.end_position().min(loaded.cached_end);
-        if slice_end <= run.position || self.segment.is_dropped.get() {
+        if slice_end <= run.position || self.segment.is_dropped() {
             return None;
         }
         let slice = self.cached.file.resident_slice(run.position..slice_end)?;
@@ -225,7 +225,7 @@ impl Source {
     /// Returns the end of the pages that no write will change any more.
     fn settled_end(&self) -> u64 {
         let written = self.segment.written_position.get();
-        match self.segment.is_sealed.get() {
+        match self.segment.is_sealed() {
             true => written,
             false => written - written % self.cached.file.page_size(),
         }
@@ -291,7 +291,7 @@ impl Source {
     /// Notes that `run` goes to a reader. For a sequential reader, starts loading the next batches
     /// so that the disk works while the client receives these.
     fn served(&self, run: &Run, request: &ReadRequest, is_sequential: bool) {
-        let (position, is_sealed) = (run.end_position(), self.segment.is_sealed.get());
+        let (position, is_sealed) = (run.end_position(), self.segment.is_sealed());
         let left = self.settled_end().saturating_sub(position);
         let is_finished = is_sealed && left == 0;
         let now = self.log.reactor.now();
@@ -324,7 +324,7 @@ impl Source {
         let _turn = reads.turns().acquire(load_size(request)).await;
         let _loading = self.cached.loading.acquire(1).await;
         let is_loaded = self.cached.runs().starts_at(request.offset);
-        if is_loaded || self.segment.is_dropped.get() || !is_cold(&self.log, request) {
+        if is_loaded || self.segment.is_dropped() || !is_cold(&self.log, request) {
             return;
         }
         let (_read, _lease) = (reads.begin(), self.segment.lease());
