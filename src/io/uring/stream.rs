@@ -181,7 +181,7 @@ impl Connection {
         if into.capacity() - into.len() >= size_max.min(DIRECT_READ_SIZE_MIN) {
             let received = self.receive_into(into.spare_capacity_mut(), size_max)?;
             self.was_bulk
-                .update(|was| was || size_max >= SCRATCH_SIZE / 2);
+                .update(|was| was || size_max >= DIRECT_READ_SIZE_MIN);
             // SAFETY: the kernel has filled that many bytes of the free space.
             return Ok(received.inspect(|it| unsafe { into.advance_mut(it.size) }));
         }
@@ -194,7 +194,10 @@ impl Connection {
             SCRATCH_SIZE
         };
         let received = self.receive_into(spare, size_max.min(limit))?;
-        self.was_bulk.update(|was| was && received.is_none());
+        if let Some(received) = &received {
+            self.was_bulk
+                .set(received.size >= BULK_HEAD_SIZE + DIRECT_READ_SIZE_MIN);
+        }
         // SAFETY: as above.
         Ok(received.inspect(|it| into.put_slice(unsafe { spare[..it.size].assume_init_ref() })))
     }

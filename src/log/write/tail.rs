@@ -21,6 +21,9 @@ pub(crate) const COPIED_BODY_SIZE_MAX: usize = 4096;
 /// Heads and small bodies are put into chunks of this size.
 const CHUNK_SIZE: usize = 64 << 10;
 
+/// A search first looks at this many batches from the end.
+const NEWEST_COUNT: usize = 4;
+
 /// What a batch in the tail costs beyond its bytes.
 const BATCH_OVERHEAD: usize = size_of::<CachedBatch>() + HEAD_SIZE;
 
@@ -184,24 +187,31 @@ impl Tail {
 
     /// Whether the batch that contains `offset`, an offset of the log, is here.
     pub(in crate::log) fn contains(&self, offset: Offset) -> bool {
-        // Most readers want the last batch, and the first has long left the CPU's caches.
+        // Most readers are near the end, and the first has long left the CPU's caches.
         let is_at_or_before = |batch: &CachedBatch| batch.base_offset <= offset;
-        self.batches.back().is_some_and(is_at_or_before)
+        self.batches
+            .iter()
+            .rev()
+            .take(NEWEST_COUNT)
+            .any(is_at_or_before)
             || self.batches.front().is_some_and(is_at_or_before)
+    }
+
+    /// Returns the index of the first batch that ends at or after `offset`.
+    fn index_of(&self, offset: Offset) -> usize {
+        let is_before = |batch: &CachedBatch| batch.last_offset < offset;
+        // Most readers are near the end, and each step of a binary search would miss the cache.
+        let mut newest = self.batches.iter().enumerate().rev().take(NEWEST_COUNT);
+        match newest.find(|(_, batch)| batch.base_offset <= offset) {
+            Some((index, batch)) => index + usize::from(is_before(batch)),
+            None => self.batches.partition_point(is_before),
+        }
     }
 
     /// Whole batches from the one that contains `request.offset`, which must be here: pieces up to
     /// `taken_size_max` bytes, the rest measured.
     pub(in crate::log) fn read(&self, request: &ReadRequest, taken_size_max: usize) -> ReadBatches {
-        let first = match self.batches.back() {
-            // Followers and tailing consumers, for whom each step of a search would miss the cache.
-            Some(last) if (last.base_offset..=last.last_offset).contains(&request.offset) => {
-                self.batches.len() - 1
-            }
-            _ => self
-                .batches
-                .partition_point(|batch| batch.last_offset < request.offset),
-        };
+        let first = self.index_of(request.offset);
         let mut read = ReadBatches {
             source: ReadSource::Memory,
             ..ReadBatches::empty(request.offset)
