@@ -118,6 +118,7 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "shard.write.window.max.bytes",
     "shard.background.io.max.bytes",
     "shard.flush.step.bytes",
+    "shard.write.dsync.enable",
     "shard.journal.bytes",
     "shard.journal.cached.enable",
     "shard.balance.enable",

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::io::Result;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ use crate::types::Monotonic;
 pub(crate) use cached::{CachedFile, FileSlice, FileStamp};
 pub(crate) use detached::{DetachedCachedFile, DetachedFile};
 pub(crate) use mapped::MappedFile;
-pub(crate) use syncs::{DeviceSyncs, Devices, may_be_of_flush};
+pub(crate) use syncs::{DeviceSyncs, Devices, Urgency, may_be_of_flush};
 
 /// The unit of a write: its position and size are multiples of it. Never less than the device's
 /// physical block: a smaller write makes the device rewrite acknowledged neighbours.
@@ -492,14 +493,21 @@ impl File {
         })
     }
 
-    /// Overwrites written blocks and makes these bytes durable, but no others (`RWF_DSYNC`). Any
+    /// Writes into allocated blocks and makes these bytes durable, but no others (`RWF_DSYNC`). Any
     /// error is a failed flush. The caller awaits it to its end.
-    pub(crate) async fn write_durably(&self, buffer: WriteBuffer, position: u64) -> Result<()> {
+    pub(crate) async fn write_durably(
+        &self,
+        buffer: WriteBuffer,
+        position: u64,
+        urgency: Urgency,
+    ) -> Result<()> {
         let (disk, size) = (&self.disk, buffer.size() as u64);
         assert!(position.is_multiple_of(WRITE_UNIT as u64) && position + size <= self.size());
         self.count_write(position, size);
-        let writing = async { self.write_now(buffer, position, true).await.map(drop) };
-        disk.measure_flush(disk.devices.sync(writing)).await
+        // Passed by value, each future would be stored twice in the next.
+        let writing = pin!(async { self.write_now(buffer, position, true).await.map(drop) });
+        disk.measure_flush(pin!(disk.devices.sync_with(urgency, writing)))
+            .await
     }
 
     fn count_write(&self, position: u64, size: u64) {

@@ -38,7 +38,7 @@ pub use buffer::{BufferFiller, WriteBuffer};
 pub(crate) use cpu_share::{CpuShare, timed};
 pub(crate) use disk::{
     CachedFile, DetachedCachedFile, DetachedFile, DeviceSyncs, Devices, FileSlice, FileStamp,
-    MappedFile, Origin, may_be_of_flush,
+    MappedFile, Origin, Urgency, may_be_of_flush,
 };
 pub use disk::{
     DeviceFlush, DirEntry, Disk, DiskFacts, DiskSpace, File, FileLock, FileSystem, IoClass,

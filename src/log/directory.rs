@@ -622,11 +622,6 @@ impl LogDirectory {
         self.inner.delete_delay.set(delay);
     }
 
-    /// Sets the bytes that kill-safe logs write between device flushes.
-    pub(crate) fn set_flush_step(&self, size: usize) {
-        self.inner.committer.cached_bytes_max.set(size);
-    }
-
     pub(super) fn delete_delay(&self) -> Duration {
         self.inner.delete_delay.get()
     }

@@ -139,6 +139,8 @@ pub(super) struct Core {
     pub(super) submitted_bytes: u64,
     pub(super) written_bytes: u64,
     pub(super) durable_bytes: u64,
+    /// The written bytes after these were written with `RWF_DSYNC`.
+    pub(super) plain_bytes: u64,
     /// Segments with writes that no flush covers yet.
     pub(super) unflushed: Vec<Rc<Segment>>,
     /// What completed writes that wait for their flush have of the write window.
@@ -164,6 +166,7 @@ impl Core {
             submitted_bytes: 0,
             written_bytes: 0,
             durable_bytes: 0,
+            plain_bytes: 0,
             unflushed: Vec::new(),
             unflushed_share: None,
             placement: Placement::new(end),
@@ -174,6 +177,13 @@ impl Core {
     /// Appended bytes that no write has yet.
     pub(super) fn unsubmitted_bytes(&self) -> u64 {
         self.appended_bytes - self.submitted_bytes
+    }
+
+    /// Extends the durable prefix over the `RWF_DSYNC` writes that directly follow it.
+    pub(super) fn count_durable_writes(&mut self) {
+        if self.durable_bytes >= self.plain_bytes {
+            (self.durable_bytes, self.durable_end) = (self.written_bytes, self.written_end);
+        }
     }
 
     /// Asserts the order of the log's positions. Called after each segment write and flush.

@@ -377,7 +377,7 @@ impl Core {
         let (space, journals) = (plan.space.clone(), self.journals.clone());
         let opened = LogDirectory::open_shared(&self.reactor, options, space, journals);
         let directory = opened.await?;
-        directory.set_flush_step(budgets.flush_step);
+        directory.configure_flushes(&budgets);
         directory.share_route(plan.route.clone());
         if let Some(budget) = &plan.disk_budget {
             directory.share_budget(budget);

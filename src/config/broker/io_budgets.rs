@@ -15,6 +15,7 @@ pub(crate) struct IoBudgets {
     pub(crate) background_max: usize,
     pub(crate) is_background_set: bool,
     pub(crate) flush_step: usize,
+    pub(crate) allows_dsync: bool,
     /// Per shard, for all log directories.
     pub(crate) kernel_workers_max: u32,
     /// Bytes per second for the whole broker. `None` is unlimited.
@@ -33,6 +34,7 @@ impl BrokerConfig {
             background_max: number("shard.background.io.max.bytes") as usize,
             is_background_set: self.settings.is_set("shard.background.io.max.bytes"),
             flush_step: number("shard.flush.step.bytes") as usize,
+            allows_dsync: self.settings.boolean("shard.write.dsync.enable"),
             kernel_workers_max: number("shard.kernel.workers.max"),
             cleaner_rate: CleanerConfig::of(&self.settings).bytes_per_second,
             verify_rate: self.log_verify_bytes_per_second,

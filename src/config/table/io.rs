@@ -30,6 +30,13 @@ pub(super) const KEYS: &[Key] = &[
             "The bytes that a shard writes to kill-safe partitions in one log directory before \
              it flushes the device. This keeps flushes short, and is not a durability guarantee.",
         ),
+    Key::broker("shard.write.dsync.enable", Kind::Boolean)
+        .own()
+        .default("true")
+        .doc(
+            "Whether a write may include its flush (`RWF_DSYNC`), which saves CPU time. Its errors \
+             count as failed flushes, so set false on a thin volume that can run out of space.",
+        ),
     Key::broker("shard.journal.bytes", Kind::Long)
         .own()
         .default("33554432")

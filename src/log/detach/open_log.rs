@@ -219,6 +219,7 @@ impl DetachedCore {
             submitted_bytes: self.written_bytes,
             written_bytes: self.written_bytes,
             durable_bytes: self.durable_bytes,
+            plain_bytes: self.written_bytes,
             unflushed: self.unflushed.into_iter().map(segment).collect(),
             unflushed_share: None,
             placement: self.placement,

@@ -16,7 +16,7 @@ use super::backlog::BrokenJournal;
 use super::coverage::Run;
 use super::placement;
 use super::rings::Journal;
-use crate::io::{IoClass, Notify, WriteBuffer};
+use crate::io::{IoClass, Notify, Urgency, WriteBuffer};
 use crate::log::log::LogInner;
 use crate::log::segment::{align_down, align_up};
 use crate::log::space::space_wait::is_out_of_space;
@@ -108,6 +108,15 @@ impl Group {
 
     fn is_paced(&self) -> bool {
         self.is_busy && self.size < PIPELINED_SIZE_MIN
+    }
+
+    /// Under a steady load, a bulk write that yields to one group would only delay the next.
+    fn urgency(&self) -> Urgency {
+        if self.size < PIPELINED_SIZE_MIN && !self.is_busy {
+            Urgency::Urgent
+        } else {
+            Urgency::Normal
+        }
     }
 
     /// Returns its whole units, so that no acknowledged unit is written twice (rule 2).
@@ -225,8 +234,7 @@ impl Journal {
         let is_allowed = group.follows_flushed
             && !group.is_hurried
             && group.size <= to_end.min(WRITE_SIZE_MAX)
-            && directory.flushes_by_device()
-            && !directory.is_low_on_space()
+            && directory.allows_dsync()
             && !directory.breaks_journal(BrokenJournal::SkipsFlush);
         is_allowed.then_some(in_file)
     }
@@ -238,7 +246,7 @@ impl Journal {
         if let Some(position) = durable_position {
             let written = self
                 .file
-                .write_durably(group.encode(directory, &range), position)
+                .write_durably(group.encode(directory, &range), position, group.urgency())
                 .await;
             written.map_err(flush_failed)?;
         } else {
@@ -275,10 +283,10 @@ impl Journal {
     /// Also starts the segment writes that are now possible. The disk then does them while the
     /// producers react to the acknowledgements, instead of ahead of their next batches.
     fn report_durable(&self, directory: &LogDirectory, group: &Group) {
-        self.earn_credit(group.size);
+        self.gathering.appended(group.size);
         for (log, run) in group.flushed.of_open_logs() {
             let mut core = log.core.borrow_mut();
-            let has_gathered = run.to >= core.submitted_bytes + self.gather_size.get();
+            let has_gathered = run.to >= core.submitted_bytes + self.gathering.write_size();
             if core.placement.written.add(run) | core.placement.durable.add(run) {
                 directory.unwritten().update(&mut core);
                 drop(core);

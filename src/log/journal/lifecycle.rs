@@ -90,7 +90,7 @@ impl LogDirectory {
 
     /// Returns the bytes that a log gathers for one write when nothing waits for them.
     pub(in crate::log) fn gather_size(&self) -> u64 {
-        self.journal().map_or(0, |it| it.gather_size.get())
+        self.journal().map_or(0, |it| it.gathering.write_size())
     }
 
     /// Fails if the directory has failed or stopped.

@@ -14,6 +14,7 @@
 //! | `routing` | Whether the disk's load allows writing a batch twice |
 //! | `rings`, `ring_space` | The files and their free space |
 //! | `commit` | The direct ring's group commits |
+//! | `gathering` | The size and pace of the later segment writes |
 //! | `release` | Freeing ring space once the segments have its batches |
 //! | `link` | Recording in a log's checkpoint which journal it depends on |
 //! | `backlog`, `load` | The journals of earlier processes |
@@ -25,6 +26,7 @@ mod backlog;
 pub(super) mod claim;
 mod commit;
 mod coverage;
+mod gathering;
 mod lifecycle;
 pub(super) mod link;
 mod load;

@@ -8,7 +8,7 @@ use super::rings::Journal;
 use super::routing::MEDIUM_SIZE_MIN;
 use crate::log::log::{Core, LogInner};
 use crate::log::write::tail::CachedBatch;
-use crate::log::write::writer;
+use crate::log::write::{completion, writer};
 use crate::log::{Log, LogError};
 use crate::metrics::ShardCounter;
 use crate::types::{Monotonic, Offset};
@@ -65,6 +65,11 @@ impl Placement {
             membership: None,
             ..std::mem::replace(self, Placement::new(0))
         }
+    }
+
+    /// Returns whether an acknowledgement may wait for only the write of bytes after `bytes`.
+    pub(in crate::log) fn is_hurried_after(&self, bytes: u64) -> bool {
+        self.hurried_bytes > bytes
     }
 
     /// Moves the end of a log back. All its batches are durable in its segments.
@@ -222,7 +227,7 @@ fn record(
         let needs_flush =
             is_power_safe && !directory.breaks_journal(BrokenJournal::ReleasesUnflushed);
         if !is_power_safe {
-            journal.earn_credit(batch.size() as u64);
+            journal.gathering.appended(batch.size() as u64);
         }
         journal.enlist(log, &mut placement.membership, run.to, needs_flush);
         if !batch.body.is_empty() {
@@ -244,7 +249,7 @@ fn record(
 /// Reports that the journal has made more of a log survive a kill.
 pub(super) fn acknowledge(log: &Rc<LogInner>) {
     if !log.flushes_before_ack() {
-        writer::flush_by_settings(log);
+        completion::flush_by_settings(log);
     }
     log.tell_progress();
 }

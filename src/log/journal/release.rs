@@ -12,8 +12,6 @@ use super::backlog::BrokenJournal;
 use super::rings::Journal;
 use crate::io::{IoClass, Notify};
 use crate::log::log::{Core, LogInner};
-use crate::log::segment::align_down;
-use crate::log::write::writer::WRITE_SIZE_MAX;
 use crate::log::{LogDirectory, LogError, TailBudget};
 use crate::log_state::journal::{JOURNAL_HEADER_SIZE, JournalHeader};
 use crate::types::{Monotonic, TopicIdPartition};
@@ -23,7 +21,7 @@ const GENERATION_DIVISOR: u64 = 8;
 
 /// A generation is released when the ended ones after it have this fraction of either ring. The
 /// rest of the ring takes appends meanwhile.
-const KEPT_DIVISOR: u64 = 2;
+pub(super) const KEPT_DIVISOR: u64 = 2;
 
 /// A generation is released at this age, if checkpoints have stored its batches by then.
 const AGE_MIN: Duration = Duration::from_secs(10);
@@ -40,8 +38,6 @@ const PIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Logs that write for a release at the same time. Commits wait behind them in the device's queue.
 const WRITING_LOGS_MAX: usize = 16;
-
-const GATHER_SIZE_MIN: u64 = 64 << 10;
 
 /// The generations of a journal, oldest first. The last one may still be open.
 #[derive(Default)]
@@ -99,26 +95,7 @@ impl Member {
     }
 }
 
-/// Returns the size of the segment writes with which `log_count` logs keep ahead of the releases.
-pub(super) fn gather_size(ring_size: u64, log_count: usize) -> u64 {
-    let kept_size = ring_size / KEPT_DIVISOR;
-    align_down(kept_size * 3 / 4 / log_count.max(1) as u64).clamp(GATHER_SIZE_MIN, WRITE_SIZE_MAX)
-}
-
 impl Journal {
-    /// Lets gathered writes proceed a quarter faster than appends. Logs that fill at the same pace
-    /// would otherwise all write at once, ahead of the next commits.
-    pub(super) fn earn_credit(&self, size: u64) {
-        self.write_credit
-            .update(|it| it.min(WRITE_SIZE_MAX) + size + size / 4);
-    }
-
-    /// Returns whether a gathered write of `size` bytes may start.
-    pub(in crate::log) fn spend_credit(&self, size: u64) -> bool {
-        let rest = self.write_credit.get().checked_sub(size);
-        rest.map(|it| self.write_credit.set(it)).is_some()
-    }
-
     /// Notes that the last frames belong to `log`, and end at its byte `bytes`.
     pub(super) fn enlist(
         &self,
@@ -160,8 +137,7 @@ impl Journal {
         let mut rings = self.spaces.iter().zip(generations.last_ends.get());
         let is_full = rings.any(|(space, from)| space.head.get() - from >= size_max);
         if is_full {
-            self.gather_size
-                .set(gather_size(self.ring_size(), members.len()));
+            self.gathering.share_among(members.len());
         }
         if is_full || log.reactor.recent().since(*began_at) >= OPEN_AGE_MAX {
             drop(queue);

@@ -1,13 +1,13 @@
 //! The two rings of a running journal: stores to the cached one, and preparation of both ahead of
 //! their heads.
 
-use std::cell::Cell;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::commit::{self, Commits};
+use super::gathering::Gathering;
 use super::release::{self, Generations};
 use super::ring_space::RingSpace;
 use crate::io::{File, IoClass, MappedFile};
@@ -31,10 +31,7 @@ pub(in crate::log) struct Journal {
     pub(super) file: File,
     pub(super) commits: Commits,
     pub(super) generations: Generations,
-    /// The bytes that a log gathers for one write.
-    pub(super) gather_size: Cell<u64>,
-    /// The bytes that gathered writes may still take.
-    pub(super) write_credit: Cell<u64>,
+    pub(in crate::log) gathering: Gathering,
 }
 
 impl Journal {
@@ -74,9 +71,8 @@ impl Journal {
             mapped_path,
             file: file.map_err(|error| LogError::io(&path, error))?,
             commits: Commits::default(),
-            write_credit: Cell::new(0),
             generations: Generations::default(),
-            gather_size: Cell::new(release::gather_size(ring_size, 1)),
+            gathering: Gathering::new(ring_size),
         }))
     }
 

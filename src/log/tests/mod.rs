@@ -4,6 +4,7 @@ mod adoption;
 mod allocate_ahead;
 mod checkpoints;
 mod compaction;
+mod durable_writes;
 mod failure;
 mod format;
 mod indexes;

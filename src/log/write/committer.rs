@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::disk_budget::DiskBudget;
 use super::write_window::WindowShare;
+use crate::config::IoBudgets;
 use crate::io::{Notify, OneshotSender, Semaphore, oneshot};
 use crate::log::journal::placement;
 use crate::log::log::{Core, LogInner};
@@ -54,7 +55,8 @@ pub(in crate::log) struct Committer {
     waiting: RefCell<Vec<OneshotSender<Result<(), LogError>>>>,
     /// Written by logs that do not wait for flushes, since the last flush of the device.
     cached_bytes: Cell<usize>,
-    pub(in crate::log) cached_bytes_max: Cell<usize>,
+    cached_bytes_max: Cell<usize>,
+    pub(super) allows_dsync: Cell<bool>,
     changed: Notify,
     is_stopped: Cell<bool>,
     file_syncs: Semaphore,
@@ -80,6 +82,7 @@ impl Committer {
             waiting: RefCell::default(),
             cached_bytes: Cell::new(0),
             cached_bytes_max: Cell::new(CACHED_BYTES_MAX),
+            allows_dsync: Cell::new(true),
             changed: Notify::new(),
             is_stopped: Cell::new(false),
             file_syncs: Semaphore::new(FILE_SYNCS_IN_FLIGHT_MAX),
@@ -173,6 +176,13 @@ impl Committer {
                 flush_device(&directory, by_device, waiting).await;
             }
         }
+    }
+}
+
+impl LogDirectory {
+    pub(crate) fn configure_flushes(&self, budgets: &IoBudgets) {
+        self.committer().cached_bytes_max.set(budgets.flush_step);
+        self.committer().allows_dsync.set(budgets.allows_dsync);
     }
 }
 
@@ -318,6 +328,7 @@ fn finish(log: &Rc<LogInner>, mut mark: FlushMark) {
     );
     core.durable_end = mark.written_end;
     core.durable_bytes = mark.written_bytes;
+    core.count_durable_writes();
     core.segments_progressed();
     drop(core);
     if let Some(share) = mark.share {

@@ -202,6 +202,10 @@ impl WriteWindow {
         true
     }
 
+    pub(super) fn expects_small_writes(&self, now: Monotonic) -> bool {
+        self.small_writes.are_expected(now)
+    }
+
     /// Gives room back; whether it is somebody's turn now.
     pub(in crate::log) fn release(&self, share: WindowShare, now: Monotonic) -> bool {
         self.set_used(self.used.get() - share.size);

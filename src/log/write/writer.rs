@@ -1,5 +1,4 @@
-//! From the tail to the disk: which bytes go out in which write, and what has been written when
-//! one of them completes.
+//! From the tail to the disk: which bytes go out in which write.
 //!
 //! # Non-obvious
 //! - Two writes that cover the same unit are never in flight together. So only whole units go out
@@ -15,14 +14,15 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::committer::FlushPhase;
+use super::completion::completed;
+use super::write_kind::WriteKind;
 use super::write_window::{SMALL_LOG_WRITES, SMALL_WRITE_SIZE_MAX, WindowShare};
-use crate::io::{BufferFiller, File, IoClass, WRITE_UNIT, WriteBuffer};
+use crate::io::{BufferFiller, File, IoClass, Task, Urgency, WRITE_UNIT, WriteBuffer};
 use crate::log::journal::placement;
 use crate::log::log::{Core, LogInner};
 use crate::log::segment::{Segment, align_down, align_up, extension, segment_path};
-use crate::log::segment_state::Unflushed;
 use crate::log::{BrokenRule, LogError};
-use crate::types::Offset;
+use crate::metrics::Distribution;
 
 /// Bytes of one write at most: beyond 1 MiB the device gains nothing.
 pub(in crate::log) const WRITE_SIZE_MAX: u64 = 1 << 20;
@@ -38,24 +38,29 @@ pub(in crate::log) const UNSEALED_SEGMENTS_MAX: usize = 4;
 
 /// A write that the device has not, or not in order, completed.
 pub(in crate::log) struct WriteInFlight {
-    segment: Rc<Segment>,
+    pub(super) segment: Rc<Segment>,
     /// Logical end: the padding does not count.
-    end: u64,
+    pub(super) end: u64,
     pub(in crate::log) size: u64,
-    is_done: bool,
+    pub(super) kind: WriteKind,
+    pub(super) is_done: bool,
 }
 
 /// The next bytes to write of a segment.
-struct Plan {
-    segment: Rc<Segment>,
-    file: File,
-    start: u64,
-    end: u64,
+pub(super) struct Plan {
+    pub(super) segment: Rc<Segment>,
+    pub(super) file: File,
+    pub(super) start: u64,
+    pub(super) end: u64,
     /// Otherwise the journal has these bytes, and nothing waits for the write.
     is_demanded: bool,
 }
 
 impl Plan {
+    fn path(&self, log: &LogInner) -> std::path::PathBuf {
+        segment_path(&log.path, self.segment.base_offset, extension::LOG)
+    }
+
     /// Asserts that the write continues its segment with the tail's next bytes.
     fn check(&self, core: &Core) {
         let Plan {
@@ -137,11 +142,14 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
         };
         let buffer_size = align_up(plan.end) - align_down(plan.start);
         let paced_by = log.directory.journal().filter(|_| !plan.is_demanded);
-        if paced_by.is_some_and(|it| !it.spend_credit(buffer_size)) {
+        if paced_by.is_some_and(|it| !it.gathering.allows(buffer_size)) {
             return;
         }
         if !log.directory.write_window().take(log, buffer_size as usize) {
             return;
+        }
+        if let Some(journal) = paced_by {
+            journal.gathering.submitted(buffer_size);
         }
         submit(log, plan, buffer_size as usize);
     }
@@ -246,13 +254,8 @@ fn within_unflushed(core: &Core, start: u64, end: u64, unflushed_max: u64) -> Op
 
 fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
     plan.check(&log.core.borrow());
-    let Plan {
-        segment,
-        file,
-        start,
-        end,
-        ..
-    } = plan;
+    let kind = WriteKind::of(log, &log.core.borrow(), &plan);
+    let (segment, start, end) = (&plan.segment, plan.start, plan.end);
     let mut core = log.core.borrow_mut();
     let position = align_down(start);
     let mut buffer = log.directory.write_buffer(buffer_size);
@@ -270,15 +273,15 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
         let partial = &buffer.as_slice()[partial_start as usize..logical_size];
         core.partial_unit.extend_from_slice(partial);
     }
-    let is_covered = segment.covered.get().contains(position, align_up(end));
     segment.submitted_position.set(end);
     core.submitted_bytes += end - start;
     log.directory.unwritten().update(&mut core);
     note_write_size(log, end - start);
     core.in_flight.push_back(WriteInFlight {
-        segment: Rc::clone(&segment),
+        segment: Rc::clone(segment),
         end,
         size: end - start,
+        kind,
         is_done: false,
     });
     drop(core);
@@ -287,25 +290,53 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
         since: log.reactor.now(),
         is_of_small_log: log.small_writes.get() >= SMALL_LOG_WRITES,
     };
-    let task = file.write_at(buffer, position, IoClass::Commit);
-    let log = Rc::clone(log);
-    let reactor = log.reactor.clone();
-    reactor
-        .spawn(async move {
-            let result = if log.directory.breaks(BrokenRule::AbandonsSlowWrites) {
-                let slow = Duration::from_micros(200);
-                let in_time = log.reactor.timeout(slow, task).await;
-                in_time.unwrap_or_else(|| Ok(log.directory.write_buffer(buffer_size).finish()))
-            } else {
-                task.await
-            };
-            let result = match result {
-                Err(error) => Box::pin(rewrite(&log, &segment, start..end, error)).await,
-                written => written,
-            };
-            completed(&log, &segment, end, share, is_covered, result);
-        })
-        .detach();
+    let (reactor, log) = (&log.reactor, Rc::clone(log));
+    if kind == WriteKind::Durable {
+        return reactor
+            .spawn(write_durably(log, plan, share, buffer))
+            .detach();
+    }
+    let task = plan.file.write_at(buffer, position, IoClass::Commit);
+    reactor.spawn(finish_plain(log, plan, share, task)).detach();
+}
+
+async fn write_durably(log: Rc<LogInner>, plan: Plan, share: WindowShare, buffer: WriteBuffer) {
+    let (metrics, position) = (log.directory.metrics(), align_down(plan.start));
+    metrics.record(Distribution::FlushLogs, 1);
+    metrics.record(Distribution::FlushSize, plan.end - plan.start);
+    match plan
+        .file
+        .write_durably(buffer, position, Urgency::Bulk)
+        .await
+    {
+        Ok(()) => completed(&log, &plan, share),
+        Err(error) => log
+            .directory
+            .fail(&LogError::flush(&plan.path(&log), error)),
+    }
+}
+
+async fn finish_plain(
+    log: Rc<LogInner>,
+    plan: Plan,
+    share: WindowShare,
+    task: Task<std::io::Result<WriteBuffer>>,
+) {
+    let mut result = if log.directory.breaks(BrokenRule::AbandonsSlowWrites) {
+        let in_time = log.reactor.timeout(Duration::from_micros(200), task).await;
+        in_time.transpose().map(drop)
+    } else {
+        task.await.map(drop)
+    };
+    if let Err(error) = result {
+        result = Box::pin(rewrite(&log, &plan.segment, plan.start..plan.end, error))
+            .await
+            .map(drop);
+    }
+    match result {
+        Ok(()) => completed(&log, &plan, share),
+        Err(error) => log.directory.fail(&LogError::io(&plan.path(&log), error)),
+    }
 }
 
 /// Repeats a write that failed with `error` for as long as the cause is a full disk.
@@ -386,138 +417,5 @@ fn fill(core: &mut Core, target: &mut BufferFiller, size: usize) {
             core.submit_number += 1;
             core.submit_inside = 0;
         }
-    }
-}
-
-/// A write has ended, in any order.
-fn completed(
-    log: &Rc<LogInner>,
-    segment: &Rc<Segment>,
-    end: u64,
-    share: WindowShare,
-    is_covered: bool,
-    result: std::io::Result<WriteBuffer>,
-) {
-    if let Err(error) = result {
-        let path = segment_path(&log.path, segment.base_offset, extension::LOG);
-        return log.directory.fail(&LogError::io(&path, error));
-    }
-    let mut core = log.core.borrow_mut();
-    let write = core
-        .in_flight
-        .iter_mut()
-        .find(|write| write.end == end && Rc::ptr_eq(&write.segment, segment))
-        .expect("a completed write was in flight");
-    write.is_done = true;
-    let is_journaled = core.placement.durable.bytes >= core.submitted_bytes;
-    let waits_for_flush = log.flushes_before_ack() && !is_journaled;
-    if waits_for_flush {
-        core.unflushed_share = Some(share.and(core.unflushed_share));
-    }
-    let unflushed = if is_covered {
-        Unflushed::InCoveredBlocks
-    } else {
-        Unflushed::InNewBlocks
-    };
-    if segment.change(|it| it.add_unflushed(unflushed)) {
-        core.unflushed.push(Rc::clone(segment));
-    }
-    let was_awaited = core.placement.written.bytes < core.submitted_bytes;
-    let before = core.written_bytes;
-    let mut charges = advance_written(&mut core);
-    if !log.replication.caches_tail.get() {
-        let (end, count) = (core.written_end, std::mem::take(&mut charges).len());
-        core.tail.discard_before(end, count);
-    }
-    let written = core.written_bytes - before;
-    core.segments_progressed();
-    log.directory.unwritten().write_completed();
-    log.directory.unwritten().update(&mut core);
-    log.directory.space().settle(written);
-    log.directory.tail_budget().remove_unwritten(written);
-    let checkpoints = log.directory.checkpoints();
-    checkpoints.written(log, written, core.written_bytes);
-    drop(core);
-    if !log.flushes_before_ack() {
-        let committer = log.directory.committer();
-        committer.cached(share.size);
-        // A long flush delays no acknowledgement that comes from the journal.
-        if was_awaited {
-            committer.flush_early_if_rested(log.reactor.now());
-        }
-    }
-    if !waits_for_flush {
-        log.directory.release_window(share);
-    }
-    for charge in charges {
-        log.directory.tail_budget().batch_written(log, charge);
-    }
-    log.directory.tail_budget().evict();
-    log.directory.mark_dirty(log);
-    flush_by_policy(log);
-    crate::log::write::zero_ahead::prepare_ahead(log, segment);
-    log.tell_progress();
-}
-
-/// Moves the ends to that of the gap-free prefix of completed writes; gives the tail's charges for
-/// the batches that it passed.
-fn advance_written(core: &mut Core) -> Vec<usize> {
-    while let Some(write) = core.in_flight.pop_front_if(|write| write.is_done) {
-        write.segment.written_position.set(write.end);
-        core.written_bytes += write.size;
-    }
-    let mut charges = Vec::new();
-    while let Some(batch) = core.tail.get(core.written_number)
-        && batch.end_position() <= batch.segment.written_position.get()
-    {
-        charges.push(batch.charge());
-        core.written_end = batch.last_offset + 1;
-        core.written_number += 1;
-    }
-    charges
-}
-
-/// Flushes a log after a segment write if anything waits for that.
-fn flush_by_policy(log: &Rc<LogInner>) {
-    let core = log.core.borrow();
-    let is_awaited =
-        core.unflushed_share.is_some() || core.durable_bytes < core.placement.flush_demanded_bytes;
-    drop(core);
-    if is_awaited {
-        log.directory.request_flush(log);
-    }
-    if !log.flushes_before_ack() {
-        flush_by_settings(log);
-    }
-}
-
-/// Applies `flush.messages` and `flush.ms` to the acknowledged records of a kill-safe log.
-pub(in crate::log) fn flush_by_settings(log: &Rc<LogInner>) {
-    let (flush_messages, flush_ms) = {
-        let config = log.config.borrow();
-        (config.flush_messages, config.flush_ms)
-    };
-    let flush = |log: &Rc<LogInner>| {
-        let written = log.core.borrow().placement.written.bytes;
-        log.demand_flush(written);
-    };
-    let unflushed: Offset = {
-        let placement = &log.core.borrow().placement;
-        placement.written.end - placement.durable.end
-    };
-    if unflushed >= flush_messages {
-        flush(log);
-    } else if flush_ms != i64::MAX && !log.flush_timer_armed.replace(true) {
-        let (weak, reactor) = (Rc::downgrade(log), log.reactor.clone());
-        let wait = Duration::from_millis(flush_ms.max(0) as u64);
-        log.reactor
-            .spawn(async move {
-                reactor.sleep(wait).await;
-                if let Some(log) = weak.upgrade() {
-                    log.flush_timer_armed.set(false);
-                    flush(&log);
-                }
-            })
-            .detach();
     }
 }

@@ -414,7 +414,20 @@ impl Inode {
         self.flush_units(&(0..u64::MAX), sequence);
     }
 
-    pub(super) fn flush_units(&mut self, range: &Range<u64>, sequence: u64) {
+    /// Completes an `RWF_DSYNC` write. Other units stay cached or unmapped.
+    pub(super) fn sync_units(&mut self, range: &Range<u64>, point: SyncPoint) {
+        self.flush_units(range, point.sequence);
+        if self.new_units.iter().any(|it| range.contains(it)) {
+            let others: Vec<_> = self
+                .new_units
+                .extract_if(.., |it| !range.contains(it))
+                .collect();
+            self.sync_metadata(point, false);
+            self.new_units.extend(others);
+        }
+    }
+
+    fn flush_units(&mut self, range: &Range<u64>, sequence: u64) {
         let units = &mut self.units;
         self.cached_units.retain(|index| {
             let Some(unit) = units.get_mut(*index) else {

@@ -426,7 +426,8 @@ impl DiskState {
                 self.sync(self.descriptors[descriptor].inode, submitted.point, *all);
             }
             DiskOperation::SyncUnits { descriptor, units } => {
-                self.inode_of(*descriptor).flush_units(units, sequence);
+                self.inode_of(*descriptor)
+                    .sync_units(units, submitted.point);
             }
             DiskOperation::SetSize { descriptor, size } => {
                 self.cached.insert(self.descriptors[descriptor].inode);

@@ -7,6 +7,8 @@ use super::fixture::{load, timestamps};
 use crate::io::sim::Random;
 
 const SEED_COUNT: u64 = 12;
+/// From this seed on, batches and segments are large enough for segment writes with `RWF_DSYNC`.
+const FIRST_LARGE_SEED: u64 = 1 << 32;
 const TOPICS: [&str; 3] = ["a", "b", "c"];
 
 /// What one log may and must contain. A batch is identified by its timestamp.
@@ -27,6 +29,8 @@ struct World {
     violation: RefCell<Option<String>>,
     /// Groups are large enough to be in flight together.
     is_bulk: bool,
+    is_large: bool,
+    has_durable_write: Cell<bool>,
     is_checked: Cell<bool>,
     move_count: Cell<u32>,
 }
@@ -60,7 +64,7 @@ impl World {
             partition: TopicPartition::new(TOPICS[index], 0),
             topic_id: TopicId([index as u8 + 1; 16]),
             config: LogConfig {
-                segment_size_max: 256 << 10,
+                segment_size_max: if self.is_large { 4 << 20 } else { 256 << 10 },
                 flush_before_ack: index > 0,
                 ..LogConfig::default()
             },
@@ -85,6 +89,7 @@ impl World {
     fn append(&self, log: &Log, index: usize) {
         let size = match self.below(40) {
             0 => 70 << 10,
+            1..20 if self.is_large && index == 2 => self.below(400_000) as usize,
             _ if self.is_bulk => self.below(40_000) as usize,
             _ => self.below(3_000) as usize,
         };
@@ -93,6 +98,10 @@ impl World {
         let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
         builder.append(id, None, Some(&vec![7; size]), &[]);
         append_bytes(log, builder.close(), 0, id);
+        let core = log.inner.core.borrow();
+        self.has_durable_write
+            .update(|it| it || core.plain_bytes < core.written_bytes);
+        drop(core);
         if index == 1 && id % 64 == 0 {
             log.hurry_write();
         }
@@ -193,8 +202,8 @@ fn run_seed(seed: u64, broken: Option<BrokenJournal>) -> Option<String> {
     run_shards(seed, 1, broken).err()
 }
 
-/// Returns the number of moves, or the first violation.
-fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<u32, String> {
+/// Returns the final state, or the first violation.
+fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<Rc<World>, String> {
     let sim = simulation(seed);
     let world = Rc::new(World {
         logs: Default::default(),
@@ -203,6 +212,8 @@ fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<
         broken,
         violation: RefCell::default(),
         is_bulk: seed % 4 == 3,
+        is_large: seed >= FIRST_LARGE_SEED,
+        has_durable_write: Cell::new(false),
         is_checked: Cell::new(false),
         move_count: Cell::new(0),
     });
@@ -238,7 +249,7 @@ fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<
             return Err(violation);
         }
     }
-    Ok(world.move_count.get())
+    Ok(world)
 }
 
 /// `RINGLOG_SIM_SEEDS` sets the number of seeds.
@@ -248,6 +259,17 @@ fn acknowledged_batches_survive_and_discarded_ones_stay_gone() {
     for seed in 0..count {
         assert_eq!(run_seed(seed, None), None, "seed {seed}");
     }
+}
+
+#[test]
+fn the_same_holds_beside_durable_segment_writes() {
+    let count = std::env::var("RINGLOG_SIM_SEEDS").map_or(6, |it| it.parse().unwrap());
+    let run = |seed| {
+        run_shards(seed, 1 + seed as usize % 2, None)
+            .unwrap_or_else(|it| panic!("seed {seed}: {it}"))
+    };
+    let worlds = (FIRST_LARGE_SEED..).take(count).map(run);
+    assert!(worlds.filter(|it| it.has_durable_write.get()).count() > count / 4);
 }
 
 #[test]
@@ -269,7 +291,12 @@ fn every_broken_rule_is_caught() {
 fn a_crash_at_any_step_of_a_move_between_shards_loses_nothing() {
     let count = std::env::var("RINGLOG_SIM_SEEDS").map_or(SEED_COUNT, |it| it.parse().unwrap());
     let run = |seed| run_shards(seed, 2, None).unwrap_or_else(|it| panic!("seed {seed}: {it}"));
-    assert!((0..count).map(run).sum::<u32>() > 0);
+    assert!(
+        (0..count)
+            .map(|seed| run(seed).move_count.get())
+            .sum::<u32>()
+            > 0
+    );
     let is_caught =
         |&seed: &u64| run_shards(seed, 2, Some(BrokenJournal::MovesWithFrames)).is_err();
     run((0..500)

@@ -1,0 +1,69 @@
+//! Chooses how a segment write becomes durable (rule 1).
+//!
+//! `RWF_DSYNC` saves a separate sync with its kernel worker and its wake-up. But such a write
+//! covers no other bytes, completes later, and cannot be repeated on a full disk.
+
+use super::allocate_ahead::Allocation;
+use super::committer::FlushPhase;
+use super::writer::Plan;
+use crate::log::LogDirectory;
+use crate::log::log::{Core, LogInner};
+use crate::log::segment::{align_down, align_up};
+use crate::log::segment_state::Unflushed;
+
+/// With the write window, this bounds the syncs that the kernel runs at a time.
+const DURABLE_SIZE_MIN: u64 = 32 << 10;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WriteKind {
+    Plain(Unflushed),
+    /// With `RWF_DSYNC`.
+    Durable,
+}
+
+impl LogDirectory {
+    /// Returns whether writes into allocated blocks may use `RWF_DSYNC` now.
+    pub(in crate::log) fn allows_dsync(&self) -> bool {
+        self.committer().allows_dsync.get() && self.flushes_by_device() && !self.is_low_on_space()
+    }
+}
+
+impl WriteKind {
+    pub(super) fn of(log: &LogInner, core: &Core, plan: &Plan) -> WriteKind {
+        let (start, end) = (align_down(plan.start), align_up(plan.end));
+        if plan.segment.covered.get().contains(start, end) {
+            // One device flush for many files is as fast.
+            WriteKind::Plain(Unflushed::InCoveredBlocks)
+        } else if end - start >= DURABLE_SIZE_MIN
+            && is_safe(log, plan)
+            && is_faster(log, core, plan)
+        {
+            WriteKind::Durable
+        } else {
+            WriteKind::Plain(Unflushed::InNewBlocks)
+        }
+    }
+}
+
+/// Returns whether a durable write needs neither free space nor a sync of the directory.
+fn is_safe(log: &LogInner, plan: &Plan) -> bool {
+    matches!(plan.segment.allocation.get(), Allocation::Ahead { .. })
+        && align_up(plan.end) <= plan.file.size()
+        && plan.segment.has_durable_name()
+        && log.directory.allows_dsync()
+}
+
+/// Returns whether a durable write replaces a sync, and delays no other acknowledgement.
+fn is_faster(log: &LogInner, core: &Core, plan: &Plan) -> bool {
+    let is_awaited = core.placement.durable.bytes < core.submitted_bytes + (plan.end - plan.start);
+    let is_flush_wanted = matches!(
+        log.flush_phase.get(),
+        FlushPhase::Wanted | FlushPhase::RunningAndWanted
+    );
+    is_awaited
+        && log.flushes_before_ack()
+        && (core.unflushed.is_empty() || is_flush_wanted)
+        && !core.placement.is_hurried_after(core.submitted_bytes)
+        // Their syncs would wait for the whole write (rule 10).
+        && !log.directory.write_window().expects_small_writes(log.reactor.recent())
+}
