@@ -42,12 +42,17 @@ has_acknowledged() {
     [ "$(acknowledged_count "$1")" -ge "$2" ]
 }
 
-# start_load NAME small|mixed: returns after 500 records, when a mixed load begins to roll segments.
+# start_load NAME small|mixed|large: returns after 500 records, when a mixed load begins to roll.
 start_load() {
     local count=$(($(acknowledged_count "$1") + 500))
     /share/records "$2" "${ADDRESS[$1]}" "/share/$1.ledger" &>"/tmp/$1.load" &
     echo $! >"/tmp/$1.pid"
     eventually has_acknowledged "$1" "$count"
+}
+
+# Such segments get blocks allocated ahead, and are then written with RWF_DSYNC.
+use_large_segments() {
+    sed -i 's/^log.segment.bytes=.*/log.segment.bytes=268435456/' "/etc/$1.properties" && sync
 }
 
 verify() {
