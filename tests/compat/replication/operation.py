@@ -6,12 +6,19 @@ from driver import kafka
 from driver.cluster import eventually
 from driver.nodes import NODE_IDS, Nodes
 from driver.records import check, check_equal
-from replication.scenarios import create, reported_log_dirs
+from replication.scenarios import THROTTLE, create, plan, produce, reported_log_dirs, verify
 from replication.tools import Tools
 from secure import settings
 from secure.cluster import NODE, SecuredNodes
 
 INVALID_REPLICATION_FACTOR = 38
+
+
+def check_creation(nodes: Nodes, code: int) -> None:
+    """Checks the result of validating a topic that needs every broker."""
+    topic = {"Name": "trial", "NumPartitions": 1, "ReplicationFactor": len(NODE_IDS)}
+    response = nodes.call("CreateTopics", 4, {"Topics": [topic], "ValidateOnly": True})
+    check_equal(response["Topics"][0]["ErrorCode"], code, "the error of CreateTopics")
 
 
 def cordon(nodes: Nodes, tools: Tools) -> None:
@@ -24,22 +31,46 @@ def cordon(nodes: Nodes, tools: Tools) -> None:
         found = [each["LogDir"] for each in results if each["IsCordoned"]]
         check_equal(found, [str(first)], "cordoned directories")
 
-    def has_result(code: int) -> None:
-        topic = {"Name": "trial", "NumPartitions": 1, "ReplicationFactor": len(NODE_IDS)}
-        response = nodes.call("CreateTopics", 4, {"Topics": [topic], "ValidateOnly": True})
-        check_equal(response["Topics"][0]["ErrorCode"], code, "the error of CreateTopics")
-
     tools.expect(f"{alter} --add-config cordoned.log.dirs=/other", "InvalidRequest", fails=True)
     tools.run(f"{alter} --add-config cordoned.log.dirs={first}")
     eventually(is_cordoned)
     create(tools, "cordoned", [3])
     eventually(lambda: check_equal(reported_log_dirs(tools, "cordoned")[3], [second], "directory"))
     tools.run(f"{alter} --add-config cordoned.log.dirs=*")
-    eventually(lambda: has_result(INVALID_REPLICATION_FACTOR))
+    eventually(lambda: check_creation(nodes, INVALID_REPLICATION_FACTOR))
     command = "kafka-topics --create --topic rejected --replica-assignment 3"
     tools.expect(command, "all its log directories are cordoned", fails=True)
     tools.run(f"{alter} --delete-config cordoned.log.dirs")
-    eventually(lambda: has_result(0))
+    eventually(lambda: check_creation(nodes, 0))
+
+
+def generate_while_draining(nodes: Nodes, tools: Tools) -> None:
+    """--generate ignores a cordon, and counts a moving partition's old and new replicas."""
+    alter = "kafka-configs --entity-type brokers --entity-name 1 --alter"
+    selection = tools.json_file("topics", {"version": 1, "topics": [{"topic": "drained"}]})
+    generate = f"kafka-reassign-partitions --generate --topics-to-move-json-file {selection}"
+
+    def proposes(*brokers: int) -> None:
+        output = tools.run(f"{generate} --broker-list {','.join(map(str, brokers))}")
+        _, proposed = (json.loads(line) for line in output.splitlines() if line.startswith("{"))
+        check_equal(sorted(proposed["partitions"][0]["replicas"]), [*brokers], "proposed replicas")
+
+    create(tools, "drained", [1, 2])
+    produce(nodes, "drained", "before", 500)
+    tools.run(f"{alter} --add-config cordoned.log.dirs=*")
+    eventually(lambda: check_creation(nodes, INVALID_REPLICATION_FACTOR))
+    proposes(2, 3)
+    proposes(1, 3)
+    command = plan(tools, "drained", [3, 2])
+    tools.run(f"{command} --execute --throttle {THROTTLE}")
+    eventually(lambda: proposes(1, 2, 3))
+    error = "The target replication factor of 3 cannot be reached"
+    eventually(lambda: tools.expect(f"{generate} --broker-list 2,3", error, fails=True))
+    tools.run(f"{command} --execute --additional --throttle {1 << 30}")
+    verify(tools, command)
+    eventually(lambda: proposes(2, 3))
+    tools.run(f"{alter} --delete-config cordoned.log.dirs")
+    eventually(lambda: check_creation(nodes, 0))
 
 
 def connection_quotas(nodes: Nodes, tools: Tools) -> None:
@@ -97,4 +128,4 @@ def controllers(nodes: Nodes, tools: Tools) -> None:
         tools.expect(f"kafka-cluster cluster-id {stranger}", error, fails=True)
 
 
-ALL = (cordon, connection_quotas, loggers, controllers)
+ALL = (cordon, generate_while_draining, connection_quotas, loggers, controllers)
