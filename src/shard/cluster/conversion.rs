@@ -35,7 +35,7 @@ pub(super) async fn convert(
     if !prepared.has_cluster_format {
         found_quorum(core, options).await?;
     }
-    prepare::raise_to_cluster_format(&disk, &prepared.directories).await?;
+    prepare::raise_to_cluster_format(core).await?;
     let path = options
         .path
         .parent()

@@ -12,13 +12,13 @@ use crate::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault
 use crate::log::{LogDirectory, LogError};
 use crate::metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, RegisterBroker};
 use crate::shard::core::Core;
-use crate::shard::directories::storage;
 use crate::shard::error::ShardError;
 use crate::shard::metadata::descriptors;
 use crate::shard::startup::identity::KnownTopics;
+use crate::shard::startup::offline::continue_without;
 use crate::shard::startup::prepare::Prepared;
 use crate::shard::startup::survey::Survey;
-use crate::types::{DirectoryId, Monotonic, TopicIdPartition, TopicPartition};
+use crate::types::{DirectoryId, Monotonic, NodeId, TopicIdPartition, TopicPartition};
 
 /// The metadata by which a node opens its logs.
 pub(super) struct Registered {
@@ -71,6 +71,7 @@ pub(super) async fn register(
         if has_deletions || survey.unassigned(&image, node_id).next().is_some() {
             survey = survey_by(core, &image).await?;
         }
+        survey.forget_offline(core);
         let replicas = survey.relocated(&image, node_id);
         if replicas.is_empty() {
             let missing = survey.missing(&image, node_id).into_iter();
@@ -105,30 +106,37 @@ async fn survey_by(core: &Rc<Core>, image: &MetadataImage) -> Result<Survey, Sha
             let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
             remove_unassigned(&directory, image, partition, &name)
                 .await
-                .map_err(storage)?;
+                .or_else(|error| continue_without(core, &directory, error))?;
         }
         survey.forget(&partition);
     }
+    for (_, directory) in core.online_directories() {
+        let released = release_reassigned(&directory, image, core.config.node_id).await;
+        released.or_else(|error| continue_without(core, &directory, error))?;
+    }
+    survey.forget_offline(core);
+    Ok(survey)
+}
+
+/// Releases the journaled batches and the quarantined copies of other brokers' partitions.
+async fn release_reassigned(
+    directory: &LogDirectory,
+    image: &MetadataImage,
+    node_id: NodeId,
+) -> Result<(), LogError> {
     let is_reassigned = |of: &TopicIdPartition| {
         let state = image.partition(*of);
-        state.is_some_and(|it| !it.replicas.contains(&core.config.node_id))
+        state.is_some_and(|it| !it.replicas.contains(&node_id))
     };
-    for (_, directory) in core.online_directories() {
-        // The newest records of a replica that is kept may be only in a journal.
-        let present = directory
-            .find_journaled(is_reassigned)
-            .await
-            .map_err(storage)?;
-        directory
-            .release_batches_where(|of| is_reassigned(of) && !present.contains(of))
-            .await;
-        let kept = directory
-            .keep_quarantines_where(|of| is_reassigned(of) && !image.has_records_of(*of, None));
-        kept.await.map_err(storage)?;
-        let released = directory.release_quarantines_where(is_reassigned).await;
-        released.map_err(storage)?;
-    }
-    Ok(survey)
+    // The newest records of a replica that is kept may be only in a journal.
+    let present = directory.find_journaled(is_reassigned).await?;
+    directory
+        .release_batches_where(|of| is_reassigned(of) && !present.contains(of))
+        .await;
+    directory
+        .keep_quarantines_where(|of| is_reassigned(of) && !image.has_records_of(*of, None))
+        .await?;
+    directory.release_quarantines_where(is_reassigned).await
 }
 
 /// Deletes a replica of another broker's partition, unless it may have the only copy of records.

@@ -2,17 +2,21 @@
 //! format version of its log directories. Nothing here changes a directory, except for
 //! [`raise_to_cluster_format`].
 
-use std::io::ErrorKind;
+use std::io::{Error, ErrorKind};
 use std::path::Path;
+use std::rc::Rc;
 
 use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};
-use super::prepare::{PreparedDirectory, Purpose};
+use super::offline::continue_without;
+use super::prepare::Purpose;
 use crate::config::BrokerConfig;
 use crate::io::{Disk, Reactor};
+use crate::log::{LogError, may_be_of_flush};
 use crate::log_state::{
     CLUSTER_FORMAT_VERSION, FirstQuorum, MetaProperties, data_format_version, first_release,
     has_journal,
 };
+use crate::shard::core::Core;
 use crate::shard::directories::METADATA_DIRECTORY;
 use crate::shard::error::ShardError;
 use crate::types::Release;
@@ -174,28 +178,35 @@ async fn check_no_member(disk: &Disk, config: &BrokerConfig) -> Result<(), Shard
 
 /// Durably marks the usable directories as those of a cluster member, the first directory first.
 /// It is idempotent. No shard may raise a directory's format at the same time.
-pub(in crate::shard) async fn raise_to_cluster_format(
-    disk: &Disk,
-    directories: &[PreparedDirectory],
-) -> Result<(), ShardError> {
-    for directory in directories.iter().filter(|it| it.refused.is_none()) {
-        let path = &directory.path;
-        let fail = |error: &dyn std::fmt::Display| {
-            ShardError::directory(path, format!("cannot update {META_PROPERTIES}: {error}"))
-        };
-        let text = read_meta_properties(disk, path).await;
-        let text = text.map_err(|error| fail(&error))?;
-        if is_cluster_format(&text) {
-            // A killed process may have renamed the file without syncing its name.
-            disk.sync_dir(path).await.map_err(|error| fail(&error))?;
+pub(in crate::shard) async fn raise_to_cluster_format(core: &Core) -> Result<(), ShardError> {
+    for (_, directory) in core.opened_directories() {
+        if directory.has_failed() && core.can_do_without(&directory) {
             continue;
         }
-        let raised = MetaProperties::with_format(&text, CLUSTER_FORMAT_VERSION, has_journal(&text));
-        let raised = raised.map_err(|error| fail(&error))?.into_bytes();
-        let written = disk.write_file(&path.join(META_PROPERTIES), raised).await;
-        written.map_err(|error| fail(&error))?;
-        tracing::info!(directory = %path.display(), version = CLUSTER_FORMAT_VERSION,
-            "raised the log directory's format version; it now belongs to a cluster member");
+        if let Err(error) = raise(&core.reactor.disk(), directory.path()).await {
+            let (path, error) = (directory.path().join(META_PROPERTIES), Rc::new(error));
+            let error = if may_be_of_flush(&error) {
+                LogError::Flush { path, error }
+            } else {
+                LogError::Io { path, error }
+            };
+            continue_without(core, &directory, error)?;
+        }
     }
+    Ok(())
+}
+
+async fn raise(disk: &Disk, path: &Path) -> std::io::Result<()> {
+    let text = read_meta_properties(disk, path).await?;
+    if is_cluster_format(&text) {
+        // A killed process may have renamed the file without syncing its name.
+        return disk.sync_dir(path).await;
+    }
+    let raised = MetaProperties::with_format(&text, CLUSTER_FORMAT_VERSION, has_journal(&text));
+    let raised = raised.map_err(|error| Error::new(ErrorKind::InvalidData, error.to_string()))?;
+    disk.write_file(&path.join(META_PROPERTIES), raised.into_bytes())
+        .await?;
+    tracing::info!(directory = %path.display(), version = CLUSTER_FORMAT_VERSION,
+        "raised the log directory's format version; it now belongs to a cluster member");
     Ok(())
 }

@@ -10,6 +10,7 @@ mod interrupted_moves;
 mod journals;
 pub(super) mod lifecycle;
 mod membership;
+pub(super) mod offline;
 pub(super) mod prepare;
 pub(super) mod progress;
 mod room;

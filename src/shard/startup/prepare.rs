@@ -140,7 +140,9 @@ pub(in crate::shard) async fn claim(
     let cluster_id = check_identities(config, &directories, &identities)?;
     let has_run = has_metadata(&disk, &directories[METADATA_DIRECTORY].path).await?;
     let membership = membership::decide(&disk, config, purpose, &identities).await?;
-    if (has_run || membership.is_cluster) && purpose == Purpose::Start {
+    // A cluster's node is formatted beforehand, and only a voter has a metadata directory.
+    let is_established = has_run || membership.is_cluster;
+    if is_established && purpose == Purpose::Start {
         check_formatted(&directories, &identities)?;
     }
     let cluster_id = cluster_id.or_else(|| config.cluster_id.clone());
@@ -176,7 +178,7 @@ pub(in crate::shard) async fn claim(
         };
     }
     if let Some(reason) = directories.iter().find_map(|of| of.refused.as_ref())
-        && !has_run
+        && !is_established
     {
         // Nobody is served yet who could do without it, and the next start would refuse it.
         return Err(ShardError::Directory(reason.clone()));

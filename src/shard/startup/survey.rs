@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use super::identity::{Identity, KnownTopics};
 use super::interrupted_moves::MovedSource;
+use super::offline::continue_without;
 use crate::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
 use crate::log::{
     FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension, is_deleted_name,
@@ -113,6 +114,12 @@ impl Survey {
         self.found.remove(partition);
     }
 
+    /// Forgets the partitions in the directories that have failed since their scan.
+    pub(in crate::shard) fn forget_offline(&mut self, core: &Core) {
+        self.found
+            .retain(|_, (id, _)| core.log_directory(*id).is_some());
+    }
+
     /// The partitions that were not found.
     pub(in crate::shard) fn missing(
         &self,
@@ -205,7 +212,8 @@ impl Core {
         for source in std::mem::take(&mut survey.moved_sources) {
             let found_in = survey.found.get(&source.partition).map(|(id, _)| *id);
             let settled = source.settle(self, known, found_in).await;
-            if let Some(name) = settled.map_err(storage)? {
+            let fail = |error| continue_without(self, &source.directory, error).map(|()| None);
+            if let Some(name) = settled.or_else(fail)? {
                 let path = source.directory.path().join(name.to_string());
                 survey
                     .found
@@ -215,6 +223,7 @@ impl Core {
         for (directory, name) in &survey.futures {
             self.settle_future(directory, name, known, &survey).await;
         }
+        survey.forget_offline(self);
         for (partition, _) in survey.relocated(known.image, self.config.node_id) {
             self.journals.relocated(partition);
         }
@@ -355,13 +364,20 @@ impl Core {
         }
         let (Some(directory), Some(name)) = (self.log_directory(place.0), place.1.file_name())
         else {
-            return Err(twice);
+            // The outdated copy's directory has failed.
+            return Ok(());
         };
         let aside = directory.path_aside(&name.to_string_lossy(), STRAY_SUFFIX);
         tracing::warn!(kept = %kept.1.display(), aside = %aside.display(),
             "marking an outdated second copy of a replica as stray; delete it to free its space");
         let renamed = self.reactor.disk().rename(&place.1, &aside).await;
-        renamed.map_err(|error| Trouble::Mistake(ShardError::directory(&place.1, error)))
+        renamed.map_err(Rc::new).or_else(|error| {
+            let error = LogError::Io {
+                path: place.1,
+                error,
+            };
+            continue_without(self, &directory, error).map_err(Trouble::Mistake)
+        })
     }
 
     /// Returns whether `text` names exactly a deleted topic, on a broker in a cluster. Such a

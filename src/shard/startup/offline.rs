@@ -1,0 +1,20 @@
+//! Decides whether an error in an open log directory ends the startup.
+
+use crate::log::{LogDirectory, LogError};
+use crate::shard::core::Core;
+use crate::shard::directories::storage;
+use crate::shard::error::ShardError;
+
+/// Takes a directory offline after an I/O error. Returns any other error, and every error of the
+/// directory with the metadata log.
+pub(in crate::shard) fn continue_without(
+    core: &Core,
+    directory: &LogDirectory,
+    error: LogError,
+) -> Result<(), ShardError> {
+    directory.fail(&error);
+    if directory.has_failed() && core.can_do_without(directory) {
+        return Ok(());
+    }
+    Err(storage(error))
+}
