@@ -26,6 +26,11 @@ impl Core {
         let image = self.image();
         let mut by_directory: BTreeMap<DirectoryId, Vec<_>> = BTreeMap::new();
         for &partition in &delta.partitions_changed {
+            let state = next.partition(partition);
+            if state.is_some_and(|it| !it.replicas.contains(&self.config.node_id)) {
+                // If it returns, it is a new replica, which any shard may have to create.
+                Arc::make_mut(&mut self.metadata.missing.borrow_mut()).remove(&partition);
+            }
             if self.serves(&image, partition)
                 && !self.serves(next, partition)
                 && let Some(state) = image.partition(partition)
