@@ -57,9 +57,15 @@ impl FutureLog {
             on_progress: Rc::new(|_| {}),
         };
         let path = target.path_aside(&options.partition.to_string(), FUTURE_SUFFIX);
+        let name = path.file_name().unwrap_or_default().display().to_string();
         let opened = open::open_at(target, options, path).await;
         let opened = opened.map_err(|failure| failure.error().clone());
-        let (copy, _) = opened.inspect_err(|error| target.fail_if_flush(error))?;
+        let opened = opened.inspect_err(|error| target.fail_if_flush(error));
+        if opened.is_err() && !target.removes_nothing() {
+            // The first error is reported, and the next startup deletes what is left.
+            let _ = target.discard(&name).await;
+        }
+        let (copy, _) = opened?;
         source.inner.replication.is_copied.set(true);
         drop(source.inner.cleaner.pause().await);
         let source = source.clone();
