@@ -180,7 +180,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
         "33554432",
     )
     .doc(
-        "The rate at which a broker copies replicas for the balancer, in addition to the rate at \
+        "The highest rate at which a broker copies replicas for the balancer, beyond the rate at \
          which they are written.",
     ),
     balance(

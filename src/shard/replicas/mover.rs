@@ -10,6 +10,7 @@ use super::moves::Move;
 use crate::controller::{ClusterReply, ClusterRequest, ControllerRequest};
 use crate::log::{COLD_READ_SIZE, Chunk, FutureLog, Log, LogDirectory, LogError, ReplicateError};
 use crate::shard::core::{Core, Shard};
+use crate::shard::replication::throttle::CopyLimit;
 use crate::types::{DirectoryId, TopicIdPartition};
 
 /// The most bytes that may be left to copy when the replica is closed.
@@ -125,8 +126,12 @@ async fn read_throttled(
         let allowance = throttles.log_dirs.allowance(now, rate);
         (&throttles.log_dirs, allowance.ok_or(RETRY_INTERVAL))
     } else if let Some(rate) = rates.balancer.filter(|_| job.is_automatic.get()) {
-        let rate = throttles.balancer_rate(rate);
-        reservation = throttles.balancer.reserve(now, rate, COLD_READ_SIZE);
+        // The balancer moves a replica between directories only if its disk is filling up.
+        let limit = CopyLimit {
+            rate,
+            is_urgent: true,
+        };
+        reservation = throttles.reserve_copy(now, limit, COLD_READ_SIZE);
         let size = reservation.as_ref().map(|it| it.size);
         (&throttles.balancer, size.map_err(|pause| *pause))
     } else {

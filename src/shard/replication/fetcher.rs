@@ -4,7 +4,7 @@
 //! next one starts. One flush covers all partitions of the round. A partition whose disk is slow,
 //! or that has an error, is left out so that the others continue.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::response::{self, Fetched};
 use super::session::{Position, Session};
 use super::standing::StandingConnection;
 use super::state::BrokenReplication;
-use super::throttle::Reservation;
+use super::throttle::{CopyLimit, Reservation};
 use crate::client::{ClientError, Connection};
 use crate::io::Notify;
 use crate::partition::JOIN_TIME_MAX;
@@ -26,7 +26,9 @@ use crate::protocol::{Api, from_uuid};
 use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, RecentBytes, TopicIdPartition};
+use crate::types::{
+    KafkaErrorCode, Monotonic, MoveReason, NodeId, Offset, RecentBytes, TopicIdPartition,
+};
 
 /// The first version of Fetch with the follower's broker epoch, and the last that followers use.
 const FETCH_VERSION_MIN: i16 = 15;
@@ -41,6 +43,13 @@ const STORE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// How often partitions that are being stored or throttled are looked at again.
 const LEFT_OUT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long copies leave the rounds to a partition that producers have begun to wait for. It has
+/// usually joined the ISR and got a lane by then.
+const PRECEDENCE_TIME: Duration = Duration::from_millis(100);
+
+/// A transfer says little about the speed if it is below this size and half of its reservation.
+const TIMED_SIZE_MIN: usize = 128 << 10;
 
 /// How long a partition that has lost its lane waits for a running request to end by itself.
 const RETURN_WAIT_MAX: Duration = Duration::from_millis(20);
@@ -124,6 +133,23 @@ struct Fetcher {
     changed: Notify,
     /// A partition has lost its lane.
     returned: Notify,
+    /// The shortest round with a copy of the balancer, which stands for the idle link's latency.
+    copy_time_min: Cell<Option<Duration>>,
+}
+
+impl Fetcher {
+    /// Adjusts the pace of the balancer's copies after a round that has stored `size` bytes.
+    fn time_copy(&self, core: &Core, began: Monotonic, size: usize, reserved_size: usize) {
+        let time = core.reactor.now().since(began);
+        let time_min = self.copy_time_min.get().map_or(time, |it| it.min(time));
+        self.copy_time_min.set(Some(time_min));
+        if size >= TIMED_SIZE_MIN.min(reserved_size / 2) {
+            core.replication
+                .throttles
+                .pace()
+                .record(size, time - time_min);
+        }
+    }
 }
 
 /// A partition in one leader epoch.
@@ -141,6 +167,8 @@ pub(super) struct Followed {
     leader_marks: Cell<Option<[(Monotonic, Offset); 2]>>,
     /// When it last had a share of the balancer's throttle.
     copied_at: Cell<Monotonic>,
+    /// When it was first fetched without a throttle.
+    unthrottled_at: OnceCell<Monotonic>,
 }
 
 impl Followed {
@@ -154,6 +182,7 @@ impl Followed {
             added_at: Cell::default(),
             leader_marks: Cell::new(None),
             copied_at: Cell::default(),
+            unthrottled_at: OnceCell::new(),
         })
     }
 
@@ -315,23 +344,30 @@ async fn round(
         KafkaErrorCode::NONE => session.responded(response.session_id),
         error => return Err(RoundError::Rejected(error)),
     }
-    let partitions = response.responses.iter().flat_map(|it| &it.partitions);
-    let size = partitions
-        .flat_map(|it| &it.records)
-        .map(|it| it.len())
-        .sum();
+    let size = records_size(&response);
     fetcher
         .received
         .borrow_mut()
         .add(began, core.reactor.recent(), size);
     let appended = apply(core, fetcher, session, response);
-    drop(reservation);
+    let reserved_size = reservation.map(|it| it.size);
     if !appended.is_empty() {
         core.reactor
             .timeout(STORE_WAIT_MAX, stored(core, &appended))
             .await;
     }
+    if let Some(reserved_size) = reserved_size.filter(|_| size > 0) {
+        fetcher.time_copy(core, began, size, reserved_size);
+    }
     Ok(())
+}
+
+fn records_size(response: &FetchResponse) -> usize {
+    let partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    partitions
+        .flat_map(|it| &it.records)
+        .map(|it| it.len())
+        .sum()
 }
 
 fn fetch_version(connection: &Connection) -> Result<i16, RoundError> {
@@ -360,7 +396,7 @@ fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
         wait: replication.config.replica_fetch_wait_max,
         reservation: None,
     };
-    let (mut copies, mut copy_rate) = (Vec::new(), None);
+    let (mut copies, mut copy_limit, mut is_awaited) = (Vec::new(), None::<CopyLimit>, false);
     for followed in partitions.values() {
         let (replica, retry_at) = (&followed.replica, followed.retry_at.get());
         if retry_at > now {
@@ -374,20 +410,24 @@ fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
                 None
             }
             Some(Limit::Operator(rate)) => replication.throttles.follower.allowance(now, rate),
-            Some(Limit::Balancer(rate)) if !followed.has_caught_up() => {
+            Some(Limit::Balancer(limit)) if !followed.has_caught_up() => {
                 copies.push(&**followed);
-                copy_rate = Some(rate);
+                copy_limit = copy_limit.filter(|it| it.is_urgent).or(Some(limit));
                 None
             }
-            _ => Some(usize::MAX),
+            _ => {
+                let since = followed.unthrottled_at.get_or_init(|| now);
+                is_awaited |= now.since(*since) < PRECEDENCE_TIME;
+                Some(usize::MAX)
+            }
         };
         match size_max {
             Some(size_max) => selection.add(core, replica, size_max),
             None => selection.wait_at_most(LEFT_OUT_INTERVAL),
         }
     }
-    if let Some(rate) = copy_rate {
-        selection.add_copies(core, copies, rate);
+    if let Some(limit) = copy_limit.filter(|it| it.is_urgent || !is_awaited) {
+        selection.add_copies(core, copies, limit);
     }
     selection.wait = selection.wait.max(Duration::from_millis(1));
     selection
@@ -420,11 +460,11 @@ impl<'a> Selection<'a> {
 
     /// Gives one reservation to the balancer's copies that have waited longest. Each gets as much
     /// as it can take, because every file costs a flush.
-    fn add_copies(&mut self, core: &'a Core, mut copies: Vec<&Followed>, rate: u64) {
+    fn add_copies(&mut self, core: &'a Core, mut copies: Vec<&Followed>, limit: CopyLimit) {
         let (replication, now) = (&core.replication, core.reactor.now());
         let share = replication.config.replica_fetch_size_max.max(1) as usize;
-        let throttle = &replication.throttles.balancer;
-        let reservation = match throttle.reserve(now, rate, share * copies.len()) {
+        let throttles = &replication.throttles;
+        let reservation = match throttles.reserve_copy(now, limit, share * copies.len()) {
             Ok(reservation) => reservation,
             Err(time) => return self.wait_at_most(time),
         };
@@ -441,7 +481,7 @@ impl<'a> Selection<'a> {
 /// The throttle of a replica, with its bytes per second.
 enum Limit {
     Operator(u64),
-    Balancer(u64),
+    Balancer(CopyLimit),
 }
 
 /// Returns a replica's throttle. An operator's replaces the balancer's. An in-sync replica is never
@@ -450,7 +490,7 @@ fn limit_of(core: &Core, replica: &Replica) -> Option<Limit> {
     if replica.role.follower()?.is_in_sync {
         return None;
     }
-    let (throttles, rates) = (&core.replication.throttles, core.replication.rates());
+    let rates = core.replication.rates();
     if let Some(rate) = rates
         .follower
         .filter(|_| replica.role.throttled().as_follower)
@@ -461,7 +501,11 @@ fn limit_of(core: &Core, replica: &Replica) -> Option<Limit> {
     let extra = image.partition_extra(replica.partition());
     let is_moving = extra.move_reason.is_some() && extra.adding.contains(&core.config.node_id);
     let rate = rates.balancer.filter(|_| is_moving)?;
-    Some(Limit::Balancer(throttles.balancer_rate(rate)))
+    let state = image.partition(replica.partition())?;
+    let is_missing = |id| !state.isr.contains(id) && !extra.adding.contains(id);
+    let is_urgent =
+        extra.move_reason == Some(MoveReason::Disk) || state.replicas.iter().any(is_missing);
+    Some(Limit::Balancer(CopyLimit { rate, is_urgent }))
 }
 
 fn complete(core: &Core, request: FetchRequest, wait: Duration, size_max: usize) -> FetchRequest {

@@ -10,6 +10,7 @@ mod directories;
 mod fetcher;
 mod gauges;
 mod isr_changes;
+mod pace;
 pub(super) mod placement;
 pub(super) mod push;
 mod repair;

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use super::pace::Pace;
 use crate::types::Monotonic;
 
 /// One transfer is limited to a second's bytes divided by this, so that the rate is even.
@@ -25,6 +26,7 @@ pub(in crate::shard) struct Throttles {
     pub(in crate::shard) log_dirs: Throttle,
     /// For the replicas that the balancer adds to this broker or moves within it.
     pub(in crate::shard) balancer: Throttle,
+    pace: Arc<Mutex<Pace>>,
     /// The bytes per second that are written to those replicas' partitions.
     inflow: Arc<AtomicU64>,
     /// Whether the active controller's balancer is in the mode `auto`.
@@ -49,10 +51,35 @@ impl Throttles {
         self.is_auto.load(Ordering::Relaxed)
     }
 
-    /// Returns the rate at which the balancer's copies gain `configured` on their leaders.
-    pub(in crate::shard) fn balancer_rate(&self, configured: u64) -> u64 {
-        configured.saturating_add(self.inflow.load(Ordering::Relaxed))
+    pub(super) fn pace(&self) -> MutexGuard<'_, Pace> {
+        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Reserves up to `size_max` bytes for the balancer's copies, or returns how long to wait.
+    pub(in crate::shard) fn reserve_copy(
+        &self,
+        now: Monotonic,
+        limit: CopyLimit,
+        size_max: usize,
+    ) -> Result<Reservation<'_>, Duration> {
+        if limit.is_urgent {
+            self.pace().hurry(now);
+        }
+        let rate = self
+            .pace()
+            .rate(now, limit.rate, self.inflow.load(Ordering::Relaxed));
+        // Copies that yield make fewer transfers, not smaller ones.
+        let size_min = RESERVED_TIME_MIN.as_secs_f64() * rate.max(limit.rate) as f64;
+        self.balancer.reserve(now, rate, size_min, size_max)
+    }
+}
+
+#[derive(Clone, Copy)]
+pub(in crate::shard) struct CopyLimit {
+    /// The most bytes per second that the copies gain on their sources.
+    pub(in crate::shard) rate: u64,
+    /// The copy does not yield to producers.
+    pub(in crate::shard) is_urgent: bool,
 }
 
 /// A token bucket. Transfers are charged afterwards, so it can be overdrawn; the next transfer then
@@ -89,15 +116,16 @@ impl Drop for Reservation<'_> {
 impl Throttle {
     /// Reserves up to `size_max` bytes, or returns how long to wait. Concurrent transfers thus take
     /// turns instead of adding up to a burst.
-    pub(in crate::shard) fn reserve(
+    fn reserve(
         &self,
         now: Monotonic,
         rate: u64,
+        size_min: f64,
         size_max: usize,
     ) -> Result<Reservation<'_>, Duration> {
         let mut bucket = self.bucket();
         bucket.fill(now, rate, RESERVED_TIME_MAX);
-        let size_min = (RESERVED_TIME_MIN.as_secs_f64() * rate as f64).min(size_max as f64);
+        let size_min = size_min.min(size_max as f64);
         if bucket.bytes < size_min {
             let wait_ms = ((size_min - bucket.bytes) * 1000.0 / rate as f64).ceil();
             return Err(Duration::from_millis(wait_ms as u64).min(RESERVED_TIME_MAX));
@@ -157,14 +185,18 @@ mod tests {
     fn reservations_take_turns_and_keep_the_rate_with_slow_or_partial_transfers() {
         for (step_ms, batch_size, size_max) in [(1, 1, 17_000), (1, 9_000, 17_000), (80, 1, 80_001)]
         {
-            let (throttle, mut total) = (Throttle::default(), 0);
+            let (throttles, mut total) = (Throttles::default(), 0);
+            let limit = CopyLimit {
+                rate: 1_000_000,
+                is_urgent: true,
+            };
             for time_ms in (0..10_000).step_by(step_ms) {
                 let now = Monotonic(0) + Duration::from_millis(time_ms);
-                if let Ok(reserved) = throttle.reserve(now, 1_000_000, usize::MAX) {
+                if let Ok(reserved) = throttles.reserve_copy(now, limit, usize::MAX) {
                     assert!(reserved.size <= size_max, "{}", reserved.size);
-                    assert!(throttle.reserve(now, 1_000_000, usize::MAX).is_err());
+                    assert!(throttles.reserve_copy(now, limit, usize::MAX).is_err());
                     let size = reserved.size / batch_size * batch_size;
-                    throttle.charge(size);
+                    throttles.balancer.charge(size);
                     total += size;
                 }
             }

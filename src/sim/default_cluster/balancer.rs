@@ -1,9 +1,9 @@
-//! What brokers report to the balancer about their connections and copies.
+//! The pace of the balancer's copies, and what brokers report about them and their connections.
 
 use std::path::Path;
 
 use super::rig::{PRODUCE_VERSION, Rig, SECOND, production};
-use crate::io::sim::PortFault;
+use crate::io::sim::{DiskFault, PortFault};
 use crate::protocol::balance::{BalanceView, WithdrawalChange, from_tags, to_tags};
 use crate::protocol::messages::*;
 use crate::types::Withdrawal;
@@ -63,4 +63,75 @@ fn a_drain_reports_a_corrupt_source() {
     wait_for_stall(&rig, "broker 2 cannot copy it");
     assert_eq!(rig.metric("balancer_moves"), 1.0);
     assert!(rig.metric("balancer_remaining_bytes") > 1_200_000.0);
+}
+
+#[test]
+fn a_copy_yields_on_a_busy_disk_unless_its_partition_lacks_a_replica() {
+    const RATE: f64 = 400_000.0;
+    let rate = format!("cluster.balance.max.bytes.per.second={RATE}");
+    let rig = Rig::start(
+        0,
+        3,
+        &[
+            "cluster.balance.mode=off",
+            "broker.heartbeat.interval.ms=200",
+            &rate,
+        ],
+    );
+    rig.create("t", 1, &[2, 1]);
+    for _ in 0..1_000 {
+        rig.call(2, PRODUCE_VERSION, production("t", 0, 5_000));
+    }
+    let share_of_rate = || {
+        rig.sim.run_for(SECOND);
+        let before = rig.metric("replicated_bytes_total");
+        rig.sim.run_for(SECOND);
+        (rig.metric("replicated_bytes_total") - before) / RATE
+    };
+    drain_first_broker(&rig);
+    rig.sim.run_for(SECOND);
+    let idle = share_of_rate();
+    rig.sim
+        .delay_disk(rig.node(3).machine, DiskFault::Write, SECOND / 20);
+    let busy = share_of_rate();
+    rig.sim.kill(rig.node(1).process);
+    rig.sim.run_for(2 * SECOND);
+    let repair = share_of_rate();
+    assert!(
+        idle > 0.8 && (0.2..0.4).contains(&busy) && repair > 0.8,
+        "{idle}, {busy}, {repair}"
+    );
+}
+
+#[test]
+fn a_replica_that_joins_the_isr_does_not_wait_for_the_reads_of_other_copies() {
+    let settings = [
+        "broker.heartbeat.interval.ms=200",
+        "cluster.balance.mode=off",
+        "fetch.path=direct",
+        "replica.fetch.max.bytes=20000",
+        "shard.tail.cache.bytes=200000",
+    ];
+    let (rig, read_time) = (Rig::start(0, 3, &settings), SECOND / 5);
+    rig.create("t", 5, &[2, 1]);
+    for index in 0..400 {
+        rig.call(2, PRODUCE_VERSION, production("t", 1 + index % 4, 15_000));
+    }
+    rig.sim
+        .delay_disk(rig.node(2).machine, DiskFault::Read, read_time);
+    drain_first_broker(&rig);
+    let has_moved = || {
+        rig.sim
+            .files(rig.node(1).machine, Path::new("/data/t-0"))
+            .is_empty()
+    };
+    let is_done = (0..1_000).any(|_| {
+        let began = rig.sim.now();
+        assert!(rig.produce(2, "t", 0).is_some());
+        let time = rig.sim.now().since(began);
+        assert!(time < read_time / 2, "{time:?}");
+        rig.sim.run_for(read_time / 10);
+        has_moved()
+    });
+    assert!(is_done);
 }
