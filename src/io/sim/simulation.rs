@@ -483,6 +483,20 @@ impl Simulation {
         self.world.lock().machine(machine).disk.capacity_size = size;
     }
 
+    /// Lets another program fill the device of `path` to `used_size` bytes, or delete its files.
+    pub(crate) fn fill_disk(&self, machine: MachineId, path: &Path, used_size: Option<u64>) {
+        self.world
+            .lock()
+            .machine(machine)
+            .disk
+            .fill(path, used_size);
+    }
+
+    /// Returns the used and the total bytes of the device of `path`.
+    pub(crate) fn disk_usage(&self, machine: MachineId, path: &Path) -> (u64, u64) {
+        self.world.lock().machine(machine).disk.usage(path)
+    }
+
     /// Flips bits of one byte of a file, as a disk does that rots; false when there is no such
     /// byte.
     pub fn corrupt(&self, machine: MachineId, path: &Path, position: u64) -> bool {

@@ -66,6 +66,17 @@ events! {
     MovedForDrain, "balancer: move off a draining broker";
     MovedForDeadBroker, "balancer: move off a dead broker";
     MovedForLoad, "balancer: move for load";
+    MovedForDisk, "balancer: move off a full disk to another broker";
+    MovedBetweenDisks, "balancer: move off a full disk to another disk";
+    MoveDiskFilled, "balancer: disk filled during a move";
+    MoveDiskFailed, "balancer: disk failed during a move";
+    MovePortBlocked, "balancer: port blocked during a move";
+    MoveInterrupted, "balancer: restart or pause during a move";
+    SwitchInterrupted, "balancer: restart during a switch between disks";
+    MoveRestored, "balancer: snapshot of a move restored, and its files moved";
+    DiskFailedAtStartup, "balancer: disk failed during startup";
+    DiskLimitChecked, "balancer: partition kept off a full disk";
+    StallExplained, "balancer: stalled move has a cause";
     MoveCompleted, "balancer: move completed";
     MoveAbandoned, "balancer: move cancelled or replaced";
     ClientResumed, "check: client resumed during a fault";

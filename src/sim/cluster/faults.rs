@@ -23,7 +23,7 @@ pub(super) const LATE_WRITE_WAIT: Duration = Duration::from_millis(1_100);
 const SHRINK_DELAY_MAX: Duration = Duration::from_secs(3);
 
 const STOP_TIME_MAX: Duration = Duration::from_secs(120);
-const ENDINGS: [Ending; 3] = [Ending::Stop, Ending::Kill, Ending::PowerLoss];
+pub(super) const ENDINGS: [Ending; 3] = [Ending::Stop, Ending::Kill, Ending::PowerLoss];
 
 /// The next `count` operations of a kind fail in one log directory.
 #[derive(Clone, Copy, Debug)]
@@ -91,12 +91,7 @@ impl Cluster {
                 self.delay_flushes(id);
                 self.restart_all(Ending::PowerLoss);
             }
-            Event::MajorityReturns => {
-                // An ISR shrink that is in the metadata log at the crash is applied afterwards, and
-                // may leave too few candidates. Earlier faults must have had all their effects.
-                self.without_other_faults(|cluster| cluster.run_for(SHRINK_DELAY_MAX));
-                self.return_without(id, self.shared.pick(&ENDINGS[1..]))?;
-            }
+            Event::MajorityReturns => self.restart_majority(id)?,
             Event::RollingRestart => self.roll()?,
             Event::InterruptedStart => {
                 let has_power_loss = self.shared.plan.faults.contains(&Event::PowerLoss);
@@ -135,12 +130,18 @@ impl Cluster {
             Event::NoNewConnections | Event::SlowLinks => self.restrict_all_ports(fault)?,
             Event::ReplicaRemoved => self.remove_replica()?,
             Event::ReplicaCorrupted => self.corrupt_replica()?,
+            Event::DiskFailedAtStartup => self.fail_disk_at_startup(id)?,
+            Event::MoveDiskFilled
+            | Event::MoveDiskFailed
+            | Event::MovePortBlocked
+            | Event::MoveInterrupted
+            | Event::MoveRestored => self.disturb_move(fault)?,
             other => unreachable!("{other:?} is not a fault"),
         }
         Some(())
     }
 
-    fn restart(&mut self, id: NodeId, ending: Ending) {
+    pub(super) fn restart(&mut self, id: NodeId, ending: Ending) {
         let outage = self.outage();
         self.end(id, ending);
         self.restart_after(id, outage);
@@ -196,6 +197,13 @@ impl Cluster {
         }
         self.node(id).may_fail = false;
         self.restart_after(id, self.outage());
+    }
+
+    fn restart_majority(&mut self, absent: NodeId) -> Option<()> {
+        // An ISR shrink that is in the metadata log at the crash is applied afterwards, and may
+        // leave too few candidates. Earlier faults must have had all their effects.
+        self.without_other_faults(|cluster| cluster.run_for(SHRINK_DELAY_MAX));
+        self.return_without(absent, self.shared.pick(&ENDINGS[1..]))
     }
 
     fn restart_all(&mut self, ending: Ending) {
@@ -341,13 +349,24 @@ impl Cluster {
         }
     }
 
-    /// Ends all nodes or one, and takes that one back to an earlier state of its disks.
     fn restore_snapshot(&mut self, id: NodeId) -> Option<()> {
         self.wait_for_redundancy()?;
+        self.restore_files(id, self.snapshot(id))
+    }
+
+    pub(super) fn snapshot(&self, id: NodeId) -> Vec<(PathBuf, Vec<u8>)> {
         let roots = self.shared.plan.directories.iter();
-        let mut files: Vec<_> = roots
+        roots
             .flat_map(|it| self.read_tree(id, Path::new(it)))
-            .collect();
+            .collect()
+    }
+
+    /// Ends all nodes or one, and takes that one back to an earlier state of its disks.
+    pub(super) fn restore_files(
+        &mut self,
+        id: NodeId,
+        mut files: Vec<(PathBuf, Vec<u8>)>,
+    ) -> Option<()> {
         self.run_for(self.up_to(&[1_000]));
         self.wait_for_redundancy()?;
         let restores_quorum = self.shared.plan.controllers() != [id] && self.shared.one_in(2);
@@ -393,7 +412,7 @@ impl Cluster {
         files
     }
 
-    fn pick_replica(&mut self) -> Option<(TopicIdPartition, &'static str, NodeId)> {
+    pub(super) fn pick_replica(&mut self) -> Option<(TopicIdPartition, &'static str, NodeId)> {
         self.wait_for_redundancy()?;
         let metadata = self.shared.metadata();
         let replicas = metadata.live().flat_map(|(of, history)| {

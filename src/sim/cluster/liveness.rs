@@ -133,7 +133,7 @@ impl Cluster {
     }
 
     /// Runs `body` while the nodes' connections to these brokers have a fault.
-    fn with_port_fault(
+    pub(super) fn with_port_fault(
         &mut self,
         ids: &[NodeId],
         fault: PortFault,

@@ -11,6 +11,7 @@
 //! | `faults` | The fault phase |
 //! | `liveness` | Faults that last until the other nodes work without the faulty one |
 //! | `majority` | Crashes of all nodes, after which one stays down |
+//! | `moves/` | Faults during moves between brokers and disks, and the checks of moves |
 //! | `recovery` | The conditions that a healed cluster must meet |
 //! | `clients/` | Producers, consumers, offset commits, group members and an administrator |
 //! | `checker/` | Invariants of records and metadata, and the rules for permissible loss |
@@ -32,6 +33,7 @@ mod faults;
 mod liveness;
 mod majority;
 mod mirror;
+mod moves;
 mod nodes;
 mod plan;
 mod recovery;

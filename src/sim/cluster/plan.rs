@@ -73,8 +73,18 @@ const PORT_FAULTS: [Event; 3] = [
     Event::SlowLinks,
 ];
 
+/// Each seed with a balancer enables about half of these.
+const MOVE_FAULTS: [Event; 6] = [
+    Event::MoveDiskFilled,
+    Event::MoveDiskFailed,
+    Event::MovePortBlocked,
+    Event::MoveInterrupted,
+    Event::MoveRestored,
+    Event::DiskFailedAtStartup,
+];
+
 /// The faults that destroy no flushed data, end by themselves, and suit a single node too.
-const TRANSIENT_FAULTS: [Event; 10] = [
+pub(super) const TRANSIENT_FAULTS: [Event; 10] = [
     Event::Kill,
     Event::KillAll,
     Event::Stop,
@@ -185,7 +195,7 @@ pub(super) struct Plan {
     segment_size: u64,
     /// This node, if it exists, replicates only with Fetch, like one of an older release.
     fetching_node: NodeId,
-    settings: Vec<String>,
+    pub(super) settings: Vec<String>,
 }
 
 impl Plan {
@@ -333,6 +343,12 @@ impl Plan {
             .push(format!("replica.push.window.max.bytes={window_size}"));
         self.fetching_node = push.between(1, 12) as NodeId;
         if self.has_balancer {
+            let moves = &mut sim.random("moves");
+            self.faults
+                .extend(MOVE_FAULTS.into_iter().filter(|_| moves.coin()));
+            if moves.coin() {
+                self.directories = &[LOG_DIRECTORY, SECOND_DIRECTORY];
+            }
             self.rack_count = [0, 2, 3][sim.random("racks").below(3) as usize];
             self.settings
                 .extend(draw_balancer_settings(&mut sim.random("balancer")));

@@ -56,7 +56,10 @@ impl Cluster {
             .directories
             .iter()
             .map(|root| Path::new(root).join(&history.name));
-        let mut candidates = [assigned.clone()].into_iter().chain(others);
+        let retired = self.retired_sources(id).filter(|path| {
+            history.is_set_aside_as(&path.file_name().unwrap_or_default().to_string_lossy())
+        });
+        let mut candidates = [assigned.clone()].into_iter().chain(others).chain(retired);
         let directory = candidates
             .find(|it| !sim.files(machine, it).is_empty())
             .unwrap_or(assigned);
@@ -70,6 +73,13 @@ impl Cluster {
             return Err(format!("node {id} is not serving"));
         }
         self.shared.metadata().check_in_sync()?;
+        if let Some(id) = self
+            .nodes
+            .keys()
+            .find(|id| self.is_moving_between_disks(**id))
+        {
+            return Err(format!("node {id} is moving a replica between its disks"));
+        }
         if let Some(corruption) = &self.corruption {
             let (node, path) = (corruption.node, &corruption.path);
             let contents = self.sim.file_contents(self.machine(node), path);
@@ -168,14 +178,12 @@ impl Cluster {
                 let mut assigned = metadata.live();
                 let is_expected = assigned.any(|(_, it)| {
                     // After an unclean election, a copy in quarantine is left to the operator.
-                    let is_kept =
-                        name.starts_with(&format!("{}.", it.name)) && it.was_ever_unclean();
+                    let is_kept = it.is_set_aside_as(name) && it.was_ever_unclean();
                     is_kept || (it.name == *name && it.latest.replicas.contains(&id))
                 });
                 // Committed records that a truncation removed outlive their topic.
                 let is_saved = metadata.partitions.values().any(|it| {
-                    let is_own = name.starts_with(&format!("{}.", it.name));
-                    is_own
+                    it.is_set_aside_as(name)
                         && name.ends_with("-stray")
                         && (it.loss.is_permitted || it.was_ever_unclean())
                 });

@@ -205,7 +205,7 @@ impl Handle {
     pub(in crate::io) async fn space(&self, path: &Path) -> Result<DiskSpace> {
         let mut world = self.world().lock();
         let disk = &world.machine(self.machine()).disk;
-        let (used, total) = disk.usage();
+        let (used, total) = disk.usage(path);
         Ok(DiskSpace {
             directory: (disk.device_of(path), disk.find_directory(path)?),
             free_bytes: total.saturating_sub(used),

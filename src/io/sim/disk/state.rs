@@ -72,6 +72,8 @@ pub(in crate::io::sim) struct DiskState {
     sequence: u64,
     pub(in crate::io::sim) capacity_size: u64,
     pub(super) used_unit_count: u64,
+    /// The bytes of other programs, by device. Such a device has the capacity to itself.
+    pub(super) ballast: BTreeMap<u64, u64>,
     power_cut_count: u64,
     /// What is below each is on a device of its own. The capacity and the power they share.
     pub(in crate::io::sim) mounts: Vec<PathBuf>,
@@ -105,6 +107,7 @@ impl DiskState {
             sequence: 0,
             capacity_size,
             used_unit_count: 0,
+            ballast: BTreeMap::new(),
             power_cut_count: 0,
             mounts: Vec::new(),
             fail_rules: Vec::new(),
@@ -485,6 +488,7 @@ impl DiskState {
 
     fn complete_write(&mut self, id: u64, descriptor: u64, sequence: u64) -> Result<()> {
         let descriptor = &self.descriptors[&descriptor];
+        let used_size = self.used_size(&descriptor.path);
         let inode = self
             .inodes
             .get_mut(&descriptor.inode)
@@ -498,7 +502,7 @@ impl DiskState {
             .expect("a write is in flight until it completes")
             .units();
         let new_count = inode.missing_unit_count(units);
-        if (self.used_unit_count + new_count) * UNIT > self.capacity_size {
+        if used_size + new_count * UNIT > self.capacity_size {
             inode.abandon_write(id, sequence);
             return Err(system_error(libc::ENOSPC));
         }
@@ -571,7 +575,7 @@ impl DiskState {
 
     pub(super) fn write_file(&mut self, path: &Path, contents: Bytes) -> Result<()> {
         let mut entry = Inode::durable(&contents, self.device_of(path));
-        if (self.used_unit_count + entry.unit_count()) * UNIT > self.capacity_size {
+        if self.used_size(path) + entry.unit_count() * UNIT > self.capacity_size {
             return Err(system_error(libc::ENOSPC));
         }
         let inode = self.new_id();
@@ -772,8 +776,8 @@ impl DiskState {
     }
 
     /// Bytes that are used and that there are.
-    pub(in crate::io::sim) fn usage(&self) -> (u64, u64) {
-        (self.used_unit_count * UNIT, self.capacity_size)
+    pub(in crate::io::sim) fn usage(&self, path: &Path) -> (u64, u64) {
+        (self.used_size(path), self.capacity_size)
     }
 
     pub(in crate::io::sim) fn power_cut_count(&self) -> u64 {

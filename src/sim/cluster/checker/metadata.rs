@@ -22,11 +22,11 @@ pub(in crate::sim::cluster) struct PartitionState {
     pub(in crate::sim::cluster) elr: Vec<NodeId>,
     last_known_elr: Vec<NodeId>,
     pub(in crate::sim::cluster) directories: Vec<DirectoryId>,
-    adding: Vec<NodeId>,
+    pub(in crate::sim::cluster) adding: Vec<NodeId>,
     removing: Vec<NodeId>,
     pub(in crate::sim::cluster) has_unclean_history: bool,
     unclean_epoch: Option<LeaderEpoch>,
-    move_reason: Option<MoveReason>,
+    pub(in crate::sim::cluster) move_reason: Option<MoveReason>,
 }
 
 impl PartitionState {
@@ -124,12 +124,53 @@ impl PartitionHistory {
         Ok(())
     }
 
+    /// Returns whether a directory's name is the partition's with a suffix, such as `.ID-future`.
+    pub(in crate::sim::cluster) fn is_set_aside_as(&self, directory: &str) -> bool {
+        directory
+            .strip_prefix(&self.name)
+            .is_some_and(|it| it.starts_with('.'))
+    }
+
     /// Whether a leader was ever elected from outside the ISR and the ELR.
     pub(in crate::sim::cluster) fn was_ever_unclean(&self) -> bool {
         self.versions
             .values()
             .any(|it| it.has_unclean_history || it.unclean_epoch.is_some())
     }
+}
+
+/// Only a placement that an operator has `requested` may put more replicas into one rack.
+fn check_racks(
+    rack_count: NodeId,
+    old: &PartitionState,
+    new: &PartitionState,
+    requested: &[BTreeSet<NodeId>],
+) -> Verdict {
+    let without = |state: &PartitionState, excluded: &[NodeId]| {
+        BTreeSet::from_iter(
+            state
+                .replicas
+                .iter()
+                .copied()
+                .filter(|it| !excluded.contains(it)),
+        )
+    };
+    let surplus = |ids: &BTreeSet<NodeId>| {
+        let racks = ids
+            .iter()
+            .map(|id| id.checked_rem(rack_count).unwrap_or(*id));
+        ids.len() - BTreeSet::from_iter(racks).len()
+    };
+    let (before, now) = (without(old, &old.adding), without(new, &new.adding));
+    let is_worse = surplus(&now) > surplus(&before) && !requested.contains(&now);
+    let will_be_worse =
+        new.move_reason.is_some() && surplus(&without(new, &new.removing)) > surplus(&now);
+    if new.version() > old.version() && (is_worse || will_be_worse) {
+        return Err(format!(
+            "more replicas share a rack: {old:?} became {new:?}"
+        ));
+    }
+    Ok(())
 }
 
 fn count_changes(old: &PartitionState, new: &PartitionState, count: &dyn Fn(Event)) {
@@ -155,6 +196,7 @@ fn count_changes(old: &PartitionState, new: &PartitionState, count: &dyn Fn(Even
     match (old.move_reason, new.move_reason) {
         (None, Some(MoveReason::Drain)) => count(Event::MovedForDrain),
         (None, Some(MoveReason::DeadBroker)) => count(Event::MovedForDeadBroker),
+        (None, Some(MoveReason::Disk)) => count(Event::MovedForDisk),
         (None, Some(MoveReason::Load)) => count(Event::MovedForLoad),
         (Some(_), None) if is_complete => count(Event::MoveCompleted),
         (Some(_), None) => count(Event::MoveAbandoned),
@@ -168,6 +210,8 @@ pub(in crate::sim::cluster) struct MetadataChecker {
     pub(in crate::sim::cluster) partitions: BTreeMap<TopicIdPartition, PartitionHistory>,
     /// Topics whose deletion a client has requested.
     pub(in crate::sim::cluster) deleted: BTreeSet<TopicId>,
+    /// The targets of the administrator's reassignments, by the partition's name.
+    pub(in crate::sim::cluster) requested: BTreeMap<String, Vec<BTreeSet<NodeId>>>,
     /// Topics whose deletion a shard has applied.
     removed: BTreeSet<TopicId>,
     /// The current image of each shard of each running node.
@@ -203,7 +247,11 @@ impl MetadataChecker {
                 });
                 let verdict = match state.validate(&image, planned) {
                     Ok(()) if history.versions.get(&state.version()) == Some(&state) => Ok(()),
-                    Ok(()) => history.record(state, count),
+                    Ok(()) => {
+                        let requested = self.requested.entry(history.name.clone()).or_default();
+                        check_racks(plan.rack_count, &history.latest, &state, requested)
+                            .and_then(|()| history.record(state, count))
+                    }
                     Err(fault) => Err(format!("{fault}: {state:?}")),
                 };
                 verdict.map_err(|text| format!("{}: {text}", history.name))?;

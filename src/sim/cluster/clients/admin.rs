@@ -2,9 +2,12 @@
 
 use super::link::{Link, TIMEOUT_MS, text, topic_name};
 use crate::metadata::CLUSTER_METADATA_TOPIC;
-use crate::protocol::balance::{WithdrawalChange, to_tags};
+use crate::protocol::balance::{BalanceView, WithdrawalChange, from_tags, to_tags};
 use crate::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
+};
+use crate::protocol::messages::alter_replica_log_dirs_request::{
+    AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
 use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use crate::protocol::messages::delete_records_request::{
@@ -13,14 +16,20 @@ use crate::protocol::messages::delete_records_request::{
 use crate::protocol::messages::delete_topics_request::DeleteTopicState;
 use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use crate::protocol::messages::elect_leaders_request::TopicPartitions;
+use crate::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use crate::protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteRecordsRequest,
-    DeleteTopicsRequest, DescribeQuorumRequest, ElectLeadersRequest,
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, CreateTopicsRequest,
+    DeleteRecordsRequest, DeleteTopicsRequest, DescribeQuorumRequest, ElectLeadersRequest,
+    IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
 };
 use crate::protocol::to_uuid;
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Cleanup, TopicPlan};
 use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Offset, PartitionIndex, Withdrawal};
+
+const BROKER_RESOURCE: i8 = 4;
 
 /// Runs random operations until the fault phase ends, and then completes a cluster's growth.
 pub(super) async fn run(mut link: Link) {
@@ -70,7 +79,10 @@ pub(super) async fn run_withdrawals(mut link: Link) {
 }
 
 /// Returns `None` if the outcome is unknown.
-async fn withdraw(link: &mut Link, change: WithdrawalChange) -> Option<()> {
+pub(in crate::sim::cluster) async fn withdraw(
+    link: &mut Link,
+    change: WithdrawalChange,
+) -> Option<()> {
     let request =
         AlterPartitionReassignmentsRequest::default().with_unknown_tagged_fields(to_tags(&change));
     let code = link.call_any(0, request).await?.error_code;
@@ -83,6 +95,53 @@ async fn withdraw(link: &mut Link, change: WithdrawalChange) -> Option<()> {
         link.shared.count(Event::Withdrawn);
     }
     (code != KafkaErrorCode::REQUEST_TIMED_OUT.code()).then_some(())
+}
+
+pub(in crate::sim::cluster) async fn describe_balance(link: &mut Link) -> Option<BalanceView> {
+    let request = ListPartitionReassignmentsRequest::default()
+        .with_timeout_ms(TIMEOUT_MS)
+        .with_unknown_tagged_fields(to_tags(&()));
+    from_tags(&link.call_any(0, request).await?.unknown_tagged_fields)?.ok()
+}
+
+/// Sets or deletes a setting of all brokers.
+pub(in crate::sim::cluster) async fn set_default(
+    link: &mut Link,
+    key: &str,
+    value: Option<u64>,
+) -> Option<()> {
+    let config = AlterableConfig::default()
+        .with_name(text(key))
+        .with_config_operation(value.is_none().into())
+        .with_value(value.map(|it| text(&it.to_string())));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(BROKER_RESOURCE)
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let code = link.call_any(1, request).await?.responses[0].error_code;
+    link.succeeded("IncrementalAlterConfigs", code, &[])
+        .then_some(())
+}
+
+/// Asks a broker to move all its replicas to one log directory.
+pub(in crate::sim::cluster) async fn move_to_directory(
+    mut link: Link,
+    node: NodeId,
+    path: &'static str,
+) {
+    let topics = Vec::from_iter(link.shared.metadata().live().map(|(of, it)| {
+        AlterReplicaLogDirTopic::default()
+            .with_name(topic_name(it.topic.name))
+            .with_partitions(vec![of.partition])
+    }));
+    let directory = AlterReplicaLogDir::default()
+        .with_path(text(path))
+        .with_topics(topics);
+    let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]);
+    let response = link.call(node, 2, request).await.unwrap_or_default();
+    for result in response.results.iter().flat_map(|it| &it.partitions) {
+        link.succeeded("AlterReplicaLogDirs", result.error_code, &[]);
+    }
 }
 
 /// Retries until the topic exists.
@@ -223,6 +282,11 @@ pub(in crate::sim::cluster) async fn reassign(
     target: Option<Vec<BrokerId>>,
 ) -> Option<()> {
     tracing::debug!("reassigning {}-{index} to {target:?}", topic.name);
+    if let Some(target) = &target {
+        let (mut metadata, name) = (link.shared.metadata(), format!("{}-{index}", topic.name));
+        let requested = metadata.requested.entry(name).or_default();
+        requested.push(target.iter().map(|id| id.0).collect());
+    }
     let partition = ReassignablePartition::default()
         .with_partition_index(index)
         .with_replicas(target);

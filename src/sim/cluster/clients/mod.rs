@@ -12,7 +12,9 @@ mod workload;
 
 #[cfg(test)]
 pub(super) use admin::reassign;
-pub(super) use admin::{describe_voters, elect_unclean};
+pub(super) use admin::{
+    describe_balance, describe_voters, elect_unclean, move_to_directory, set_default, withdraw,
+};
 pub(super) use consumer::read_everything;
 pub(super) use link::Link;
 pub(super) use workload::run_workload;

@@ -1,0 +1,105 @@
+//! Scripted failures of a broker's disks.
+
+use std::time::Duration;
+
+use crate::io::sim::DiskFault;
+use crate::protocol::messages::BrokerId;
+use crate::sim::cluster::ClusterOptions;
+use crate::sim::cluster::clients::{Link, move_to_directory, reassign};
+use crate::sim::cluster::event::Event;
+use crate::sim::cluster::nodes::{Cluster, Ending};
+use crate::sim::cluster::plan::{LOG_DIRECTORY, Plan, SECOND_DIRECTORY};
+use crate::sim::cluster::run::run_script;
+use crate::types::NodeId;
+
+/// It is no controller, so it has no metadata on its disks.
+const BROKER: NodeId = 4;
+
+/// Moves the first partition, and waits until that is complete.
+fn assign(cluster: &mut Cluster, target: [NodeId; 3]) {
+    cluster.administer(async move |link: &mut Link| {
+        let topic = link.shared.plan.topics()[0].clone();
+        reassign(link, &topic, 0, Some(target.map(BrokerId).into())).await
+    });
+    cluster.eventually(|it| {
+        let metadata = it.shared.metadata();
+        let state = &metadata
+            .live()
+            .find(|it| it.1.name == "plain-0")
+            .unwrap()
+            .1
+            .latest;
+        let is_done = state.replicas == target && state.is_in_sync();
+        is_done.then_some(()).ok_or(format!("{state:?}"))
+    });
+}
+
+/// Runs `script` while the broker is stopped, with the first partition on its second disk.
+fn with_stopped_broker(script: impl FnOnce(&mut Cluster)) {
+    let options = ClusterOptions {
+        has_balancer: true,
+        ..ClusterOptions::new(0)
+    };
+    let adjust = |plan: &mut Plan| {
+        assert!(!plan.node(BROKER).is_controller);
+        plan.directories = &[LOG_DIRECTORY, SECOND_DIRECTORY];
+        (plan.may_reassign, plan.has_balancer, plan.rack_count) = (false, false, 0);
+        plan.settings.push("cluster.balance.mode=off".to_owned());
+    };
+    let outcome = run_script(&options, adjust, |cluster| {
+        let limit = Duration::from_secs(60);
+        cluster.run_until(limit, |it| it.shared.count_of(Event::Acknowledged) > 0);
+        assign(cluster, [2, 3, BROKER]);
+        cluster.run_client(limit, |link| {
+            move_to_directory(link, BROKER, SECOND_DIRECTORY)
+        });
+        cluster.eventually(Cluster::check_in_sync);
+        cluster.end_and_wait(BROKER, Ending::Stop);
+        script(cluster);
+        cluster.restart_after(BROKER, Duration::ZERO);
+    });
+    assert_eq!(outcome.violation, None);
+}
+
+#[test]
+fn a_broker_starts_whenever_its_second_disk_fails() {
+    with_stopped_broker(|cluster| {
+        // Each startup then has a replica to delete.
+        assign(cluster, [2, 3, 1]);
+        cluster.shared.is_healed.set(true);
+        let files = cluster.snapshot(BROKER);
+        let last = (0..1_000).find(|&good_count| {
+            cluster.replace_files(BROKER, &files);
+            !cluster.start_with_failing_disk(BROKER, good_count, |_| ())
+        });
+        assert_eq!(cluster.shared.violation(), None);
+        assert!(last > Some(20), "{last:?}");
+    });
+}
+
+#[test]
+fn a_replica_that_was_offline_at_startup_can_return_to_another_disk() {
+    with_stopped_broker(|cluster| {
+        cluster.start_with_failing_disk(BROKER, 0, |cluster| {
+            assign(cluster, [2, 3, 1]);
+            assign(cluster, [2, 3, BROKER]);
+        });
+    });
+}
+
+#[test]
+fn a_copy_that_cannot_be_created_leaves_no_directory() {
+    with_stopped_broker(|cluster| {
+        cluster.start(BROKER);
+        cluster.eventually(Cluster::check_in_sync);
+        cluster
+            .sim
+            .fail_disk(cluster.machine(BROKER), DiskFault::Name, u64::MAX, |path| {
+                path.to_string_lossy().contains("-future/0")
+            });
+        let limit = Duration::from_secs(60);
+        cluster.run_client(limit, |link| move_to_directory(link, BROKER, LOG_DIRECTORY));
+        assert!(!cluster.is_moving_between_disks(BROKER));
+        cluster.end_and_wait(BROKER, Ending::Stop);
+    });
+}
