@@ -41,6 +41,7 @@ mod connection;
 mod consumer;
 mod coordinator;
 mod error;
+mod fetch_session;
 mod fetcher;
 mod group_admin;
 mod options;
@@ -80,6 +81,7 @@ pub use consumer::{
     ConsumerRecord, GroupMetadata, GroupProtocol, ListenerResult, Offsets, PendingCommit,
     RebalanceListener,
 };
+pub(crate) use fetch_session::FetchSession;
 pub use fetcher::{FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset, StartOffset};
 pub use group_admin::{
     GroupDescription, GroupError, GroupListing, GroupMember, GroupOffset, PartitionLag,

@@ -1,41 +1,23 @@
-//! The client's side of an incremental fetch session (KIP-227): what the broker knows of the
-//! partitions that are read from it, so that a poll names only what has changed. As Kafka's
-//! `FetchSessionHandler`.
+//! Plans a fetcher's polls in its [`FetchSession`], so that each lists only what has changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::poll::Wanted;
+use crate::client::fetch_session::{FetchSession, NO_SESSION};
 use crate::types::{KafkaErrorCode, Offset, TopicId, TopicPartition};
 
 /// First version of Fetch with sessions.
 const SESSIONS_FROM: i16 = 7;
 
-/// Opens a session.
-const INITIAL_EPOCH: i32 = 0;
-
 /// No session, and none wanted.
 const FINAL_EPOCH: i32 = -1;
-
-/// No session.
-const NO_SESSION: i32 = 0;
 
 /// A session with one broker, or the wish for one. Used by one poll at a time.
 #[derive(Debug, Default)]
 pub(super) struct Session {
-    id: i32,
-    /// Of the next request.
-    epoch: i32,
+    state: FetchSession<TopicPartition, (TopicId, Offset), Option<Told>>,
     /// Whether its requests name topics by id; both ways may not be mixed.
     names_by_id: bool,
-    /// What the broker knows.
-    partitions: BTreeMap<TopicPartition, Known>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Known {
-    topic_id: TopicId,
-    position: Offset,
-    told: Told,
 }
 
 /// What the broker has told last of a partition: it does not say it again.
@@ -71,39 +53,20 @@ impl Session {
             self.restart();
         }
         self.names_by_id = names_by_id;
-        if self.epoch == INITIAL_EPOCH {
-            self.partitions.clear();
-        }
+        let (session_id, session_epoch) = self.state.begin_request();
         let forgotten = self.forget_others(wanted);
-        let mut named = Vec::new();
-        for (index, part) in wanted.iter().enumerate() {
-            let known = self.partitions.get_mut(&part.partition);
-            match known {
-                Some(known) if known.position == part.position => {}
-                Some(known) => {
-                    known.position = part.position;
-                    named.push(index);
-                }
-                None => {
-                    let known = Known {
-                        topic_id: part.topic_id,
-                        position: part.position,
-                        told: Told {
-                            end_offset: -1,
-                            log_start_offset: -1,
-                        },
-                    };
-                    self.partitions.insert(part.partition.clone(), known);
-                    named.push(index);
-                }
-            }
-        }
+        let named = (0..wanted.len()).filter(|&index| self.set(&wanted[index]));
         Plan {
-            session_id: self.id,
-            session_epoch: self.epoch,
-            named,
+            session_id,
+            session_epoch,
+            named: named.collect(),
             forgotten,
         }
+    }
+
+    fn set(&mut self, part: &Wanted) -> bool {
+        self.state
+            .set(&part.partition, (part.topic_id, part.position))
     }
 
     /// As [`Session::plan`], if `wanted` differs from the last plan's only in the positions at the
@@ -118,15 +81,14 @@ impl Session {
         if version < SESSIONS_FROM || self.names_by_id != names_by_id || !self.is_open() {
             return self.plan(version, names_by_id, wanted);
         }
-        for part in advanced.iter().map(|&index| &wanted[index]) {
-            if let Some(known) = self.partitions.get_mut(&part.partition) {
-                known.position = part.position;
-            }
+        let (session_id, session_epoch) = self.state.begin_request();
+        for &index in advanced {
+            self.set(&wanted[index]);
         }
         debug_assert!(self.has_exactly(wanted), "the session missed a change");
         Plan {
-            session_id: self.id,
-            session_epoch: self.epoch,
+            session_id,
+            session_epoch,
             named: advanced.to_vec(),
             forgotten: Vec::new(),
         }
@@ -134,15 +96,14 @@ impl Session {
 
     fn has_exactly(&self, wanted: &[Wanted]) -> bool {
         let is_known = |part: &Wanted| {
-            let known = self.partitions.get(&part.partition);
-            known.is_some_and(|it| (it.topic_id, it.position) == (part.topic_id, part.position))
+            self.state.position(&part.partition) == Some((part.topic_id, part.position))
         };
-        self.partitions.len() == wanted.len() && wanted.iter().all(is_known)
+        self.state.partition_count() == wanted.len() && wanted.iter().all(is_known)
     }
 
     /// Returns whether the next request can be incremental.
     pub(super) fn is_open(&self) -> bool {
-        self.epoch != INITIAL_EPOCH
+        self.state.is_open()
     }
 
     /// Takes out what is not wanted any more, and topics that were made anew.
@@ -151,17 +112,16 @@ impl Session {
             .iter()
             .map(|part| (&part.partition, part.topic_id))
             .collect();
-        let gone = self.partitions.extract_if(.., |partition, known| {
-            !kept.contains(&(partition, known.topic_id))
-        });
-        gone.map(|(partition, known)| (partition, known.topic_id))
-            .collect()
+        let gone = self
+            .state
+            .forget_unless(|key, it| kept.contains(&(key, it.0)));
+        gone.into_iter().map(|(key, it)| (key, it.0)).collect()
     }
 
     /// How the broker is told that nobody reads any more, if it keeps a session.
     pub(super) fn end(&self) -> Option<Plan> {
-        (self.id != NO_SESSION).then(|| Plan {
-            session_id: self.id,
+        (self.state.id() != NO_SESSION).then(|| Plan {
+            session_id: self.state.id(),
             session_epoch: FINAL_EPOCH,
             named: Vec::new(),
             forgotten: Vec::new(),
@@ -170,43 +130,27 @@ impl Session {
 
     /// The answer to the last plan: `session_id` is the broker's.
     pub(super) fn answered(&mut self, session_id: i32) {
-        self.id = session_id;
-        self.epoch = match session_id {
-            // None was made, or it is closed.
-            NO_SESSION => INITIAL_EPOCH,
-            _ => self.epoch.checked_add(1).unwrap_or(1),
-        };
+        self.state.responded(session_id);
     }
 
     /// Whether an error of the whole answer is about the session; the next plan then opens one.
     pub(super) fn refused(&mut self, error: KafkaErrorCode) -> bool {
-        match error {
-            KafkaErrorCode::FETCH_SESSION_ID_NOT_FOUND => self.id = NO_SESSION,
-            KafkaErrorCode::INVALID_FETCH_SESSION_EPOCH
-            | KafkaErrorCode::FETCH_SESSION_TOPIC_ID_ERROR => {}
-            _ => return false,
-        }
-        // A full request that is refused as such is somebody else's matter.
-        let was_within = self.is_open();
-        self.restart();
-        was_within
+        self.state.rejected(error)
     }
 
     /// The next request closes the session and opens another.
     pub(super) fn restart(&mut self) {
-        self.epoch = INITIAL_EPOCH;
+        self.state.restart();
     }
 
     /// Notes what the broker has told of a partition.
     pub(super) fn told(&mut self, partition: &TopicPartition, told: Told) {
-        if let Some(known) = self.partitions.get_mut(partition) {
-            known.told = told;
-        }
+        self.state.set_last_response(partition, Some(told));
     }
 
     /// What holds of a partition that is not in an answer; `None` when nothing was told yet.
     pub(super) fn holds(&self, partition: &TopicPartition) -> Option<Told> {
-        let told = self.partitions.get(partition)?.told;
+        let told = (*self.state.last_response(partition)?)?;
         (told.end_offset >= 0).then_some(told)
     }
 }

@@ -1,7 +1,6 @@
-//! The fetch session (KIP-227) of a follower or a mirror: a request lists only what has changed.
+//! Builds the requests of a follower's or a mirror's [`FetchSession`].
 
-use std::collections::BTreeMap;
-
+use crate::client::FetchSession;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use crate::protocol::to_uuid;
@@ -18,14 +17,7 @@ pub(in crate::shard) struct Position {
     pub(in crate::shard) size_max: i32,
 }
 
-#[derive(Default)]
-pub(in crate::shard) struct Session {
-    id: i32,
-    /// Of the next request; 0 opens a new session and closes the old one.
-    epoch: i32,
-    /// What the leader reads for the last request.
-    positions: BTreeMap<TopicIdPartition, Position>,
-}
+pub(in crate::shard) type Session = FetchSession<TopicIdPartition, Position>;
 
 impl Session {
     /// Builds the request for these positions, which are in the order of their partitions.
@@ -33,22 +25,17 @@ impl Session {
         &mut self,
         wanted: &[(TopicIdPartition, Position)],
     ) -> FetchRequest {
-        if self.epoch == 0 {
-            self.positions.clear();
-        }
-        let mut request = FetchRequest::default()
-            .with_session_id(self.id)
-            .with_session_epoch(self.epoch);
+        let mut request = self.empty_request();
         for &(partition, position) in wanted {
-            if self.positions.insert(partition, position) != Some(position) {
+            if self.set(&partition, position) {
                 add(&mut request.topics, partition, position);
             }
         }
-        if self.positions.len() > wanted.len() {
-            let is_dropped = |key: &TopicIdPartition, _: &mut Position| {
-                wanted.binary_search_by_key(key, |(it, _)| *it).is_err()
+        if self.partition_count() > wanted.len() {
+            let is_wanted = |key: &TopicIdPartition, _: &Position| {
+                wanted.binary_search_by_key(key, |(it, _)| *it).is_ok()
             };
-            for (partition, _) in self.positions.extract_if(.., is_dropped) {
+            for (partition, _) in self.forget_unless(is_wanted) {
                 forget(&mut request.forgotten_topics_data, partition);
             }
         }
@@ -61,18 +48,11 @@ impl Session {
         &mut self,
         changes: impl Iterator<Item = (TopicIdPartition, Option<Position>)>,
     ) -> Option<FetchRequest> {
-        if self.epoch == 0 {
-            return None;
-        }
-        let mut request = FetchRequest::default()
-            .with_session_id(self.id)
-            .with_session_epoch(self.epoch);
+        let mut request = self.is_open().then(|| self.empty_request())?;
         for (partition, position) in changes {
             match position {
-                Some(new) if self.positions.insert(partition, new) != position => {
-                    add(&mut request.topics, partition, new)
-                }
-                None if self.positions.remove(&partition).is_some() => {
+                Some(new) if self.set(&partition, new) => add(&mut request.topics, partition, new),
+                None if self.forget(&partition) => {
                     forget(&mut request.forgotten_topics_data, partition)
                 }
                 _ => {}
@@ -81,23 +61,11 @@ impl Session {
         Some(request)
     }
 
-    pub(in crate::shard) fn position(&self, partition: &TopicIdPartition) -> Option<Position> {
-        self.positions.get(partition).copied()
-    }
-
-    /// The leader has responded. Session ID 0 means that it keeps no session.
-    pub(in crate::shard) fn responded(&mut self, session_id: i32) {
-        self.id = session_id;
-        self.epoch = match session_id {
-            0 => 0,
-            _ => self.epoch.checked_add(1).unwrap_or(1),
-        };
-    }
-
-    /// Makes the next request a full one.
-    pub(in crate::shard) fn restart(&mut self) {
-        self.epoch = 0;
-        self.positions.clear();
+    fn empty_request(&mut self) -> FetchRequest {
+        let (id, epoch) = self.begin_request();
+        FetchRequest::default()
+            .with_session_id(id)
+            .with_session_epoch(epoch)
     }
 }
 
@@ -172,7 +140,9 @@ mod tests {
             partial.request_changes(kept.into_iter().chain(dropped)),
             Some(whole.request(&[at(0, 5), at(1, 5), at(2, 6)]))
         );
-        assert_eq!(partial.positions, whole.positions);
+        for (key, _) in (0..5).map(|it| at(it, 0)) {
+            assert_eq!(partial.position(&key), whole.position(&key));
+        }
     }
 
     #[test]

@@ -160,10 +160,7 @@ impl Fetcher {
                 .await?;
             match KafkaErrorCode::from_code(response.error_code) {
                 KafkaErrorCode::NONE => self.session.responded(response.session_id),
-                _ if request.session_epoch > 0 => {
-                    self.session.restart();
-                    continue;
-                }
+                error if self.session.rejected(error) => continue,
                 error => Err(error)?,
             }
             if self
