@@ -51,7 +51,7 @@ pub use create_topics::RECORDS_PER_REQUEST_MAX;
 pub use directories::DirectorySpace;
 pub use machine::Controller;
 pub(crate) use mirror::{
-    MirrorChange, MirrorRejection, MirrorRequest, MirrorStep, check_mirror_spec,
+    MirrorChange, MirrorRejection, MirrorRequest, MirrorStep, SealedMirror, check_mirror_spec,
 };
 pub use producer_ids::PRODUCER_ID_BLOCK_SIZE;
 pub use released::{

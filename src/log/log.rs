@@ -26,7 +26,7 @@ use super::{
     OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset, VerifyPace,
 };
 use crate::io::{Notify, Permit, Reactor, Semaphore, WRITE_UNIT};
-use crate::log_state::LogState;
+use crate::log_state::{LogState, ProducerReset};
 use crate::types::{
     Monotonic, Offset, Timestamp, TopicId, TopicIdPartition, TopicPartition, prefetch,
 };
@@ -437,7 +437,7 @@ impl Log {
         directory: &LogDirectory,
         options: OpenLog,
     ) -> Result<(Log, RecoveryReport), LogError> {
-        let opened = Log::open_with_cause(directory, options).await;
+        let opened = Log::open_with_cause(directory, options, None).await;
         opened.map_err(|failure| failure.error().clone())
     }
 
@@ -445,8 +445,9 @@ impl Log {
     pub(crate) async fn open_with_cause(
         directory: &LogDirectory,
         options: OpenLog,
+        producer_reset: Option<ProducerReset>,
     ) -> Result<(Log, RecoveryReport), OpenError> {
-        let opened = super::recovery::open::open(directory, options).await;
+        let opened = super::recovery::open::open(directory, options, producer_reset).await;
         opened.inspect_err(|failure| directory.fail_if_flush(failure.error()))
     }
 

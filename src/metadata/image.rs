@@ -361,9 +361,7 @@ impl MetadataImage {
         if self.extras.contains_key(&topic_id) {
             Arc::make_mut(&mut self.extras).remove(&topic_id);
         }
-        if self.mirrors.topics.contains_key(&topic_id) {
-            Arc::make_mut(&mut self.mirrors.topics).remove(&topic_id);
-        }
+        self.mirrors.remove_topic(topic_id);
         self.deleted.push(topic_id);
         delta.topic_deleted(topic);
         Ok(())

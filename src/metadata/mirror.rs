@@ -10,7 +10,7 @@ use crate::config::regex::{Dialect, Pattern, PatternError};
 use crate::protocol::mirror::MirrorSpec;
 use crate::security::acl::Acl;
 use crate::types::{
-    LeaderEpoch, MirrorPhase, MirrorStop, Offset, PartitionIndex, Timestamp, TopicId,
+    LeaderEpoch, MirrorPhase, MirrorStop, Offset, PartitionIndex, SourceCommit, Timestamp, TopicId,
     TopicIdPartition,
 };
 
@@ -52,6 +52,12 @@ impl MirrorImage {
             partition,
         };
         self.start_offsets.get(&of).copied().unwrap_or(0)
+    }
+
+    /// Returns whether these end offsets are the source's when the promotion began. They must not
+    /// be lower.
+    pub(crate) fn has_verified_ends(&self, ends: impl Iterator<Item = Offset>) -> bool {
+        self.verified_end_sum == Some(ends.fold(0, u64::wrapping_add_signed))
     }
 
     pub(crate) fn selection(&self) -> Result<TopicSelection, PatternError> {
@@ -104,6 +110,17 @@ impl MirroredTopic {
     }
 }
 
+/// Where a topic stopped being a copy. It is kept until the topic is deleted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct PromotedTopic {
+    /// The first epoch in which clients can write.
+    pub(crate) leader_epoch: LeaderEpoch,
+    /// Each partition's end offset at the promotion.
+    pub(crate) ends: Arc<[Offset]>,
+    /// The source's topic ID if the logs equalled that topic's up to `ends`, and otherwise zero.
+    pub(crate) exact_copy_of: TopicId,
+}
+
 /// All of them need release 0.4.0 to be finalized.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum MirrorRecord {
@@ -117,6 +134,10 @@ pub(crate) enum MirrorRecord {
     SourceEpoch(Arc<str>, LeaderEpoch),
     /// Addresses that the source has advertised. It needs release 0.5.0 to be finalized.
     SourceBrokers(Arc<str>, Vec<String>),
+    /// It needs release 0.5.0 to be finalized.
+    Promoted(TopicId, PromotedTopic),
+    /// A commit that producers can repeat here. It needs release 0.5.0 to be finalized.
+    Commit(SourceCommit),
     /// Whether a mirror has created an ACL, and so removes it when the source does.
     Acl {
         mirror: Arc<str>,

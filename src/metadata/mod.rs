@@ -43,7 +43,8 @@ pub(crate) use codec::{encode_entry, may_hold_scram_keys, split_entry};
 pub use delta::MetadataDelta;
 pub use image::{ApplyError, BrokerImage, MetadataImage, PartitionImage, TopicImage};
 pub(crate) use mirror::{
-    MirrorImage, MirrorRecord, MirroredTopic, TopicSelection, can_be_mirrored, mirror_pattern,
+    MirrorImage, MirrorRecord, MirroredTopic, PromotedTopic, TopicSelection, can_be_mirrored,
+    mirror_pattern,
 };
 pub(crate) use owner_table::OwnerTable;
 pub use placement::owner_shard;

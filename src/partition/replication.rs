@@ -109,6 +109,13 @@ impl Leader {
         !self.is_under_min_isr() && self.isr.maximal().all(|it| it.log_start_offset >= offset)
     }
 
+    /// Returns whether every replica that can become leader ends at `end`, as this one does. The
+    /// high watermark does not show that a follower has truncated an earlier leader's records.
+    pub(crate) fn do_all_end_at(&self, end: Offset) -> bool {
+        self.high_watermark == end
+            && self.isr.committed_end(end, self.policy.min_insync_replicas) == Some(end)
+    }
+
     /// Returns whether the high watermark is new to a follower, which is then taken to know it.
     pub(crate) fn tell_high_watermark(&mut self, node_id: NodeId) -> bool {
         self.isr.tell(node_id, self.high_watermark)

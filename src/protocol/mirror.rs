@@ -139,6 +139,8 @@ pub(crate) enum MirrorQuery {
     Origins,
     /// Returns a sentence about each of up to 100 transactions that are open in a mirror.
     OpenTransactions(String),
+    /// Returns sentences about the source's commits that cannot be repeated after a promotion.
+    UnrepeatableCommits(String),
     /// Between brokers: returns a [`BrokerReport`].
     Report,
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{LeaderEpoch, Offset, ProducerId};
+use super::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 
 /// The numbers are stored in the metadata log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -116,7 +116,7 @@ pub(crate) enum CopyState {
     Retrying(String),
     Stopped(MirrorStop),
     Sealing,
-    /// The markers of the promotion are committed.
+    /// No transaction is open, and every replica that can become leader has the same log.
     Sealed,
 }
 
@@ -136,6 +136,15 @@ pub(crate) struct CopyStatus {
     /// The producers of up to 100 of them. Release 0.4.0 reports none.
     #[serde(default)]
     pub(crate) open_producer_ids: Vec<ProducerId>,
+}
+
+/// A transaction that a mirror's source has committed, and whose markers were all copied.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub(crate) struct SourceCommit {
+    pub(crate) producer_id: ProducerId,
+    /// The epoch of its batches.
+    pub(crate) producer_epoch: ProducerEpoch,
+    pub(crate) transactional_id: String,
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ pub use ids::{
 };
 pub use kafka_error_code::KafkaErrorCode;
 pub(crate) use kafka_error_code::error_name;
-pub(crate) use mirror::{CopyState, CopyStatus, MirrorPhase, MirrorStop};
+pub(crate) use mirror::{CopyState, CopyStatus, MirrorPhase, MirrorStop, SourceCommit};
 pub(crate) use prefetch::prefetch;
 pub(crate) use recent_bytes::RecentBytes;
 pub(crate) use release::Release;

@@ -82,7 +82,7 @@ impl Promotion<'_> {
         };
         let reactor = &self.session.reactor;
         let (mut ends, mut changed_at) = (Ends::new(), reactor.now());
-        let mut written = BTreeSet::new();
+        let (mut written, mut named) = (BTreeSet::new(), None);
         loop {
             let view = describe(self.admin, self.name).await?;
             if matches!(view.phase.as_str(), "promoting" | "promoted") {
@@ -106,14 +106,24 @@ impl Promotion<'_> {
                     listed(&Vec::from_iter(written.iter().cloned()))
                 ));
             }
-            if let Some(obstacle) = obstacle(&view) {
+            // They are named at once, while the operator can still interrupt, and after a change.
+            let is_quiet = reactor.now().since(changed_at) >= quiet_time;
+            let obstacle = obstacle(&view);
+            if obstacle.is_none()
+                && named
+                    .as_ref()
+                    .is_none_or(|(at, _)| is_quiet && *at < changed_at)
+            {
+                named = Some((changed_at, self.transactions(&view).await));
+            }
+            lines.extend(named.iter().flat_map(|it| it.1.clone()));
+            if let Some(obstacle) = obstacle {
                 lines.push(format!("Waiting: {obstacle}"));
-            } else if reactor.now().since(changed_at) < quiet_time {
+            } else if !is_quiet {
                 lines.push(format!(
                     "Waiting until the source has had no new records for {quiet_time:?}."
                 ));
             } else {
-                lines.extend(self.open_transactions(&view).await);
                 self.show_more(&lines);
                 match self
                     .admin
@@ -179,6 +189,16 @@ impl Promotion<'_> {
         }
     }
 
+    /// Names the open transactions, and those whose commits cannot be repeated here.
+    async fn transactions(&self, view: &MirrorView) -> Vec<String> {
+        let query = MirrorQuery::UnrepeatableCommits(self.name.to_owned());
+        [
+            self.open_transactions(view).await,
+            self.sentences(query).await,
+        ]
+        .concat()
+    }
+
     /// Names the transactions that the promotion would abort. It can do without their names.
     async fn open_transactions(&self, view: &MirrorView) -> Vec<String> {
         if view
@@ -189,6 +209,10 @@ impl Promotion<'_> {
             return Vec::new();
         }
         let query = MirrorQuery::OpenTransactions(self.name.to_owned());
+        self.sentences(query).await
+    }
+
+    async fn sentences(&self, query: MirrorQuery) -> Vec<String> {
         match self.admin.query_mirrors::<Vec<String>>(query).await {
             Ok(lines) => lines.unwrap_or_default(),
             Err(error) => vec![format!("The transactions cannot be named: {error}")],
@@ -300,6 +324,7 @@ fn write_losses(out: &mut impl Write, view: &MirrorView) -> std::io::Result<()> 
     losses.push("records and topics that the source received after it was last read".to_owned());
     losses.push("the groups' latest commits, so consumers may read records again".to_owned());
     losses.push("parts of transactions that span partitions".to_owned());
+    losses.push("the transaction commits that Flink repeats from a savepoint".to_owned());
     writeln!(
         out,
         "\nA forced promotion cannot be undone. This may be missing:"

@@ -4,10 +4,11 @@
 //! the source: brokers read it, and send [`MirrorStep`]s that the mirror's epoch fences.
 
 mod commands;
+mod promotion;
 mod request;
 mod resume;
 mod split;
 mod steps;
 
 pub(crate) use commands::check_mirror_spec;
-pub(crate) use request::{MirrorChange, MirrorRejection, MirrorRequest, MirrorStep};
+pub(crate) use request::{MirrorChange, MirrorRejection, MirrorRequest, MirrorStep, SealedMirror};

@@ -8,7 +8,8 @@ use crate::metadata::MetadataImage;
 use crate::protocol::MirrorSpec;
 use crate::security::acl::Acl;
 use crate::types::{
-    KafkaErrorCode, LeaderEpoch, MirrorStop, Offset, Release, Timestamp, TopicId, TopicIdPartition,
+    KafkaErrorCode, LeaderEpoch, MirrorStop, Offset, Release, SourceCommit, Timestamp, TopicId,
+    TopicIdPartition,
 };
 
 /// A repetition has no further effect.
@@ -81,9 +82,17 @@ pub(crate) enum MirrorStep {
         end_sum: u64,
     },
     /// Every partition is sealed.
-    FinishPromotion {
-        source_epoch: LeaderEpoch,
-    },
+    FinishPromotion(SealedMirror),
+}
+
+/// Release 0.4.0 sends and reads only `source_epoch`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct SealedMirror {
+    pub(crate) source_epoch: LeaderEpoch,
+    pub(crate) ends: Vec<(TopicIdPartition, Offset)>,
+    /// Oldest first.
+    pub(crate) commits: Vec<SourceCommit>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

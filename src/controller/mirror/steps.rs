@@ -12,22 +12,18 @@ use crate::controller::{
     SecurityRequest,
 };
 use crate::metadata::{
-    AnyRecord, ConfigResourceType, MetadataRecord, MirrorImage, MirrorRecord, MirroredTopic,
-    SecurityRecord, TopicImage,
+    AnyRecord, ConfigResourceType, MirrorImage, MirrorRecord, MirroredTopic, SecurityRecord,
+    TopicImage,
 };
 use crate::security::acl::Acl;
 use crate::types::{
-    KafkaErrorCode, LeaderEpoch, MirrorPhase, PartitionIndex, Release, TopicId, TopicIdPartition,
-    Withdrawal,
+    KafkaErrorCode, MirrorPhase, PartitionIndex, Release, TopicId, TopicIdPartition, Withdrawal,
 };
 
 /// A promotion changes all of a mirror's partitions in one entry of the metadata log.
 pub(super) const PARTITIONS_MAX: usize = 20_000;
 
-/// A faulty source must not use up this cluster's leader epochs.
-const SOURCE_EPOCH_MAX: LeaderEpoch = 1 << 30;
-
-fn outdated() -> MirrorRejection {
+pub(super) fn outdated() -> MirrorRejection {
     MirrorRejection::not_ready("The mirror or its topics have changed meanwhile.")
 }
 
@@ -40,7 +36,7 @@ impl Controller {
         directories: &[DirectorySpace],
     ) -> Decided {
         let phase = match step {
-            MirrorStep::FinishPromotion { .. } => MirrorPhase::Promoting,
+            MirrorStep::FinishPromotion(_) => MirrorPhase::Promoting,
             _ => MirrorPhase::Running,
         };
         if (mirror.epoch, mirror.phase) != (epoch, phase) {
@@ -92,9 +88,7 @@ impl Controller {
             MirrorStep::BeginPromotion { verified, end_sum } => {
                 self.begin_promotion(mirror, verified, end_sum)
             }
-            MirrorStep::FinishPromotion { source_epoch } => {
-                Ok(self.finish_promotion(mirror, source_epoch))
-            }
+            MirrorStep::FinishPromotion(sealed) => self.finish_promotion(mirror, sealed),
         }
     }
 
@@ -281,42 +275,5 @@ impl Controller {
         }
         records.extend(ownership);
         Ok(records)
-    }
-
-    fn begin_promotion(
-        &self,
-        mirror: &MirrorImage,
-        verified: Vec<TopicIdPartition>,
-        end_sum: u64,
-    ) -> Decided {
-        let partitions = self.image.partitions_of_mirror(&mirror.name);
-        let mut topics = self.image.topics_of_mirror(&mirror.name);
-        if partitions.map(|(_, of)| of).ne(verified) || topics.any(|it| !it.1.stops.is_empty()) {
-            return Err(outdated());
-        }
-        Ok(vec![successor(mirror, |it| {
-            (it.phase, it.verified_end_sum) = (MirrorPhase::Promoting, Some(end_sum));
-        })])
-    }
-
-    /// The new epoch also passes all of this cluster's, so that a single node can recognize a
-    /// metadata log from before the promotion.
-    fn finish_promotion(&self, mirror: &MirrorImage, source_epoch: LeaderEpoch) -> Vec<AnyRecord> {
-        let source_epoch = source_epoch.max(self.image.mirror_source_epoch(&mirror.name));
-        let latest = source_epoch
-            .min(SOURCE_EPOCH_MAX)
-            .max(self.latest_epoch.unwrap_or(0));
-        let partitions = self.image.partitions_of_mirror(&mirror.name);
-        let mut records = AnyRecord::from_base(partitions.filter_map(|(_, of)| {
-            let record = self
-                .image
-                .partition(of)?
-                .led_in(of, latest.saturating_add(1));
-            Some(MetadataRecord::Partition(record))
-        }));
-        records.push(successor(mirror, |it| {
-            (it.phase, it.is_restored) = (MirrorPhase::Promoted, false);
-        }));
-        records
     }
 }

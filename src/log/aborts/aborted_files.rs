@@ -110,6 +110,7 @@ async fn replay(
         end_offset: Offset::MAX,
         index_interval_bytes: u64::MAX,
         gaps_end: Offset::MAX,
+        producer_reset: None,
         aborted: RefCell::default(),
     };
     let mut index = SegmentIndex::new(base_offset);

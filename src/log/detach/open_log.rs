@@ -21,7 +21,7 @@ use crate::log::write::spare::Spares;
 use crate::log::write::tail::Tail;
 use crate::log::write::zero_ahead::Rate;
 use crate::log::{Log, LogConfig, LogDirectory, OnProgress, OpenLog};
-use crate::log_state::LogState;
+use crate::log_state::{LogState, ProducerReset};
 use crate::types::{Offset, TopicId, TopicPartition};
 
 copied_cells! {
@@ -32,6 +32,7 @@ copied_cells! {
         caches_tail: bool,
         is_copied: bool,
         lowest_cut: Option<Offset>,
+        producer_reset: Option<ProducerReset>,
     } and {
         rewinding: Semaphore::new(1),
     }

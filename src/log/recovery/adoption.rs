@@ -221,6 +221,7 @@ async fn read_active(
         // The entries are Kafka's: none is added.
         index_interval_bytes: u64::MAX,
         gaps_end: Offset::MAX,
+        producer_reset: None,
         aborted: RefCell::default(),
     };
     let stop = scan.replay(&mut state, &mut index, from, 0, base_offset);

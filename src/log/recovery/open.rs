@@ -35,7 +35,7 @@ use crate::log::{
     cleaner,
 };
 use crate::log_state::{
-    LogState, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
+    LogState, ProducerReset, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
     encode_partition_metadata,
 };
 use crate::types::Offset;
@@ -70,16 +70,18 @@ pub(in crate::log) struct Opening<'a> {
     /// Something on disk was changed or has to be: the checkpoint is written anew.
     pub(in crate::log) is_changed: bool,
     pub(in crate::log) claim: Claim,
+    producer_reset: Option<ProducerReset>,
 }
 
 /// See [`Log::open`].
 pub(in crate::log) async fn open(
     directory: &LogDirectory,
     options: OpenLog,
+    producer_reset: Option<ProducerReset>,
 ) -> Result<(Log, RecoveryReport), OpenError> {
     let path = directory.path().join(options.partition.to_string());
     let key = options.key();
-    let opened = open_at(directory, options, path.clone()).await;
+    let opened = open_at(directory, options, path.clone(), producer_reset).await;
     opened.inspect_err(|_| directory.failed_to_open(key, &path))
 }
 
@@ -88,8 +90,10 @@ pub(in crate::log) async fn open_at(
     directory: &LogDirectory,
     options: OpenLog,
     path: PathBuf,
+    producer_reset: Option<ProducerReset>,
 ) -> Result<(Log, RecoveryReport), OpenError> {
     let mut opening = Opening::new(directory, &options, path);
+    opening.producer_reset = producer_reset;
     directory.check_takes(&opening.path).await?;
     let (file, newest) = match opening.lock_and_list().await? {
         Some((file, newest)) => (Some(file), newest),
@@ -138,6 +142,7 @@ pub(in crate::log) async fn open_at(
     let (leftovers, claim) = (Target::Files(opening.leftovers), opening.claim);
     directory.remove_later(Duration::ZERO, leftovers, Vec::new());
     let log = LogInner::new(directory, options, path, (state, core), checkpoint_file);
+    log.replication.producer_reset.set(producer_reset);
     let found = match slot {
         _ if is_new => Found::New,
         None => Found::WithoutCheckpoint,
@@ -217,6 +222,7 @@ impl<'a> Opening<'a> {
             missing_end: 0,
             is_changed: false,
             claim: Claim::default(),
+            producer_reset: None,
         }
     }
 
@@ -505,6 +511,7 @@ impl<'a> Opening<'a> {
             end_offset: Offset::MAX,
             index_interval_bytes: self.options.config.index_interval_bytes,
             gaps_end: scan.gaps_end,
+            producer_reset: self.producer_reset,
             aborted: RefCell::new(std::mem::take(&mut scan.aborted)),
         };
         let index = scan.index.take();
@@ -609,6 +616,7 @@ impl<'a> Opening<'a> {
                 end_offset: Offset::MAX,
                 index_interval_bytes: self.options.config.index_interval_bytes,
                 gaps_end: scan.gaps_end,
+                producer_reset: None,
                 aborted: RefCell::default(),
             };
             let later_rest = self.examine(&later_scan, 0, base_offset, end).await?;

@@ -13,7 +13,7 @@ use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::segment_index::SegmentIndex;
-use crate::log_state::{AbortedTransaction, LogState, ProducerBatch};
+use crate::log_state::{AbortedTransaction, LogState, ProducerBatch, ProducerReset};
 use crate::types::{Offset, Timestamp};
 
 /// One read of the scan.
@@ -60,6 +60,7 @@ pub(in crate::log) struct SegmentScan<'a> {
     pub(in crate::log) index_interval_bytes: u64,
     /// Below this offset others may be missing (`RecoveryCheckpoint::gaps_end`).
     pub(in crate::log) gaps_end: Offset,
+    pub(in crate::log) producer_reset: Option<ProducerReset>,
     /// Receives the transactions that the replayed markers abort.
     pub(in crate::log) aborted: RefCell<Vec<AbortedTransaction>>,
 }
@@ -81,6 +82,7 @@ impl<'a> SegmentScan<'a> {
             end_offset,
             index_interval_bytes: log.config.borrow().index_interval_bytes,
             gaps_end: log.checkpoint.gaps_end(),
+            producer_reset: log.replication.producer_reset.get(),
             aborted: RefCell::default(),
         }
     }
@@ -131,6 +133,9 @@ impl<'a> SegmentScan<'a> {
                 expected = last + 1;
                 start += size;
                 if start - size >= state_from {
+                    if let Some(reset) = self.producer_reset {
+                        reset.apply(state, batch.partition_leader_epoch);
+                    }
                     let aborted = replay_with_aborts(&mut decompressor, &batch, state);
                     self.aborted.borrow_mut().extend(aborted);
                     state.log_end_offset = expected;

@@ -224,6 +224,11 @@ async fn add_history(
         let Ok(replayed) = replay(log, one, snapshot, Offset::MAX).await else {
             return;
         };
+        // A mirror's source may have had producers with the same IDs.
+        let reset = log.replication.producer_reset.get();
+        if reset.is_some_and(|it| it.is_pending(&replayed.state)) {
+            return;
+        }
         producers.extend_history(&replayed.state.producers);
         older = rest;
     }

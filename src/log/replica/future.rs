@@ -58,7 +58,7 @@ impl FutureLog {
         };
         let path = target.path_aside(&options.partition.to_string(), FUTURE_SUFFIX);
         let name = path.file_name().unwrap_or_default().display().to_string();
-        let opened = open::open_at(target, options, path).await;
+        let opened = open::open_at(target, options, path, None).await;
         let opened = opened.map_err(|failure| failure.error().clone());
         let opened = opened.inspect_err(|error| target.fail_if_flush(error));
         if opened.is_err() && !target.removes_nothing() {
@@ -189,6 +189,8 @@ impl FutureLog {
         if !self.copy.admit(records.len()) {
             return Err(LogError::io(&copy.path, ErrorKind::StorageFull.into()).into());
         }
+        self.copy
+            .set_producer_reset(self.source.inner.replication.producer_reset.get());
         let now = copy.reactor.wall_clock();
         self.copy
             .append_replicated(records, now, || true, |_| {})

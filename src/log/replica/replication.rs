@@ -22,6 +22,7 @@ use crate::log::segment::extension;
 use crate::log::write::roll::{self, RELATIVE_OFFSET_MAX};
 use crate::log::write::transactional;
 use crate::log::{AppendPlan, BatchToAppend, Log, LogError, replay_with_aborts};
+use crate::log_state::ProducerReset;
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// The most offsets that one call may advance. Each 2^31 of a gap cost a segment.
@@ -63,6 +64,7 @@ pub(in crate::log) struct ReplicationState {
     pub(in crate::log) is_copied: Cell<bool>,
     /// The lowest end offset after a truncation that the copy has yet to follow.
     pub(in crate::log) lowest_cut: Cell<Option<Offset>>,
+    pub(in crate::log) producer_reset: Cell<Option<ProducerReset>>,
 }
 
 impl Default for ReplicationState {
@@ -75,6 +77,7 @@ impl Default for ReplicationState {
             caches_tail: Cell::new(true),
             is_copied: Cell::new(false),
             lowest_cut: Cell::new(None),
+            producer_reset: Cell::new(None),
         }
     }
 }
@@ -267,6 +270,11 @@ impl Log {
         epoch.filter(|_| has_records)
     }
 
+    /// Sets the reset that replicated batches and truncations apply. A leader applies it itself.
+    pub(crate) fn set_producer_reset(&self, reset: Option<ProducerReset>) {
+        self.inner.replication.producer_reset.set(reset);
+    }
+
     /// Sets whether batches stay in the tail cache after they are written.
     pub(crate) fn set_caches_tail(&self, caches: bool) {
         self.inner.replication.caches_tail.set(caches);
@@ -296,6 +304,9 @@ pub(in crate::log) fn append_batches(
         };
         roll::roll_if_needed(log, &plan, now);
         let mut state = log.state.borrow_mut();
+        if let Some(reset) = log.replication.producer_reset.get() {
+            reset.apply(&mut state, batch.partition_leader_epoch);
+        }
         // It decompresses nothing: only control records are read, and those are not compressed.
         let aborted = replay_with_aborts(&mut decompressor, batch, &mut state);
         state.log_end_offset = batch.next_offset();

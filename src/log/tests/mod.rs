@@ -9,6 +9,7 @@ mod failure;
 mod format;
 mod indexes;
 mod journal;
+mod producer_reset;
 mod quarantine;
 mod reading;
 mod recycling;
@@ -80,7 +81,7 @@ async fn try_open(directory: &LogDirectory, config: LogConfig) -> Result<Log, Lo
 
 /// Returns whether the log, which must fail to open, can be recovered by removing its checkpoint.
 async fn can_be_cut(directory: &LogDirectory, config: LogConfig) -> bool {
-    let opened = Log::open_with_cause(directory, open_options(config)).await;
+    let opened = Log::open_with_cause(directory, open_options(config), None).await;
     opened.err().expect("the log does not open").can_be_cut()
 }
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::{Reader, RecordError, Writer};
-use crate::metadata::{MirrorImage, MirrorRecord, MirroredTopic};
+use crate::metadata::{MirrorImage, MirrorRecord, MirroredTopic, PromotedTopic};
 use crate::protocol::MirrorSpec;
-use crate::types::{MirrorPhase, MirrorStop, TopicIdPartition};
+use crate::types::{MirrorPhase, MirrorStop, SourceCommit, TopicIdPartition};
 
 pub(super) const MIRROR: u64 = 23;
 const REMOVE_MIRROR: u64 = 24;
@@ -14,12 +14,14 @@ const STOP: u64 = 26;
 const SOURCE_EPOCH: u64 = 27;
 const ACL: u64 = 28;
 const SOURCE_BROKERS: u64 = 29;
+const PROMOTED_TOPIC: u64 = 30;
+const SOURCE_COMMIT: u64 = 31;
 
 /// Of a mirror or topic that uses a field of release 0.5.0. The others keep version 0.
 pub(super) const VERSION_WAIVERS: u64 = 1;
 
 pub(super) const FIRST_KIND: u64 = MIRROR;
-pub(super) const LAST_KIND: u64 = SOURCE_BROKERS;
+pub(super) const LAST_KIND: u64 = SOURCE_COMMIT;
 
 impl Writer {
     pub(super) fn mirror_record(&mut self, record: &MirrorRecord) {
@@ -59,6 +61,19 @@ impl Writer {
                 self.kind(SOURCE_BROKERS);
                 self.string(name);
                 self.list_of(addresses.iter(), |out, it| out.string(it));
+            }
+            MirrorRecord::Promoted(topic_id, topic) => {
+                self.kind(PROMOTED_TOPIC);
+                self.id(&topic_id.0);
+                self.signed(topic.leader_epoch.into());
+                self.list_of(topic.ends.iter(), |out, &it| out.signed(it));
+                self.id(&topic.exact_copy_of.0);
+            }
+            MirrorRecord::Commit(commit) => {
+                self.kind(SOURCE_COMMIT);
+                self.signed(commit.producer_id);
+                self.signed(commit.producer_epoch.into());
+                self.string(&commit.transactional_id);
             }
             MirrorRecord::Acl {
                 mirror,
@@ -152,6 +167,19 @@ impl Reader<'_> {
                 self.string()?,
                 self.list_of(|it| Ok(it.string()?.to_string()))?,
             ),
+            PROMOTED_TOPIC => MirrorRecord::Promoted(
+                self.topic_id()?,
+                PromotedTopic {
+                    leader_epoch: self.signed("leader_epoch")?,
+                    ends: self.list_of(|it| it.signed::<i64>("end"))?,
+                    exact_copy_of: self.topic_id()?,
+                },
+            ),
+            SOURCE_COMMIT => MirrorRecord::Commit(SourceCommit {
+                producer_id: self.signed("producer_id")?,
+                producer_epoch: self.signed("producer_epoch")?,
+                transactional_id: self.string()?.to_string(),
+            }),
             ACL => MirrorRecord::Acl {
                 acl: self.acl()?,
                 mirror: self.string()?,
@@ -330,6 +358,25 @@ mod tests {
             ],
         );
         check(MirrorRecord::Remove("m".into()), &[&[1, 24, 0, 1, b'm']]);
+    }
+
+    #[test]
+    fn the_records_of_a_promotion_have_golden_bytes() {
+        let topic = PromotedTopic {
+            leader_epoch: 3,
+            ends: [0, 5].into(),
+            exact_copy_of: TopicId([8; 16]),
+        };
+        check(
+            MirrorRecord::Promoted(PARTITION.topic_id, topic),
+            &[&[1, 30, 0], &[7; 16], &[6, 2, 0, 10], &[8; 16]],
+        );
+        let commit = SourceCommit {
+            producer_id: 4,
+            producer_epoch: 1,
+            transactional_id: "x".into(),
+        };
+        check(MirrorRecord::Commit(commit), &[&[1, 31, 0, 8, 2, 1, b'x']]);
     }
 
     #[test]

@@ -1,12 +1,19 @@
 //! The part of the image that describes mirrors.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::{ApplyError, MetadataImage, TopicImage};
-use crate::metadata::{ConfigResource, MetadataDelta, MirrorImage, MirrorRecord, MirroredTopic};
+use crate::log_state::ProducerReset;
+use crate::metadata::{
+    ConfigResource, MetadataDelta, MirrorImage, MirrorRecord, MirroredTopic, PromotedTopic,
+};
 use crate::security::acl::Acl;
-use crate::types::{LeaderEpoch, MirrorPhase, TopicId, TopicIdPartition};
+use crate::types::{LeaderEpoch, MirrorPhase, SourceCommit, TopicId, TopicIdPartition};
+
+/// The commits of all promotions that are kept. Replay drops the oldest, so this is part of the
+/// format.
+const COMMITS_MAX: usize = 50_000;
 
 /// **Invariant:** every entry of `topics` belongs to an existing topic and an unpromoted mirror.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -16,9 +23,21 @@ pub(super) struct Mirrors {
     source_epochs: Arc<BTreeMap<Arc<str>, LeaderEpoch>>,
     source_brokers: Arc<BTreeMap<Arc<str>, Vec<String>>>,
     acls: Arc<BTreeSet<(Arc<str>, Acl)>>,
+    promoted: Arc<BTreeMap<TopicId, PromotedTopic>>,
+    /// Oldest first.
+    commits: Arc<VecDeque<SourceCommit>>,
 }
 
 impl Mirrors {
+    pub(super) fn remove_topic(&mut self, topic_id: TopicId) {
+        if self.topics.contains_key(&topic_id) {
+            Arc::make_mut(&mut self.topics).remove(&topic_id);
+        }
+        if self.promoted.contains_key(&topic_id) {
+            Arc::make_mut(&mut self.promoted).remove(&topic_id);
+        }
+    }
+
     /// Returns the fewest records that replay into this state.
     pub(super) fn records(&self) -> impl Iterator<Item = MirrorRecord> {
         let mirrors = self.by_name.values().cloned().map(MirrorRecord::Mirror);
@@ -32,11 +51,15 @@ impl Mirrors {
         });
         let brokers = (self.source_brokers.iter())
             .map(|(name, all)| MirrorRecord::SourceBrokers(Arc::clone(name), all.clone()));
+        let promoted =
+            (self.promoted.iter()).map(|(id, it)| MirrorRecord::Promoted(*id, it.clone()));
         mirrors
             .chain(topics)
             .chain(epochs)
             .chain(brokers)
             .chain(acls)
+            .chain(promoted)
+            .chain(self.commits.iter().cloned().map(MirrorRecord::Commit))
     }
 }
 
@@ -115,6 +138,24 @@ impl MetadataImage {
         own.map(|(_, acl)| acl)
     }
 
+    /// Returns `None` also if the topic was promoted before release 0.5.0 was finalized.
+    pub(crate) fn promoted_topic(&self, topic_id: TopicId) -> Option<&PromotedTopic> {
+        self.mirrors.promoted.get(&topic_id)
+    }
+
+    pub(crate) fn producer_reset(&self, of: TopicIdPartition) -> Option<ProducerReset> {
+        let topic = self.promoted_topic(of.topic_id)?;
+        Some(ProducerReset {
+            leader_epoch: topic.leader_epoch,
+            offset: *topic.ends.get(of.partition as usize)?,
+        })
+    }
+
+    /// Returns the commits of promoted mirrors' sources that producers can repeat here.
+    pub(crate) fn source_commits(&self) -> impl Iterator<Item = &SourceCommit> {
+        self.mirrors.commits.iter()
+    }
+
     pub(super) fn apply_mirror(
         &mut self,
         record: &MirrorRecord,
@@ -152,6 +193,16 @@ impl MetadataImage {
             }
             MirrorRecord::SourceEpoch(name, epoch) => {
                 Arc::make_mut(&mut state.source_epochs).insert(Arc::clone(name), *epoch);
+            }
+            MirrorRecord::Promoted(topic_id, topic) => {
+                Arc::make_mut(&mut state.promoted).insert(*topic_id, topic.clone());
+            }
+            MirrorRecord::Commit(commit) => {
+                let commits = Arc::make_mut(&mut state.commits);
+                if commits.len() == COMMITS_MAX {
+                    commits.pop_front();
+                }
+                commits.push_back(commit.clone());
             }
             MirrorRecord::Acl {
                 mirror,

@@ -282,3 +282,17 @@ fn a_follower_does_not_apply_an_old_leaders_high_watermark_to_new_records() {
     assert!(!follower.advance(10));
     assert_eq!(follower.high_watermark(), 4);
 }
+
+#[test]
+fn replicas_are_known_to_end_alike_only_after_they_fetch_in_the_new_epoch() {
+    let mut driven = Driven::replicated(2, &[7, 8]);
+    driven.store(3);
+    assert_eq!(driven.fetched(0, fetch(8, 3)), 3);
+    driven.assign(2, assignment(2, &[7, 8]));
+    // The follower may have records of epoch 1.
+    assert!(!driven.leader.do_all_end_at(3));
+    driven.fetched(0, fetch(8, 3));
+    assert!(driven.leader.do_all_end_at(3));
+    driven.assign(3, assignment(3, &[7]));
+    assert!(!driven.leader.do_all_end_at(3));
+}

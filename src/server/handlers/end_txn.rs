@@ -6,11 +6,14 @@
 //!
 //! A v5 commit of a transaction that has timed out gets INVALID_PRODUCER_EPOCH, from which
 //! applications recover. Kafka 4.1 returns the fatal INVALID_TXN_STATE (KAFKA-20785).
+//!
+//! A commit that a promoted mirror's source has completed succeeds again, and changes nothing.
 
 use crate::coordinator::transactions::{Producer, TransactionCall};
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{EndTxnRequest, EndTxnResponse};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::types::KafkaErrorCode;
 
 const FENCED_VERSION_MIN: i16 = 2;
 const EPOCH_BUMP_VERSION_MIN: i16 = 5;
@@ -26,10 +29,21 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         is_commit: request.committed,
         bumps_epoch,
     };
-    let asked = call.ask_as_producer(request.transactional_id.0, end);
+    let asked = call.ask_as_producer(request.transactional_id.0.clone(), end);
     Ok(Box::pin(async move {
         let response = EndTxnResponse::default();
-        call.finish(&match asked.await {
+        let outcome = match asked.await {
+            Err(KafkaErrorCode::INVALID_PRODUCER_ID_MAPPING)
+                if repeats_source_commit(&call, &request) =>
+            {
+                Ok(Producer {
+                    id: request.producer_id.0,
+                    epoch: request.producer_epoch.saturating_add(1),
+                })
+            }
+            outcome => outcome,
+        };
+        call.finish(&match outcome {
             Ok(producer) if bumps_epoch => response
                 .with_producer_id(producer.id.into())
                 .with_producer_epoch(producer.epoch),
@@ -39,4 +53,12 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             }
         })
     }))
+}
+
+fn repeats_source_commit(call: &Call, request: &EndTxnRequest) -> bool {
+    request.committed
+        && call.node.shard.image().source_commits().any(|it| {
+            (it.producer_id, it.producer_epoch) == (request.producer_id.0, request.producer_epoch)
+                && it.transactional_id == request.transactional_id.as_str()
+        })
 }

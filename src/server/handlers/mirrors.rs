@@ -65,8 +65,10 @@ async fn serve_query(call: &Call, query: Option<MirrorQuery>) -> Result<Tags, Re
     let (shard, query) = (&call.node.shard, query.ok_or_else(malformed)?);
     call.authorize_on_cluster(match query {
         MirrorQuery::Describe | MirrorQuery::Origins => AclOperation::Describe,
-        // It uses the mirror's credentials at the source.
-        MirrorQuery::OpenTransactions(_) => AclOperation::Alter,
+        // They use the mirror's credentials at the source.
+        MirrorQuery::OpenTransactions(_) | MirrorQuery::UnrepeatableCommits(_) => {
+            AclOperation::Alter
+        }
         MirrorQuery::Report => AclOperation::ClusterAction,
     })?;
     Ok(match query {
@@ -75,6 +77,11 @@ async fn serve_query(call: &Call, query: Option<MirrorQuery>) -> Result<Tags, Re
         MirrorQuery::OpenTransactions(name) => to_tags(
             &shard
                 .name_open_transactions(&call.node.cluster_id, &name)
+                .await?,
+        ),
+        MirrorQuery::UnrepeatableCommits(name) => to_tags(
+            &shard
+                .name_unrepeatable_commits(&call.node.cluster_id, &name)
                 .await?,
         ),
         MirrorQuery::Report => to_tags(&shard.mirror_report().await),

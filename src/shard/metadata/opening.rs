@@ -14,6 +14,7 @@ use crate::log::{
     CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OnProgress, OpenError,
     OpenLog, RecoveryReport,
 };
+use crate::log_state::ProducerReset;
 use crate::metadata::{MetadataImage, is_internal_topic};
 use crate::metrics::BackgroundWork;
 use crate::partition::Event;
@@ -175,7 +176,8 @@ impl Core {
             return Ok(());
         };
         let open = || self.open_log(partition, name.clone(), &config);
-        let (log, report) = match open_with_retries(&directory, open).await {
+        let reset = image.producer_reset(partition);
+        let (log, report) = match open_with_retries(&directory, open, reset).await {
             Ok(opened) => opened,
             Err(failure) => return self.open_failed(partition, &name, &directory, &failure),
         };
@@ -408,11 +410,12 @@ fn absence(directory: &LogDirectory, name: &TopicPartition) -> String {
 async fn open_with_retries(
     directory: &LogDirectory,
     options: impl Fn() -> OpenLog,
+    producer_reset: Option<ProducerReset>,
 ) -> Result<(Log, RecoveryReport), OpenError> {
     let _running = directory.metrics().begin_work(BackgroundWork::Recovery);
     let mut wait = directory.space_wait();
     loop {
-        match Log::open_with_cause(directory, options()).await {
+        match Log::open_with_cause(directory, options(), producer_reset).await {
             Err(failure) if wait.should_repeat(failure.error()).await => {}
             outcome => return outcome,
         }

@@ -84,8 +84,23 @@ impl Listing {
     }
 }
 
-fn wire(name: &str) -> StrBytes {
+pub(super) fn wire(name: &str) -> StrBytes {
     StrBytes::from_string(name.to_owned())
+}
+
+pub(super) fn check_leader(
+    topic: &str,
+    index: PartitionIndex,
+    leader: NodeId,
+) -> Result<(), SourceError> {
+    if leader >= 0 {
+        return Ok(());
+    }
+    let request = format!("Metadata for {topic}-{index}");
+    Err(SourceError::Rejected(
+        request,
+        KafkaErrorCode::LEADER_NOT_AVAILABLE,
+    ))
 }
 
 impl Source {
@@ -223,13 +238,7 @@ impl Source {
                     .with_partition_index(index)
                     .with_current_leader_epoch(epoch)
                     .with_timestamp(timestamp);
-                if leader < 0 {
-                    let request = format!("Metadata for {name}-{index}");
-                    return Err(SourceError::Rejected(
-                        request,
-                        KafkaErrorCode::LEADER_NOT_AVAILABLE,
-                    ));
-                }
+                check_leader(name, index, leader)?;
                 by_leader
                     .entry(leader)
                     .or_default()

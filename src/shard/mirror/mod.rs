@@ -2,7 +2,8 @@
 //!
 //! Each leader copies its own partitions (`copy`). One broker's `supervisor` follows everything
 //! else in `round`s: `topics` with their `settings`, groups' `offsets`, and `acls`. It also
-//! finishes a `promotion`. Any broker serves an operator's `commands` and the `status`.
+//! finishes a `promotion`, which records the source's `commits`. Any broker serves an operator's
+//! `commands` and the `status`.
 //!
 //! # Non-obvious
 //! - The supervisor keeps no state that matters, and two may run for a moment. The controller and
@@ -13,6 +14,7 @@
 mod acls;
 mod brokers;
 mod commands;
+mod commits;
 pub(super) mod copy;
 mod creation;
 mod gauges;
@@ -26,6 +28,7 @@ mod round;
 mod settings;
 mod source;
 mod source_groups;
+mod source_transactions;
 mod status;
 pub(super) mod supervisor;
 mod topics;

@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::commands::OPTIONAL_TIME_MAX;
-use super::round::{Followed, REPORTED_MAX};
-use super::source::{SourceError, call};
+use super::round::REPORTED_MAX;
+use super::source::SourceError;
 use crate::controller::MirrorRejection;
-use crate::protocol::messages::ListTransactionsRequest;
 use crate::shard::core::Shard;
-use crate::types::ProducerId;
 
 impl Shard {
     /// Returns a sentence about each transaction, also if the source does not name it.
@@ -37,37 +35,17 @@ impl Shard {
             return Ok(Vec::new());
         }
         let ids = Vec::from_iter(open.keys().copied());
-        let listed = self
-            .core
-            .reactor
-            .timeout(OPTIONAL_TIME_MAX, followed.transactional_ids(&ids));
+        let listed = async { followed.connect().await?.transactions(&ids).await };
+        let listed = self.core.reactor.timeout(OPTIONAL_TIME_MAX, listed);
         let listed = listed.await.unwrap_or(Err(SourceError::TimedOut));
         let sentences = open.iter().map(|(id, partition)| {
             let owner = match listed.as_ref().map(|it| it.get(id)) {
-                Ok(Some(name)) => format!("transactional ID `{name:.249}`"),
+                Ok(Some(it)) => format!("transactional ID `{:.249}`", it.transactional_id.as_str()),
                 Ok(None) => format!("producer {id}, which the source does not list"),
                 Err(error) => format!("producer {id}, which cannot be looked up: {error}"),
             };
             format!("A transaction in {partition} belongs to {owner}.")
         });
         Ok(sentences.collect())
-    }
-}
-
-impl Followed {
-    async fn transactional_ids(
-        &self,
-        producer_ids: &[ProducerId],
-    ) -> Result<BTreeMap<ProducerId, String>, SourceError> {
-        let filters = producer_ids.iter().map(|&it| it.into()).collect();
-        let request = ListTransactionsRequest::default().with_producer_id_filters(filters);
-        let (source, mut found) = (self.connect().await?, BTreeMap::new());
-        for node in source.brokers().await? {
-            let response = call(&source.connection(node).await?, 0, &request).await?;
-            SourceError::check(response.error_code, || "ListTransactions".into())?;
-            let states = response.transaction_states.iter();
-            found.extend(states.map(|it| (it.producer_id.0, it.transactional_id.to_string())));
-        }
-        Ok(found)
     }
 }

@@ -12,7 +12,7 @@ use super::source::SourceError;
 use super::status::partition_view;
 use crate::controller::{MirrorRejection, MirrorStep};
 use crate::types::{
-    CopyState, CopyStatus, KafkaErrorCode, Offset, TopicIdPartition, TopicPartition,
+    CopyState, CopyStatus, KafkaErrorCode, Offset, SourceCommit, TopicIdPartition, TopicPartition,
 };
 
 pub(super) type Statuses = BTreeMap<TopicPartition, (TopicIdPartition, CopyStatus)>;
@@ -168,21 +168,30 @@ impl Round<'_> {
     }
 
     /// Copies the offsets a last time, and adds a problem unless the source is still as verified.
-    pub(super) async fn verify_unchanged(&mut self, sealed: &Statuses) -> Result<(), SourceError> {
+    /// Returns the commits that can be repeated here if there is no problem.
+    pub(super) async fn verify_unchanged(
+        &mut self,
+        sealed: &Statuses,
+    ) -> Result<Vec<SourceCommit>, SourceError> {
+        let mut commits = Vec::new();
         // Offsets of a source that has moved on could point past the copied records.
         if self.check_ends(sealed).await? {
             self.follow_offsets().await;
             if self.report.offsets_age_ms.is_none() {
                 self.report.add_problem(OFFSETS_PENDING);
             }
+            commits = Box::pin(self.find_commits()).await?.repeatable;
             self.check_ends(sealed).await?;
         }
-        Ok(())
+        Ok(commits)
     }
 
     async fn check_ends(&mut self, sealed: &Statuses) -> Result<bool, SourceError> {
         let ends = self.confirmed_ends().await?;
-        let is_unchanged = self.followed.mirror.verified_end_sum == Some(sum(&ends))
+        let is_unchanged = self
+            .followed
+            .mirror
+            .has_verified_ends(ends.values().copied())
             && ends.keys().eq(sealed.keys())
             && sealed
                 .iter()

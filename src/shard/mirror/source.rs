@@ -57,6 +57,10 @@ pub(super) enum SourceError {
     Rejected(String, KafkaErrorCode),
     #[error("the source's groups have too many offsets; select fewer groups with a pattern")]
     TooManyOffsets,
+    #[error("the source's topics have too many transactional producers")]
+    TooManyProducers,
+    #[error("the source is still committing transactional ID `{0:.249}`")]
+    Committing(String),
 }
 
 #[derive(Debug, thiserror::Error)]

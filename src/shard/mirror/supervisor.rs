@@ -14,12 +14,12 @@ use super::restore;
 use super::round::{Followed, Round};
 use super::source::{Source, SourceError};
 use crate::client::Connection;
-use crate::controller::{MirrorChange, MirrorRejection, MirrorStep};
+use crate::controller::{MirrorChange, MirrorRejection, MirrorStep, SealedMirror};
 use crate::io::Notify;
 use crate::metadata::MirrorImage;
 use crate::protocol::mirror::{BrokerReport, SupervisorReport};
 use crate::shard::core::{Core, Shard};
-use crate::types::{CopyState, LeaderEpoch, MirrorPhase, Monotonic, NodeId};
+use crate::types::{CopyState, MirrorPhase, Monotonic, NodeId};
 
 /// The default pause between two rounds.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
@@ -116,29 +116,31 @@ impl Followed {
         }
     }
 
-    /// Also returns the source's highest leader epoch. A failure leaves `kept` empty, so that the
-    /// next round starts from the bootstrap servers and the current properties.
+    /// Also returns what a promotion needs of the source. A failure leaves `kept` empty, so that
+    /// the next round starts from the bootstrap servers and the current properties.
     async fn run_round(
         &self,
         kept: &mut Option<Source>,
         sealed: Option<&Statuses>,
-    ) -> Result<(SupervisorReport, LeaderEpoch), SourceError> {
+    ) -> Result<(SupervisorReport, SealedMirror), SourceError> {
         let source = match kept.take() {
             Some(source) => source,
             None => self.connect().await?,
         };
         let mut round = Round::begin(self, &source).await?;
+        let mut found = SealedMirror {
+            source_epoch: round.listing.highest_epoch(),
+            ..SealedMirror::default()
+        };
         if let Some(sealed) = sealed {
-            round.verify_unchanged(sealed).await?;
+            found.commits = round.verify_unchanged(sealed).await?;
         } else {
             let topics = round.follow_offsets().await;
             round.follow_metadata(&topics).await;
         }
-        let Round {
-            report, listing, ..
-        } = round;
+        let report = round.report;
         *kept = source.is_intact().then_some(source);
-        Ok((report, listing.highest_epoch()))
+        Ok((report, found))
     }
 
     async fn finish_promotion(
@@ -146,21 +148,21 @@ impl Followed {
         source: &mut Option<Source>,
     ) -> Result<SupervisorReport, MirrorRejection> {
         let sealed = self.all_in(CopyState::Sealed).await?;
-        let (mut report, mut listed_epoch) = (SupervisorReport::default(), -1);
+        let (mut report, mut found) = (SupervisorReport::default(), SealedMirror::default());
         if self.mirror.verified_end_sum.is_some() {
-            (report, listed_epoch) =
-                self.run_round(source, Some(&sealed))
-                    .await
-                    .map_err(|error| {
-                        let remedy = "if the source is gone, run `mirror promote --force`";
-                        MirrorRejection::not_ready(format!("{error}; {remedy}"))
-                    })?;
+            (report, found) = self
+                .run_round(source, Some(&sealed))
+                .await
+                .map_err(|error| {
+                    let remedy = "if the source is gone, run `mirror promote --force`";
+                    MirrorRejection::not_ready(format!("{error}; {remedy}"))
+                })?;
         }
         if report.problems.is_empty() {
             let epochs = sealed.values().map(|(_, status)| status.source_epoch);
-            let source_epoch = epochs.fold(listed_epoch, LeaderEpoch::max);
-            self.submit(MirrorStep::FinishPromotion { source_epoch })
-                .await?;
+            found.source_epoch = epochs.fold(found.source_epoch, Ord::max);
+            found.ends = sealed.values().map(|(of, it)| (*of, it.end)).collect();
+            self.submit(MirrorStep::FinishPromotion(found)).await?;
         }
         Ok(report)
     }

@@ -121,7 +121,7 @@ impl Replica {
             fetched_deliveries: FetchedDeliveries::default(),
             tier: Tier::default(),
         };
-        replica.role.is_mirrored.set(config.is_mirrored);
+        replica.set_mirrored(core, config);
         replica.configure_tier(core, config);
         replica
     }
@@ -194,7 +194,7 @@ impl Replica {
 
     pub(in crate::shard) fn set_config(&self, core: &Core, config: &TopicSettings) {
         self.role.policy.set(policy(config));
-        self.role.is_mirrored.set(config.is_mirrored);
+        self.set_mirrored(core, config);
         self.configure_tier(core, config);
         self.step(core, Event::PolicyChanged(policy(config)));
         self.incoming_lane.report(core);

@@ -137,6 +137,8 @@ impl Replica {
             self.stop_replicating(core);
             return false;
         };
+        self.log()
+            .set_producer_reset(image.producer_reset(self.partition()));
         if state.isr.contains(&node_id) {
             self.role.was_in_sync.set(true);
         }
@@ -176,6 +178,25 @@ impl Replica {
             self.step(core, event);
             self.role_changed(core);
         }
+        self.forget_source_producers(&core.image());
+    }
+
+    /// Prepares the leader of a promoted mirror's partition for its first batch.
+    fn forget_source_producers(&self, image: &MetadataImage) {
+        if let Some(reset) = image.producer_reset(self.partition()) {
+            self.log().set_producer_reset(Some(reset));
+            reset.apply(&mut self.log().state(), self.leader().leader_epoch());
+        }
+    }
+
+    /// Keeps a copy read-only until the shard has the promotion's leader epoch. The topic's
+    /// settings change before that.
+    pub(super) fn set_mirrored(&self, core: &Core, config: &TopicSettings) {
+        let is_copy = core
+            .image()
+            .mirrored_topic(self.partition().topic_id)
+            .is_some();
+        self.role.is_mirrored.set(config.is_mirrored || is_copy);
     }
 
     fn can_be_promoted(&self, state: &PartitionImage) -> bool {
@@ -235,6 +256,7 @@ impl Replica {
         });
         self.outgoing_lanes.review();
         if is_new_epoch {
+            self.forget_source_producers(image);
             // The log may have failed while the replica followed.
             self.log_progressed(core);
             self.role_changed(core);

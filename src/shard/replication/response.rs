@@ -216,6 +216,10 @@ async fn append(
     match appended.await? {
         0 if is_wanted() => Err(ApplyError::NoNewBatch),
         size => {
+            debug_assert!(
+                log.last_record_epoch() <= Some(leader_epoch),
+                "a follower learns of an epoch, and of its producer reset, before its batches"
+            );
             core.metrics
                 .count(ShardCounter::ReplicatedBytes, size as u64);
             let offset_count = (log.state().log_end_offset - end).max(0);

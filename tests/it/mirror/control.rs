@@ -31,7 +31,7 @@ use crate::wire::Wire;
 
 const TAG: i32 = 10_101;
 
-const AUTHORIZER: [&str; 2] = [
+pub(super) const AUTHORIZER: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found=true",
 ];
@@ -58,7 +58,11 @@ fn command(wire: &mut Wire, action: Value) -> Result<(), String> {
     update(wire, json!({"Command": {"name": "m", "action": action}}))
 }
 
-fn create_mirror(wire: &mut Wire, from: &TestBroker, mut spec: Value) -> Result<(), String> {
+pub(super) fn create_mirror(
+    wire: &mut Wire,
+    from: &TestBroker,
+    mut spec: Value,
+) -> Result<(), String> {
     spec["bootstrap_servers"] = from.address().to_string().into();
     spec["sync_interval_ms"] = 100.into();
     command(wire, json!({ "Create": spec }))
@@ -388,8 +392,8 @@ fn a_late_write_holds_the_promotion_until_it_is_forced() {
     pair.source.stop();
     promote(&mut wire, true).unwrap();
     pair.wait_for("the promotion", |it| it["phase"] == "promoted");
-    assert_eq!(produce(&mut wire, &copy, 0, &batch(&["y"])), 6);
-    let records = fetch_in(&mut wire, 12, &copy, (0, 6), FetchOptions::default())
+    assert_eq!(produce(&mut wire, &copy, 0, &batch(&["y"])), 5);
+    let records = fetch_in(&mut wire, 12, &copy, (0, 5), FetchOptions::default())
         .records
         .unwrap();
     assert_eq!(
@@ -549,6 +553,6 @@ fn another_broker_takes_over_as_the_supervisor() {
     wait_for_offsets(&cluster, &[1, 2, 3], 5);
     assert_eq!(
         cluster.produce(&find_topic(cluster.address(3), "t"), 0, &batch(&["y"])),
-        6
+        5
     );
 }

@@ -105,7 +105,7 @@ fn a_promotion_aborts_open_transactions_and_forgets_the_producers() {
     // With the source's producer state, this would count as a duplicate.
     assert_eq!(
         produce(&mut to, &copy, 0, &sequenced((7, 0), 0, &["ours"])),
-        8
+        7
     );
     assert_eq!(
         committed_values(&mut to, &copy, 0),

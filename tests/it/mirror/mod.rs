@@ -1,11 +1,13 @@
 //! Mirrors with a Ringlog source. `tests/compat/mirror` uses Kafka.
 
 mod commands;
+mod commits;
 mod control;
 mod copy;
 mod fixture;
 mod groups;
 mod guide;
+mod producers;
 mod proxy;
 mod restore;
 mod sample;

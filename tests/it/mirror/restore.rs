@@ -42,13 +42,13 @@ impl Promoted {
         }
     }
 
-    /// Both logs then end at 7, and the source has no record left to compare.
+    /// Both logs then end at 6, and the source has no record left to compare.
     fn diverge(&self) {
         let mut wire = self.pair.destination.connect();
-        assert_eq!(produce(&mut wire, &self.ours, 0, &batch(&["ours"])), 6);
+        assert_eq!(produce(&mut wire, &self.ours, 0, &batch(&["ours"])), 5);
         let mut source = self.pair.source.connect();
-        produce(&mut source, &self.theirs, 0, &batch(&["theirs"; 2]));
-        assert_eq!(delete_records_in(&mut source, 2, "t", 0, 7), (0, 7));
+        produce(&mut source, &self.theirs, 0, &batch(&["theirs"]));
+        assert_eq!(delete_records_in(&mut source, 2, "t", 0, 6), (0, 6));
     }
 
     fn restore(&mut self, lost_files: &[&str]) {
@@ -233,7 +233,7 @@ fn neither_a_skip_nor_a_remedy_deletes_records_that_were_written_here() {
     promoted.diverge();
     let mut source = promoted.pair.source.connect();
     produce(&mut source, &promoted.theirs, 0, &batch(&["theirs"]));
-    assert_eq!(delete_records_in(&mut source, 2, "t", 0, 8), (0, 8));
+    assert_eq!(delete_records_in(&mut source, 2, "t", 0, 7), (0, 7));
     promoted.restore(&[]);
     promoted.assert_resuming_stops("");
     let pair = &promoted.pair;
@@ -264,14 +264,14 @@ fn trusting_one_copy_leaves_the_others_stopped() {
     for value in ["b", "c"] {
         produce(&mut source, &other, 0, &batch(&[value]));
     }
-    assert_eq!(delete_records_in(&mut source, 2, "t2", 0, 2), (0, 2));
+    assert_eq!(delete_records_in(&mut source, 2, "t2", 0, 1), (0, 1));
     promoted.restore(&[]);
     let pair = &promoted.pair;
     pair.mirror("resume m").done();
     pair.wait_for_state("stopped");
     pair.mirror("resume m --accept-gaps --trust-copy t2:0")
         .done();
-    pair.wait_for_ends(&[7, 3]);
+    pair.wait_for_ends(&[6, 3]);
     pair.wait_for("the verdicts", |it| {
         column(it, "state") == ["stopped", "copying"]
     });

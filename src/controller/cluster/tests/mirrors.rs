@@ -151,7 +151,13 @@ fn a_promotion_covers_every_partition_and_is_final() {
         verified,
         end_sum: 7,
     };
-    let finish = || MirrorStep::FinishPromotion { source_epoch: 3 };
+    let finish = || {
+        MirrorStep::FinishPromotion(SealedMirror {
+            source_epoch: 3,
+            ends: vec![(FIRST, 7)],
+            commits: Vec::new(),
+        })
+    };
     assert_eq!(cluster.mirror_step(MirrorStep::SourceEpoch(40)), Ok(true));
     assert_eq!(cluster.mirror_step(finish()), OUTDATED);
     assert_eq!(cluster.mirror_step(begin(Vec::new())), OUTDATED);

@@ -396,9 +396,13 @@ impl PartitionCopy {
     pub(super) fn status(&self, core: &Core) -> Option<CopyStatus> {
         let (replica, cursor) = (self.leader()?, self.cursor.borrow());
         let (cursor, end) = (cursor.as_ref(), replica.high_watermark());
-        let is_committed = end == replica.log().state().log_end_offset;
+        let is_committed = replica
+            .leader()
+            .do_all_end_at(replica.log().state().log_end_offset);
         let state = match (self.phase(core)?, self.setback.borrow().clone()) {
-            (MirrorPhase::Promoting, _) if self.is_sealed() && is_committed => CopyState::Sealed,
+            (MirrorPhase::Promoting, _) if self.is_sealed(core, &replica) && is_committed => {
+                CopyState::Sealed
+            }
             (MirrorPhase::Promoting | MirrorPhase::Promoted, _) => CopyState::Sealing,
             // `mirror resume` clears only what is stored, so it must not be invited earlier.
             (_, Some(Setback::Stop(stop))) if !stop.is_stored() || self.is_stop_stored.get() => {

@@ -13,7 +13,7 @@ use crate::partition::MirrorCursor;
 use crate::shard::core::{Core, Shard};
 use crate::shard::replicas::delete_records::raise_start;
 use crate::shard::replicas::replica::Replica;
-use crate::types::{MirrorPhase, Offset, Timestamp};
+use crate::types::{MirrorPhase, Offset, Release, Timestamp};
 
 /// How long a new log start waits for the object store.
 pub(super) const STORE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -27,7 +27,7 @@ impl PartitionCopy {
         let has_work = self.cursor.borrow().is_none()
             || (self.lasting_stop().is_some() && !self.is_stop_stored.get())
             || self.higher_start(core, &replica).is_some()
-            || self.must_seal(core);
+            || self.must_seal(core, &replica);
         if !has_work || self.is_in_upkeep.replace(true) {
             return;
         }
@@ -54,7 +54,7 @@ impl PartitionCopy {
             self.raise_at
                 .set(raised.is_err().then(|| core.reactor.now() + RAISE_PAUSE));
         }
-        if self.must_seal(core) {
+        if self.must_seal(core, replica) {
             let open_count = replica.log().state().producers.transactions.open_count();
             if open_count > 0 && self.is_restored(core) {
                 let shard = Shard {
@@ -63,8 +63,11 @@ impl PartitionCopy {
                 let aborted = Box::pin(shard.abort_local_writers(self.id)).await;
                 aborted.map_err(|it| Setback::retry(format!("cannot end transactions: {it}")))?;
             }
+        }
+        // A coordinator's marker may have ended the last transaction meanwhile.
+        if self.must_seal(core, replica) {
             let now = core.reactor.wall_clock();
-            let (records, last) = seal(&replica.log().state(), now);
+            let (records, last) = seal(&replica.log().state(), needs_reset_record(core), now);
             self.append(core, MirrorPhase::Promoting, records, last, now)
                 .await?;
         }
@@ -89,14 +92,18 @@ impl PartitionCopy {
         (start > replica.readable_start()?).then_some(start)
     }
 
-    fn must_seal(&self, core: &Core) -> bool {
+    fn must_seal(&self, core: &Core, replica: &Replica) -> bool {
         self.phase(core) == Some(MirrorPhase::Promoting)
             && !self.is_appending.get()
-            && !self.is_sealed()
+            && !self.is_sealed(core, replica)
     }
 
-    /// Returns whether the log never had a record, or ends with a producer reset.
-    pub(super) fn is_sealed(&self) -> bool {
+    /// Returns whether the log has all the batches that a promotion adds.
+    pub(super) fn is_sealed(&self, core: &Core, replica: &Replica) -> bool {
+        if !needs_reset_record(core) {
+            let open_count = replica.log().state().producers.transactions.open_count();
+            return open_count == 0 && !self.is_appending.get();
+        }
         let is_reset = |it: &BatchHeader| it.is_control() && it.producer().is_none();
         let cursor = self.cursor.borrow();
         cursor
@@ -118,11 +125,17 @@ async fn last_batch(replica: &Replica, end: Offset) -> Result<Option<BatchHeader
     Ok(BatchHeader::parse(&read.pieces.concat()).ok())
 }
 
-/// Returns an abort marker for each open transaction followed by a producer reset, and its header.
-fn seal(log: &LogState, now: Timestamp) -> (Bytes, BatchHeader) {
+/// Release 0.4.0 forgets the source's producers only at a control batch, which takes an offset.
+fn needs_reset_record(core: &Core) -> bool {
+    core.image().finalized_release() < Release::V0_5
+}
+
+/// Returns an abort marker for each open transaction, then any reset record, and the last header.
+fn seal(log: &LogState, has_reset: bool, now: Timestamp) -> (Bytes, BatchHeader) {
+    let reset = has_reset.then(|| producer_reset_batch(now));
     place(
         abort_markers(log, now)
-            .chain([producer_reset_batch(now)])
+            .chain(reset)
             .zip(log.log_end_offset..),
     )
 }
