@@ -47,7 +47,7 @@ impl Pair {
             it.describe_mirrors().await
         })?;
         Ok(views
-            .and_then(|mut it| it.pop())
+            .and_then(|all| all.into_iter().find(|it| it.name == self.mirror))
             .ok_or("there is no mirror")?)
     }
 

@@ -20,6 +20,9 @@ events! {
     PartitionAdded, "source: partition added";
     Trimmed, "source: records deleted";
     Purged, "source: purge passes the copy";
+    FirstCopyPassed, "source: retention passes a first copy";
+    Expiring, "source: retention under faults";
+    Split, "operator: split";
     Truncated, "surprise: truncation";
     Deleted, "surprise: deletion";
     Recreated, "surprise: recreation";
@@ -33,6 +36,9 @@ events! {
     WrittenLate, "promotion: late write noticed";
     AbortedByPromotion, "promotion: open transaction aborted";
     ProducerIdReused, "promotion: producer ID of the source reused";
+    RetryRecognized, "promotion: retry recognized after a fault";
+    CommitRepeated, "promotion: commit repeated";
+    CommitRejected, "promotion: repeated commit rejected";
     Compared, "check: copy equals source";
     StartInsideBatch, "check: log start inside a batch";
     Gap, "check: copy with gaps";

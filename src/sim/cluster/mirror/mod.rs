@@ -8,7 +8,9 @@
 //! | `pair` | The two clusters, their topics, and requests to them |
 //! | `surprises` | Changes of the source that must stop a partition, and their remedies |
 //! | `skips` | A purge that passes the copy |
-//! | `promotion` | The promotion, and writes after it |
+//! | `retention` | Retention that passes a first copy, and then a running one |
+//! | `promotion` | A split, the promotion, and writes after it |
+//! | `commits` | A source's transaction whose commit is repeated after the promotion |
 //! | `restores` | Moved nodes and restored backups |
 //! | `checks` | Checks during the faults, and the conditions that a healed mirror must meet |
 //! | `contents` | A partition as a consumer reads it |
@@ -21,12 +23,14 @@
 //! - While a request to one cluster runs, both clusters work, but the other's faults do not end.
 
 mod checks;
+mod commits;
 mod contents;
 mod event;
 mod history;
 mod pair;
 mod promotion;
 mod restores;
+mod retention;
 mod run;
 mod skips;
 mod surprises;

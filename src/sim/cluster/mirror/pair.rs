@@ -32,14 +32,17 @@ pub(super) const COMPACTED: &str = "compacted";
 pub(super) const TRANSACTIONAL: &str = "transactional";
 /// Created while the mirror runs.
 pub(super) const ADDED: &str = "added";
+/// The only topic whose retention deletes records.
+pub(super) const EXPIRING: &str = "expiring";
 /// The topic of the surprise. Only the driver writes it.
 pub(super) const VICTIM: &str = "victim";
 
-const TOPICS: [(&str, Cleanup); 7] = [
+const TOPICS: [(&str, Cleanup); 8] = [
     (PLAIN, Cleanup::DeleteRecords),
     (COMPACTED, Cleanup::Compaction),
     (TRANSACTIONAL, Cleanup::DeleteRecords),
     (ADDED, Cleanup::DeleteRecords),
+    (EXPIRING, Cleanup::DeleteRecords),
     (VICTIM, Cleanup::DeleteRecords),
     (TRANSACTION_STATE_TOPIC, Cleanup::Compaction),
     (GROUP_METADATA_TOPIC, Cleanup::Compaction),
@@ -65,6 +68,8 @@ pub(super) enum Side {
 pub(super) struct Pair {
     pub(super) source: Cluster,
     pub(super) destination: Cluster,
+    /// The mirror that is described, resumed and promoted.
+    pub(super) mirror: &'static str,
     pub(super) writers: Rc<Writers>,
     pub(super) histories: BTreeMap<Partition, History>,
     /// A request to pause was sent, and may take effect at any later time.
@@ -95,6 +100,7 @@ impl Pair {
         Pair {
             source,
             destination,
+            mirror: MIRROR,
             writers: Rc::default(),
             histories: BTreeMap::new(),
             may_be_paused: false,
@@ -290,8 +296,9 @@ impl Pair {
 
     pub(super) fn resume(&mut self, accepts_gaps: bool) -> Verdict {
         self.check_stored_stops();
+        let name = self.mirror;
         self.admin(Side::Destination, move |it| async move {
-            it.resume_mirror(MIRROR, accepts_gaps).await
+            it.resume_mirror(name, accepts_gaps).await
         })
     }
 }

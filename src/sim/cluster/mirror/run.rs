@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::event::Event;
 use super::pair::{
-    ADDED, COMPACTED, MIRROR, PLAIN, Pair, Partition, Side, TRANSACTIONAL, VICTIM, Verdict, id_of,
-    servers_of,
+    ADDED, COMPACTED, EXPIRING, MIRROR, PLAIN, Pair, Partition, Side, TRANSACTIONAL, VICTIM,
+    Verdict, id_of, servers_of,
 };
 use super::surprises::SURPRISES;
 use crate::io::sim::{SimOptions, Simulation};
@@ -59,6 +59,9 @@ impl Pair {
         }
         if options.seed % 3 == 1 {
             self.purge_past_copy()?;
+        }
+        if options.seed % 3 == 2 {
+            self.expire_past_copy(options.steps / 4)?;
         }
         // A copy of a tiered node is a matter for the operator simulation.
         let is_local = self.destination.shared.store.is_none();
@@ -136,6 +139,10 @@ impl Pair {
                 .extend(retention.topic_configs().map(|it| (it.0.to_owned(), it.1)));
             self.count(Event::Tiered);
         }
+        self.define_mirror(&spec)
+    }
+
+    pub(super) fn define_mirror(&mut self, spec: &MirrorSpec) -> Verdict {
         self.eventually("create the mirror", |pair| {
             let spec = spec.clone();
             pair.admin(Side::Destination, move |it| async move {
@@ -144,7 +151,7 @@ impl Pair {
         })
     }
 
-    fn run_steps(&mut self, count: u64) -> Verdict {
+    pub(super) fn run_steps(&mut self, count: u64) -> Verdict {
         self.suspend_shard_moves(false);
         self.writers.is_enabled.set(true);
         self.source
@@ -225,7 +232,7 @@ impl Pair {
                 self.run_for(self.source.up_to(&[20, 2_000]));
                 self.resume(false)
             }
-            1..=3 if ![COMPACTED, VICTIM].contains(&partition.0) => {
+            1..=3 if ![COMPACTED, EXPIRING, VICTIM].contains(&partition.0) => {
                 self.count(Event::Trimmed);
                 let end =
                     self.permit_deletion(partition, self.histories[&partition].copy.stable_end);

@@ -76,7 +76,25 @@ impl Batch {
     }
 }
 
+/// Returns any node for a producer without a transactional ID.
+async fn find_coordinator(link: &mut Link, name: Option<&str>) -> Verdict<NodeId> {
+    let mut coordinator = link.shared.pick(&link.shared.plan.ids());
+    if let Some(name) = name {
+        let request = FindCoordinatorRequest::default()
+            .with_key_type(1)
+            .with_key(text(name));
+        let found = link
+            .call(coordinator, 3, request)
+            .await
+            .ok_or("no coordinator")?;
+        check_code(found.error_code)?;
+        coordinator = found.node_id.0;
+    }
+    Ok(coordinator)
+}
+
 /// One epoch of a producer, and at most one transaction.
+#[derive(Clone)]
 pub(super) struct Session {
     transactional_id: Option<TransactionalId>,
     coordinator: NodeId,
@@ -87,18 +105,7 @@ pub(super) struct Session {
 impl Session {
     /// Succeeds only after the markers of the previous transaction are written.
     pub(super) async fn begin(link: &mut Link, name: Option<&str>) -> Verdict<Session> {
-        let mut coordinator = link.shared.pick(&link.shared.plan.ids());
-        if let Some(name) = name {
-            let request = FindCoordinatorRequest::default()
-                .with_key_type(1)
-                .with_key(text(name));
-            let found = link
-                .call(coordinator, 3, request)
-                .await
-                .ok_or("no coordinator")?;
-            check_code(found.error_code)?;
-            coordinator = found.node_id.0;
-        }
+        let coordinator = find_coordinator(link, name).await?;
         let transactional_id = name.map(|it| TransactionalId(text(it)));
         let request = InitProducerIdRequest::default()
             .with_transactional_id(transactional_id.clone())
@@ -141,6 +148,13 @@ impl Session {
         };
         *sequence += count;
         Ok(batch.send(link, partition).await? + Offset::from(count))
+    }
+
+    /// Commits in the cluster of `link`, which may be another one.
+    pub(super) async fn repeat_commit(mut self, link: &mut Link) -> Verdict {
+        let name = self.transactional_id.as_ref().map(|it| it.as_str());
+        self.coordinator = find_coordinator(link, name).await?;
+        self.end(link, true).await
     }
 
     pub(super) async fn end(self, link: &mut Link, is_commit: bool) -> Verdict {
