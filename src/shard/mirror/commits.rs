@@ -8,6 +8,9 @@
 //!   mirror may read is asked for its producers.
 //! - The transactional IDs are not imported. A new producer would inherit the source's producer
 //!   ID, and any other epoch would get PRODUCER_FENCED, which Flink only logs.
+//! - Before `transaction.version=2`, a producer's transactions share an epoch, so one that it
+//!   begins at the source after the promotion looks like the recorded one. Flink never reuses an
+//!   epoch.
 
 use std::collections::BTreeMap;
 
