@@ -59,6 +59,7 @@ pub use task::Task;
 pub(crate) use thread_clock::{ThreadClock, ThreadTimes};
 pub(crate) use tls::{TlsRole, explain_tls_error};
 pub(crate) use uring::{CpuProfile, ThreadDemand, Watchdog, device_name, xfs_hides_flush_errors};
+pub(crate) use uring::{HostTick, locked_memory_wanted, memory_limit, uses_huge_pages_of};
 pub use uring::{
     Shards, StartError, available_cpus, preflight, preflight_client, preflight_threads, start,
 };
@@ -66,4 +67,3 @@ pub(crate) use uring::{
     allowed_cpus, pinnable_cpus, set_worker_limit, start_with_io_uring, use_huge_pages_for_code,
     warn_of_slow_paths,
 };
-pub(crate) use uring::{locked_memory_wanted, memory_limit, uses_huge_pages_of};

@@ -180,6 +180,21 @@ impl Reader {
         }
     }
 
+    /// Enables [`Reader::arrived_at`]. Reads then take no additional system call.
+    pub(crate) fn track_arrivals(&self) {
+        if let ReaderSide::Uring(reader) = &self.side {
+            reader.track_arrivals();
+        }
+    }
+
+    /// Returns when the last byte that was read had reached this host; `None` in a simulation.
+    pub(crate) fn arrived_at(&self) -> Option<crate::types::Monotonic> {
+        match &self.side {
+            ReaderSide::Uring(reader) => reader.arrived_at(),
+            ReaderSide::Sim(_) => None,
+        }
+    }
+
     /// Waits until a read would not, without reading. Returns whether [`Reader::detach`] may
     /// follow; a simulated or TLS connection returns `false` at once.
     pub(crate) async fn can_detach(&mut self) -> bool {
@@ -336,6 +351,15 @@ enum CloserSide {
 }
 
 impl Closer {
+    /// Estimates the network's delay for a byte that is sent now, with one system call. Returns
+    /// `None` after the connection has ended, and in a simulation.
+    pub(crate) fn delivery_time(&self) -> Option<std::time::Duration> {
+        match &self.side {
+            CloserSide::Uring(closer) => closer.delivery_time(),
+            CloserSide::Sim(_) => None,
+        }
+    }
+
     pub fn close(&self) {
         if let (Some(tls), CloserSide::Uring(closer)) = (&self.tls, &self.side) {
             closer.try_send(&tls.last_records());

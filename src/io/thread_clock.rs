@@ -5,7 +5,7 @@ use super::{Reactor, sim, uring};
 
 /// Reads the scheduling times of the shard that created it.
 pub(crate) enum ThreadClock {
-    Uring(uring::SchedulerClock),
+    Uring(uring::SchedulerClock, uring::Handle),
     Sim(sim::Handle),
 }
 
@@ -13,6 +13,8 @@ pub(crate) enum ThreadClock {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ThreadTimes {
     pub(crate) on_cpu_ns: Option<u64>,
+    /// The part of that time in which it polled and found no work.
+    pub(crate) spin_ns: u64,
     /// Runnable, but waiting for a CPU. In a simulation, the time that its process was paused.
     pub(crate) descheduled_ns: Option<u64>,
 }
@@ -20,7 +22,9 @@ pub(crate) struct ThreadTimes {
 impl ThreadClock {
     pub(crate) fn new(reactor: &Reactor) -> ThreadClock {
         match &reactor.side {
-            Side::Uring(_) => ThreadClock::Uring(uring::SchedulerClock::of_this_thread()),
+            Side::Uring(handle) => {
+                ThreadClock::Uring(uring::SchedulerClock::of_this_thread(), handle.clone())
+            }
             Side::Sim(handle) => ThreadClock::Sim(handle.clone()),
         }
     }
@@ -28,9 +32,13 @@ impl ThreadClock {
     /// Costs two system calls that never block.
     pub(crate) fn read(&self) -> ThreadTimes {
         match self {
-            ThreadClock::Uring(clock) => clock.read(),
+            ThreadClock::Uring(clock, handle) => ThreadTimes {
+                spin_ns: handle.spin_time().as_nanos() as u64,
+                ..clock.read()
+            },
             ThreadClock::Sim(handle) => ThreadTimes {
                 on_cpu_ns: None,
+                spin_ns: 0,
                 descheduled_ns: Some(handle.paused_ns()),
             },
         }
@@ -39,7 +47,7 @@ impl ThreadClock {
     /// The kernel's ID of the thread; `None` in a simulation.
     pub(crate) fn thread_id(&self) -> Option<i32> {
         match self {
-            ThreadClock::Uring(clock) => Some(clock.thread_id),
+            ThreadClock::Uring(clock, _) => Some(clock.thread_id),
             ThreadClock::Sim(_) => None,
         }
     }

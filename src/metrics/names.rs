@@ -140,6 +140,8 @@ metrics! {
         Reauthentications, "reauthentications", Count, "SASL sessions that were renewed.";
         AuthorizationsDenied, "authorizations_denied", Count, "Operations that ACLs denied.";
         RequestsThrottled, "throttled_requests", Count, "Requests that exceeded a client quota.";
+        SocketWaitTime, "socket_wait", Nanoseconds,
+            "Time between the arrival of requests and their first stage, without quotas.";
         ThrottleTime, "throttle", Nanoseconds, "Time for which quotas paused connections.";
         CertificateReloads, "certificate_reloads", Count,
             "Times that a listener loaded a changed key store or trust store.";
@@ -263,6 +265,13 @@ pub const REQUEST_TIME: Metric = Metric {
     doc: "Total request time, from the first byte read to the last byte sent.",
 };
 
+/// Labelled by API.
+pub(super) const REQUEST_LATENCY: Metric = Metric {
+    name: "request_latency",
+    unit: Unit::Nanoseconds,
+    doc: "Produce and Fetch time from arrival to the last byte sent, without a wait for records.",
+};
+
 /// As [`REQUEST_TIME`] by stage: labels `api`, `stage`.
 pub const STAGE_TIME: Metric = Metric {
     name: "stage_time",
@@ -376,6 +385,7 @@ pub(super) const LOG_DIRECTORY_REJECTED: Metric = Metric {
 pub const FAMILIES: &[Metric] = &[
     REQUEST_TIME,
     STAGE_TIME,
+    REQUEST_LATENCY,
     REQUEST_ERRORS,
     BUILD_INFO,
     UPTIME,

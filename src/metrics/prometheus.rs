@@ -4,6 +4,7 @@
 //! Counters and gauges are labelled by shard, histograms are summed over the shards: a full set for
 //! each of many cores would be more than anyone scrapes.
 
+use std::collections::BTreeSet;
 use std::fmt::{Display, Write};
 use std::time::Duration;
 
@@ -11,8 +12,8 @@ use crate::types::error_name;
 
 use super::names::{
     BUILD_INFO, Distribution, LOG_DIRECTORY_FREE, LOG_DIRECTORY_FULL, LOG_DIRECTORY_ONLINE,
-    LOG_DIRECTORY_REJECTED, LOG_DIRECTORY_RESERVE, Metric, REQUEST_ERRORS, REQUEST_TIME,
-    STAGE_TIME, ShardCounter, ShardGauge, UPTIME, Unit,
+    LOG_DIRECTORY_REJECTED, LOG_DIRECTORY_RESERVE, Metric, REQUEST_ERRORS, REQUEST_LATENCY,
+    REQUEST_TIME, STAGE_TIME, ShardCounter, ShardGauge, UPTIME, Unit,
 };
 use super::snapshot::{HistogramSnapshot, Snapshot};
 
@@ -80,8 +81,45 @@ pub struct Broker<'a> {
 
 /// The text for one scrape, from a snapshot of each shard, in their order.
 pub fn prometheus_text(broker: &Broker<'_>, shards: &[Snapshot]) -> String {
+    prometheus_text_with(broker, shards, Buckets::Fixed)
+}
+
+/// The bounds of the histograms of times. Those of stages are always fixed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Buckets {
+    #[default]
+    Fixed,
+    /// Sixteen buckets for each power of two, and only those that hold values.
+    Fine,
+}
+
+/// Returns both bounds of each fine bucket that holds values.
+fn fine_bounds(histogram: &HistogramSnapshot) -> Vec<u64> {
+    let bounds = histogram.buckets().flat_map(|(lowest, _)| {
+        let below = lowest.saturating_sub(1);
+        // Times below a microsecond share one bucket.
+        let width = if below < 1024 {
+            1024
+        } else {
+            1 << (below.ilog2() - 4)
+        };
+        let lower = below - below % width;
+        [lower, lower + width]
+    });
+    Vec::from_iter(BTreeSet::from_iter(bounds.filter(|it| *it > 0)))
+}
+
+/// Like [`prometheus_text`], with a choice of buckets.
+pub(crate) fn prometheus_text_with(
+    broker: &Broker<'_>,
+    shards: &[Snapshot],
+    buckets: Buckets,
+) -> String {
     let all = Snapshot::sum_of(shards);
-    let mut text = Text::default();
+    let mut text = Text {
+        buckets,
+        ..Text::default()
+    };
     text.broker(broker);
     text.by_shard(shards);
     for &distribution in Distribution::ALL {
@@ -145,6 +183,7 @@ type Labels<'a> = &'a [(&'a str, &'a str)];
 #[derive(Default)]
 pub(super) struct Text {
     pub(super) out: String,
+    buckets: Buckets,
 }
 
 impl Text {
@@ -227,7 +266,14 @@ impl Text {
 
     fn histogram(&mut self, metric: &Metric, labels: Labels<'_>, histogram: &HistogramSnapshot) {
         let name = full_name(metric, false);
+        let fine;
         let bounds = match metric.unit {
+            Unit::Nanoseconds
+                if self.buckets == Buckets::Fine && metric.name != STAGE_TIME.name =>
+            {
+                fine = fine_bounds(histogram);
+                &fine[..]
+            }
             Unit::Nanoseconds => TIME_BOUNDS,
             Unit::Bytes => SIZE_BOUNDS,
             Unit::Count => COUNT_BOUNDS,
@@ -258,6 +304,12 @@ impl Text {
         self.head(&REQUEST_TIME, "histogram");
         for (name, api) in named() {
             self.histogram(&REQUEST_TIME, &[("api", name)], &api.request_time);
+        }
+        self.head(&REQUEST_LATENCY, "histogram");
+        for (&api_key, histogram) in &all.latencies {
+            if let Some(name) = (broker.api_name)(api_key) {
+                self.histogram(&REQUEST_LATENCY, &[("api", name)], histogram);
+            }
         }
         self.head(&STAGE_TIME, "histogram");
         for (api_key, stage, histogram) in all.stage_times() {

@@ -50,6 +50,7 @@ enum Series {
     Distribution(Distribution),
     Stage(i16, RequestStage),
     Request(i16),
+    Latency(i16),
 }
 
 /// A histogram that is made when it is first used.
@@ -60,6 +61,7 @@ struct Api {
     /// Few different ones occur, and the commonest came first.
     errors: Vec<(i16, u64)>,
     request_time: Slot,
+    latency: Slot,
     stages: [Slot; STAGES],
 }
 
@@ -133,6 +135,11 @@ impl ShardMetrics {
     pub fn record_request(&self, api_key: i16, time: Duration) {
         self.0.request_count.update(|count| count + 1);
         self.defer(Series::Request(api_key), nanoseconds(time));
+    }
+
+    /// Records a request's time from its arrival.
+    pub(super) fn record_latency(&self, api_key: i16, time: Duration) {
+        self.defer(Series::Latency(api_key), nanoseconds(time));
     }
 
     /// Counts an error code of a response: once for the request, or once for each partition if the
@@ -244,6 +251,7 @@ impl ShardMetrics {
                 Series::Stage(key, stage) => {
                     self.with_api(key, |api| record(&api.stages[stage as usize], value));
                 }
+                Series::Latency(key) => self.with_api(key, |api| record(&api.latency, value)),
                 Series::Request(key) => self.with_api(key, |api| record(&api.request_time, value)),
             }
         }
@@ -261,6 +269,9 @@ impl Api {
         api.errors = self.errors.iter().copied().collect();
         if let Some(histogram) = &*self.request_time.borrow() {
             api.request_time = histogram.snapshot();
+        }
+        if let Some(histogram) = &*self.latency.borrow() {
+            snapshot.latencies.insert(api_key, histogram.snapshot());
         }
         for (stage, histogram) in used(RequestStage::ALL, &self.stages) {
             snapshot.insert_stage_time(api_key, stage, histogram);

@@ -18,6 +18,8 @@ pub struct Snapshot {
     pub(super) distributions: BTreeMap<Distribution, HistogramSnapshot>,
     /// The stages that [`ApiSnapshot::stages`] cannot hold. [`Snapshot::stage_time`] reads both.
     pub(super) other_stages: BTreeMap<(i16, RequestStage), HistogramSnapshot>,
+    /// Request times from arrival, by API key.
+    pub(super) latencies: BTreeMap<i16, HistogramSnapshot>,
     /// By API key; only those that were used.
     pub apis: BTreeMap<i16, ApiSnapshot>,
 }
@@ -162,6 +164,7 @@ impl Snapshot {
             };
         }
         merge_all(&mut self.distributions, &other.distributions);
+        merge_all(&mut self.latencies, &other.latencies);
         merge_all(&mut self.other_stages, &other.other_stages);
         for (&api_key, api) in &other.apis {
             let sum = self.apis.entry(api_key).or_default();
@@ -194,6 +197,7 @@ impl Snapshot {
             gauges: self.gauges.clone(),
             distributions: histograms_since(&self.distributions, &earlier.distributions),
             other_stages: histograms_since(&self.other_stages, &earlier.other_stages),
+            latencies: histograms_since(&self.latencies, &earlier.latencies),
             apis: self.apis.iter().map(api).collect(),
         }
     }

@@ -4,9 +4,11 @@
 //! their sum is the time from the first byte read to the last byte sent.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use crate::types::{Monotonic, NodeId, ShardId, TopicIdPartition};
 
+use super::names::ShardCounter;
 use super::shard_metrics::ShardMetrics;
 
 macro_rules! stages {
@@ -63,6 +65,71 @@ stages! {
     }
 }
 
+impl RequestStage {
+    /// The stages in the order in which a request passes them.
+    pub(crate) const PATH: [RequestStage; StageClock::STAGE_COUNT] = {
+        use RequestStage::*;
+        [
+            Admit,
+            ReadFrame,
+            Decode,
+            Validate,
+            Session,
+            Enqueue,
+            Append,
+            Write,
+            Flush,
+            Replicate,
+            WaitHighWatermark,
+            ReadMemory,
+            ReadDisk,
+            ReadRemote,
+            WaitRecords,
+            Handle,
+            ReplyQueue,
+            Send,
+        ]
+    };
+}
+
+/// The time between a request's arrival at this host and its first stage.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Unread {
+    /// A quota had paused the connection.
+    pub(crate) throttle_us: u32,
+    /// The rest.
+    pub(crate) socket_us: u32,
+    /// The part of `socket_us` in which earlier requests kept the connection from being read.
+    pub(crate) held_us: u32,
+}
+
+impl Unread {
+    pub(crate) const SOCKET: &str = "socket";
+    pub(crate) const THROTTLE: &str = "throttle";
+
+    /// Divides `wait`. The connection could take another request from `ready_at` on.
+    pub(crate) fn new(
+        wait: Range<Monotonic>,
+        ready_at: Monotonic,
+        pause: Range<Monotonic>,
+    ) -> Unread {
+        let us = |from: Monotonic, to: Monotonic| {
+            let ns = to.min(wait.end).0.saturating_sub(from.max(wait.start).0);
+            u32::try_from(ns / 1000).unwrap_or(u32::MAX)
+        };
+        let throttle_us = us(pause.start, pause.end);
+        Unread {
+            throttle_us,
+            socket_us: us(wait.start, wait.end) - throttle_us,
+            held_us: us(wait.start, ready_at) - us(pause.start, pause.end.min(ready_at)),
+        }
+    }
+
+    pub(crate) fn total_us(self) -> u64 {
+        u64::from(self.throttle_us) + u64::from(self.socket_us)
+    }
+}
+
 /// Measures the stages of one request; travels with it, also between shards.
 ///
 /// All shards must read one clock: a lap that starts on one and ends on another is measured in
@@ -72,6 +139,7 @@ pub struct StageClock {
     api_key: i16,
     started: Monotonic,
     last: Monotonic,
+    pub(crate) unread: Unread,
     /// The microseconds of each [`RequestStage`].
     times: [u32; StageClock::STAGE_COUNT],
     /// The request's first partition, and its number of partitions.
@@ -90,6 +158,7 @@ impl StageClock {
             api_key,
             started: now,
             last: now,
+            unread: Unread::default(),
             times: Default::default(),
             subject: None,
             owner: None,
@@ -196,8 +265,27 @@ impl StageClock {
         self.total_us() - u64::from(self.times[RequestStage::WaitRecords as usize])
     }
 
+    /// Returns the delay and the wait before the first stage.
+    pub(crate) fn latency_us(&self) -> u64 {
+        self.delay_us() + self.unread.total_us()
+    }
+
+    /// Returns the time from the request's arrival to its first stage.
+    pub(crate) fn unread_span(&self) -> Range<Monotonic> {
+        self.started
+            .before(Duration::from_micros(self.unread.total_us()))..self.started
+    }
+
     /// The last byte was sent: records the whole time.
     pub fn finish(self, metrics: &ShardMetrics, now: Monotonic) {
         metrics.record_request(self.api_key, now.since(self.started));
+        metrics.count(
+            ShardCounter::SocketWaitTime,
+            u64::from(self.unread.socket_us) * 1000,
+        );
+        // Produce and Fetch.
+        if matches!(self.api_key, 0 | 1) {
+            metrics.record_latency(self.api_key, Duration::from_micros(self.latency_us()));
+        }
     }
 }

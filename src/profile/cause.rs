@@ -1,19 +1,8 @@
-//! Names one cause for a request, from its longest stage and its shards' activity.
+//! The causes of delays, and what to do about each.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-
-use super::timeline::Meanwhile;
-use crate::metrics::{RequestStage, StageClock};
-use crate::types::NodeId;
-
-/// A request that waits for a disk or a peer needs its thread about this often. Other descheduling
-/// during such a wait does not delay it.
-const WAKEUPS_PER_WAIT: u64 = 4;
-
-/// Shorter stages are normal for a system call or a message between shards.
-pub(super) const WAIT_MIN_US: u64 = 1000;
 
 /// The main reason for a request's delay.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
@@ -46,7 +35,25 @@ pub enum Cause {
     NotSlow = 12,
     /// It waited for records from the remote store of tiered storage.
     Remote = 13,
-    /// The broker reported no cause, or one that this version does not know.
+    /// A cgroup's CPU quota throttled the broker.
+    CpuQuota = 14,
+    /// The whole process or its machine was paused.
+    PausedProcess = 15,
+    /// A shard was blocked in a file system, such as a frozen one.
+    BlockedFileSystem = 16,
+    /// The network delayed the records that a leader sent to a follower.
+    SlowLink = 17,
+    /// It waited for a disk that was mostly reading.
+    BacklogRead = 18,
+    /// The client exceeded a quota.
+    ClientQuota = 19,
+    /// Records waited in a producer although its requests were fast.
+    ClientQueue = 20,
+    /// Records waited in a producer whose buffer was full.
+    ClientBuffer = 21,
+    /// Records waited in a producer whose connections were mostly idle.
+    ClientLinger = 22,
+    /// No evidence explains the time, or this version does not know the reported cause.
     #[default]
     #[serde(other)]
     Unknown = 11,
@@ -54,7 +61,23 @@ pub enum Cause {
 
 impl Cause {
     pub(super) fn is_disk(self) -> bool {
-        matches!(self, Cause::SlowFlush | Cause::SlowWrite | Cause::SlowRead)
+        matches!(
+            self,
+            Cause::SlowFlush
+                | Cause::SlowWrite
+                | Cause::SlowRead
+                | Cause::BacklogRead
+                | Cause::BlockedFileSystem
+        )
+    }
+
+    /// Returns whether the cause lies with one client and not with the cluster.
+    pub fn is_client(self) -> bool {
+        use Cause::*;
+        matches!(
+            self,
+            SlowClient | EarlierRequest | ClientQuota | ClientQueue | ClientBuffer | ClientLinger
+        )
     }
 
     /// The name in JSON.
@@ -73,7 +96,55 @@ impl Cause {
             Cause::SlowHandler => "slow_handler",
             Cause::NotSlow => "not_slow",
             Cause::Remote => "remote",
+            Cause::CpuQuota => "cpu_quota",
+            Cause::PausedProcess => "paused_process",
+            Cause::BlockedFileSystem => "blocked_file_system",
+            Cause::SlowLink => "slow_link",
+            Cause::BacklogRead => "backlog_read",
+            Cause::ClientQuota => "client_quota",
+            Cause::ClientQueue => "client_queue",
+            Cause::ClientBuffer => "client_buffer",
+            Cause::ClientLinger => "client_linger",
             Cause::Unknown => "unknown",
+        }
+    }
+
+    /// Returns a sentence that says what to do.
+    pub fn advice(self) -> &'static str {
+        use Cause::*;
+        match self {
+            SlowFlush | SlowWrite => {
+                "Check the disk's load and limits with `iostat -x`, or move partitions off it."
+            }
+            SlowRead => {
+                "Check the disk with `iostat -x`, and whether consumers have fallen behind."
+            }
+            BacklogRead => {
+                "Find the lagging consumer or replica with `ringlog top`, and limit its rate."
+            }
+            BlockedFileSystem => "Look for a snapshot that froze the file system, or a hung disk.",
+            Remote => "Check the remote store's latency, errors and fetch limits.",
+            SlowFollower => "Check that the follower runs, its disks, and the network to it.",
+            SlowLink => "Check the bandwidth, latency and packet loss between the two nodes.",
+            CpuHog => "Move other processes off the shard's CPU, or set shard.cpus.",
+            CpuQuota => "Raise the container's CPU limit to at least one CPU for each shard.",
+            BusyCore => "Spread the load over more partitions and shards; --flame shows the work.",
+            StalledCore => "Check for swapping, steal time and a hung disk.",
+            PausedProcess => "Look for SIGSTOP, a frozen container or a paused virtual machine.",
+            RequestMemory => {
+                "Raise shard.request.memory.bytes, or stop the slow clients that hold the memory."
+            }
+            SlowClient => "Check the client's pauses and its network.",
+            EarlierRequest => "Send long polls and other requests over separate connections.",
+            ClientQuota => "Raise the client's quota with `ringlog quota`, or lower its rate.",
+            ClientQueue => "Lower the producer's linger.ms; if that is short, add producers.",
+            ClientBuffer => {
+                "The producer's buffer.memory is full. Lower linger.ms, or add producers."
+            }
+            ClientLinger => "Lower the producer's linger.ms.",
+            SlowHandler => "Send smaller requests or use a cheaper codec; --flame shows the work.",
+            NotSlow => "Nothing needs to change.",
+            Unknown => "Profile again with --seconds, which samples the shards more often.",
         }
     }
 }
@@ -82,163 +153,4 @@ impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.name().replace('_', " ").replace("cpu", "CPU"))
     }
-}
-
-/// What is known about a finished request.
-pub(super) struct Evidence<'a> {
-    pub(super) clock: &'a StageClock,
-    pub(super) own: Option<&'a Meanwhile>,
-    /// `None` also if the owner's timeline has no samples of the request.
-    pub(super) owner: Option<&'a Meanwhile>,
-    pub(super) has_other_owner: bool,
-    /// How long after this request's start the connection's previous response was sent.
-    pub(super) behind_us: u64,
-    /// The diagnosis of that previous request, if it was kept.
-    pub(super) previous: Option<Diagnosis>,
-    /// The part of the `send` stage that was spent reading records from disk.
-    pub(super) deferred_read_us: u64,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Diagnosis {
-    pub(super) cause: Cause,
-    /// The longest stage, apart from the wait that a fetch asked for.
-    pub(super) stage: RequestStage,
-    pub(super) stage_us: u64,
-    /// Whether the cause lies on the partition's owner rather than the connection's shard.
-    pub(super) is_on_owner: bool,
-    /// Whether it is the cause of an earlier request that this one waited behind.
-    pub(super) is_inherited: bool,
-    pub(super) follower: Option<NodeId>,
-    /// An index into `log.dirs`.
-    pub(super) log_dir: Option<u16>,
-}
-
-pub(super) fn diagnose(evidence: &Evidence<'_>) -> Diagnosis {
-    use RequestStage::{Enqueue, Handle, ReplyQueue, Session};
-    let clock = evidence.clock;
-    let (stage, stage_us) = longest_stage(clock);
-    let mut diagnosis = Diagnosis {
-        cause: Cause::NotSlow,
-        stage,
-        stage_us,
-        is_on_owner: evidence.has_other_owner && (runs_on_owner(stage) || is_read(stage)),
-        is_inherited: false,
-        follower: None,
-        log_dir: clock.log_dir(),
-    };
-    if clock.delay_us() < WAIT_MIN_US {
-        return diagnosis;
-    }
-    let explains = |us: u64| us > 0 && (us * 4 >= stage_us * 3 || us * 2 >= clock.delay_us());
-    // Except for Produce, a handler may start only after the earlier responses.
-    let can_queue = matches!(stage, ReplyQueue | Session | Handle);
-    let is_queued = can_queue && explains(evidence.behind_us);
-    if is_queued && let Some(previous) = evidence.previous.filter(|it| explains(it.stage_us)) {
-        (diagnosis.cause, diagnosis.follower) = (previous.cause, previous.follower);
-        (diagnosis.log_dir, diagnosis.is_inherited) = (previous.log_dir, true);
-        return diagnosis;
-    }
-    let own = evidence.own;
-    let connections = own.filter(|_| !(diagnosis.is_on_owner && runs_on_owner(stage)));
-    let involves_owner = runs_on_owner(stage) || is_read(stage);
-    let owners = evidence.owner.filter(|_| involves_owner);
-    for (core, is_owner) in [(connections, false), (owners, true)] {
-        if let Some(cause) = core.and_then(|it| held_up(it, stage, &explains)) {
-            (diagnosis.cause, diagnosis.is_on_owner) = (cause, is_owner);
-            return diagnosis;
-        }
-    }
-    let core = match diagnosis.is_on_owner {
-        true => evidence.owner,
-        false => own,
-    };
-    let cpu_us = core.and_then(|it| it.activity.cpu_us);
-    let was_running = stage_us < WAIT_MIN_US || cpu_us.is_some_and(explains);
-    let served_others = core.is_some_and(|it| it.activity.requests > 0);
-    diagnosis.cause = match stage {
-        _ if is_queued => Cause::EarlierRequest,
-        RequestStage::Flush => Cause::SlowFlush,
-        RequestStage::Write => Cause::SlowWrite,
-        RequestStage::ReadDisk => Cause::SlowRead,
-        RequestStage::ReadRemote => Cause::Remote,
-        RequestStage::Replicate => Cause::SlowFollower,
-        RequestStage::Admit => Cause::RequestMemory,
-        RequestStage::Decode if own.is_some_and(|it| it.had_admission_wait) => Cause::RequestMemory,
-        RequestStage::Send if explains(evidence.deferred_read_us) => Cause::SlowRead,
-        RequestStage::ReadFrame | RequestStage::Send if stage_us >= WAIT_MIN_US => {
-            match was_running && !served_others {
-                true => Cause::SlowHandler,
-                false => Cause::SlowClient,
-            }
-        }
-        Enqueue | ReplyQueue if was_running || cpu_us.is_none() => Cause::BusyCore,
-        Enqueue | ReplyQueue => Cause::StalledCore,
-        RequestStage::ReadMemory if was_running && served_others => Cause::BusyCore,
-        _ => Cause::SlowHandler,
-    };
-    if diagnosis.cause == Cause::SlowFollower {
-        diagnosis.follower = clock.follower();
-    }
-    diagnosis
-}
-
-/// Returns how the shard itself delayed the request, if it did.
-pub(super) fn held_up(
-    core: &Meanwhile,
-    stage: RequestStage,
-    explains: &impl Fn(u64) -> bool,
-) -> Option<Cause> {
-    let activity = &core.activity;
-    let mut descheduled_us = activity.descheduled_us.unwrap_or(0);
-    if waits_for_outside(stage) {
-        descheduled_us = descheduled_us.min(WAKEUPS_PER_WAIT * core.longest_descheduled_us);
-    }
-    if explains(descheduled_us) {
-        return Some(Cause::CpuHog);
-    }
-    if activity.stall_us < WAIT_MIN_US || !explains(activity.stall_us) {
-        return None;
-    }
-    // These stages stall the reactor themselves.
-    let is_computing = matches!(
-        stage,
-        RequestStage::Decode | RequestStage::Validate | RequestStage::Append
-    );
-    match activity.cpu_us.is_some_and(explains) {
-        true => (!is_computing).then_some(Cause::BusyCore),
-        false => Some(Cause::StalledCore),
-    }
-}
-
-fn longest_stage(clock: &StageClock) -> (RequestStage, u64) {
-    let stages = RequestStage::ALL
-        .iter()
-        .filter(|it| **it != RequestStage::WaitRecords);
-    let stages = stages.map(|&stage| (stage, clock.time_us(stage)));
-    let longest = stages.filter(|it| it.1 > 0).max_by_key(|it| it.1);
-    longest.unwrap_or((RequestStage::Handle, 0))
-}
-
-fn runs_on_owner(stage: RequestStage) -> bool {
-    use RequestStage::{Append, Enqueue, Flush, Replicate, Write};
-    matches!(stage, Enqueue | Append | Write | Flush | Replicate)
-}
-
-/// These stages begin and end on the connection's shard, and read on the owner.
-fn is_read(stage: RequestStage) -> bool {
-    matches!(
-        stage,
-        RequestStage::ReadMemory | RequestStage::ReadDisk | RequestStage::ReadRemote
-    )
-}
-
-fn waits_for_outside(stage: RequestStage) -> bool {
-    use RequestStage::{Admit, Flush, Handle, ReadDisk, ReadFrame, Send, Write};
-    let waits_for_peer = matches!(stage, RequestStage::Replicate | RequestStage::ReadRemote);
-    waits_for_peer
-        || matches!(
-            stage,
-            Admit | ReadFrame | Write | Flush | ReadDisk | Handle | Send
-        )
 }

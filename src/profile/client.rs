@@ -62,6 +62,11 @@ impl ProfileClient {
             self.get(&format!("/slow-requests?{}", self.filter.query()))?;
         // An older broker ignores the parameters.
         recent.requests.retain(|it| self.filter.matches(it));
+        self.filter.retain_clients(
+            &mut recent.stalls,
+            &mut recent.clients,
+            recent.requests.iter(),
+        );
         Ok(recent)
     }
 
@@ -101,6 +106,9 @@ impl ProfileClient {
                 api.slowest.retain(|it| self.filter.matches(it));
             }
         }
+        let requests = profile.apis.iter().flat_map(|it| &it.slowest);
+        self.filter
+            .retain_clients(&mut profile.stalls, &mut profile.clients, requests);
         Ok(profile)
     }
 

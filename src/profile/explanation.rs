@@ -1,5 +1,6 @@
 //! The sentence that explains a request's cause.
 
+use super::blame::Part;
 use super::cause::Cause;
 use super::report::{Activity, Disk};
 use super::slowest::Kept;
@@ -15,72 +16,79 @@ pub(crate) fn format_us(us: u64) -> String {
     }
 }
 
-pub(super) fn explain(request: &Kept, disk: Option<&Disk>) -> String {
-    let diagnosis = &request.diagnosis;
-    let (role, shard, activity) = if diagnosis.is_on_owner {
+/// Explains the first part, and gives the shares if there are others.
+pub(super) fn explain(request: &Kept, parts: &[Part], disk: Option<&Disk>) -> String {
+    let sentence = sentence(request, &parts[0], disk);
+    if parts.len() == 1 {
+        return sentence + ".";
+    }
+    let share = |it: &Part| {
+        format!(
+            "{} {} %",
+            it.cause,
+            100 * it.us / request.clock.latency_us()
+        )
+    };
+    format!(
+        "{sentence} ({}).",
+        Vec::from_iter(parts.iter().map(share)).join(", ")
+    )
+}
+
+fn sentence(request: &Kept, part: &Part, disk: Option<&Disk>) -> String {
+    let (role, shard, activity) = if part.shard != request.shard {
         ("partition", request.owner, request.owner_activity.as_ref())
     } else {
         ("connection", request.shard, request.activity.as_ref())
     };
     let shard = format!("{role}'s shard {}", shard.index());
     let disk = disk.map(|it| format!(" in {it}")).unwrap_or_default();
-    let time = format_us(diagnosis.stage_us);
-    let stage = diagnosis.stage.name();
-    let follower = diagnosis.follower;
-    let follower = follower.map_or("the followers".to_owned(), |id| format!("broker {id}"));
-    let behind = format!("The request waited {time} behind an earlier one on its connection");
-    let text = match diagnosis.cause {
-        Cause::NotSlow => format!("The request was not slow; its longest stage was {stage}"),
+    let (time, stage, during) = (format_us(part.us), part.stage, background(activity));
+    let follower = part
+        .follower
+        .map_or("the followers".to_owned(), |id| format!("broker {id}"));
+    let waited = format!("The request waited {time}");
+    let behind = format!("{waited} behind an earlier one on its connection");
+    let spent = format!("The request spent {time} in the {stage} stage");
+    match part.cause {
+        Cause::NotSlow => "The request was not slow".to_owned(),
         Cause::EarlierRequest => behind,
-        Cause::SlowFollower if diagnosis.is_inherited => {
+        Cause::SlowFollower if part.is_inherited => {
             format!("{behind}, which waited for {follower}")
         }
-        Cause::Remote if diagnosis.is_inherited => {
+        Cause::Remote if part.is_inherited => {
             format!("{behind}, which waited for the remote store")
         }
-        cause if diagnosis.is_inherited => format!("{behind}, whose cause was: {cause}{disk}"),
-        Cause::SlowFlush => format!(
-            "The request waited {time} for the disk to flush its records{disk}{}",
-            background(activity)
-        ),
-        Cause::SlowWrite => format!(
-            "The request waited {time} for the disk to write its records{disk}{}",
-            background(activity)
-        ),
-        Cause::SlowRead => format!(
-            "The request waited {time} for the disk to read its records{disk}{}",
-            background(activity)
-        ),
-        Cause::SlowFollower => {
-            format!("The request waited {time} for {follower} to replicate its records")
-        }
-        Cause::Remote => format!("The request waited {time} for records from the remote store"),
+        cause if part.is_inherited => format!("{behind}, whose cause was: {cause}{disk}"),
+        Cause::SlowFlush => format!("{waited} for the disk to flush its records{disk}{during}"),
+        Cause::SlowWrite => format!("{waited} for the disk to write its records{disk}{during}"),
+        Cause::SlowRead => format!("{waited} for the disk to read its records{disk}{during}"),
+        Cause::BacklogRead => format!("{spent} while the disk mostly served reads{disk}"),
+        Cause::SlowFollower => format!("{waited} for {follower} to replicate its records"),
+        Cause::Remote => format!("{waited} for records from the remote store"),
         Cause::CpuHog => format!(
-            "The {shard} was ready to run, but other threads or processes held its CPU for {}",
-            format_us(activity.and_then(|it| it.descheduled_us).unwrap_or(0))
+            "The {shard} was ready to run, but other threads or processes held its CPU for {time}"
         ),
-        Cause::BusyCore => format!(
-            "The request spent {time} in the {stage} stage until the {shard} got to it{}",
-            background(activity)
-        ),
-        Cause::StalledCore => format!(
-            "The request spent {time} in the {stage} stage while the {shard} was not running: \
-             it was blocked in the kernel, throttled or paused"
-        ),
-        Cause::RequestMemory => {
-            format!("The request waited {time} for memory that other requests held")
+        Cause::CpuQuota => format!("{spent} while a cgroup's CPU quota throttled the broker"),
+        Cause::BusyCore => format!("{spent} until the {shard} got to it{during}"),
+        Cause::StalledCore => format!("{spent} while the {shard} was blocked or paused"),
+        Cause::PausedProcess => format!("{spent} while the whole process was paused"),
+        Cause::BlockedFileSystem => {
+            format!("{spent} while the file system blocked the {shard}{disk}")
         }
-        Cause::SlowClient if diagnosis.stage == RequestStage::Send => {
+        Cause::RequestMemory => format!("{waited} for memory that other requests held"),
+        Cause::ClientQuota => format!("{waited} because a quota throttled its client"),
+        Cause::SlowClient if stage == RequestStage::Send.name() => {
             format!("The client or the network took {time} to accept the response")
         }
         Cause::SlowClient => {
             format!("The client or the network took {time} to deliver the request")
         }
-        Cause::SlowHandler | Cause::Unknown => {
+        Cause::SlowHandler => {
             format!("The broker spent {time} on the request itself, in the {stage} stage")
         }
-    };
-    text + "."
+        _ => format!("{spent}, and no evidence explains why"),
+    }
 }
 
 fn background(activity: Option<&Activity>) -> String {

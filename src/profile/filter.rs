@@ -1,7 +1,8 @@
 //! Selects requests by API, topic and client ID.
 
+use super::clients::ClientReport;
 use super::recorder::kept_client_id;
-use super::report::SlowRequest;
+use super::report::{SlowRequest, Stall};
 use crate::http::percent_encode;
 use crate::metrics::StageClock;
 use crate::protocol::Api;
@@ -38,6 +39,22 @@ impl Filter {
         self.has_api(&request.api)
             && self.has_client(&request.client_id)
             && (self.topic.is_none() || self.topic == request.topic)
+    }
+
+    /// Removes what belongs to other clients. Quotas and telemetry name no topic, so a filter by
+    /// topic keeps those of the clients in `requests`.
+    pub(super) fn retain_clients<'a>(
+        &self,
+        stalls: &mut Vec<Stall>,
+        clients: &mut Vec<ClientReport>,
+        requests: impl Iterator<Item = &'a SlowRequest> + Clone,
+    ) {
+        let is_selected = |id: &str| {
+            self.has_client(id)
+                && (self.topic.is_none() || requests.clone().any(|it| it.client_id == id))
+        };
+        stalls.retain(|it| it.origin.client_id.as_deref().is_none_or(is_selected));
+        clients.retain(|it| is_selected(&it.client_id));
     }
 
     /// Returns query parameters, each after an ampersand.

@@ -1,19 +1,14 @@
-//! Records what delays a follower, and matches it with the requests that waited for that follower.
+//! Matches what delayed a follower with the requests that waited for that follower.
 //!
 //! Brokers exchange nothing for this. A tool reads the reports of all brokers and compares their
 //! wall-clock times.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use super::cause::Cause;
 use super::explanation::format_us;
-use super::report::{FollowerDelay, Profile, SlowRequest, SlowRequests};
-use super::slowest::Reporter;
-use super::window::{WINDOW_GRACE, WINDOW_TIME_MAX};
-use crate::types::{Monotonic, NodeId, ShardId, Timestamp};
-
-const SECONDS_MAX: usize = (WINDOW_TIME_MAX.as_secs() + WINDOW_GRACE.as_secs()) as usize;
+use super::report::{CauseTime, FollowerDelay, Origin, Profile, SlowRequest, SlowRequests};
+use crate::types::{NodeId, Timestamp};
 
 /// A delay stands for all others of its second, and the brokers' clocks may differ by a second.
 const DISTANCE_MS_MAX: u64 = 2000;
@@ -22,62 +17,6 @@ const DISTANCE_MS_MAX: u64 = 2000;
 /// fraction of the request's delay, or of [`DELAY_US_MAX`].
 const WRITES_PER_REQUEST: u64 = 4;
 const DELAY_US_MAX: u64 = 1_000_000;
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct KeptDelay {
-    pub(super) at: Monotonic,
-    pub(super) finished_at: Timestamp,
-    pub(super) delay_us: u64,
-    pub(super) shard: ShardId,
-    pub(super) cause: Cause,
-    pub(super) log_dir: Option<u16>,
-}
-
-fn second(at: Monotonic) -> u64 {
-    Duration::from_nanos(at.0).as_secs()
-}
-
-/// The longest delay of each second that had one, the oldest first.
-#[derive(Default)]
-pub(super) struct Delays(VecDeque<KeptDelay>);
-
-impl Delays {
-    /// Calls `delay` only if it is kept.
-    pub(super) fn offer(&mut self, at: Monotonic, us: u64, delay: impl FnOnce() -> KeptDelay) {
-        if let Some(last) = self.0.back_mut().filter(|it| second(it.at) >= second(at)) {
-            if us > last.delay_us {
-                *last = delay();
-            }
-            return;
-        }
-        if self.0.len() == SECONDS_MAX {
-            self.0.pop_front();
-        }
-        self.0.push_back(delay());
-    }
-
-    pub(super) fn since(&self, start: Monotonic) -> Vec<KeptDelay> {
-        let delays = self.0.iter().filter(|it| second(it.at) >= second(start));
-        delays.copied().collect()
-    }
-}
-
-/// Merges the delays of all shards.
-pub(super) fn list_delays(reporter: &Reporter<'_>) -> Vec<FollowerDelay> {
-    let (mut all, mut merged) = (Vec::from_iter(&reporter.delays), Delays::default());
-    all.sort_by_key(|it| it.at);
-    for delay in all {
-        merged.offer(delay.at, delay.delay_us, || *delay);
-    }
-    let listed = merged.0.iter().map(|it| FollowerDelay {
-        finished_at_ms: it.finished_at,
-        delay_us: it.delay_us,
-        shard: it.shard.index(),
-        cause: it.cause,
-        disk: reporter.disk(it.cause, it.log_dir).cloned(),
-    });
-    listed.collect()
-}
 
 /// What delayed each broker of a cluster as a follower.
 #[derive(Clone, Debug)]
@@ -110,7 +49,12 @@ impl Followers {
         let Some((id, delays)) = request.follower.and_then(|it| self.0.get_key_value(&it)) else {
             return;
         };
-        let delay = delays.as_deref().and_then(|it| closest(it, request));
+        let wait_us = request.causes.first().map_or(request.delay_us, |it| it.us);
+        let (delay, link_us) = self.evidence(*id, request, wait_us);
+        if let Some(time) = link_us.map(format_us) {
+            request.explanation += &format!(" The network to broker {id} had a delay of {time}.");
+            return;
+        }
         let finding = match delay {
             Some(delay) => describe(delay),
             None if delays.is_none() => "runs an older release, which records no cause".to_owned(),
@@ -119,18 +63,71 @@ impl Followers {
         request.explanation += &format!(" Broker {id} {finding}.");
         request.follower_delay = delay.cloned();
     }
+
+    /// Returns the follower's delay or the network's, whichever explains more of a wait.
+    fn evidence(
+        &self,
+        id: NodeId,
+        request: &SlowRequest,
+        wait_us: u64,
+    ) -> (Option<&FollowerDelay>, Option<u64>) {
+        let us_min = wait_us.min(DELAY_US_MAX) / WRITES_PER_REQUEST;
+        // A follower that does not read its socket also delays its acknowledgements.
+        let Some(Some(delays)) = self.0.get(&id) else {
+            return (None, None);
+        };
+        let delay = closest(delays, request, us_min);
+        match request.link_us {
+            Some(us) if us >= delay.map_or(us_min, |it| 2 * it.delay_us) => (None, Some(us)),
+            _ => (delay, None),
+        }
+    }
+
+    /// Returns the causes of a request to `node_id`, with a follower's own in place of the wait.
+    pub(super) fn causes(&self, node_id: NodeId, request: &SlowRequest) -> Vec<CauseTime> {
+        let mut causes = request.causes.clone();
+        // An older broker reports only one cause.
+        if causes.is_empty() {
+            let origin = Origin {
+                disk: request.disk.clone(),
+                ..Origin::new(request.cause, request.follower.unwrap_or(node_id))
+            };
+            causes.push(CauseTime {
+                origin,
+                us: request.delay_us,
+            });
+        }
+        let is_wait = |it: &Origin| it.cause == Cause::SlowFollower && it.node_id != node_id;
+        for CauseTime { origin, us } in causes.iter_mut().filter(|it| is_wait(&it.origin)) {
+            match self.evidence(origin.node_id, request, *us) {
+                (Some(delay), _) => {
+                    *origin = Origin::new(delay.cause, origin.node_id).on_shard(delay.shard);
+                    origin.disk.clone_from(&delay.disk);
+                }
+                (_, Some(_)) => (origin.cause, origin.leader_id) = (Cause::SlowLink, Some(node_id)),
+                _ => {}
+            }
+        }
+        causes
+    }
 }
 
 /// Returns the delay that is long enough to explain the request and overlaps it most.
-fn closest<'a>(delays: &'a [FollowerDelay], request: &SlowRequest) -> Option<&'a FollowerDelay> {
+fn closest<'a>(
+    delays: &'a [FollowerDelay],
+    request: &SlowRequest,
+    us_min: u64,
+) -> Option<&'a FollowerDelay> {
     let span = |end: Timestamp, us: u64| (end.saturating_sub_unsigned(us / 1000), end);
-    let (start, end) = span(request.finished_at_ms, request.total_us);
+    let (start, end) = span(
+        request.finished_at_ms,
+        request.total_us.max(request.latency_us()),
+    );
     // An overlap is a negative distance.
     let distance = |delay: &&FollowerDelay| {
         let (from, to) = span(delay.finished_at_ms, delay.delay_us);
         from.max(start).saturating_sub(to.min(end))
     };
-    let us_min = request.delay_us.min(DELAY_US_MAX) / WRITES_PER_REQUEST;
     let closest = delays
         .iter()
         .filter(|it| it.delay_us >= us_min)
@@ -148,6 +145,6 @@ fn describe(delay: &FollowerDelay) -> String {
     match delay.cause {
         Cause::SlowFlush => format!("took {time} to flush records{disk}"),
         Cause::SlowWrite => format!("took {time} to write records{disk}"),
-        cause => format!("was delayed for {time} on its shard {shard}: {cause}"),
+        cause => format!("was delayed for {time} on its shard {shard}: {cause}{disk}"),
     }
 }

@@ -1,23 +1,25 @@
 //! Samples one shard's activity, and keeps and diagnoses its slowest requests.
 
 use std::cell::{Cell, LazyCell, RefCell};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cause::{Cause, Diagnosis, Evidence, WAIT_MIN_US, diagnose, held_up};
+use super::blame::{Evidence, Part, WAIT_MIN_US, blame, blame_write};
+use super::cause::Cause;
+use super::delays::{DelayKind, Delays, KeptDelay};
 use super::filter::WindowFilter;
-use super::followers::{Delays, KeptDelay};
 use super::slowest::{Kept, Minutes};
-use super::timeline::{Sample, Timelines};
+use super::timeline::{Meanwhile, STALL_MIN, Sample, Timelines};
 use super::window::{WINDOW_GRACE, WindowId, WindowPart};
-use crate::io::{Reactor, ThreadClock};
+use crate::io::{Closer, Reactor, ThreadClock};
 use crate::metadata::OwnerTable;
 use crate::metrics::{RequestStage, ShardMetrics, StageClock};
 use crate::protocol::Api;
-use crate::types::{Monotonic, ShardId};
+use crate::types::{Monotonic, NodeId, ShardId};
 
 /// The least time between two samples of a shard, during a profile and after a stage this long.
 const FINE_INTERVAL: Duration = Duration::from_millis(2);
@@ -26,8 +28,8 @@ const FINE_INTERVAL: Duration = Duration::from_millis(2);
 /// otherwise accompany every request.
 const COARSE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A timer that is less late is normal.
-const STALL_MIN: Duration = Duration::from_millis(10);
+/// The least time between two measurements of the links to followers.
+const LINK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The bytes of a client ID that are kept.
 const CLIENT_ID_SIZE_MAX: usize = 256;
@@ -51,10 +53,17 @@ pub(crate) struct Client {
     id: RefCell<Arc<str>>,
     /// When the previous response was sent.
     responded_at: Cell<Monotonic>,
-    /// The diagnosis of the last request that was kept, and when that request ended.
-    last_kept: Cell<Option<(Monotonic, Diagnosis)>>,
+    blocker: RefCell<Option<Blocker>>,
     /// The time that the latest send spent reading records from disk.
     pub(crate) deferred_read: Cell<Duration>,
+}
+
+/// The recent request of a connection that later ones most likely wait for.
+struct Blocker {
+    clock: StageClock,
+    /// Its delay without its own wait for earlier responses.
+    own_us: u64,
+    deferred_read: Duration,
 }
 
 impl Client {
@@ -63,13 +72,32 @@ impl Client {
             peer,
             id: RefCell::default(),
             responded_at: Cell::default(),
-            last_kept: Cell::default(),
+            blocker: RefCell::default(),
             deferred_read: Cell::default(),
         }
     }
 
     pub(crate) fn id(&self) -> Arc<str> {
         Arc::clone(&self.id.borrow())
+    }
+
+    fn offer_blocker(&self, clock: &StageClock) {
+        let mut own_us = clock.delay_us() - clock.time_us(RequestStage::ReplyQueue);
+        if clock.api_key() != Api::Produce.code() {
+            let at_head = clock.last_lap_at().since(self.responded_at.get());
+            own_us = own_us.min(at_head.as_micros() as u64);
+        }
+        let mut blocker = self.blocker.borrow_mut();
+        blocker.take_if(|it| it.clock.last_lap_at() < clock.unread_span().start);
+        if own_us >= blocker.as_ref().map_or(WAIT_MIN_US, |it| it.own_us / 2) {
+            let (mut clock, deferred_read) = (*clock, self.deferred_read.get());
+            clock.unread = Default::default();
+            *blocker = Some(Blocker {
+                clock,
+                own_us,
+                deferred_read,
+            });
+        }
     }
 
     /// Copies the ID only if it has changed.
@@ -109,7 +137,16 @@ pub(crate) struct Recorder {
     is_enabled: bool,
     /// Whether the shard has ever stored records as a follower.
     is_follower: Cell<bool>,
-    delays: RefCell<Delays>,
+    /// Stalls during startup delay no client.
+    serving_since: Cell<Monotonic>,
+    last_sample: Cell<Sample>,
+    timer_due_at: Cell<Monotonic>,
+    /// How late the timer last fired.
+    timer_delay: Cell<Duration>,
+    /// The replication streams to followers.
+    links: RefCell<Vec<(NodeId, Closer)>>,
+    next_link_check_at: Cell<Monotonic>,
+    delays: RefCell<BTreeMap<DelayKind, Delays>>,
     windows: RefCell<Vec<Window>>,
 }
 
@@ -141,10 +178,25 @@ impl Recorder {
                 .map(Cell::new),
             is_enabled,
             is_follower: Cell::new(false),
+            serving_since: Cell::new(Monotonic::MAX),
+            last_sample: Cell::default(),
+            timer_due_at: Cell::new(Monotonic::MAX),
+            timer_delay: Cell::default(),
+            links: RefCell::default(),
+            next_link_check_at: Cell::new(start),
             delays: RefCell::default(),
             minutes: RefCell::default(),
             windows: RefCell::default(),
         }
+    }
+
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    /// Starts to record stalls.
+    pub(crate) fn begin_serving(&self) {
+        self.serving_since.set(self.reactor.now());
     }
 
     pub(crate) fn thread_id(&self) -> Option<i32> {
@@ -164,16 +216,18 @@ impl Recorder {
     pub(crate) fn stage_ended(&self, stage: Range<Monotonic>) {
         if stage.end >= stage.start + FINE_INTERVAL {
             self.next_sample_at.set(self.next_fine_sample_at.get());
+            if stage.end >= self.next_link_check_at.get().max(stage.start + STALL_MIN) {
+                self.check_links(stage.end);
+            }
         }
         self.tick(stage.end);
     }
 
     #[cold]
     fn push_sample(&self, now: Monotonic) {
-        if self
-            .timelines
-            .try_push(self.reactor.shard(), self.sample(now))
-        {
+        let sample = self.sample(now);
+        self.last_sample.set(sample);
+        if self.timelines.try_push(self.reactor.shard(), sample) {
             let is_profiled = self.windows.borrow().iter().any(|it| now < it.until);
             let interval = if is_profiled {
                 FINE_INTERVAL
@@ -186,11 +240,22 @@ impl Recorder {
     }
 
     fn sample(&self, at: Monotonic) -> Sample {
-        Sample {
+        let due_at = self.timer_due_at.get();
+        let mut sample = Sample {
             at,
             thread: self.thread.read(),
             totals: self.metrics.totals(),
-        }
+            stopped_ns: 0,
+            late_ns: at.since(due_at).max(self.timer_delay.get()).as_nanos() as u64,
+        };
+        sample.count_stop(&self.last_sample.get(), due_at);
+        sample
+    }
+
+    /// Returns what this shard did in an interval that has just ended.
+    fn just_now(&self, span: &Range<Monotonic>) -> Option<Meanwhile> {
+        self.timelines
+            .during(self.reactor.shard(), span, Some(&self.sample(span.end)))
     }
 
     /// Considers a request whose last stage has ended.
@@ -198,8 +263,12 @@ impl Recorder {
     pub(crate) fn request_finished(&self, clock: &StageClock, client: &Client) {
         let now = clock.last_lap_at();
         let threshold = self.thresholds[kind(clock)].get();
-        if clock.delay_us() >= threshold.us || now >= threshold.until {
+        let latency_us = clock.latency_us();
+        if latency_us >= threshold.us || now >= threshold.until {
             self.record(clock, client, now);
+        }
+        if latency_us >= WAIT_MIN_US {
+            client.offer_blocker(clock);
         }
         client.responded_at.set(now);
     }
@@ -212,7 +281,7 @@ impl Recorder {
         let kept = LazyCell::new(|| Arc::new(self.examine(clock, client, now)));
         let (mut minutes, mut windows) = (self.minutes.borrow_mut(), self.windows.borrow_mut());
         let (minute, mut until) = minutes[kind(clock)].current(now);
-        minute.offer(clock.delay_us(), || Arc::clone(&kept));
+        minute.offer(clock.latency_us(), || Arc::clone(&kept));
         windows.retain(|it| now < it.until + WINDOW_GRACE);
         for window in windows.iter_mut().filter(|it| now < it.until) {
             if window.filter.matches(clock, &client.id.borrow()) {
@@ -228,33 +297,50 @@ impl Recorder {
     fn examine(&self, clock: &StageClock, client: &Client, now: Monotonic) -> Kept {
         let shard = self.reactor.shard();
         let owner = self.owner_of(clock).unwrap_or(shard);
-        let span = clock.delay_span();
-        let own = self.timelines.during(shard, &span, Some(&self.sample(now)));
-        let other = (owner != shard).then(|| self.timelines.during(owner, &span, None));
-        let other = other.flatten();
-        let responded_at = client.responded_at.get();
-        let previous = client.last_kept.get().filter(|it| it.0 == responded_at);
-        let diagnosis = diagnose(&Evidence {
+        let latest = self.sample(now);
+        let during = |of: ShardId, span: &Range<Monotonic>| {
+            self.timelines
+                .during(of, span, (of == shard).then_some(&latest))
+        };
+        let mut evidence = Evidence {
             clock,
-            own: own.as_ref(),
-            owner: other.as_ref(),
-            has_other_owner: owner != shard,
-            behind_us: responded_at.since(span.start).as_micros() as u64,
-            previous: previous
-                .map(|it| it.1)
-                .filter(|it| it.cause != Cause::NotSlow),
+            shard,
+            owner,
+            during: &during,
+            responded_at: client.responded_at.get(),
+            earlier: None,
             deferred_read_us: client.deferred_read.get().as_micros() as u64,
-        });
-        client.last_kept.set(Some((now, diagnosis)));
+        };
+        let (unread, mut span) = (clock.unread_span(), clock.delay_span());
+        let blocker = client.blocker.borrow();
+        if let Some(it) = blocker
+            .as_ref()
+            .filter(|it| it.clock.last_lap_at() > unread.start)
+        {
+            let parts = blame(&Evidence {
+                clock: &it.clock,
+                owner: self.owner_of(&it.clock).unwrap_or(shard),
+                responded_at: Monotonic(0),
+                earlier: None,
+                deferred_read_us: it.deferred_read.as_micros() as u64,
+                ..evidence
+            });
+            let is_own = |it: &Part| !matches!(it.cause, Cause::NotSlow | Cause::Unknown);
+            evidence.earlier = parts.into_iter().find(is_own);
+        }
+        if span.start == unread.end {
+            span.start = unread.start;
+        }
+        let own = during(shard, &span);
+        let other = (owner != shard).then(|| during(owner, &span)).flatten();
         Kept {
-            delay_us: clock.delay_us(),
             finished_at: self.reactor.wall_clock(),
             peer: client.peer,
             client_id: Arc::clone(&client.id.borrow()),
             shard,
             owner,
             clock: *clock,
-            diagnosis,
+            parts: blame(&evidence),
             activity: own.map(|it| it.activity),
             owner_activity: other.map(|it| it.activity),
         }
@@ -276,46 +362,122 @@ impl Recorder {
         log_dir: Option<u16>,
     ) {
         self.is_follower.set(self.is_enabled);
-        self.follower_delayed(&span, stage, log_dir);
-    }
-
-    /// Considers a timer that has just fired late. A stalled follower does not fetch.
-    pub(crate) fn stalled(&self, time: Duration, now: Monotonic) {
-        if time < STALL_MIN {
-            return;
-        }
-        let start = Monotonic(now.0.saturating_sub(time.as_nanos() as u64));
-        self.follower_delayed(&(start..now), RequestStage::Enqueue, None);
-    }
-
-    fn follower_delayed(&self, span: &Range<Monotonic>, stage: RequestStage, log_dir: Option<u16>) {
-        let (at, delay_us) = (span.end, span.end.since(span.start).as_micros() as u64);
-        if delay_us < WAIT_MIN_US || !self.is_follower.get() {
-            return;
-        }
-        self.delays.borrow_mut().offer(at, delay_us, || {
-            let shard = self.reactor.shard();
-            let own = self.timelines.during(shard, span, Some(&self.sample(at)));
-            let of_shard = own.and_then(|it| held_up(&it, stage, &|us| us * 2 >= delay_us));
-            let cause = of_shard.unwrap_or(match stage {
+        let us = span.end.since(span.start).as_micros() as u64;
+        self.offer(DelayKind::Follower, span.end, us, None, || {
+            let cause = match stage {
                 RequestStage::Flush => Cause::SlowFlush,
-                RequestStage::Write => Cause::SlowWrite,
-                _ => Cause::StalledCore,
-            });
-            let finished_at = self.reactor.wall_clock();
-            KeptDelay {
-                at,
-                finished_at,
-                delay_us,
-                shard,
-                cause,
+                _ => Cause::SlowWrite,
+            };
+            let whole = Part {
                 log_dir,
-            }
+                ..Part::new(cause, self.reactor.shard(), span.clone())
+            };
+            blame_write(whole, self.just_now(&span))
         });
     }
 
+    /// Takes a sample when the shard's periodic timer fires, and records a stall if it is late.
+    pub(crate) fn timer_fired(&self, now: Monotonic, next_due_at: Monotonic) {
+        self.tick(now);
+        let span = self.timer_due_at.replace(next_due_at)..now;
+        let late = now.since(span.start);
+        self.timer_delay.set(late);
+        if late < STALL_MIN || span.start < self.serving_since.get() {
+            return;
+        }
+        let stall = || {
+            let core = self.just_now(&span).unwrap_or_default();
+            let times = [
+                (core.stopped_us, Cause::StalledCore),
+                (core.activity.descheduled_us.unwrap_or(0), Cause::CpuHog),
+                (core.busy_us, Cause::BusyCore),
+            ];
+            let longest = times
+                .into_iter()
+                .max()
+                .filter(|it| u128::from(it.0) * 3 >= late.as_micros());
+            let cause = longest.map_or(Cause::Unknown, |it| it.1);
+            Part::new(cause, self.reactor.shard(), span.clone())
+        };
+        self.offer(DelayKind::Stall, now, late.as_micros() as u64, None, stall);
+        // A stalled follower does not replicate.
+        if self.is_follower.get() {
+            self.offer(
+                DelayKind::Follower,
+                now,
+                late.as_micros() as u64,
+                None,
+                stall,
+            );
+        }
+    }
+
+    /// Considers a quota's pause. Most clients send nothing during it, so no request shows it.
+    pub(crate) fn throttled(&self, client_id: &str, now: Monotonic, pause: Duration) {
+        let part = || Part::new(Cause::ClientQuota, self.reactor.shard(), now..now);
+        self.offer(
+            DelayKind::Throttle,
+            now,
+            pause.as_micros() as u64,
+            Some(client_id),
+            part,
+        );
+    }
+
+    /// Measures a replication stream whenever requests are slow, until it ends.
+    pub(crate) fn watch_link(&self, follower_id: NodeId, connection: &Closer) {
+        let mut links = self.links.borrow_mut();
+        links.push((follower_id, connection.clone()));
+        links.retain(|it| it.1.delivery_time().is_some());
+    }
+
+    #[cold]
+    fn check_links(&self, now: Monotonic) {
+        self.next_link_check_at.set(now + LINK_INTERVAL);
+        for (id, connection) in self.links.borrow().iter() {
+            if let Some(time) = connection.delivery_time().filter(|it| *it >= STALL_MIN) {
+                let part = || Part::new(Cause::SlowLink, self.reactor.shard(), now..now);
+                self.offer(
+                    DelayKind::Link(*id),
+                    now,
+                    time.as_micros() as u64,
+                    None,
+                    part,
+                );
+            }
+        }
+    }
+
+    fn offer(
+        &self,
+        kind: DelayKind,
+        now: Monotonic,
+        us: u64,
+        client_id: Option<&str>,
+        part: impl FnOnce() -> Part,
+    ) {
+        if us < WAIT_MIN_US || !self.is_enabled {
+            return;
+        }
+        self.delays
+            .borrow_mut()
+            .entry(kind)
+            .or_default()
+            .offer(now, us, || KeptDelay {
+                kind,
+                finished_at: self.reactor.wall_clock(),
+                part: Part { us, ..part() },
+                client_id: client_id.map(|it| kept_client_id(it).into()),
+            });
+    }
+
     pub(crate) fn delays_since(&self, start: Monotonic) -> Vec<KeptDelay> {
-        self.delays.borrow().since(start)
+        self.delays
+            .borrow()
+            .values()
+            .flat_map(|it| it.since(start))
+            .cloned()
+            .collect()
     }
 
     pub(crate) fn recent(&self) -> Vec<Arc<Kept>> {

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
+use super::clients::ClientReport;
 use crate::types::{NodeId, Timestamp};
 
 /// The slowest requests of the last 15 minutes.
@@ -16,9 +17,15 @@ pub struct SlowRequests {
     pub requests: Vec<SlowRequest>,
     /// What delayed this broker as a follower, the oldest first. `None` from an older broker.
     pub follower_delays: Option<Vec<FollowerDelay>>,
+    /// The longest stall and the longest pause by a quota of each second, the oldest first.
+    #[serde(default)]
+    pub stalls: Vec<Stall>,
+    /// The latest telemetry of the clients that sent any to this broker in the same time.
+    #[serde(default)]
+    pub clients: Vec<ClientReport>,
 }
 
-/// One request, from its first byte read to its last byte sent.
+/// One request, from its arrival to its last byte sent.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SlowRequest {
@@ -37,9 +44,17 @@ pub struct SlowRequest {
     pub partition_count: u32,
     /// The sum of `stages`.
     pub total_us: u64,
-    /// The total without a fetch's wait for records. Requests are ranked by it.
+    /// The total without a fetch's wait for records. Lists are ordered by it.
     pub delay_us: u64,
     pub stages: Vec<StageTime>,
+    /// The time before the first stage: `socket` and `throttle`.
+    #[serde(default)]
+    pub waits: Vec<StageTime>,
+    /// What took at least a tenth of the time, the longest first. Empty from an older broker.
+    #[serde(default)]
+    pub causes: Vec<CauseTime>,
+    /// For a wait for a follower: the network's delay to it, if that was 10 ms or more.
+    pub link_us: Option<u64>,
     #[serde(default)]
     pub cause: Cause,
     /// One sentence with the evidence for the cause.
@@ -55,6 +70,92 @@ pub struct SlowRequest {
     pub activity: Option<Activity>,
     /// The same for the partition's owner, if that is another shard.
     pub owner_activity: Option<Activity>,
+}
+
+impl SlowRequest {
+    /// Returns the time from the request's arrival, without a fetch's wait for records.
+    pub fn latency_us(&self) -> u64 {
+        self.waits
+            .iter()
+            .fold(self.delay_us, |sum, it| sum.saturating_add(it.us))
+    }
+}
+
+/// A cause and its place.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Origin {
+    pub cause: Cause,
+    /// Where the cause lies. For a cause in a client, the node that saw it.
+    pub node_id: NodeId,
+    /// For a cause that affects one shard.
+    pub shard: Option<usize>,
+    pub disk: Option<Disk>,
+    /// For a cause in a client.
+    pub client_id: Option<String>,
+    /// For [`Cause::SlowLink`]: the other end.
+    pub leader_id: Option<NodeId>,
+}
+
+impl Origin {
+    pub(super) fn new(cause: Cause, node_id: NodeId) -> Origin {
+        Origin {
+            cause,
+            node_id,
+            shard: None,
+            disk: None,
+            client_id: None,
+            leader_id: None,
+        }
+    }
+
+    pub(super) fn on_shard(self, shard: usize) -> Origin {
+        let is_local = matches!(
+            self.cause,
+            Cause::CpuHog | Cause::BusyCore | Cause::StalledCore
+        );
+        Origin {
+            shard: is_local.then_some(shard),
+            ..self
+        }
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Origin { cause, node_id, .. } = self;
+        match (&self.client_id, self.leader_id) {
+            (Some(id), _) => write!(f, "{cause} (client '{id}')")?,
+            (_, Some(leader_id)) => write!(f, "{cause} from node {leader_id} to node {node_id}")?,
+            _ => write!(f, "{cause} on node {node_id}")?,
+        }
+        if let Some(shard) = self.shard {
+            write!(f, ", shard {shard}")?;
+        }
+        self.disk
+            .iter()
+            .try_for_each(|disk| write!(f, ", in {disk}"))
+    }
+}
+
+/// The time that one cause took from a request.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CauseTime {
+    #[serde(flatten)]
+    pub origin: Origin,
+    pub us: u64,
+}
+
+/// A time in which a shard could not serve requests, or a quota kept a client from sending them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Stall {
+    /// The end of a shard's stall, or the start of a quota's pause.
+    pub at_ms: Timestamp,
+    pub us: u64,
+    #[serde(flatten)]
+    pub origin: Origin,
 }
 
 /// A log directory and the block devices that hold it.
@@ -157,6 +258,12 @@ pub struct Profile {
     pub apis: Vec<ApiProfile>,
     /// What delayed this broker as a follower, the oldest first. `None` from an older broker.
     pub follower_delays: Option<Vec<FollowerDelay>>,
+    /// The longest stall and the longest pause by a quota of each second, the oldest first.
+    #[serde(default)]
+    pub stalls: Vec<Stall>,
+    /// The latest telemetry of the clients that sent any to this broker in the same time.
+    #[serde(default)]
+    pub clients: Vec<ClientReport>,
 }
 
 impl Profile {
@@ -177,6 +284,12 @@ pub struct ApiProfile {
     /// The totals of all requests.
     pub stages: Vec<StageTime>,
     pub tail: Tail,
+    /// The totals of the time before the first stage.
+    #[serde(default)]
+    pub waits: Vec<StageTime>,
+    /// Like `tail`, counted from arrival, with the waits among its stages. `None` from an older
+    /// broker.
+    pub arrival_tail: Option<Tail>,
     /// At most 100, the slowest first.
     pub slowest: Vec<SlowRequest>,
 }
@@ -184,6 +297,11 @@ pub struct ApiProfile {
 impl ApiProfile {
     /// With fewer requests, the tail is only the slowest request and not a p99.9.
     pub const P999_COUNT_MIN: u64 = 1000;
+
+    /// Returns `arrival_tail`, or the `tail` of an older broker.
+    pub fn full_tail(&self) -> &Tail {
+        self.arrival_tail.as_ref().unwrap_or(&self.tail)
+    }
 }
 
 /// The slowest 0.1 % of an API's requests, rounded up.

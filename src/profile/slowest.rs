@@ -1,17 +1,19 @@
 //! The slowest requests of an interval, and those of each recent minute.
 
-use std::cmp::{Ordering, Reverse};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cause::{Cause, Diagnosis};
+use super::blame::Part;
+use super::clients::ClientReport;
+use super::delays::KeptDelay;
 use super::explanation::explain;
 use super::filter::Filter;
-use super::followers::{KeptDelay, list_delays};
-use super::report::{Activity, Disk, SlowRequest, SlowRequests, StageTime};
-use crate::metrics::StageClock;
+use super::report::{Activity, CauseTime, Disk, Origin, SlowRequest, SlowRequests, StageTime};
+use crate::io::HostTick;
+use crate::metrics::{StageClock, Unread};
 use crate::protocol::Api;
 use crate::types::{Monotonic, NodeId, ShardId, Timestamp, TopicId};
 
@@ -34,21 +36,32 @@ pub(crate) struct Reporter<'a> {
     /// By index in `log.dirs`.
     pub(crate) disks: BTreeMap<usize, Disk>,
     pub(crate) delays: Vec<KeptDelay>,
+    /// The oldest first.
+    pub(crate) host: Vec<HostTick>,
+    pub(crate) clients: Vec<ClientReport>,
 }
 
 impl Reporter<'_> {
     /// Returns the disk of a cause that is about one.
-    pub(super) fn disk(&self, cause: Cause, log_dir: Option<u16>) -> Option<&Disk> {
+    pub(super) fn disk(&self, part: &Part) -> Option<&Disk> {
         let only = self.disks.values().next().filter(|_| self.disks.len() == 1);
-        let disk = log_dir.and_then(|it| self.disks.get(&usize::from(it)));
-        disk.or(only).filter(|_| cause.is_disk())
+        let disk = part.log_dir.and_then(|it| self.disks.get(&usize::from(it)));
+        disk.or(only).filter(|_| part.cause.is_disk())
+    }
+
+    pub(super) fn origin(&self, part: &Part, client_id: &str) -> Origin {
+        let origin = Origin::new(part.cause, part.follower.unwrap_or(self.node_id));
+        Origin {
+            disk: self.disk(part).cloned(),
+            client_id: part.cause.is_client().then(|| client_id.to_owned()),
+            ..origin.on_shard(part.shard.index())
+        }
     }
 }
 
-/// A request that was among the slowest when it ended. Requests compare by delay.
+/// A request that was among the slowest when it ended.
 #[derive(Debug)]
 pub(crate) struct Kept {
-    pub(super) delay_us: u64,
     pub(super) finished_at: Timestamp,
     pub(super) peer: SocketAddr,
     pub(super) client_id: Arc<str>,
@@ -56,34 +69,28 @@ pub(crate) struct Kept {
     /// Equals `shard` if the request names no partition.
     pub(super) owner: ShardId,
     pub(super) clock: StageClock,
-    pub(super) diagnosis: Diagnosis,
+    /// At least one, the longest first.
+    pub(super) parts: Vec<Part>,
     pub(super) activity: Option<Activity>,
     pub(super) owner_activity: Option<Activity>,
 }
 
-impl Ord for Kept {
-    fn cmp(&self, other: &Kept) -> Ordering {
-        self.delay_us.cmp(&other.delay_us)
-    }
-}
-
-impl PartialOrd for Kept {
-    fn partial_cmp(&self, other: &Kept) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Kept {
-    fn eq(&self, other: &Kept) -> bool {
-        self.delay_us == other.delay_us
-    }
-}
-
-impl Eq for Kept {}
-
 impl Kept {
+    /// Returns the main part, and the others that took a tenth of the time.
+    pub(super) fn main_parts(&self, reporter: &Reporter<'_>) -> Vec<Part> {
+        let us_min = self.parts[0].us.min(self.clock.latency_us() / 10);
+        let parts = self.parts.iter().filter(|it| it.us >= us_min);
+        parts.map(|it| reporter.refined(it)).collect()
+    }
+
     pub(super) fn listed(&self, reporter: &Reporter<'_>) -> SlowRequest {
-        let disk = reporter.disk(self.diagnosis.cause, self.diagnosis.log_dir);
+        let parts = self.main_parts(reporter);
+        let disk = reporter.disk(&parts[0]);
+        let causes = parts.iter().map(|it| CauseTime {
+            origin: reporter.origin(it, &self.client_id),
+            us: it.us,
+        });
+        let replicate = parts.iter().find(|it| it.follower.is_some());
         let (partition, partition_count) = self.clock.subject().unzip();
         SlowRequest {
             finished_at_ms: self.finished_at,
@@ -95,11 +102,14 @@ impl Kept {
             topic: partition.and_then(|it| (reporter.topic_name)(it.topic_id)),
             partition_count: partition_count.unwrap_or(0),
             total_us: self.clock.total_us(),
-            delay_us: self.delay_us,
+            delay_us: self.clock.delay_us(),
             stages: stage_times(self.clock.times_us()),
-            cause: self.diagnosis.cause,
-            explanation: explain(self, disk),
-            follower: self.diagnosis.follower,
+            waits: wait_times(waits_us(&self.clock)),
+            causes: causes.collect(),
+            link_us: replicate.and_then(|it| reporter.link_us(it)),
+            cause: parts[0].cause,
+            explanation: explain(self, &parts, disk),
+            follower: parts[0].follower,
             follower_delay: None,
             disk: disk.cloned(),
             activity: self.activity.clone(),
@@ -114,7 +124,19 @@ pub(super) fn api_name(api_key: i16) -> String {
 
 /// Names the stages that took any time.
 pub(super) fn stage_times(times_us: [u64; StageClock::STAGE_COUNT]) -> Vec<StageTime> {
-    let stages = StageClock::stage_names().zip(times_us);
+    named_times(StageClock::stage_names().zip(times_us))
+}
+
+pub(super) fn waits_us(clock: &StageClock) -> [u64; 2] {
+    [clock.unread.socket_us, clock.unread.throttle_us].map(u64::from)
+}
+
+/// Names the times of [`waits_us`].
+pub(super) fn wait_times(times_us: [u64; 2]) -> Vec<StageTime> {
+    named_times([Unread::SOCKET, Unread::THROTTLE].into_iter().zip(times_us))
+}
+
+fn named_times(stages: impl Iterator<Item = (&'static str, u64)>) -> Vec<StageTime> {
     let stages = stages.filter(|(_, us)| *us > 0);
     let stages = stages.map(|(stage, us)| StageTime {
         stage: stage.to_owned(),
@@ -129,15 +151,16 @@ pub(crate) fn list_slowest(
     mut requests: Vec<Arc<Kept>>,
     filter: &Filter,
 ) -> SlowRequests {
-    requests.sort_by_key(|it| Reverse(it.delay_us));
+    requests.sort_by_key(|it| Reverse(it.clock.latency_us()));
     let requests = requests.iter().map(|it| it.listed(reporter));
+    let mut requests = Vec::from_iter(requests.filter(|it| filter.matches(it)).take(LISTED_MAX));
+    requests.sort_by_key(|it| Reverse(it.delay_us));
     SlowRequests {
         node_id: reporter.node_id,
-        requests: requests
-            .filter(|it| filter.matches(it))
-            .take(LISTED_MAX)
-            .collect(),
-        follower_delays: Some(list_delays(reporter)),
+        requests,
+        follower_delays: Some(reporter.follower_delays()),
+        stalls: reporter.stalls(),
+        clients: reporter.clients.clone(),
     }
 }
 
@@ -145,7 +168,9 @@ pub(crate) fn list_slowest(
 #[derive(Debug)]
 pub(super) struct Slowest {
     capacity: usize,
-    fastest_first: BinaryHeap<Reverse<Arc<Kept>>>,
+    /// The time and the index of each request.
+    fastest_first: BinaryHeap<Reverse<(u64, usize)>>,
+    requests: Vec<Arc<Kept>>,
 }
 
 impl Slowest {
@@ -153,13 +178,14 @@ impl Slowest {
         Slowest {
             capacity,
             fastest_first: BinaryHeap::new(),
+            requests: Vec::new(),
         }
     }
 
     /// Returns the smallest delay that would be kept. It is 0 until the set is full.
     pub(super) fn threshold_us(&self) -> u64 {
         match self.fastest_first.peek() {
-            Some(fastest) if self.fastest_first.len() == self.capacity => fastest.0.delay_us + 1,
+            Some(fastest) if self.fastest_first.len() == self.capacity => fastest.0.0 + 1,
             _ => 0,
         }
     }
@@ -169,14 +195,18 @@ impl Slowest {
         if delay_us < self.threshold_us() {
             return;
         }
-        if self.fastest_first.len() == self.capacity {
-            self.fastest_first.pop();
+        if self.requests.len() < self.capacity {
+            self.fastest_first
+                .push(Reverse((delay_us, self.requests.len())));
+            self.requests.push(request());
+        } else if let Some(Reverse((_, index))) = self.fastest_first.pop() {
+            self.fastest_first.push(Reverse((delay_us, index)));
+            self.requests[index] = request();
         }
-        self.fastest_first.push(Reverse(request()));
     }
 
     pub(super) fn requests(&self) -> impl Iterator<Item = &Arc<Kept>> {
-        self.fastest_first.iter().map(|it| &it.0)
+        self.requests.iter()
     }
 }
 

@@ -1,13 +1,17 @@
+mod verdicts;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::cause::{Cause, Diagnosis, Evidence, diagnose};
+use super::blame::{Evidence, Part, blame};
+use super::cause::Cause;
 use super::explanation::explain;
-use super::report::Activity;
+use super::report::{Activity, Disk};
 use super::slowest::{Kept, MINUTE_NS, MINUTES_MAX, Minutes, Reporter};
 use super::timeline::{Meanwhile, SAMPLE_COUNT_MAX, Sample, Timelines};
 use super::window::{DATA_REQUESTS_MAX, WindowPart, summarize};
-use crate::metrics::{BackgroundWork, RequestStage, ShardMetrics, StageClock};
+use crate::io::HostTick;
+use crate::metrics::{BackgroundWork, RequestStage, ShardMetrics, StageClock, Unread};
 use crate::types::{Monotonic, ShardId};
 
 const SHARD: ShardId = ShardId(0);
@@ -29,25 +33,39 @@ fn clock(metrics: &ShardMetrics, stages: &[(RequestStage, u64)]) -> StageClock {
 fn evidence(clock: &StageClock) -> Evidence<'_> {
     Evidence {
         clock,
-        own: None,
-        owner: None,
-        has_other_owner: false,
-        behind_us: 0,
-        previous: None,
+        shard: SHARD,
+        owner: SHARD,
+        during: &|_, _| None,
+        responded_at: ms(0),
+        earlier: None,
         deferred_read_us: 0,
+    }
+}
+
+fn reporter(host: Vec<HostTick>) -> Reporter<'static> {
+    let disk = Disk {
+        log_dir: "/data".into(),
+        devices: Vec::new(),
+    };
+    Reporter {
+        node_id: 1,
+        topic_name: &|_| None,
+        disks: [(0, disk)].into(),
+        delays: Vec::new(),
+        host,
+        clients: Vec::new(),
     }
 }
 
 fn kept(clock: &StageClock) -> Arc<Kept> {
     Arc::new(Kept {
-        delay_us: clock.delay_us(),
         finished_at: 0,
         peer: ([127, 0, 0, 1], 1).into(),
         client_id: "client".into(),
         shard: SHARD,
         owner: SHARD,
         clock: *clock,
-        diagnosis: diagnose(&evidence(clock)),
+        parts: blame(&evidence(clock)),
         activity: None,
         owner_activity: None,
     })
@@ -73,7 +91,7 @@ fn the_slowest_of_each_minute_are_kept_and_a_long_poll_is_not_slow() {
     offer(MINUTE_NS, 0, 7);
     let delays = |now| {
         let recent = minutes.recent(Monotonic(now));
-        let mut delays: Vec<_> = recent.iter().map(|it| it.delay_us).collect();
+        let mut delays: Vec<_> = recent.iter().map(|it| it.clock.delay_us()).collect();
         delays.sort_unstable();
         delays
     };
@@ -99,13 +117,7 @@ fn a_windows_tail_equals_that_of_all_requests_sorted() {
             delays.push(write + flush);
         }
         delays.sort_unstable_by(|a, b| b.cmp(a));
-        let reporter = Reporter {
-            node_id: 1,
-            topic_name: &|_| None,
-            disks: [].into(),
-            delays: Vec::new(),
-        };
-        let profile = summarize(&reporter, Duration::ZERO, &shards);
+        let profile = summarize(&reporter(Vec::new()), Duration::ZERO, &shards);
         let (produce, tail) = (&profile.apis[0], &delays[..delays.len().div_ceil(1000)]);
         assert_eq!(produce.count, delays.len() as u64);
         assert_eq!(produce.delay_total_us, delays.iter().sum::<u64>());
@@ -147,46 +159,138 @@ fn activity_covers_only_the_requests_interval_even_after_thinning() {
     assert_eq!(during(end + 1, end + 2), None);
 }
 
-/// The milliseconds on the CPU, descheduled, in the longest descheduling, and stalled.
-fn core([cpu, descheduled, longest, stall]: [u64; 4]) -> Meanwhile {
-    Meanwhile {
+/// The milliseconds busy, descheduled, stopped, and of the longest absence.
+fn core([busy, descheduled, stopped, longest]: [u64; 4]) -> Option<Meanwhile> {
+    Some(Meanwhile {
         activity: Activity {
-            cpu_us: Some(cpu * 1000),
             descheduled_us: Some(descheduled * 1000),
-            stall_us: stall * 1000,
             requests: 5,
             ..Activity::default()
         },
-        longest_descheduled_us: longest * 1000,
-        had_admission_wait: false,
+        busy_us: busy * 1000,
+        stopped_us: stopped * 1000,
+        longest_absence_us: longest * 1000,
+        ..Meanwhile::default()
+    })
+}
+
+/// Lists the causes with their milliseconds.
+fn shares(evidence: &Evidence<'_>) -> String {
+    let parts = blame(evidence).into_iter();
+    Vec::from_iter(parts.map(|it| format!("{} {}", it.cause, it.us / 1000))).join(", ")
+}
+
+#[test]
+fn a_shard_gets_only_the_time_of_a_stage_that_it_explains() {
+    use RequestStage::*;
+    for (stage, times, expected) in [
+        (Flush, [1, 0, 0, 0], "slow flush 100"),
+        // A shard that is busy but responsive does not delay a flush.
+        (Flush, [100, 0, 0, 1], "slow flush 100"),
+        // Nor do many short time slices of another process.
+        (Flush, [40, 60, 0, 3], "slow flush 100"),
+        (Replicate, [10, 90, 0, 5], "slow follower 100"),
+        (ReadRemote, [40, 60, 0, 3], "remote 100"),
+        // The flush outlasted the pause.
+        (Flush, [0, 0, 60, 60], "slow flush 100"),
+        (Flush, [0, 90, 0, 45], "CPU hog 90, slow flush 10"),
+        (Flush, [95, 0, 0, 80], "busy core 95, slow flush 5"),
+        (Flush, [0, 0, 80, 80], "stalled core 80, slow flush 20"),
+        (ReadRemote, [0, 0, 80, 80], "stalled core 80, remote 20"),
+        (Validate, [40, 60, 0, 3], "CPU hog 60, slow handler 40"),
+        (Validate, [100, 0, 0, 80], "slow handler 100"),
+        (Enqueue, [100, 0, 0, 0], "busy core 100"),
+        (Enqueue, [1, 0, 0, 0], "unknown 99, busy core 1"),
+        (Admit, [1, 0, 0, 0], "request memory 100"),
+        (Send, [100, 0, 0, 0], "slow client 100"),
+    ] {
+        let clock = clock(&ShardMetrics::new(), &[(stage, 100_000)]);
+        let found = shares(&Evidence {
+            during: &|_, _| core(times),
+            ..evidence(&clock)
+        });
+        assert_eq!(found, expected, "{stage:?} {times:?}");
     }
 }
 
 #[test]
-fn a_stage_of_100_ms_gets_its_cause_from_the_shards_activity() {
-    for (stage, times, cause) in [
-        (RequestStage::Flush, [1, 0, 0, 0], Cause::SlowFlush),
-        // Polling for work keeps a shard on the CPU while the disk is slow.
-        (RequestStage::Flush, [100, 0, 0, 0], Cause::SlowFlush),
-        // Many short time slices of another process do not explain one long flush.
-        (RequestStage::Flush, [40, 60, 3, 0], Cause::SlowFlush),
-        (RequestStage::Flush, [1, 90, 45, 80], Cause::CpuHog),
-        (RequestStage::Flush, [95, 0, 0, 80], Cause::BusyCore),
-        (RequestStage::Flush, [1, 0, 0, 80], Cause::StalledCore),
-        (RequestStage::Validate, [40, 60, 3, 0], Cause::CpuHog),
-        (RequestStage::Validate, [100, 0, 0, 80], Cause::SlowHandler),
-        (RequestStage::Enqueue, [100, 0, 0, 0], Cause::BusyCore),
-        (RequestStage::Enqueue, [1, 0, 0, 0], Cause::StalledCore),
-        (RequestStage::Admit, [1, 0, 0, 0], Cause::RequestMemory),
-        (RequestStage::Send, [100, 0, 0, 0], Cause::SlowClient),
+fn evidence_of_one_stage_does_not_explain_another() {
+    let stages = [
+        (RequestStage::Enqueue, 40_000),
+        (RequestStage::Flush, 60_000),
+    ];
+    let clock = clock(&ShardMetrics::new(), &stages);
+    let found = shares(&Evidence {
+        during: &|_, span| core([0, 60, 0, 60]).filter(|_| span.start < ms(40)),
+        ..evidence(&clock)
+    });
+    assert_eq!(found, "slow flush 60, CPU hog 40");
+}
+
+#[test]
+fn the_wait_before_a_read_goes_to_the_quota_the_earlier_request_or_the_shard() {
+    for (ready_ms, pause_ms, times, expected) in [
+        (0, 0..0, [0, 0, 100, 100], "stalled core 100"),
+        (100, 0..0, [0, 0, 100, 100], "stalled core 100"),
+        (0, 0..0, [70, 30, 0, 3], "busy core 70, CPU hog 30"),
+        (0, 0..0, [0; 4], "unknown 100"),
+        (0, 0..100, [40, 60, 0, 3], "client quota 100"),
+        (100, 0..0, [40, 60, 0, 3], "slow flush 100"),
+        (90, 80..100, [0; 4], "slow flush 80, client quota 20"),
     ] {
-        let clock = clock(&ShardMetrics::new(), &[(stage, 100_000)]);
-        let own = core(times);
-        let diagnosis = diagnose(&Evidence {
-            own: Some(&own),
+        let mut clock = StageClock::start(0, ms(100));
+        clock.unread = Unread::new(
+            ms(0)..ms(100),
+            ms(ready_ms),
+            ms(pause_ms.start)..ms(pause_ms.end),
+        );
+        let found = shares(&Evidence {
+            during: &|_, _| core(times),
+            earlier: Some(Part::new(Cause::SlowFlush, SHARD, ms(0)..ms(90))),
             ..evidence(&clock)
         });
-        assert_eq!(diagnosis.cause, cause, "{stage:?} {times:?}");
+        assert_eq!(found, expected, "{ready_ms} {pause_ms:?} {times:?}");
+        assert_eq!((clock.delay_us(), clock.latency_us()), (0, 100_000));
+    }
+}
+
+#[test]
+fn the_watchdogs_evidence_refines_only_a_cause_that_it_explains() {
+    use Cause::*;
+    const MOST: Duration = Duration::from_millis(900);
+    type Change = fn(&mut HostTick);
+    fn store(tick: &mut HostTick, shard: ShardId) {
+        tick.storing
+            .push((shard, std::path::Path::new("/data/ring").into()));
+    }
+    let cases: [(Cause, Change, Cause); 10] = [
+        (CpuHog, |it| it.throttled = MOST, CpuQuota),
+        (CpuHog, |it| it.throttled = MOST / 9, CpuHog),
+        (
+            CpuHog,
+            |it| (it.throttled, it.span) = (MOST, ms(2000)..ms(3000)),
+            CpuHog,
+        ),
+        (CpuHog, |it| it.late = MOST, CpuHog),
+        (SlowFlush, |it| it.throttled = MOST, SlowFlush),
+        (StalledCore, |it| it.late = MOST, PausedProcess),
+        (StalledCore, |it| store(it, SHARD), BlockedFileSystem),
+        (StalledCore, |it| store(it, ShardId(1)), StalledCore),
+        (SlowFlush, |it| it.read_size = 1 << 30, BacklogRead),
+        (
+            SlowFlush,
+            |it| (it.read_size, it.written_size) = (1 << 30, 1 << 30),
+            SlowFlush,
+        ),
+    ];
+    for (index, (cause, change, expected)) in cases.into_iter().enumerate() {
+        let mut tick = HostTick {
+            span: ms(0)..ms(950),
+            ..HostTick::default()
+        };
+        change(&mut tick);
+        let part = reporter(vec![tick]).refined(&Part::new(cause, SHARD, ms(0)..ms(1000)));
+        assert_eq!(part.cause, expected, "case {index}");
     }
 }
 
@@ -194,7 +298,7 @@ fn a_stage_of_100_ms_gets_its_cause_from_the_shards_activity() {
 fn a_request_below_a_millisecond_has_no_cause() {
     for (us, cause) in [(128, Cause::NotSlow), (1000, Cause::SlowFlush)] {
         let clock = clock(&ShardMetrics::new(), &[(RequestStage::Flush, us)]);
-        assert_eq!(diagnose(&evidence(&clock)).cause, cause);
+        assert_eq!(blame(&evidence(&clock))[0].cause, cause);
     }
 }
 
@@ -206,56 +310,41 @@ fn a_wait_for_the_store_is_a_delay_and_a_longer_wait_for_records_is_not() {
     clock.end_stage(&metrics, RequestStage::WaitRecords, ms(500));
     assert_eq!(clock.delay_us(), 102_000);
     assert_eq!(clock.delay_span(), ms(0)..ms(102));
+    let request = kept(&clock);
     assert_eq!(
-        explain(&kept(&clock), None),
+        explain(&request, &request.parts, None),
         "The request waited 100.0 ms for records from the remote store."
     );
-    for (times, cause) in [
-        ([40, 60, 3, 0], Cause::Remote),
-        ([1, 0, 0, 80], Cause::StalledCore),
-    ] {
-        let own = core(times);
-        let diagnosis = diagnose(&Evidence {
-            own: Some(&own),
-            ..evidence(&clock)
-        });
-        assert_eq!(diagnosis.cause, cause, "{times:?}");
-    }
 }
 
 #[test]
 fn only_the_shard_that_ran_the_stage_is_blamed() {
     let clock = clock(&ShardMetrics::new(), &[(RequestStage::Flush, 100_000)]);
-    let (idle, hogged) = (core([1, 0, 0, 0]), core([1, 90, 90, 0]));
-    let cause = |own, owner| {
-        let evidence = Evidence {
-            own: Some(own),
-            owner: Some(owner),
-            has_other_owner: true,
+    for (hogged, expected) in [(SHARD, "slow flush 100"), (ShardId(1), "CPU hog 100")] {
+        let found = shares(&Evidence {
+            owner: ShardId(1),
+            during: &|shard, _| core([0, 100, 0, 90]).filter(|_| shard == hogged),
             ..evidence(&clock)
-        };
-        diagnose(&evidence).cause
-    };
-    assert_eq!(cause(&hogged, &idle), Cause::SlowFlush);
-    assert_eq!(cause(&idle, &hogged), Cause::CpuHog);
+        });
+        assert_eq!(found, expected);
+    }
 }
 
 #[test]
 fn a_queued_request_inherits_a_cause_only_if_that_explains_its_wait() {
-    let metrics = ShardMetrics::new();
-    let flush = |us| diagnose(&evidence(&clock(&metrics, &[(RequestStage::Flush, us)])));
-    let queued = clock(&metrics, &[(RequestStage::ReplyQueue, 100_000)]);
-    let cause = |previous: Option<Diagnosis>| {
-        let evidence = Evidence {
-            behind_us: 100_000,
-            previous,
+    let queued = clock(&ShardMetrics::new(), &[(RequestStage::ReplyQueue, 100_000)]);
+    for (flush_ms, expected) in [
+        (Some(100), "slow flush 100"),
+        (Some(1), "earlier request 100"),
+        (None, "earlier request 100"),
+    ] {
+        let found = shares(&Evidence {
+            responded_at: ms(100),
+            earlier: flush_ms.map(|it| Part::new(Cause::SlowFlush, SHARD, ms(0)..ms(it))),
             ..evidence(&queued)
-        };
-        diagnose(&evidence).cause
-    };
-    assert_eq!(cause(Some(flush(100_000))), Cause::SlowFlush);
-    assert_eq!(cause(Some(flush(100))), Cause::EarlierRequest);
-    assert_eq!(cause(None), Cause::EarlierRequest);
+        });
+        assert_eq!(found, expected);
+    }
 }
 
 #[test]

@@ -2,11 +2,15 @@
 
 use std::ops::Range;
 use std::sync::{Arc, RwLock};
+use std::time::Duration;
 
 use super::report::Activity;
 use crate::io::ThreadTimes;
 use crate::metrics::{BackgroundWork, Totals};
 use crate::types::{Monotonic, ShardId};
+
+/// A timer that is less late is normal.
+pub(super) const STALL_MIN: Duration = Duration::from_millis(10);
 
 /// A full timeline drops every second sample of its older half.
 pub(super) const SAMPLE_COUNT_MAX: usize = 1024;
@@ -16,6 +20,28 @@ pub(super) struct Sample {
     pub(super) at: Monotonic,
     pub(super) thread: ThreadTimes,
     pub(super) totals: Totals,
+    /// How long the thread neither ran nor waited for a CPU although it had work, in total.
+    pub(super) stopped_ns: u64,
+    /// How late the shard's periodic timer is, or was when it last fired.
+    pub(super) late_ns: u64,
+}
+
+impl Sample {
+    /// Sets `stopped_ns`. The shard has had work since `due_at` at the latest.
+    pub(super) fn count_stop(&mut self, previous: &Sample, due_at: Monotonic) {
+        let awake = |it: &ThreadTimes| it.on_cpu_ns.unwrap_or(0) + it.descheduled_ns.unwrap_or(0);
+        let awake =
+            Duration::from_nanos(awake(&self.thread).saturating_sub(awake(&previous.thread)));
+        let certain = self.at.since(due_at.max(previous.at)).saturating_sub(awake);
+        let possible = self.at.since(previous.at).saturating_sub(awake);
+        // A long stop probably began soon after the previous sample.
+        let stopped = match certain {
+            _ if certain < STALL_MIN => Duration::ZERO,
+            _ if certain * 2 >= possible => possible,
+            _ => certain,
+        };
+        self.stopped_ns = previous.stopped_ns + stopped.as_nanos() as u64;
+    }
 }
 
 /// The timelines of all shards. Each shard writes its own and reads the others'.
@@ -26,9 +52,23 @@ pub(crate) struct Timelines(Arc<[RwLock<Vec<Sample>>]>);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Meanwhile {
     pub(super) activity: Activity,
-    /// The most time that the thread was descheduled between two samples.
-    pub(super) longest_descheduled_us: u64,
+    /// Its CPU time without polling for work.
+    pub(super) busy_us: u64,
+    pub(super) stopped_us: u64,
+    /// The longest time that a task had to wait for the shard.
+    pub(super) longest_absence_us: u64,
+    /// The times between the last two samples, which delayed the end of the interval.
+    pub(super) last_descheduled_us: u64,
+    pub(super) last_stopped_us: u64,
     pub(super) had_admission_wait: bool,
+    pub(super) has_background_reads: bool,
+}
+
+impl Meanwhile {
+    /// Returns the time in which the shard could not have started on a request.
+    pub(super) fn unavailable_us(&self) -> u64 {
+        self.busy_us + self.stopped_us + self.activity.descheduled_us.unwrap_or(0)
+    }
 }
 
 impl Timelines {
@@ -73,7 +113,11 @@ impl Timelines {
 struct Sum {
     on_cpu_ns: Option<u64>,
     descheduled_ns: Option<u64>,
-    longest_descheduled_ns: u64,
+    busy_ns: u64,
+    stopped_ns: u64,
+    longest_absence_ns: u64,
+    last_descheduled_ns: u64,
+    last_stopped_ns: u64,
     stall_ns: u64,
     requests: f64,
     received_bytes: f64,
@@ -104,7 +148,26 @@ impl Sum {
         }
         if let Some(ns) = time(|it| it.descheduled_ns) {
             *self.descheduled_ns.get_or_insert(0) += ns;
-            self.longest_descheduled_ns = self.longest_descheduled_ns.max(ns);
+        }
+        let busy = |it: &Sample| {
+            it.thread
+                .on_cpu_ns
+                .unwrap_or(0)
+                .saturating_sub(it.thread.spin_ns)
+        };
+        self.busy_ns += (share * busy(after).saturating_sub(busy(before)) as f64) as u64;
+        let stopped_ns = after
+            .stopped_ns
+            .saturating_sub(before.stopped_ns)
+            .min(overlap);
+        let descheduled_ns = time(|it| it.descheduled_ns).unwrap_or(0);
+        self.stopped_ns += stopped_ns;
+        let absence_ns = after.late_ns.max(stopped_ns + descheduled_ns);
+        self.longest_absence_ns = self.longest_absence_ns.max(absence_ns);
+        // A shard that returns from a stall takes a sample, and then a moment to end the stage.
+        if span.end.since(after.at) <= STALL_MIN {
+            self.last_descheduled_ns = self.last_descheduled_ns.max(descheduled_ns);
+            self.last_stopped_ns = self.last_stopped_ns.max(stopped_ns);
         }
         let grown = |of: fn(&Totals) -> u64| of(&after.totals).wrapping_sub(of(&before.totals));
         // A stall is recorded after it has ended, so it may have begun before `before`.
@@ -125,6 +188,11 @@ impl Sum {
 
     fn finish(self, shard: ShardId, span: &Range<Monotonic>) -> Meanwhile {
         let work = BackgroundWork::NAMES.into_iter().zip(self.had_work);
+        let readers = [
+            BackgroundWork::Compaction,
+            BackgroundWork::Recovery,
+            BackgroundWork::Verification,
+        ];
         let flushes = self.flushes.round() as u64;
         Meanwhile {
             activity: Activity {
@@ -143,7 +211,12 @@ impl Sum {
                 },
                 background: work.filter(|it| it.1).map(|it| it.0.to_owned()).collect(),
             },
-            longest_descheduled_us: self.longest_descheduled_ns / 1000,
+            busy_us: self.busy_ns / 1000,
+            stopped_us: self.stopped_ns / 1000,
+            longest_absence_us: self.longest_absence_ns / 1000,
+            last_descheduled_us: self.last_descheduled_ns / 1000,
+            last_stopped_us: self.last_stopped_ns / 1000,
+            has_background_reads: readers.iter().any(|it| self.had_work[*it as usize]),
             had_admission_wait: self.had_admission_wait,
         }
     }

@@ -112,9 +112,10 @@ impl Broker {
             FetchPath::Splice => Some(SendCall::Splice),
             FetchPath::Direct => None,
         };
+        let is_profiled = config.tracks_slow_requests();
         let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report));
         let plan = plan.with_page_cache(memory.page_cache_bytes());
-        let watchdog = io::Watchdog::start(shard_count)
+        let watchdog = io::Watchdog::start(shard_count, is_profiled)
             .map_err(|error| StartError::Machine(format!("cannot start a thread: {error}")))?;
         let plan = plan.with_authorizer(authorizer).with_watchdog(watchdog);
         let plan = plan.with_progress(progress);

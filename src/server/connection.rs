@@ -38,7 +38,9 @@ use super::replication_stream;
 use super::request_memory::{Part, RequestMemory, RequestPermit};
 use super::session::{GREETING_SIZE_MAX, Phase, Session};
 use crate::io::{Accepted, Closer, Notify, Reader, SentBytes, Stream, Writer};
-use crate::metrics::{Distribution, RequestStage, ShardCounter, ShardGauge, TrafficCounter};
+use crate::metrics::{
+    Distribution, RequestStage, ShardCounter, ShardGauge, TrafficCounter, Unread,
+};
 use crate::profile::Client;
 use crate::protocol::{Api, FRAME_PREFIX_SIZE, OnDisconnect, OrderingClass, request_frame_size};
 use crate::types::{Monotonic, ShardId};
@@ -341,6 +343,9 @@ pub(super) async fn serve_session(
     let (peer, now) = (session.peer, node.reactor.now());
     let state = ConnectionState::new(peer, session, closer, writer.sent_bytes(), now);
     let state = Rc::new(state);
+    if node.shard.recorder().is_enabled() {
+        reader.track_arrivals();
+    }
     let registration = node.connections.register(Rc::clone(&state));
     let metrics = node.shard.metrics();
     metrics.adjust_gauge(ShardGauge::Connections, 1);
@@ -505,10 +510,12 @@ async fn read_request(
     frames: &mut FrameBuffer,
     reader: &mut Reader,
 ) -> Result<Option<Received>, CloseReason> {
+    let ready_at = node.reactor.recent();
     if !frames.begins(reader).await.map_err(CloseReason::Io)? {
         return Ok(None);
     }
     let mut began = node.reactor.now();
+    let arrived_at = reader.arrived_at().unwrap_or(began);
     node.shard.recorder().tick(began);
     state.is_receiving.set(true);
     state.expect_arrival(began, 0);
@@ -551,6 +558,7 @@ async fn read_request(
         frame,
         memory,
         arrival: Arrival {
+            unread: Unread::new(arrived_at..began, ready_at, state.session.throttle.paused()),
             began,
             admitted,
             complete,

@@ -18,7 +18,7 @@ use super::handlers;
 use super::node::Node;
 use super::quotas::Meter;
 use super::session::{Phase, Session};
-use crate::metrics::{RequestStage, StageClock};
+use crate::metrics::{RequestStage, StageClock, Unread};
 use crate::profile::Client;
 use crate::protocol::{
     Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
@@ -109,6 +109,7 @@ impl CloseReason {
 /// When a request came.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Arrival {
+    pub(super) unread: Unread,
     /// Its first bytes were there.
     pub(super) began: Monotonic,
     /// There was memory for it.
@@ -310,6 +311,7 @@ async fn admit_answer(
 fn start_clock(node: &Node, key: Api, arrival: Arrival) -> SharedClock {
     let metrics = node.shard.metrics();
     let mut clock = StageClock::start(key.code(), arrival.began);
+    clock.unread = arrival.unread;
     clock.end_stage(metrics, RequestStage::Admit, arrival.admitted);
     clock.end_stage(metrics, RequestStage::ReadFrame, arrival.complete);
     Rc::new(Cell::new(clock))

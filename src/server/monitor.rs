@@ -14,8 +14,8 @@ use crate::http::{Request, Response, Status};
 use crate::io::{Listener, Mailbox, Reactor, SocketBuffers};
 use crate::metadata::Endpoint;
 use crate::metrics::{
-    Broker, CONTENT_TYPE, LogDirSpace, ShardCounter, ShardGauge, Snapshot, log_dir_space_text,
-    prometheus_text,
+    Broker, Buckets, CONTENT_TYPE, LogDirSpace, ShardCounter, ShardGauge, Snapshot,
+    log_dir_space_text, prometheus_text_with,
 };
 use crate::profile::{Filter, Profile, ProfileError, WindowId};
 use crate::protocol::Api;
@@ -98,7 +98,7 @@ impl Monitor {
     }
 
     /// Returns `/metrics` or `/status`.
-    pub(super) async fn page(&self, request: &Request) -> Response {
+    pub(super) async fn page(&self, request: &Request, query: &str) -> Response {
         let Some(shards) = self.shard.metrics_by_shard().await else {
             return Response::refused(Status::Unavailable, "the broker is shutting down");
         };
@@ -110,14 +110,20 @@ impl Monitor {
                 let replication = replication.map(|it| it.text()).unwrap_or_default();
                 let shares = self.shard.scrape_shares(None).await.text();
                 let mirrors = self.shard.scrape_mirrors().await;
-                let text = self.metrics(&shards, &log_dirs) + &replication + &mirrors;
+                let is_fine = query.split('&').any(|it| it == "buckets=fine");
+                let buckets = if is_fine {
+                    Buckets::Fine
+                } else {
+                    Buckets::Fixed
+                };
+                let text = self.metrics(&shards, &log_dirs, buckets) + &replication + &mirrors;
                 Response::ok(CONTENT_TYPE, text + &shares + &groups.text())
             }
             _ => Response::ok("application/json", self.status(&shards, &log_dirs)),
         }
     }
 
-    fn metrics(&self, shards: &[Snapshot], log_dirs: &[LogDirState]) -> String {
+    fn metrics(&self, shards: &[Snapshot], log_dirs: &[LogDirState], buckets: Buckets) -> String {
         let log_dirs = log_dirs.iter().map(|state| {
             let free_bytes = state.offline.is_none().then_some(state.free_bytes);
             (state.path.display().to_string(), free_bytes)
@@ -129,7 +135,8 @@ impl Monitor {
             log_dirs: &log_dirs.collect::<Vec<_>>(),
             api_name: |key| Api::from_code(key).map(Api::name),
         };
-        prometheus_text(&broker, shards) + &log_dir_space_text(&self.shard.log_dir_spaces())
+        prometheus_text_with(&broker, shards, buckets)
+            + &log_dir_space_text(&self.shard.log_dir_spaces())
     }
 
     fn status(&self, shards: &[Snapshot], log_directories: &[LogDirState]) -> String {

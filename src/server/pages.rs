@@ -97,7 +97,7 @@ impl Pages {
                 let monitor = self.monitor.get().map(Rc::as_ref);
                 self.measurements.respond(monitor, peer).await
             }
-            "/metrics" | "/status" => self.monitor().await.page(request).await,
+            "/metrics" | "/status" => self.monitor().await.page(request, query).await,
             "/share-groups" => self.monitor().await.share_groups_page(query).await,
             path @ ("/slow-requests" | "/profile/start" | "/profile/stop" | "/profile/stacks") => {
                 self.monitor().await.profiling_page(path, query, peer).await

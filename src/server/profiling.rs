@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::monitor::Monitor;
 use super::share_page::percent_decode;
 use crate::http::{Response, Status};
-use crate::io::{CpuProfile, device_name};
+use crate::io::{CpuProfile, Watchdog, device_name};
 use crate::profile::{
     CPU_TIME_MAX, Disk, FREQUENCY_MAX, Filter, Profile, ProfileError, RECENT_TIME, Reporter,
     Stacks, WINDOW_GRACE, WINDOW_TIME_MAX, WindowFilter, WindowId, list_slowest, parse_api,
@@ -29,6 +29,16 @@ const SAMPLER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) struct Profiling {
     windows: RefCell<Vec<OpenWindow>>,
     cpu: RefCell<Option<(WindowId, CpuProfile)>>,
+    watchdog: Option<Watchdog>,
+}
+
+impl Profiling {
+    pub(super) fn new(watchdog: Option<Watchdog>) -> Profiling {
+        Profiling {
+            watchdog,
+            ..Profiling::default()
+        }
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -91,12 +101,7 @@ impl Monitor {
         self.check_tracking()?;
         let filter = self.resolve(filter(query)?)?.filter;
         let requests = self.shard.slow_requests().await.ok_or_else(stopping)?;
-        let start = Monotonic(
-            self.reactor
-                .now()
-                .0
-                .saturating_sub(RECENT_TIME.as_nanos() as u64),
-        );
+        let start = self.reactor.now().before(RECENT_TIME);
         let page = self.report(start, move |it| json(&list_slowest(it, requests, &filter)));
         page.await
     }
@@ -241,13 +246,11 @@ impl Monitor {
         start: Monotonic,
         build: impl FnOnce(&Reporter<'_>) -> T + Send + 'static,
     ) -> Result<T, ProfileError> {
-        let delays = self
-            .shard
-            .follower_delays(start)
-            .await
-            .ok_or_else(stopping)?;
+        let delays = self.shard.delays_since(start).await.ok_or_else(stopping)?;
         let (image, node_id) = (self.shard.image(), self.config.node_id);
         let disks = self.shard.log_dir_devices().into_iter();
+        let watchdog = self.profiling.watchdog.as_ref();
+        let host = watchdog.map(|it| it.host_ticks(self.reactor.now()));
         let work = move || {
             let disks = disks.map(|(index, log_dir, devices)| {
                 let devices = devices.into_iter().filter_map(device_name).collect();
@@ -258,6 +261,8 @@ impl Monitor {
                 topic_name: &|id| Some(image.topic(id)?.name.to_string()),
                 disks: disks.collect(),
                 delays,
+                host: host.unwrap_or_default(),
+                clients: Vec::new(),
             })
         };
         Ok(self.reactor.beside(work).await)

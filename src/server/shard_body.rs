@@ -346,7 +346,7 @@ async fn start(
         bound: addresses,
         endpoints,
         started,
-        profiling: Profiling::default(),
+        profiling: Profiling::new(plan.watchdog.clone()),
     };
     Ok(Started {
         acceptors: acceptors(reactor, plan, shard, bound, overrides),
@@ -406,6 +406,7 @@ fn serve_connections(
     start: ServerStart,
 ) -> Rc<Node> {
     let security = plan.security.get().expect("loaded before the logs open");
+    shard.recorder().begin_serving();
     let node = Rc::new(Node {
         reactor: reactor.clone(),
         config: Arc::clone(&plan.config),

@@ -9,7 +9,7 @@ use crate::client::{BrokerAddress, ClientError, ClientOptions, ClientSecurity, C
 use crate::types::NodeId;
 
 /// The client ID of brokers, for which their peers reserve request memory.
-pub(crate) const REPLICA_CLIENT_ID: &str = "ringlog-replica";
+pub(crate) const REPLICA_CLIENT_ID: &str = crate::profile::REPLICA_CLIENT_ID;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -51,7 +51,7 @@ impl Shard {
         Some(replies.into_iter().flat_map(|it| it.recent).collect())
     }
 
-    pub(crate) async fn follower_delays(&self, start: Monotonic) -> Option<Vec<KeptDelay>> {
+    pub(crate) async fn delays_since(&self, start: Monotonic) -> Option<Vec<KeptDelay>> {
         let replies = self.profile_all(ProfileCommand::DelaysSince(start)).await?;
         Some(replies.into_iter().flat_map(|it| it.delays).collect())
     }

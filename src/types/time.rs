@@ -14,6 +14,14 @@ impl Monotonic {
     /// Never.
     pub const MAX: Monotonic = Monotonic(u64::MAX);
 
+    /// Returns the instant that lies `time` earlier, or the reactor's start.
+    pub(crate) fn before(self, time: Duration) -> Monotonic {
+        Monotonic(
+            self.0
+                .saturating_sub(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)),
+        )
+    }
+
     /// Time from `earlier` to `self`; zero when `earlier` is later.
     pub fn since(self, earlier: Monotonic) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))

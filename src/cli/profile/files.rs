@@ -17,6 +17,9 @@ pub(super) struct FileArgs {
     /// Also sample the CPU and write a flame graph; watches for 10 seconds by default
     #[arg(long, value_name = "FILE.svg", group = "stacks")]
     flame: Option<PathBuf>,
+    /// Draw each node of a cluster separately in the flame graph, instead of merging them
+    #[arg(long, requires = "flame")]
+    flame_by_node: bool,
     /// Like --flame, in the format of `go tool pprof`
     #[arg(long, value_name = "FILE.pb.gz", group = "stacks")]
     pprof: Option<PathBuf>,
@@ -30,7 +33,7 @@ pub(super) struct FileArgs {
 
 #[derive(Clone, Copy)]
 enum Format {
-    Flame,
+    Flame { is_by_node: bool },
     Pprof,
     Folded,
     Timeline,
@@ -45,7 +48,13 @@ impl FileArgs {
     pub(super) fn open(&self) -> Result<Vec<OutputFile>> {
         let mut files = Vec::<OutputFile>::new();
         for (format, flag, path) in [
-            (Format::Flame, "--flame", &self.flame),
+            (
+                Format::Flame {
+                    is_by_node: self.flame_by_node,
+                },
+                "--flame",
+                &self.flame,
+            ),
             (Format::Pprof, "--pprof", &self.pprof),
             (Format::Folded, "--folded", &self.folded),
             (Format::Timeline, "--timeline", &self.timeline),
@@ -100,10 +109,20 @@ impl OutputFile {
         let (name, contents) = match self.format {
             Format::Timeline => ("timeline", Ok(timeline::encode(&findings.slowest()))),
             _ if findings.stacks.is_empty() => return Ok(None),
-            Format::Flame => (
-                "flame graph",
-                flame_graph::draw(title(findings, ms), &folded),
-            ),
+            Format::Flame { is_by_node } => {
+                let merged = || {
+                    findings
+                        .stacks
+                        .iter()
+                        .flat_map(|it| [&it.1.folded, "\n"])
+                        .collect()
+                };
+                let folded = if is_by_node { folded } else { merged() };
+                (
+                    "flame graph",
+                    flame_graph::draw(title(findings, ms), &folded),
+                )
+            }
             Format::Pprof => ("pprof profile", pprof::encode(&frames::parse(&folded), ms)),
             Format::Folded => (
                 "folded stacks",

@@ -1,20 +1,18 @@
 //! The reports of all brokers, and what follows from them together.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::cli::client::nodes::{Node, Nodes};
-use crate::profile::{Cause, Disk, Filter, Profile, SlowRequest, SlowRequests, Stacks};
+use crate::profile::{
+    ClientReport, Filter, Profile, SlowRequest, SlowRequests, Stacks, Stall, Verdict, Waits,
+};
 use crate::types::NodeId;
 
 /// These APIs come first.
 pub(super) const DATA_APIS: [&str; 2] = ["Produce", "Fetch"];
-
-/// The main cause is that of most of the delay of this many requests.
-const EXAMINED_COUNT_MAX: usize = 20;
 
 /// Has either `recent` or `profiles`.
 #[derive(Default)]
@@ -42,22 +40,6 @@ impl Failure {
     }
 }
 
-/// Where a request lost its time: on its broker, or on the follower that it waited for.
-#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) struct Origin<'a> {
-    pub(super) node_id: NodeId,
-    pub(super) cause: Cause,
-    pub(super) disk: Option<&'a Disk>,
-}
-
-#[derive(Serialize)]
-pub(super) struct MainCause<'a> {
-    #[serde(flatten)]
-    pub(super) origin: Origin<'a>,
-    pub(super) count: usize,
-    pub(super) examined_count: usize,
-}
-
 pub(super) fn is_data(request: &SlowRequest) -> bool {
     DATA_APIS.contains(&request.api.as_str())
 }
@@ -81,37 +63,32 @@ impl Findings {
             let requests = profile.apis.iter().flat_map(|it| &it.slowest);
             all.extend(requests.map(|it| (profile.node_id, it)));
         }
-        all.sort_by_key(|(_, it)| Reverse((is_data(it), it.delay_us)));
+        all.sort_by_key(|(_, it)| Reverse((is_data(it), it.latency_us())));
         all
     }
 
-    /// Returns `None` unless a Produce or Fetch request was slow.
-    pub(super) fn main_cause(&self) -> Option<MainCause<'_>> {
-        let mut examined = self.slowest();
-        examined.retain(|(_, it)| is_data(it) && it.cause != Cause::NotSlow);
-        examined.truncate(EXAMINED_COUNT_MAX);
-        let mut totals = BTreeMap::<Origin<'_>, (u64, usize)>::new();
-        for &(node_id, request) in &examined {
-            let (cause, disk) = match &request.follower_delay {
-                Some(delay) => (delay.cause, delay.disk.as_ref()),
-                None => (request.cause, request.disk.as_ref()),
-            };
-            let node_id = request.follower.unwrap_or(node_id);
-            let total = totals
-                .entry(Origin {
-                    node_id,
-                    cause,
-                    disk,
-                })
-                .or_default();
-            *total = (total.0.saturating_add(request.delay_us), total.1 + 1);
+    pub(super) fn verdict(&self) -> Verdict {
+        if self.profiles.is_empty() {
+            Waits::of_recent(&self.recent).verdict()
+        } else {
+            Waits::of_profiles(&self.profiles).verdict()
         }
-        let (origin, (_, count)) = totals.into_iter().max_by_key(|it| it.1)?;
-        Some(MainCause {
-            origin,
-            count,
-            examined_count: examined.len(),
-        })
+    }
+
+    /// Returns the stalls of all brokers, the longest first.
+    pub(super) fn stalls(&self) -> Vec<&Stall> {
+        let recent = self.recent.iter().flat_map(|it| &it.stalls);
+        let mut all = Vec::from_iter(recent.chain(self.profiles.iter().flat_map(|it| &it.stalls)));
+        all.sort_by_key(|it| Reverse(it.us));
+        all
+    }
+
+    /// Returns the clients' own reports, the longest queue first.
+    pub(super) fn clients(&self) -> Vec<&ClientReport> {
+        let recent = self.recent.iter().flat_map(|it| &it.clients);
+        let mut all = Vec::from_iter(recent.chain(self.profiles.iter().flat_map(|it| &it.clients)));
+        all.sort_by_key(|it| Reverse((it.queue_mean_us, it.request_mean_us)));
+        all
     }
 
     /// Returns what limits the validity of the figures.
@@ -177,7 +154,12 @@ impl Findings {
         } else {
             nodes.pop().unwrap_or_default()
         };
-        report["main_cause"] = json!(self.main_cause());
+        let verdict = self.verdict();
+        report["main_cause"] = json!(verdict.findings.first());
+        if !verdict.findings.is_empty() {
+            report["main_cause"]["examined_count"] = json!(verdict.examined_count);
+        }
+        report["verdict"] = json!(verdict);
         report["warnings"] = json!(self.warnings());
         report
     }
@@ -227,7 +209,7 @@ mod tests {
             super::super::text::write(&mut text, &findings, 1).unwrap();
             let text = String::from_utf8(text).unwrap();
             assert!(
-                text.starts_with(&format!("Main cause: {expected}, for 1 of")),
+                text.starts_with(&format!("Main cause: {expected}, for 100 %")),
                 "{text}"
             );
             assert!(text.contains("1. Produce on node 1 took"), "{text}");

@@ -1,9 +1,10 @@
 //! The text output of `ringlog profile`.
 
+use std::collections::BTreeSet;
 use std::io::{Result, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::findings::{DATA_APIS, Findings, MainCause, Origin, is_data};
+use super::findings::{DATA_APIS, Findings, is_data};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::text::write_table;
 use crate::metrics::RequestStage;
@@ -15,9 +16,15 @@ pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> 
         let line = format!("Cannot profile {}: {}", failure.node, failure.error);
         writeln!(out, "{}\n", escape_control(&line))?;
     }
-    if let Some(main) = findings.main_cause().filter(|_| findings.is_cluster) {
-        writeln!(out, "{}\n", escape_control(&main_cause(&main)))?;
+    let verdict = findings.verdict();
+    if verdict.is_fault || findings.slowest().iter().any(|it| is_data(it.1)) {
+        for line in verdict.lines() {
+            writeln!(out, "{}", escape_control(&line))?;
+        }
+        writeln!(out)?;
     }
+    write_stalls(out, findings, limit)?;
+    write_clients(out, findings, limit)?;
     let is_filtered = !findings.filter.query().is_empty();
     let requests = if is_filtered {
         "matching requests"
@@ -51,18 +58,70 @@ pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> 
     write_notes(out, findings)
 }
 
-fn main_cause(main: &MainCause<'_>) -> String {
-    let Origin {
-        node_id,
-        cause,
-        disk,
-    } = main.origin;
-    let disk = disk.map(|it| format!(", in {it}")).unwrap_or_default();
-    format!(
-        "Main cause: {cause} on node {node_id}{disk}, for {} of the {} slowest Produce and Fetch \
-         requests.",
-        main.count, main.examined_count
-    )
+fn now_ms() -> i64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    now.map_or(0, |it| it.as_millis() as i64)
+}
+
+/// Lists the longest stall of each origin.
+fn write_stalls(out: &mut impl Write, findings: &Findings, limit: usize) -> Result<()> {
+    let (mut stalls, mut seen) = (findings.stalls(), BTreeSet::new());
+    stalls.retain(|it| seen.len() < limit && seen.insert(&it.origin));
+    if stalls.is_empty() {
+        return Ok(());
+    }
+    let rows = stalls.iter().map(|it| {
+        let age_s = now_ms().saturating_sub(it.at_ms).max(0) / 1000;
+        [
+            format_us(it.us),
+            format!("{age_s} s ago"),
+            escape_control(&it.origin.to_string()),
+        ]
+    });
+    write_table(out, ["LONGEST-STALL", "WHEN", "CAUSE"], rows)?;
+    writeln!(out)
+}
+
+/// Lists the clients' own figures beside their slowest request in a broker.
+fn write_clients(out: &mut impl Write, findings: &Findings, limit: usize) -> Result<()> {
+    let (clients, slowest) = (findings.clients(), findings.slowest());
+    if clients.is_empty() || limit == 0 {
+        return Ok(());
+    }
+    let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let time = |us: Option<u64>| cell(us.map(format_us));
+    let rows = clients.iter().take(limit).map(|client| {
+        let own = slowest
+            .iter()
+            .find(|it| is_data(it.1) && it.1.client_id == client.client_id);
+        [
+            escape_control(&client.client_id),
+            time(client.queue_mean_us),
+            time(client.request_mean_us),
+            time(client.request_max_us),
+            time(own.map(|it| it.1.latency_us())),
+            cell(client.buffer_used.map(|it| format!("{:.0}%", 100.0 * it))),
+            cell(client.cause().map(|it| it.to_string())),
+        ]
+    });
+    let header = [
+        "CLIENT",
+        "QUEUE",
+        "REQUEST",
+        "REQUEST-MAX",
+        "BROKER-MAX",
+        "BUFFER",
+        "CAUSE",
+    ];
+    write_table(out, header, rows)?;
+    writeln!(out)
+}
+
+/// Returns the time of all requests from their arrival.
+fn total_us(api: &ApiProfile) -> u64 {
+    api.waits
+        .iter()
+        .fold(api.delay_total_us, |sum, it| sum.saturating_add(it.us))
 }
 
 fn write_notes(out: &mut impl Write, findings: &Findings) -> Result<()> {
@@ -96,13 +155,18 @@ fn write_window(out: &mut impl Write, profile: &Profile, requests: &str) -> Resu
     let mut apis = Vec::from_iter(&profile.apis);
     apis.sort_by_key(|api| DATA_APIS.map(|name| api.api != name));
     let rows = apis.iter().map(|api| {
-        let slowest = api.slowest.first().map_or(0, |it| it.delay_us);
-        let cause = api.tail.causes.first().map(|it| it.cause);
+        let slowest = api
+            .slowest
+            .iter()
+            .map(SlowRequest::latency_us)
+            .max()
+            .unwrap_or(0);
+        let cause = api.full_tail().causes.first().map(|it| it.cause);
         [
             api.api.clone(),
             api.count.to_string(),
-            format_us(api.delay_total_us / api.count.max(1)),
-            format_us(api.tail.threshold_us),
+            format_us(total_us(api) / api.count.max(1)),
+            format_us(api.full_tail().threshold_us),
             format_us(slowest),
             cause.unwrap_or_default().to_string(),
         ]
@@ -121,7 +185,7 @@ fn write_window(out: &mut impl Write, profile: &Profile, requests: &str) -> Resu
     }
     // The other APIs have few stages.
     for api in DATA_APIS.iter().filter_map(|name| profile.api(name)) {
-        writeln!(out, "\n{}\n", escape_control(&api.tail.summary))?;
+        writeln!(out, "\n{}\n", escape_control(&api.full_tail().summary))?;
         write_stages(out, api)?;
     }
     Ok(())
@@ -130,17 +194,21 @@ fn write_window(out: &mut impl Write, profile: &Profile, requests: &str) -> Resu
 fn write_stages(out: &mut impl Write, api: &ApiProfile) -> Result<()> {
     let share =
         |part: u64, whole: u64| format!("{:.0}%", 100.0 * part as f64 / whole.max(1) as f64);
-    let stages = api.stages.iter();
+    let stages = api.waits.iter().chain(&api.stages);
     let stages = stages.filter(|it| it.stage != RequestStage::WaitRecords.name());
     let rows = stages.map(|total| {
-        let in_tail = api.tail.stages.iter().find(|it| it.stage == total.stage);
+        let in_tail = api
+            .full_tail()
+            .stages
+            .iter()
+            .find(|it| it.stage == total.stage);
         let tail_us = in_tail.map_or(0, |it| it.us);
         [
             total.stage.clone(),
             format_us(total.us / api.count.max(1)),
-            share(total.us, api.delay_total_us),
+            share(total.us, total_us(api)),
             format_us(tail_us),
-            share(tail_us, api.tail.delay_mean_us),
+            share(tail_us, api.full_tail().delay_mean_us),
         ]
     });
     write_table(
@@ -151,8 +219,7 @@ fn write_stages(out: &mut impl Write, api: &ApiProfile) -> Result<()> {
 }
 
 fn write_requests(out: &mut impl Write, findings: &Findings, limit: usize) -> Result<()> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now_ms = now.map_or(0, |it| it.as_millis() as i64);
+    let now_ms = now_ms();
     let slowest = findings.slowest();
     for (number, &(node_id, request)) in (1..=limit).zip(&slowest) {
         writeln!(out)?;
@@ -167,7 +234,10 @@ fn write_requests(out: &mut impl Write, findings: &Findings, limit: usize) -> Re
     }
     let other = slowest.iter().enumerate().find(|(_, it)| !is_data(it.1));
     if let Some((_, (_, request))) = other.filter(|it| (1..=it.0).contains(&limit)) {
-        let (api, delay) = (escape_control(&request.api), format_us(request.delay_us));
+        let (api, delay) = (
+            escape_control(&request.api),
+            format_us(request.latency_us()),
+        );
         writeln!(
             out,
             "\nOf the other APIs, {api} was the slowest, with {delay}; see --api."
@@ -183,15 +253,15 @@ fn describe(
     now_ms: i64,
 ) -> Vec<String> {
     let age_s = now_ms.saturating_sub(request.finished_at_ms).max(0) / 1000;
-    let (api, cause, delay) = (&request.api, request.cause, format_us(request.delay_us));
+    let (api, cause, delay) = (&request.api, request.cause, format_us(request.latency_us()));
     let mut client = format!("'{}' at {}", request.client_id, request.client_address);
     if let Some(topic) = &request.topic {
         let partitions = counted(request.partition_count.into(), "partition", "partitions");
         client += &format!(", topic {topic}, {partitions}");
     }
-    let stages = request.stages.iter();
+    let stages = request.waits.iter().chain(&request.stages);
     // A stage below 1 % of the delay would only hide the others.
-    let stages = stages.filter(|it| it.us >= request.delay_us / 100);
+    let stages = stages.filter(|it| it.us >= request.latency_us() / 100);
     let stages = stages.map(|it| format!("{} {}", it.stage, format_us(it.us)));
     let node = node_id
         .map(|id| format!(" on node {id}"))

@@ -66,14 +66,17 @@ pub(super) fn encode(slowest: &[(NodeId, &SlowRequest)]) -> Vec<u8> {
     let mut trace = Trace::default();
     for (rank, &(node_id, request)) in (1..=REQUEST_COUNT_MAX).zip(slowest) {
         let track = trace.track(node_id, rank, &request.api);
-        let mut at = start_us(request.finished_at_ms, request.total_us);
+        let total_us = request
+            .total_us
+            .saturating_add(request.latency_us() - request.delay_us);
+        let mut at = start_us(request.finished_at_ms, total_us);
         let name = format!("{}: {}", request.api, request.cause);
         trace
             .events
-            .push(track.slice(&name, at, request.total_us, &json!(request)));
+            .push(track.slice(&name, at, total_us, &json!(request)));
         // The broker lists `replicate` after the stages that follow it.
         let last = [RequestStage::ReplyQueue.name(), RequestStage::Send.name()];
-        let mut stages = Vec::from_iter(&request.stages);
+        let mut stages = Vec::from_iter(request.waits.iter().chain(&request.stages));
         stages.sort_by_key(|it| last.contains(&it.stage.as_str()));
         for stage in stages {
             trace

@@ -24,6 +24,7 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
 
 use super::handle::Handle;
+use super::host_watch::MappedStore;
 use crate::io::Devices;
 
 /// A multiple of every page size.
@@ -75,6 +76,7 @@ pub(crate) struct UringMappedFile {
     handle: Handle,
     mapping: Arc<Mapping>,
     slot: &'static Slot,
+    watch: Arc<MappedStore>,
 }
 
 impl Drop for UringMappedFile {
@@ -134,6 +136,7 @@ impl Handle {
         size: usize,
     ) -> Result<UringMappedFile> {
         PREVIOUS_ACTION.get_or_init(install_handler);
+        let watch = MappedStore::register(self.shard(), &path);
         let create = move || {
             let mut options = File::options();
             let options = options.read(true).write(true).create(true).truncate(true);
@@ -154,6 +157,7 @@ impl Handle {
             slot: slot.ok_or_else(|| Error::other("too many mapped files; reduce shards"))?,
             mapping,
             handle: self.clone(),
+            watch,
         })
     }
 }
@@ -183,6 +187,8 @@ impl UringMappedFile {
     pub(in crate::io) fn store(&self, position: u64, bytes: &[u8]) -> Result<()> {
         let (address, size) = (self.mapping.address.as_ptr(), self.mapping.size);
         assert!(position as usize <= size && bytes.len() <= size - position as usize);
+        self.watch.set_running(true);
+        compiler_fence(SeqCst);
         // SAFETY: the range is inside the mapping, to which no reference exists.
         unsafe {
             let target = address.cast::<u8>().add(position as usize);
@@ -190,6 +196,7 @@ impl UringMappedFile {
         }
         // The handler runs on this thread, during the copy.
         compiler_fence(SeqCst);
+        self.watch.set_running(false);
         if self.slot.has_failed.load(SeqCst) {
             return Err(Error::from_raw_os_error(libc::EIO));
         }

@@ -20,6 +20,7 @@
 //! | `origin` | the identity of a directory's disk and machine |
 //! | `descriptors` | how many there are |
 //! | `listener`, `stream` | connections |
+//! | `host_watch`, `socket_times` | evidence for the profile: CPU quotas, pauses, network delays |
 //! | `watchdog` | health checks and disconnects while a shard is blocked |
 //! | `mesh` | messages between shards |
 //! | `scheduler_clock`, `cpu_profile` | a thread's CPU and run queue time; stack sampling |
@@ -49,6 +50,7 @@ mod facts;
 mod fast_paths;
 mod file;
 mod handle;
+mod host_watch;
 mod huge_code;
 mod idle;
 mod listener;
@@ -65,6 +67,7 @@ mod preflight;
 mod primer;
 mod ring;
 mod scheduler_clock;
+mod socket_times;
 mod start;
 mod stream;
 mod tasks;
@@ -85,6 +88,7 @@ pub(crate) use fast_paths::warn_of_slow_paths;
 pub(super) use file::DetachedFile;
 pub use file::UringFile;
 pub use handle::Handle;
+pub(crate) use host_watch::HostTick;
 pub(crate) use huge_code::use_huge_pages_for_code;
 pub use listener::{UringListener, UringSocket};
 pub(crate) use locked_memory::locked_memory_wanted;

@@ -27,6 +27,7 @@ impl SchedulerClock {
         let descheduled_ns = self.run_queue_ns();
         ThreadTimes {
             descheduled_ns,
+            spin_ns: 0,
             on_cpu_ns: read_clock_ns(libc::CLOCK_THREAD_CPUTIME_ID),
         }
     }

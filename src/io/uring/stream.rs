@@ -20,8 +20,10 @@ use socket2::{Domain, Protocol, Socket, Type};
 use super::handle::Handle;
 use super::listener::UringSocket;
 use super::ring::Operation;
+use super::socket_times;
 use super::watchdog::Watched;
 use crate::io::SentBytes;
+use crate::types::Monotonic;
 
 /// A buffer with less free space than this, and than was asked for, is filled through the shard's
 /// scratch memory. It then grows only by what has arrived, and an idle connection keeps none.
@@ -62,6 +64,8 @@ struct Connection {
     is_detached: Cell<bool>,
     /// The last read was large and went straight into the caller's buffer.
     was_bulk: Cell<bool>,
+    /// When the last byte that was read had arrived. `None` unless arrivals are tracked.
+    arrived_at: Cell<Option<Monotonic>>,
 }
 
 /// The reading half.
@@ -144,6 +148,7 @@ impl UringStream {
                 handle: handle.clone(),
                 is_detached: Cell::new(false),
                 was_bulk: Cell::new(false),
+                arrived_at: Cell::new(None),
             }),
             peer,
         }
@@ -209,10 +214,7 @@ impl Connection {
     ) -> Result<Option<Received>> {
         let asked = spare.len().min(size_max);
         loop {
-            match self
-                .socket
-                .recv_with_flags(&mut spare[..asked], libc::MSG_DONTWAIT)
-            {
+            match self.receive_once(&mut spare[..asked]) {
                 Ok(size) => {
                     let was_all = size < asked;
                     return Ok(Some(Received { size, was_all }));
@@ -222,6 +224,17 @@ impl Connection {
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    fn receive_once(&self, into: &mut [MaybeUninit<u8>]) -> Result<usize> {
+        let Some(previous) = self.arrived_at.get() else {
+            return self.socket.recv_with_flags(into, libc::MSG_DONTWAIT);
+        };
+        let (size, age) = socket_times::receive(&self.socket, into)?;
+        // The age comes from the wall clock, which may jump.
+        let arrived_at = self.handle.now().before(age.unwrap_or_default());
+        self.arrived_at.set(Some(arrived_at.max(previous)));
+        Ok(size)
     }
 
     /// Hands over as much as the socket takes now; `None` when it takes nothing.
@@ -307,6 +320,17 @@ impl UringReader {
                 return Ok(received.size);
             }
         }
+    }
+
+    pub(in crate::io) fn track_arrivals(&self) {
+        let is_enabled = socket_times::enable_timestamps(&self.connection.socket);
+        self.connection
+            .arrived_at
+            .set(is_enabled.then_some(Monotonic(0)));
+    }
+
+    pub(in crate::io) fn arrived_at(&self) -> Option<Monotonic> {
+        self.connection.arrived_at.get().filter(|it| it.0 > 0)
     }
 
     async fn wait_for_bytes(&mut self) -> Result<()> {
@@ -437,6 +461,12 @@ impl<'a> Unsent<'a> {
 }
 
 impl UringCloser {
+    pub(in crate::io) fn delivery_time(&self) -> Option<Duration> {
+        Some(socket_times::delivery_time(
+            &self.connection.upgrade()?.socket,
+        ))
+    }
+
     /// Sends what the socket takes without waiting, and ignores errors.
     pub(in crate::io) fn try_send(&self, bytes: &[u8]) {
         if let Some(connection) = self.connection.upgrade().filter(|_| !bytes.is_empty()) {

@@ -14,9 +14,11 @@ use nix::libc;
 use nix::sys::socket::{Shutdown, shutdown};
 use socket2::Socket;
 
+use super::host_watch::{HostLog, HostTick, HostWatch};
 use super::wakes::locked;
 use crate::io::net::ListenerSide;
 use crate::io::{Accepted, Listener, Reactor};
+use crate::types::Monotonic;
 
 const TICK: Duration = Duration::from_millis(250);
 
@@ -36,6 +38,7 @@ type Respond = fn(&[u8]) -> Option<Vec<u8>>;
 #[derive(Clone)]
 pub(crate) struct Watchdog {
     state: Arc<Mutex<State>>,
+    host_log: HostLog,
     _keeps_running: mpsc::Sender<()>,
 }
 
@@ -79,16 +82,19 @@ impl Drop for Watched {
 }
 
 impl Watchdog {
-    pub(crate) fn start(shard_count: usize) -> Result<Watchdog> {
+    pub(crate) fn start(shard_count: usize, watches_host: bool) -> Result<Watchdog> {
         let state = Arc::new(Mutex::new(State {
             silences: vec![None; shard_count],
             ..State::default()
         }));
         let (shared, (sender, ended)) = (Arc::clone(&state), mpsc::channel());
         let thread = std::thread::Builder::new().name("watchdog".to_owned());
-        thread.spawn(move || run(&shared, &ended))?;
+        let host_log = HostLog::default();
+        let log = watches_host.then(|| host_log.clone());
+        thread.spawn(move || run(&shared, &ended, log.map(HostWatch::new)))?;
         Ok(Watchdog {
             state,
+            host_log,
             _keeps_running: sender,
         })
     }
@@ -99,6 +105,11 @@ impl Watchdog {
             locked(&self.state).silences[reactor.shard().index()] = Some(Duration::ZERO);
             reactor.sleep(TICK).await;
         }
+    }
+
+    /// Returns what has happened to the process, on the clock of a reactor whose time is `now`.
+    pub(crate) fn host_ticks(&self, now: Monotonic) -> Vec<HostTick> {
+        self.host_log.ticks(now)
     }
 
     pub(crate) fn has_blocked_shard(&self) -> bool {
@@ -162,7 +173,7 @@ fn queued(listener: &Weak<Socket>) -> impl Iterator<Item = Socket> {
     (0..ACCEPTS_MAX).map_while(move |_| Some(listener.upgrade()?.accept4(flags).ok()?.0))
 }
 
-fn run(state: &Mutex<State>, ended: &mpsc::Receiver<()>) {
+fn run(state: &Mutex<State>, ended: &mpsc::Receiver<()>, mut host: Option<HostWatch>) {
     let (mut checks, mut was_overdue) = (VecDeque::<Check>::new(), false);
     while ended.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
         let mut state = locked(state);
@@ -204,6 +215,9 @@ fn run(state: &Mutex<State>, ended: &mpsc::Receiver<()>) {
             ),
             (true, None) => tracing::info!("all shards run again; accepting client connections"),
             _ => {}
+        }
+        if let Some(host) = &mut host {
+            host.tick(TICK);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Charges a connection's requests to its quotas, and pauses it.
 
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +22,23 @@ use crate::types::Monotonic;
 /// The longest pause after one request.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
+/// Pauses with a shorter break between them count as one in the profile.
+const BREAK_MAX: Duration = Duration::from_millis(20);
+
 /// The quota state of one connection.
 #[derive(Default)]
 pub(in crate::server) struct Throttle {
+    paused_since: Cell<Monotonic>,
     paused_until: Cell<Monotonic>,
     meter: RefCell<Option<Rc<Meter>>>,
 }
 
 impl Throttle {
+    /// Returns the latest series of pauses.
+    pub(in crate::server) fn paused(&self) -> Range<Monotonic> {
+        self.paused_since.get()..self.paused_until.get()
+    }
+
     /// Returns how long the connection's next request must still wait.
     pub(in crate::server) fn time_left(&self, now: Monotonic) -> Duration {
         self.paused_until.get().since(now)
@@ -138,6 +148,10 @@ impl Meter {
         let pause = excess.max(of_time).unwrap_or_default().min(PAUSE_MAX);
         if !pause.is_zero() {
             let paused_until = &session.throttle.paused_until;
+            if now > paused_until.get() + BREAK_MAX {
+                session.throttle.paused_since.set(now);
+            }
+            node.shard.recorder().throttled(&self.client_id, now, pause);
             paused_until.update(|until| until.max(now + pause));
             let metrics = node.shard.metrics();
             metrics.count(ShardCounter::RequestsThrottled, 1);

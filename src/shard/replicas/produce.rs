@@ -342,7 +342,7 @@ pub(in crate::shard) async fn expire_waiters(core: Rc<Core>) {
         let late = now.since(due_at);
         core.metrics
             .record_time(Distribution::ReactorStallTime, late);
-        core.recorder.stalled(late, now);
+        core.recorder.timer_fired(now, now + EXPIRY_INTERVAL);
         // A shard without appends must still release frames that it shares with other shards.
         core.tail_budget.evict();
         for replica in core.replicas.take_due(now) {

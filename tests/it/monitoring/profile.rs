@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::sys::signal::Signal;
+use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 use ringlog::config::BrokerConfig;
 use ringlog::io::StopSignal;
@@ -17,7 +19,7 @@ use crate::monitoring::metrics::{free_address, get};
 use crate::process::BrokerProcess;
 use crate::program::ringlog;
 use crate::records::batch;
-use crate::topics::{create, produce, values, works};
+use crate::topics::{ACKS_ALL, create, produce, produce_request, values, works};
 use crate::wire::Wire;
 use crate::{DEADLINE, eventually};
 
@@ -114,6 +116,66 @@ fn a_window_counts_only_the_requests_that_match_its_filter() {
     assert!(failure(profile(pages, &["--topic", "a&b"])).contains("a&b"));
 }
 
+#[test]
+fn a_request_to_a_paused_broker_counts_from_its_arrival() {
+    let (directory, pages) = (directory(), free_address());
+    let broker = BrokerProcess::start(directory.path(), &[&format!("metrics.listener={pages}")]);
+    let mut wire = broker.connect();
+    let topic = create(&mut wire, "t", 1, &[]);
+    broker.signal(Signal::SIGSTOP);
+    waitpid(
+        Pid::from_raw(broker.pid() as i32),
+        Some(WaitPidFlag::WUNTRACED),
+    )
+    .unwrap();
+    let sent = wire.send(
+        13,
+        &produce_request(13, ACKS_ALL, &topic, 0, Some(batch(&["a"]))),
+    );
+    assert!(!wire.answers_within(Duration::from_secs(1)));
+    broker.signal(Signal::SIGCONT);
+    wire.receive(sent);
+    let client = ProfileClient::new(&pages.to_string()).unwrap();
+    let request = eventually("the pause is listed", || {
+        let recent = client.slow_requests().unwrap();
+        recent
+            .stalls
+            .iter()
+            .find(|it| it.origin.cause == Cause::PausedProcess)?;
+        recent.requests.into_iter().find(|it| it.api == "Produce")
+    });
+    assert!(
+        request.waits[0].stage == "socket" && request.waits[0].us >= 900_000,
+        "{request:?}"
+    );
+    assert!(
+        request
+            .causes
+            .iter()
+            .any(|it| it.origin.cause == Cause::PausedProcess),
+        "{request:?}"
+    );
+
+    // The released histogram excludes the wait, and a fine bucket is within 7 % of its values.
+    let text = get(pages, "/metrics?buckets=fine");
+    crate::exposition::Exposition::parse(&text);
+    for (name, us) in [
+        ("time", request.total_us),
+        ("latency", request.latency_us()),
+    ] {
+        let prefix = format!("ringlog_request_{name}_seconds_bucket{{api=\"Produce\",le=\"");
+        let bounds = text
+            .lines()
+            .filter_map(|it| it.strip_prefix(&prefix)?.split_once('"'));
+        let ratios =
+            Vec::from_iter(bounds.map(|it| it.0.parse::<f64>().unwrap() * 1e6 / us as f64));
+        assert!(
+            matches!(ratios[..], [0.92..=1.01, 0.98..=1.08, _]),
+            "{name}: {ratios:?}"
+        );
+    }
+}
+
 /// Sets its flag when dropped, so that a failed assertion also ends the other threads.
 struct SetOnDrop<'a>(&'a AtomicBool);
 
@@ -175,7 +237,7 @@ fn continuous_sampling_loses_no_record_and_draws_the_shards_functions() {
     assert!(failure(profile(pages, &flame)).contains("another CPU profile"));
     let errors = crate::monitoring::metrics::page(pages).sum("ringlog_disk_errors_total", &[]);
     assert_eq!(errors, 0.0);
-    broker.signal(nix::sys::signal::Signal::SIGTERM);
+    broker.signal(Signal::SIGTERM);
     assert!(broker.wait().success());
 }
 

@@ -2,6 +2,7 @@
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{AlterClientQuotasRequest, ApiVersionsRequest, MetadataRequest};
+use ringlog::profile::{Cause, ProfileClient, Waits};
 
 use crate::broker::TestBroker;
 use crate::monitoring::metrics::page;
@@ -58,6 +59,10 @@ fn a_producer_quota_is_shared_by_a_users_connections_on_all_shards() {
     assert!(!wires[0].has_answer());
     let metrics = page(broker.info().metrics_address.unwrap());
     assert_eq!(metrics.sum("ringlog_throttled_requests_total", &[]), 4.0);
+    let pages = broker.info().metrics_address.unwrap().to_string();
+    let recent = ProfileClient::new(&pages).unwrap().slow_requests().unwrap();
+    let verdict = Waits::of_recent([&recent]).verdict();
+    assert_eq!(verdict.findings[0].origin.cause, Cause::ClientQuota);
 
     set(&mut bob, alice, "producer_byte_rate", None);
     assert_eq!(produce_20_kb(&mut log_in(&broker, "alice"), &topic), 0);

@@ -76,6 +76,7 @@ impl Outgoing {
         let sender = &self.sender;
         sender.lanes.borrow_mut().grant(grant.window_size as usize);
         sender.is_open.set(true);
+        self.core.recorder.watch_link(sender.follower_id, &halves.2);
         // The follower sends nothing until it has heard from the leader.
         sender.socket.outbox.borrow_mut().put_heartbeat();
         sender

@@ -1,0 +1,81 @@
+//! What the kernel knows about the delays of a TCP connection.
+
+use std::io::{Error, Result};
+use std::mem::MaybeUninit;
+use std::os::fd::AsRawFd;
+use std::time::{Duration, SystemTime};
+
+use nix::libc;
+use nix::sys::socket::{setsockopt, sockopt};
+use socket2::Socket;
+
+/// The round-trip time of a connection that has sent nothing for this long is out of date.
+const QUIET_MS_MAX: u32 = 1000;
+
+/// The only control message that the broker enables.
+#[repr(C)]
+struct Control {
+    header: libc::cmsghdr,
+    time: libc::timespec,
+}
+
+/// Makes the kernel report when packets arrive. Returns whether it will.
+pub(super) fn enable_timestamps(socket: &Socket) -> bool {
+    setsockopt(socket, sockopt::ReceiveTimestampns, &true).is_ok()
+}
+
+/// Receives without waiting. Also returns how long ago the last of the bytes arrived.
+pub(super) fn receive(
+    socket: &Socket,
+    into: &mut [MaybeUninit<u8>],
+) -> Result<(usize, Option<Duration>)> {
+    let mut buffer = libc::iovec {
+        iov_base: into.as_mut_ptr().cast(),
+        iov_len: into.len(),
+    };
+    // SAFETY: both are C structures, for which zeros are valid.
+    let (mut message, mut control): (libc::msghdr, Control) = unsafe { std::mem::zeroed() };
+    (message.msg_iov, message.msg_iovlen) = (&raw mut buffer, 1);
+    message.msg_control = (&raw mut control).cast();
+    message.msg_controllen = size_of::<Control>() as _;
+    // SAFETY: the kernel writes only to `into` and `control`, within the given sizes.
+    let size = unsafe { libc::recvmsg(socket.as_raw_fd(), &mut message, libc::MSG_DONTWAIT) };
+    let size = usize::try_from(size).map_err(|_| Error::last_os_error())?;
+    let age = (control.header.cmsg_type == libc::SCM_TIMESTAMPNS).then(|| {
+        let arrived = Duration::new(control.time.tv_sec as u64, control.time.tv_nsec as u32);
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        now.saturating_sub(arrived)
+    });
+    Ok((size, age))
+}
+
+/// Estimates how long the peer's kernel would take to acknowledge a byte that is sent now.
+pub(super) fn delivery_time(socket: &Socket) -> Duration {
+    // SAFETY: zeros are valid, and they remain where the call fails or the kernel lacks a field.
+    // The kernel writes at most `size` bytes.
+    let info = unsafe {
+        let mut info: libc::tcp_info = std::mem::zeroed();
+        let (into, mut size) = (
+            (&raw mut info).cast(),
+            size_of_val(&info) as libc::socklen_t,
+        );
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            libc::SOL_TCP,
+            libc::TCP_INFO,
+            into,
+            &mut size,
+        );
+        info
+    };
+    if info.tcpi_retransmits > 0 {
+        return Duration::from_micros(info.tcpi_rto.into());
+    }
+    if info.tcpi_last_data_sent > QUIET_MS_MAX {
+        return Duration::ZERO;
+    }
+    // Without bytes in flight, the unsent ones wait for the peer to read and not for the network.
+    let in_flight_size = info.tcpi_unacked.saturating_mul(info.tcpi_snd_mss);
+    let queued_trips = info.tcpi_notsent_bytes.checked_div(in_flight_size);
+    Duration::from_micros(info.tcpi_rtt.into()) * (1 + queued_trips.unwrap_or(0))
+}
