@@ -149,7 +149,7 @@ fn measure_on(args: &LatencyArgs, target: &Target, interrupt: &Interrupt) -> Res
         consumed_us: timed.consumed.summary(),
         timeline: timeline::of_records(&timed.acknowledged, timed.elapsed, args.record_size),
         latencies,
-        explanation: Explanation::new(tail, &profiled.profiles),
+        explanation: Explanation::new(tail, &profiled.profiles, profiled.verdict),
         broker_profiles: profiled.profiles,
         warnings: profiled.failures,
         echo_us,

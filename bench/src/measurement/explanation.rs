@@ -3,6 +3,9 @@
 //! Percentiles of different measurements do not add up, so this compares their sizes and claims
 //! no more than where most of the time goes.
 
+use ringlog::cli::escape_control;
+use ringlog::profile::{Cause, Verdict};
+
 use crate::measurement::profiler::BrokerProfile;
 use crate::measurement::validity;
 use crate::output::html::units::duration;
@@ -36,6 +39,10 @@ pub(crate) struct Batched {
 }
 
 impl ClientTail {
+    fn is_measured(self) -> bool {
+        matches!(self, ClientTail::OneAtATime { .. } | ClientTail::Batched(_))
+    }
+
     pub(crate) fn of(report: &ProduceReport) -> ClientTail {
         if report.settings.acks == "0" {
             return ClientTail::Unacknowledged;
@@ -57,7 +64,10 @@ impl ClientTail {
 #[derive(Clone, Copy, Debug)]
 struct BrokerTail {
     p999_us: f64,
+    /// Of a request, a stall or a quota's pause.
     max_us: f64,
+    /// Whether a quota or slow requests limit the producers' rate, so that their records queue.
+    is_holding_back: bool,
 }
 
 /// Where most of the client's p99.9 goes.
@@ -66,7 +76,7 @@ struct BrokerTail {
 pub(crate) enum Attribution {
     /// The broker's slowest 0.1 % of requests.
     Broker,
-    /// Possibly a few much slower requests.
+    /// Possibly a stall, a few much slower requests, or a backlog behind them.
     BrokerStall,
     /// The time before a batch is sent.
     Producer,
@@ -83,20 +93,71 @@ pub(crate) struct Explanation {
     /// The p99.9 of the slowest broker's Produce requests.
     pub(crate) broker_p999_us: Option<f64>,
     pub(crate) text: String,
+    /// The causes of the longest waits in the brokers, as in `ringlog profile`.
+    pub(crate) verdict: Option<Verdict>,
+    /// Why records waited in this run's producers, if that is most of the p99.9.
+    pub(crate) producer_cause: Option<Cause>,
 }
 
 impl Explanation {
-    pub(crate) fn new(client: ClientTail, profiles: &[BrokerProfile]) -> Explanation {
-        let tails = profiles.iter().filter(|it| it.is_produce());
-        let tails = tails.map(|profile| BrokerTail {
-            p999_us: profile.tail.threshold_us as f64,
-            max_us: profile.slowest.first().map_or(0.0, |it| it.total_us as f64),
+    pub(crate) fn new(
+        client: ClientTail,
+        profiles: &[BrokerProfile],
+        verdict: Option<Verdict>,
+    ) -> Explanation {
+        let produces = profiles.iter().filter(|it| it.is_produce());
+        let fault = verdict.as_ref().filter(|it| it.is_fault);
+        let fault = fault.and_then(|it| Some((&it.findings.first()?.origin, it.longest_us)));
+        let requests = produces.clone().flat_map(|it| &it.slowest);
+        // A fault of a consumer or of another client does not delay these producers.
+        let fault = fault.filter(|(origin, _)| match origin.cause {
+            Cause::ClientQuota => requests
+                .clone()
+                .any(|it| Some(&it.client_id) == origin.client_id.as_ref()),
+            cause => !cause.is_client() && !matches!(cause, Cause::SlowRead | Cause::Remote),
         });
-        let slowest = tails.reduce(|a, b| BrokerTail {
-            p999_us: a.p999_us.max(b.p999_us),
-            max_us: a.max_us.max(b.max_us),
+        let max_us = requests
+            .map(|it| it.latency_us())
+            .chain(fault.map(|it| it.1))
+            .max();
+        let p999_us = produces
+            .clone()
+            .map(|it| it.arrival_tail.threshold_us)
+            .max();
+        let slowest = p999_us.map(|us| BrokerTail {
+            p999_us: us as f64,
+            max_us: max_us.unwrap_or(0) as f64,
+            is_holding_back: fault
+                .is_some_and(|it| it.0.cause == Cause::ClientQuota || us >= Verdict::FAULT_US),
         });
-        explain(client, slowest)
+        Explanation {
+            broker_p999_us: produces
+                .map(|it| it.tail.threshold_us)
+                .max()
+                .map(|it| it as f64)
+                .filter(|_| client.is_measured()),
+            verdict,
+            ..explain(client, slowest)
+        }
+    }
+
+    /// Returns the main cause and what to do, one sentence for each line.
+    pub(crate) fn answer(&self) -> Vec<String> {
+        let mut lines = self
+            .verdict
+            .as_ref()
+            .map(Verdict::lines)
+            .unwrap_or_default();
+        if let Some(cause) = self.producer_cause {
+            if let Some(first) = lines.first_mut() {
+                first.insert_str(0, "In the brokers' profile: ");
+            }
+            lines.insert(
+                0,
+                format!("Most of the p99.9 passes in this run's producers: {cause}."),
+            );
+        }
+        lines.iter().map(|it| escape_control(it)).collect()
     }
 }
 
@@ -123,6 +184,12 @@ fn explain(client: ClientTail, broker: Option<BrokerTail>) -> Explanation {
         Some(broker) if broker.max_us >= MOST * total_us && batched.is_some() => {
             Attribution::BrokerStall
         }
+        Some(broker)
+            if broker.is_holding_back
+                && batched.map(producer_cause) == Some(Cause::ClientQueue) =>
+        {
+            Attribution::BrokerStall
+        }
         Some(broker) if total_us - sent_us < sent_us - broker.p999_us => Attribution::Transport,
         Some(_) => Attribution::Producer,
         None if sent_us < MOST * total_us => Attribution::Producer,
@@ -136,8 +203,11 @@ fn explain(client: ClientTail, broker: Option<BrokerTail>) -> Explanation {
     }
     Explanation {
         attributed_to,
-        broker_p999_us: broker.map(|it| it.p999_us),
         text: sentences.join(" "),
+        producer_cause: batched
+            .filter(|_| attributed_to == Attribution::Producer)
+            .map(producer_cause),
+        ..Explanation::default()
     }
 }
 
@@ -179,26 +249,35 @@ fn verdict(attributed_to: Attribution, total_us: f64, broker: Option<BrokerTail>
             format!("The broker's slowest requests account for most of it (about {percent} %).")
         }
         Attribution::BrokerStall => format!(
-            "{denial}. However, its slowest request took {}, and one stall delays many records \
-             but few requests, so that request may be the cause.",
+            "{denial}. However, its longest wait took {}, and records queue in the producer \
+             behind a stall, a quota or slow requests, so that may be the cause.",
             duration(broker.max_us)
         ),
         Attribution::Transport => format!(
-            "{denial}. Most of the rest passes before the broker starts to read a request or after \
-             it responds: in socket buffers, on the network, or while a thread waits for a core."
+            "{denial}. Most of the rest passes before a request reaches the broker or after it \
+             responds: on the network, or while a thread of the client waits for a core."
         ),
         Attribution::Producer | Attribution::Unknown => format!("{denial}."),
     }
 }
 
-fn producer_wait(batched: Batched) -> String {
-    let waited_us = batched.record_us - batched.batch_us;
-    let reason = if batched.linger_ms as f64 * 1e3 >= MOST * waited_us {
-        format!("mostly for linger.ms={}", batched.linger_ms)
+fn producer_cause(batched: Batched) -> Cause {
+    if batched.linger_ms as f64 * 1e3 >= MOST * (batched.record_us - batched.batch_us) {
+        Cause::ClientLinger
     } else if batched.is_full_speed {
-        "because its buffer is always full at full speed; measure latency with --rate".to_owned()
+        Cause::ClientBuffer
     } else {
-        "behind earlier requests, or while its thread waits for a core".to_owned()
+        Cause::ClientQueue
+    }
+}
+
+fn producer_wait(batched: Batched) -> String {
+    let reason = match producer_cause(batched) {
+        Cause::ClientLinger => &format!("mostly for linger.ms={}", batched.linger_ms),
+        Cause::ClientBuffer => {
+            "because its buffer is always full at full speed; measure latency with --rate"
+        }
+        _ => "behind earlier requests, or while its thread waits for a core",
     };
     format!("Records wait in the producer before they are sent, {reason}.")
 }

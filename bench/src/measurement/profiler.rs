@@ -7,7 +7,7 @@ use ringlog::cli::{escape_control, prepare_sampling, wait_for_stacks};
 use ringlog::client::{Admin, ClientProperties, ClientRole};
 use ringlog::profile::{
     ApiProfile, BrokerListener, Followers, Profile, ProfileClient, ProfileError, SlowRequest,
-    StageTime, Tail, WINDOW_TIME_MAX, WindowId, find_listeners,
+    StageTime, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
 };
 use ringlog::protocol::ApiKey;
 use ringlog::server::Broker;
@@ -35,7 +35,9 @@ pub(crate) struct BrokerProfile {
     pub(crate) mean_stages: Vec<MeanStage>,
     /// The slowest 0.1 %.
     pub(crate) tail: Tail,
-    /// Slowest first.
+    /// The same, counted from arrival. An older broker repeats `tail`.
+    pub(crate) arrival_tail: Tail,
+    /// Slowest first, counted from arrival.
     pub(crate) slowest: Vec<SlowRequest>,
 }
 
@@ -51,18 +53,17 @@ impl BrokerProfile {
             stage: total.stage.clone(),
             us: total.us as f64 / api.count.max(1) as f64,
         };
+        let mut slowest = api.slowest.clone();
+        slowest.sort_by_key(|it| std::cmp::Reverse(it.latency_us()));
+        slowest.truncate(SLOWEST_COUNT_MAX);
         BrokerProfile {
             node_id,
             api: api.api.clone(),
             requests: api.count,
             mean_stages: api.stages.iter().map(mean).collect(),
             tail: api.tail.clone(),
-            slowest: api
-                .slowest
-                .iter()
-                .take(SLOWEST_COUNT_MAX)
-                .cloned()
-                .collect(),
+            arrival_tail: api.full_tail().clone(),
+            slowest,
         }
     }
 
@@ -72,7 +73,7 @@ impl BrokerProfile {
 
     /// Describes the slowest 0.1 %: their stages, which add up, and their causes.
     pub(crate) fn tail_text(&self) -> String {
-        let tail = &self.tail;
+        let tail = &self.arrival_tail;
         let (mut stages, mut rest) = (Vec::new(), tail.delay_mean_us);
         for stage in tail
             .stages
@@ -108,9 +109,11 @@ impl BrokerProfile {
 #[derive(Default)]
 pub(crate) struct Profiled {
     pub(crate) profiles: Vec<BrokerProfile>,
+    /// `None` if no broker was profiled.
+    pub(crate) verdict: Option<Verdict>,
     /// Warnings for the report.
     pub(crate) failures: Vec<String>,
-    /// Folded stacks, each starting with its node.
+    /// Folded stacks, in which the nodes of a cluster are merged.
     pub(crate) stacks: String,
 }
 
@@ -135,7 +138,7 @@ impl Window<'_> {
     }
 
     /// Returns the stacks of an ended window that sampled them.
-    fn stacks(&self, node_id: i32, warnings: &mut Vec<String>) -> Result<String> {
+    fn stacks(&self, node_id: i32, is_merged: bool, warnings: &mut Vec<String>) -> Result<String> {
         let Source::Remote(client) = &self.source else {
             return Ok(String::new());
         };
@@ -145,10 +148,12 @@ impl Window<'_> {
                 .shortage()
                 .map(|it| format!("node {node_id} has {it}")),
         );
-        let lines = stacks
-            .folded
-            .lines()
-            .map(|line| format!("node {node_id};{line}\n"));
+        let root = if is_merged {
+            String::new()
+        } else {
+            format!("node {node_id};")
+        };
+        let lines = stacks.folded.lines().map(|line| format!("{root}{line}\n"));
         Ok(lines.collect())
     }
 }
@@ -252,13 +257,15 @@ impl<'a> Profiler<'a> {
         // All windows end before any broker is asked for its stacks, which takes seconds.
         let ended: Vec<_> = self.windows.iter().map(Window::end).collect();
         let followers = Followers::of_profiles(ended.iter().flatten());
+        let is_profiled = ended.iter().any(Result::is_ok);
+        let verdict = is_profiled.then(|| Waits::of_profiles(ended.iter().flatten()).verdict());
         let mut stacks = String::new();
         for (window, ended) in self.windows.iter().zip(ended) {
             match ended {
                 Ok(profile) => {
-                    let sampled = self
-                        .is_sampling
-                        .then(|| window.stacks(profile.node_id, &mut failures));
+                    let sampled = self.is_sampling.then(|| {
+                        window.stacks(profile.node_id, self.windows.len() > 1, &mut failures)
+                    });
                     match sampled {
                         Some(Ok(folded)) => stacks += &folded,
                         Some(Err(error)) => failures.push(failure("stacks", &window.name, &error)),
@@ -275,6 +282,7 @@ impl<'a> Profiler<'a> {
         requests.for_each(|it| followers.explain(it));
         Profiled {
             profiles,
+            verdict,
             failures,
             stacks,
         }

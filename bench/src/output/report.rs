@@ -309,6 +309,9 @@ pub(crate) fn explanation_lines(
     explanation: &Explanation,
     profiles: &[BrokerProfile],
 ) -> fmt::Result {
+    for (index, text) in explanation.answer().iter().enumerate() {
+        wrapped_lines(f, if index == 0 { "cause" } else { "" }, text)?;
+    }
     if !explanation.text.is_empty() {
         wrapped_lines(f, "p99.9", &explanation.text)?;
     }
@@ -319,7 +322,7 @@ pub(crate) fn explanation_lines(
             &profile.tail_text(),
         )?;
         if let Some(request) = profile.slowest.first() {
-            let (total, text) = (duration(request.delay_us as f64), &request.explanation);
+            let (total, text) = (duration(request.latency_us() as f64), &request.explanation);
             wrapped_lines(f, "", &format!("The slowest took {total}: {text}"))?;
         }
     }

@@ -91,7 +91,11 @@ impl Run<'_> {
         report
             .warnings
             .extend(retained.and_then(retention::cache_warning));
-        report.explanation = Explanation::new(ClientTail::of(&report), &report.broker_profiles);
+        report.explanation = Explanation::new(
+            ClientTail::of(&report),
+            &report.broker_profiles,
+            loaded.profiled.verdict,
+        );
         report
     }
 }

@@ -14,6 +14,7 @@ fn broker(p999_ms: f64, max_ms: f64) -> Option<BrokerTail> {
     Some(BrokerTail {
         p999_us: p999_ms * 1e3,
         max_us: max_ms * 1e3,
+        is_holding_back: false,
     })
 }
 
@@ -50,6 +51,15 @@ fn the_broker_is_named_only_if_its_requests_are_slow_enough() {
             broker(0.6, 1.0),
             Producer,
             "behind earlier",
+        ),
+        (
+            batched(22_000.0, 9.0),
+            broker(5.0, 900.0).map(|it| BrokerTail {
+                is_holding_back: true,
+                ..it
+            }),
+            BrokerStall,
+            "a quota",
         ),
         (full_speed, broker(15.0, 20.0), Producer, "with --rate"),
         (batched(6.0, 1.0), None, Producer, "not available"),

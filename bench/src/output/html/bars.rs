@@ -1,7 +1,9 @@
 //! Horizontal bars: parts of a total, and ratios with their spread.
 
 use anyhow::Result;
+use plotters::style::RGBColor;
 use plotters::style::text_anchor::HPos;
+use ringlog::profile::STAGE_COLOURS;
 
 use super::axis::Axis;
 use super::chart::{Canvas, Chart, GRID, INK, LINE_HEIGHT, MUTED, colour, shorten, text_width};
@@ -25,6 +27,19 @@ impl StackedBar {
     }
 }
 
+/// Returns a stage's own colour, which is the same in all charts, or else the palette's.
+fn part_colour(name: &str, index: usize) -> RGBColor {
+    const GREY: usize = 10;
+    match STAGE_COLOURS
+        .iter()
+        .find(|it| it.0 == name)
+        .map(|it| it.1.to_be_bytes())
+    {
+        Some([_, red, green, blue]) => RGBColor(red, green, blue),
+        None => colour(if name == "other" { GREY } else { index }),
+    }
+}
+
 /// Draws the bars on one scale. `format` writes each total, for example [`units::duration`].
 pub(crate) fn stacked_bars(
     title: &str,
@@ -37,8 +52,16 @@ pub(crate) fn stacked_bars(
             names.push(name);
         }
     }
-    let legend: Vec<_> = names.iter().copied().zip((0..).map(colour)).collect();
-    let legend = if names.len() > 1 { &legend[..] } else { &[] };
+    let legend: Vec<_> = (0..)
+        .zip(&names)
+        .map(|(index, name)| (*name, part_colour(name, index)))
+        .collect();
+    let has_stage = STAGE_COLOURS.iter().any(|it| names.contains(&it.0));
+    let legend = if names.len() > 1 || has_stage {
+        &legend[..]
+    } else {
+        &[]
+    };
     let longest = bars.iter().map(StackedBar::total).fold(1e-9, f64::max);
     let axis = Axis::with_ticks(longest, Vec::new());
     Chart::draw(title, legend, ROW_HEIGHT * bars.len() as i32, |canvas| {
@@ -51,7 +74,11 @@ pub(crate) fn stacked_bars(
                 let right = axis.pixel(sum, 0, canvas.width);
                 let index = names.iter().position(|it| it == name).unwrap_or(0);
                 if right > left {
-                    canvas.rectangle((left, top), (right, top + BAR_HEIGHT), colour(index))?;
+                    canvas.rectangle(
+                        (left, top),
+                        (right, top + BAR_HEIGHT),
+                        part_colour(name, index),
+                    )?;
                 }
             }
         }

@@ -20,6 +20,9 @@ enum Block {
     Heading(String),
     Subheading(String),
     Paragraph(String),
+    Answer(Vec<String>),
+    BeginCollapsed(String),
+    EndCollapsed,
     Warning(String),
     Invalid(String),
     Code(String),
@@ -106,6 +109,24 @@ impl Page {
 
     pub(crate) fn paragraph(&mut self, text: &str) {
         self.blocks.push(Block::Paragraph(text.to_owned()));
+    }
+
+    /// Appends highlighted sentences, if there are any.
+    pub(crate) fn answer(&mut self, lines: Vec<String>) {
+        self.blocks
+            .extend((!lines.is_empty()).then_some(Block::Answer(lines)));
+    }
+
+    /// Appends blocks that appear when the reader opens `title`.
+    pub(crate) fn collapsed(
+        &mut self,
+        title: String,
+        add: impl FnOnce(&mut Page) -> Result<()>,
+    ) -> Result<()> {
+        self.blocks.push(Block::BeginCollapsed(title));
+        add(self)?;
+        self.blocks.push(Block::EndCollapsed);
+        Ok(())
     }
 
     /// Appends why a run is invalid, and then its other warnings.

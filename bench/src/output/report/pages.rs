@@ -61,6 +61,7 @@ impl Report for ProduceReport {
         let mut page = sections::new_page(title, &facts);
         page.verdict(&self.invalid, &self.warnings);
         page.figures(self.figures());
+        sections::explanation(&mut page, &self.explanation);
         sections::baseline(&mut page, &self.baseline);
         self.throughput_section(&mut page)?;
         sections::latency(&mut page, &self.latency_rows(), &self.latencies)?;
@@ -68,8 +69,6 @@ impl Report for ProduceReport {
             counts.add_to(&mut page);
         }
         agents::section(&mut page, &self.agents);
-        page.heading("Explanation of p99.9");
-        page.paragraph(&self.explanation.text);
         sections::broker_time(&mut page, &self.broker_profiles, &self.broker_stages)?;
         sections::settings(&mut page, self.settings_facts());
         page.host(&self.host);
@@ -282,6 +281,7 @@ impl Report for LatencyReport {
             latency_figure("Consumed", &self.consumed_us),
             Figure::new("Records", thousands(self.acknowledged_us.count), ""),
         ]);
+        sections::explanation(&mut page, &self.explanation);
         sections::baseline(&mut page, &self.baseline);
         let (acknowledged, consumed) = (Some(&self.acknowledged_us), Some(&self.consumed_us));
         let rows = [
@@ -317,8 +317,6 @@ impl Report for LatencyReport {
         let points = self.timeline.iter().map(|it| [it.t_s, it.records_per_s]);
         let series = [Series::new("round trips", points)];
         page.chart(html::lines_over_time("Throughput (records/s)", &series)?);
-        page.heading("Explanation of p99.9");
-        page.paragraph(&self.explanation.text);
         sections::broker_time(&mut page, &self.broker_profiles, &[])?;
         let mut facts = vec![
             ("Broker", self.broker.clone()),

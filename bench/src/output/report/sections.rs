@@ -8,6 +8,7 @@ use ringlog::metrics::{ExtraStage, Stage};
 use ringlog::profile::StageTime;
 
 use super::{CpuReport, ProduceSettings};
+use crate::measurement::explanation::Explanation;
 use crate::measurement::latencies::{Latencies, LatencyPoint};
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::profiler::BrokerProfile;
@@ -151,16 +152,20 @@ pub(super) fn latency(page: &mut Page, rows: &[LatencyRow<'_>], all: &Latencies)
     Ok(())
 }
 
-/// Adds the slowest requests of each broker, and then the section about stages. `percentiles` are
+/// Adds the main cause, which belongs on the first screen.
+pub(super) fn explanation(page: &mut Page, explanation: &Explanation) {
+    page.heading("Explanation of p99.9");
+    page.answer(explanation.answer());
+    page.paragraph(&explanation.text);
+}
+
+/// Adds the section about stages, with each broker's slowest requests collapsed. `percentiles` are
 /// those of the first profile's API.
 pub(crate) fn broker_time(
     page: &mut Page,
     profiles: &[BrokerProfile],
     percentiles: &[StageReport],
 ) -> Result<()> {
-    for profile in profiles {
-        slowest_requests(page, profile)?;
-    }
     if profiles.is_empty() && percentiles.is_empty() {
         return Ok(());
     }
@@ -173,6 +178,22 @@ pub(crate) fn broker_time(
     if !profiles.is_empty() {
         let bars: Vec<StackedBar> = profiles.iter().map(bar).collect();
         page.chart(html::stacked_bars("The mean request", &bars, duration)?);
+        let tail = |it: &BrokerProfile| {
+            delay_bar(
+                format!("{}, node {}", it.api, it.node_id),
+                &it.arrival_tail.stages,
+            )
+        };
+        let bars = Vec::from_iter(profiles.iter().map(tail));
+        page.chart(html::stacked_bars(
+            "The slowest 0.1 %, from their arrival",
+            &bars,
+            duration,
+        )?);
+    }
+    for profile in profiles {
+        let title = format!("{} requests on node {}", profile.api, profile.node_id);
+        page.collapsed(title, |page| slowest_requests(page, profile))?;
     }
     if !percentiles.is_empty() {
         page.paragraph("These percentiles include any warm-up. Unlike means, they do not add up.");
@@ -208,20 +229,17 @@ fn stage_bar<'a>(label: String, stages: impl Iterator<Item = (&'a str, f64)>) ->
     StackedBar { label, parts }
 }
 
+fn delay_bar(label: String, stages: &[StageTime]) -> StackedBar {
+    // A Fetch request that waits for records is not slow.
+    let stages = stages
+        .iter()
+        .filter(|it| it.stage != Stage::WaitRecords.name());
+    stage_bar(label, stages.map(|it| (it.stage.as_str(), it.us as f64)))
+}
+
 fn slowest_requests(page: &mut Page, profile: &BrokerProfile) -> Result<()> {
-    let bar = |label, stages: &[StageTime]| {
-        // A Fetch request that waits for records is not slow.
-        let stages = stages
-            .iter()
-            .filter(|it| it.stage != Stage::WaitRecords.name());
-        stage_bar(label, stages.map(|it| (it.stage.as_str(), it.us as f64)))
-    };
-    page.subheading(&format!(
-        "{} requests on node {}",
-        profile.api, profile.node_id
-    ));
     page.paragraph(&profile.tail_text());
-    let mut bars = vec![bar("Slowest 0.1 %, mean".to_owned(), &profile.tail.stages)];
+    let mut bars = Vec::new();
     let mut table = Table::new([
         "#",
         "Time",
@@ -230,10 +248,11 @@ fn slowest_requests(page: &mut Page, profile: &BrokerProfile) -> Result<()> {
         "What happened",
     ]);
     for (rank, request) in (1..=LISTED_COUNT_MAX).zip(&profile.slowest) {
-        bars.push(bar(format!("#{rank}: {}", request.cause), &request.stages));
+        let stages = [&request.waits[..], &request.stages].concat();
+        bars.push(delay_bar(format!("#{rank}: {}", request.cause), &stages));
         table.row([
             rank.to_string(),
-            duration(request.delay_us as f64),
+            duration(request.latency_us() as f64),
             request.shard.to_string(),
             request
                 .owner_shard
