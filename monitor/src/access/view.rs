@@ -79,6 +79,10 @@ impl ClusterView {
                 RuleKind::BrokerDown
                 | RuleKind::Disk
                 | RuleKind::Latency
+                | RuleKind::Delay
+                | RuleKind::MirrorFailing
+                | RuleKind::StuckMoves
+                | RuleKind::CopyHold
                 | RuleKind::RemoteFailing => self.is_visible(),
                 RuleKind::UnderReplicated | RuleKind::Silent => self.rights.sees(&alert.subject),
                 RuleKind::Lag | RuleKind::LagSeconds | RuleKind::Stalled => {

@@ -7,6 +7,7 @@ use ringlog::types::NodeId;
 
 use super::{Rule, RuleKind};
 use crate::cluster::{Snapshot, Topic};
+use crate::history::Signals;
 use crate::pattern::Pattern;
 
 /// The subject of a `BrokerDown` alert when no broker has ever responded.
@@ -22,6 +23,8 @@ pub(super) struct Observation {
     pub(super) latency_ms: BTreeMap<NodeId, f64>,
     /// The partitions that cannot use the remote store, of the brokers whose metrics can be read.
     pub(super) remote_failing: BTreeMap<NodeId, f64>,
+    /// Of the same brokers.
+    pub(super) signals: BTreeMap<NodeId, Signals>,
 }
 
 /// Returns the subjects whose values exceed the rule's threshold.
@@ -34,6 +37,10 @@ pub(super) fn violations(rule: &Rule, observation: &Observation) -> BTreeMap<Str
         }
     };
     let (groups, brokers) = (snapshot.groups.values(), snapshot.brokers.values());
+    let signals = observation
+        .signals
+        .iter()
+        .map(|(id, it)| (id.to_string(), it));
     match rule.kind {
         RuleKind::BrokerDown if snapshot.error.is_some() && snapshot.brokers.is_empty() => {
             return BTreeMap::from([(ALL_BROKERS.to_owned(), 1.0)]);
@@ -75,6 +82,10 @@ pub(super) fn violations(rule: &Rule, observation: &Observation) -> BTreeMap<Str
                 check(&id.to_string(), *partition_count);
             }
         }
+        RuleKind::Delay => signals.for_each(|(id, it)| check(&id, it.delay_ms)),
+        RuleKind::MirrorFailing => signals.for_each(|(id, it)| check(&id, it.mirror_failures)),
+        RuleKind::StuckMoves => signals.for_each(|(id, it)| check(&id, it.stuck_moves)),
+        RuleKind::CopyHold => signals.for_each(|(id, it)| check(&id, it.copy_holds)),
         RuleKind::Silent => {
             for topic in snapshot.topics.values().filter(|it| !it.is_internal) {
                 check(&topic.name, silent_seconds(topic, snapshot).unwrap_or(0.0));
@@ -110,10 +121,12 @@ pub(super) fn is_unknown(
     if snapshot.error.is_some() || snapshot.taken_at == 0 {
         return true;
     }
-    let lacks_metrics = |values: &BTreeMap<NodeId, f64>| {
-        let id = subject.parse();
-        id.is_ok_and(|id| snapshot.brokers.contains_key(&id) && !values.contains_key(&id))
-    };
+    let broker_id = subject
+        .parse()
+        .ok()
+        .filter(|id| snapshot.brokers.contains_key(id));
+    let lacks_metrics =
+        |values: &BTreeMap<NodeId, f64>| broker_id.is_some_and(|id| !values.contains_key(&id));
     match (rule.kind, snapshot.groups.get(subject)) {
         (RuleKind::BrokerDown | RuleKind::UnderReplicated, _) => false,
         (RuleKind::Disk, _) => {
@@ -123,6 +136,10 @@ pub(super) fn is_unknown(
         }
         (RuleKind::Latency, _) => lacks_metrics(&observation.latency_ms),
         (RuleKind::RemoteFailing, _) => lacks_metrics(&observation.remote_failing),
+        (
+            RuleKind::Delay | RuleKind::MirrorFailing | RuleKind::StuckMoves | RuleKind::CopyHold,
+            _,
+        ) => broker_id.is_some_and(|id| !observation.signals.contains_key(&id)),
         // The silent time starts from zero after a restart of the monitor, and in a new partition.
         (RuleKind::Silent, _) => snapshot.topics.get(subject).is_some_and(|topic| {
             let mut rates = topic.partitions.iter().map(|it| it.records_per_second);

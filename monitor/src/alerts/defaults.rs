@@ -2,11 +2,12 @@
 
 use super::{Rule, RuleKind, SETTING_COUNT_MAX};
 use crate::config::Config;
+use crate::history::Signals;
 use crate::store::{Store, StoreError, new_id};
 
-/// The name, the kind, the threshold and the duration in seconds. Lag in records, latency and
+/// The name, the kind, the threshold and the duration in seconds. Lag in records, the p99 and
 /// silence have no threshold that suits every workload.
-const RULES: [(&str, RuleKind, f64, u32); 5] = [
+const RULES: [(&str, RuleKind, f64, u32); 9] = [
     ("Broker down", RuleKind::BrokerDown, 0.0, 60),
     (
         "Under-replicated topic",
@@ -17,6 +18,15 @@ const RULES: [(&str, RuleKind, f64, u32); 5] = [
     ("Disk almost full", RuleKind::Disk, 85.0, 300),
     ("Consumer behind", RuleKind::LagSeconds, 900.0, 300),
     ("Remote store failing", RuleKind::RemoteFailing, 0.0, 300),
+    (
+        "Producers delayed",
+        RuleKind::Delay,
+        Signals::DELAY_MS_MAX,
+        120,
+    ),
+    ("Mirror failing", RuleKind::MirrorFailing, 0.0, 300),
+    ("Moves stuck", RuleKind::StuckMoves, 0.0, 300),
+    ("Copy hold", RuleKind::CopyHold, 0.0, 300),
 ];
 
 /// Adds rules for each cluster that the database has not seen and no rule covers. The database

@@ -171,6 +171,7 @@ fn observe(app: &App, cluster: &Cluster) -> Observation {
         snapshot: cluster.snapshot(),
         latency_ms: nodes.iter().filter_map(latency_ms).collect(),
         remote_failing: nodes.iter().filter_map(remote_failing).collect(),
+        signals: nodes.iter().filter_map(Node::current_signals).collect(),
     }
 }
 

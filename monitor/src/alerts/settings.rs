@@ -24,10 +24,14 @@ pub(crate) enum RuleKind {
     Latency,
     Silent,
     RemoteFailing,
+    Delay,
+    MirrorFailing,
+    StuckMoves,
+    CopyHold,
 }
 
 impl RuleKind {
-    pub(crate) const ALL: [RuleKind; 9] = [
+    pub(crate) const ALL: [RuleKind; 13] = [
         RuleKind::Lag,
         RuleKind::LagSeconds,
         RuleKind::Stalled,
@@ -37,6 +41,10 @@ impl RuleKind {
         RuleKind::Latency,
         RuleKind::Silent,
         RuleKind::RemoteFailing,
+        RuleKind::Delay,
+        RuleKind::MirrorFailing,
+        RuleKind::StuckMoves,
+        RuleKind::CopyHold,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -50,13 +58,22 @@ impl RuleKind {
             RuleKind::Latency => "latency",
             RuleKind::Silent => "silent",
             RuleKind::RemoteFailing => "remote_failing",
+            RuleKind::Delay => "delay",
+            RuleKind::MirrorFailing => "mirror_failing",
+            RuleKind::StuckMoves => "stuck_moves",
+            RuleKind::CopyHold => "copy_hold",
         }
     }
 
     pub(crate) fn has_threshold(self) -> bool {
         !matches!(
             self,
-            RuleKind::BrokerDown | RuleKind::UnderReplicated | RuleKind::RemoteFailing
+            RuleKind::BrokerDown
+                | RuleKind::UnderReplicated
+                | RuleKind::RemoteFailing
+                | RuleKind::MirrorFailing
+                | RuleKind::StuckMoves
+                | RuleKind::CopyHold
         )
     }
 
@@ -64,7 +81,7 @@ impl RuleKind {
     pub(crate) fn show(self, value: f64) -> String {
         match self {
             RuleKind::LagSeconds | RuleKind::Stalled | RuleKind::Silent => format::duration(value),
-            RuleKind::Latency => format::duration(value / 1000.0),
+            RuleKind::Latency | RuleKind::Delay => format::duration(value / 1000.0),
             RuleKind::Disk => format::percent(value / 100.0),
             _ => format::count(value),
         }

@@ -371,6 +371,33 @@ fn a_remote_store_alert_waits_for_metrics_to_resolve() {
 }
 
 #[test]
+fn each_signal_has_an_alert_that_waits_for_metrics_to_resolve() {
+    let none = crate::history::Signals::default();
+    let mut raised = [none; 4];
+    (raised[0].delay_ms, raised[1].mirror_failures) = (20.0, 20.0);
+    (raised[2].stuck_moves, raised[3].copy_holds) = (20.0, 20.0);
+    let kinds = [
+        RuleKind::Delay,
+        RuleKind::MirrorFailing,
+        RuleKind::StuckMoves,
+        RuleKind::CopyHold,
+    ];
+    for (index, kind) in kinds.into_iter().enumerate() {
+        let mut state = state(kind, 0);
+        for (second, signals, expected) in [
+            (0, Some(raised[3 - index]), ""),
+            (1, Some(raised[index]), "Firing 1"),
+            (2, None, ""),
+            (3, Some(none), "Resolved 1"),
+        ] {
+            let mut observation = observe(&unhealthy_cluster());
+            observation.signals.extend(signals.map(|it| (1, it)));
+            assert_eq!(step_with(&mut state, observation, second, true), expected);
+        }
+    }
+}
+
+#[test]
 fn a_latency_alert_waits_for_metrics_to_resolve() {
     let mut state = state(RuleKind::Latency, 0);
     for (second, latency_ms, expected) in [

@@ -111,6 +111,7 @@ pub(crate) async fn charts(cx: &Context, plan: &[(&str, Vec<Line>)]) -> Vec<Char
         });
         charts.push(Chart {
             title: cx.t(title),
+            is_of_stages: false,
             unit: lines.first().map_or(Unit::Count, |line| line.1.unit),
             start_ms: range.start_s.saturating_mul(1000).min(i64::MAX / 2),
             step_ms: range.step_s * 1000,

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 /// Bounds what a faulty endpoint can make the monitor keep.
-const VALUE_COUNT_MAX: usize = 10_000;
+const VALUE_COUNT_MAX: usize = 30_000;
 const LABEL_SIZE_MAX: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Family {
-    // Histogram buckets, by API and upper bound. Only `RequestTime` has an API.
+    // Histogram buckets, by API and both bounds. Only the first two have an API.
     RequestTime,
+    /// From arrival. Older brokers do not export it.
+    Latency,
     FlushTime,
     StallTime,
     // By API.
@@ -36,6 +38,7 @@ pub(crate) struct Activity {
 fn classify(name: &str) -> Option<(Family, &'static str, &'static str)> {
     Some(match name.strip_prefix("ringlog_")? {
         "request_time_seconds_bucket" => (Family::RequestTime, "api", "le"),
+        "request_latency_seconds_bucket" => (Family::Latency, "api", "le"),
         "disk_flush_time_seconds_bucket" => (Family::FlushTime, "", "le"),
         "reactor_stall_time_seconds_bucket" => (Family::StallTime, "", "le"),
         "request_time_seconds_count" => (Family::Requests, "api", ""),
@@ -80,7 +83,24 @@ pub(super) fn sum_gauge(text: &str, name: &str) -> f64 {
 impl Activity {
     pub(super) fn parse(text: &str) -> Activity {
         let mut counters = Activity::default();
-        for (key, value) in text.lines().filter_map(parse_line).take(VALUE_COUNT_MAX) {
+        let (mut lower, mut below) = ("0".to_owned(), 0.0);
+        for (mut key, mut value) in text.lines().filter_map(parse_line).take(VALUE_COUNT_MAX) {
+            // Brokers differ in their bounds, so each bucket keeps only its own count.
+            if matches!(
+                key.0,
+                Family::RequestTime | Family::Latency | Family::FlushTime | Family::StallTime
+            ) {
+                let next = if key.2 == "+Inf" {
+                    ("0".to_owned(), 0.0)
+                } else {
+                    (key.2.clone(), value)
+                };
+                (key.2, value) = (format!("{lower} {}", key.2), value - below);
+                (lower, below) = next;
+                if value <= 0.0 {
+                    continue;
+                }
+            }
             *counters.values.entry(key).or_default() += value;
         }
         counters
@@ -163,22 +183,35 @@ impl Activity {
         stages.map(|(stage, sum)| (stage, sum / requests)).collect()
     }
 
-    /// Interpolates within a bucket, as Prometheus does.
+    /// Interpolates within a bucket, as Prometheus does. Buckets of different brokers may overlap.
     pub(crate) fn quantile(&self, family: Family, api: &str, quantile: f64) -> Option<f64> {
-        let buckets = self.series(family, api).into_iter();
-        let mut buckets: Vec<(f64, f64)> = buckets
-            .filter_map(|it| Some((it.0.parse().ok()?, it.1)))
-            .collect();
-        buckets.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let rank = Some(buckets.last()?.1 * quantile).filter(|rank| *rank > 0.0)?;
-        let (mut lower, mut below) = (0.0, 0.0);
-        for (upper, count) in buckets.into_iter().filter(|it| it.0.is_finite()) {
-            if count >= rank {
-                return Some(lower + (upper - lower) * (rank - below) / (count - below));
-            }
-            (lower, below) = (upper, count);
-        }
-        Some(lower)
+        let buckets = self.series(family, api).into_iter().filter(|it| it.1 > 0.0);
+        let buckets: Vec<(f64, f64, f64)> =
+            Vec::from_iter(buckets.filter_map(|(bounds, count)| {
+                let (lower, upper) = bounds.split_once(' ')?;
+                Some((lower.parse().ok()?, upper.parse().ok()?, count))
+            }));
+        let count_to = |time: f64| -> f64 {
+            buckets
+                .iter()
+                .map(|(lower, upper, count)| {
+                    count * ((time - lower) / (upper - lower)).clamp(0.0, 1.0)
+                })
+                .sum()
+        };
+        let mut bounds = Vec::from_iter(
+            buckets
+                .iter()
+                .flat_map(|it| [it.0, it.1])
+                .filter(|it| it.is_finite()),
+        );
+        bounds.sort_by(f64::total_cmp);
+        let rank = self.total(family, api) * quantile;
+        let index = bounds.partition_point(|it| count_to(*it) < rank);
+        let lower = bounds[index.checked_sub(1)?];
+        Some(bounds.get(index).map_or(lower, |&upper| {
+            lower + (upper - lower) * (rank - count_to(lower)) / (count_to(upper) - count_to(lower))
+        }))
     }
 }
 
@@ -214,6 +247,33 @@ mod tests {
         let mut both = counters(50, 0).since(&counters(0, 0), 5.0).unwrap();
         both.merge(&period);
         assert_eq!(both.rate(Family::Requests, "Produce"), Some(20.0));
+    }
+
+    #[test]
+    fn fine_buckets_can_appear_and_merge_with_an_older_brokers() {
+        let fine = |buckets: &[(&str, u32)]| {
+            let name = "ringlog_request_time_seconds_bucket";
+            let lines = buckets
+                .iter()
+                .map(|(le, count)| format!("{name}{{api=\"Produce\",le=\"{le}\"}} {count}\n"));
+            Activity::parse(&Vec::from_iter(lines).concat())
+        };
+        let before = fine(&[("4", 0), ("4.25", 7), ("+Inf", 7)]);
+        let after = fine(&[
+            ("2.125", 0),
+            ("2.25", 8),
+            ("4", 8),
+            ("4.25", 15),
+            ("+Inf", 15),
+        ]);
+        let mut period = after.since(&before, 1.0).unwrap();
+        assert_eq!(
+            period.quantile(Family::RequestTime, "Produce", 0.5),
+            Some(2.1875)
+        );
+        period.merge(&counters(8, 0).since(&counters(0, 0), 1.0).unwrap());
+        let quantile = |q| period.quantile(Family::RequestTime, "Produce", q);
+        assert_eq!([0.25, 1.0].map(quantile), [Some(1.0), Some(2.25)]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod exposition;
 mod metric;
 mod recorder;
 mod scraper;
+mod signals;
 
 pub(crate) use charts::{Line, Range, charts};
 pub(crate) use deliveries::{Deliveries, backlogs, deliveries};
@@ -14,3 +15,4 @@ pub(crate) use exposition::{Activity, Family};
 pub(crate) use metric::Metric;
 pub(crate) use recorder::{History, spawn_tasks};
 pub(crate) use scraper::{CHARTED_APIS, Node, SlowRequest, subject};
+pub(crate) use signals::Signals;

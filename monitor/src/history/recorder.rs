@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ringlog::profile::Waits;
 use tokio::task::JoinSet;
 
 use super::Metric;
@@ -23,12 +24,15 @@ pub(crate) struct History {
     interval_s: AtomicI64,
     /// One for each configured metrics URL, and one for each other broker.
     pub(super) nodes: Mutex<Vec<Node>>,
+    /// Of the last 15 minutes.
+    pub(super) waits: Mutex<Arc<Waits>>,
 }
 
 impl History {
     pub(crate) fn new(config: &Config, cluster: &ClusterConfig) -> History {
         History {
             interval_s: AtomicI64::new(config.interval_seconds.ceil() as i64),
+            waits: Mutex::default(),
             nodes: Mutex::new(
                 cluster
                     .metrics_urls
@@ -42,6 +46,10 @@ impl History {
     /// Returns the current time between two samples.
     pub(crate) fn interval_s(&self) -> i64 {
         self.interval_s.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn waits(&self) -> Arc<Waits> {
+        self.waits.lock().unwrap().clone()
     }
 
     pub(crate) fn nodes(&self) -> Vec<Node> {

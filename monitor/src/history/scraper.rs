@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::join_all;
-use ringlog::profile::{BrokerListener, Followers, SlowRequests};
+use ringlog::profile::{BrokerListener, Followers, SlowRequests, Waits};
 use serde::{Deserialize, Serialize};
 use tokio::time::MissedTickBehavior;
 use url::Url;
@@ -14,6 +14,7 @@ use url::Url;
 use super::discovery::Discovery;
 use super::exposition::sum_gauge;
 use super::recorder::Samples;
+use super::signals::{Signals, delay_ms};
 use super::{Activity, Family, Metric};
 use crate::app::App;
 use crate::clock::now_ms;
@@ -44,6 +45,7 @@ pub(crate) struct Node {
     pub(crate) recent: Arc<Activity>,
     /// The partitions led by the broker whose latest work on the remote store failed.
     pub(crate) remote_failing_partitions: f64,
+    pub(crate) signals: Signals,
     /// The slowest first.
     pub(crate) slow_requests: Arc<Vec<SlowRequest>>,
     /// Why the slow requests cannot be read, although the metrics can.
@@ -66,6 +68,8 @@ pub(crate) struct SlowRequest {
     /// The total without a fetch's wait for records.
     pub(crate) delay_us: u64,
     pub(crate) stages: Vec<StageTime>,
+    /// The time before the first stage.
+    pub(crate) waits: Vec<StageTime>,
     /// A name such as `slow_flush`. Older brokers report neither a cause nor its explanation.
     pub(crate) cause: Option<String>,
     /// In English.
@@ -93,6 +97,15 @@ pub(crate) struct Shard {
     pub(crate) request_memory_bytes: u64,
 }
 
+impl SlowRequest {
+    /// Returns the delay from the request's arrival.
+    pub(crate) fn latency_us(&self) -> u64 {
+        self.waits
+            .iter()
+            .fold(self.delay_us, |sum, it| sum.saturating_add(it.us))
+    }
+}
+
 impl Node {
     pub(super) fn new(url: &str) -> Node {
         let origin = Url::parse(url).map(|url| url.origin().ascii_serialization());
@@ -101,6 +114,12 @@ impl Node {
             address: origin.unwrap_or_default(),
             ..Node::default()
         }
+    }
+
+    /// Returns the broker's ID and signals, if its latest scrape succeeded.
+    pub(crate) fn current_signals(&self) -> Option<(i32, Signals)> {
+        let status = self.status.as_ref().filter(|_| self.error.is_none())?;
+        Some((status.node_id, self.signals))
     }
 
     pub(crate) fn id(&self) -> Option<i32> {
@@ -156,9 +175,10 @@ impl Scraper {
             "this broker belongs to another cluster, {}",
             status.cluster_id
         );
-        let text = self.get("/metrics").await?;
+        let text = self.get("/metrics?buckets=fine").await?;
         let (counters, now) = (Activity::parse(&text), Instant::now());
         self.node.remote_failing_partitions = sum_gauge(&text, "ringlog_remote_failing_partitions");
+        self.node.signals = Signals::parse(&text);
         let earlier = self.counters.take();
         match earlier.and_then(|(it, then)| counters.since(&it, (now - then).as_secs_f64())) {
             Some(period) => self.periods.push_front(period),
@@ -177,7 +197,7 @@ impl Scraper {
         let text = self.get("/slow-requests").await?;
         let page: Page = serde_json::from_str(&text)?;
         self.recent = serde_json::from_str(&text).ok();
-        Ok(page.requests.into_iter().take(SLOW_REQUESTS_MAX).collect())
+        Ok(page.requests)
     }
 
     async fn update(&mut self, cluster_id: Option<&str>) {
@@ -230,17 +250,33 @@ fn add_found(scrapers: &mut Vec<Scraper>, listeners: &[BrokerListener]) {
     }
 }
 
-/// Adds a slow follower's own cause to the requests that waited for it.
-fn explain_followers(scrapers: &mut [Scraper]) {
+/// Adds a slow follower's own cause to the requests that waited for it, and keeps the slowest.
+fn explain(scrapers: &mut [Scraper]) -> Waits {
     let followers = Followers::of_recent(scrapers.iter().filter_map(|it| it.recent.as_ref()));
-    for scraper in scrapers {
-        let requests = scraper.recent.take().into_iter().flat_map(|it| it.requests);
-        let shown = Arc::make_mut(&mut scraper.node.slow_requests).iter_mut();
-        for (shown, mut request) in shown.zip(requests).filter(|it| it.1.follower.is_some()) {
-            followers.explain(&mut request);
-            shown.explanation = Some(request.explanation);
+    let mut reports = Vec::new();
+    for scraper in &mut *scrapers {
+        let shown = Arc::make_mut(&mut scraper.node.slow_requests);
+        let requests = scraper.recent.iter_mut().flat_map(|it| &mut it.requests);
+        for (shown, request) in shown
+            .iter_mut()
+            .zip(requests)
+            .filter(|it| it.1.follower.is_some())
+        {
+            followers.explain(request);
+            shown.explanation = Some(request.explanation.clone());
         }
+        shown.sort_by_key(|it| std::cmp::Reverse(it.latency_us()));
+        shown.truncate(SLOW_REQUESTS_MAX);
+        reports.extend(scraper.recent.take());
     }
+    let waits = Waits::of_recent(&reports);
+    let current = waits
+        .since(now_ms() - WINDOW_SECONDS as i64 * 1000)
+        .incidents();
+    for scraper in scrapers {
+        scraper.node.signals.delay_ms = delay_ms(&scraper.node, &current);
+    }
+    waits
 }
 
 pub(super) async fn run(app: Arc<App>, cluster: Arc<Cluster>) {
@@ -273,7 +309,8 @@ pub(super) async fn run(app: Arc<App>, cluster: Arc<Cluster>) {
             app.history(&cluster).nodes.lock().unwrap().clear();
             continue;
         }
-        explain_followers(&mut scrapers);
+        let waits = Arc::new(explain(&mut scrapers));
+        *app.history(&cluster).waits.lock().unwrap() = waits;
         let nodes = scrapers.iter().map(|it| it.node.clone()).collect();
         *app.history(&cluster).nodes.lock().unwrap() = nodes;
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::shared;
 use crate::cluster::{Broker, Group, Snapshot, Topic, Totals};
-use crate::history::{Metric, charts};
+use crate::history::{Metric, Node, Signals, charts};
 use crate::web::{Chart, Context, Result, Routes, format};
 
 /// Rows in each ranking.
@@ -112,7 +112,8 @@ async fn overview<'a>(cx: &Context, snapshot: &'a Snapshot) -> Overview<'a> {
     let lag = vec![line("dashboard.all_groups", Metric::LAG)];
     let plan = [("dashboard.throughput", throughput), ("dashboard.lag", lag)];
     let charts = charts(cx, &plan).await;
-    let problems = problems(cx, snapshot);
+    let mut problems = problems(cx, snapshot);
+    problems.extend(signalled_problems(cx));
     let worst = problems.iter().map(|problem| problem.severity).max();
     let topics = || snapshot.topics.values().filter(|topic| !topic.is_internal);
     Overview {
@@ -191,4 +192,41 @@ fn problems(cx: &Context, snapshot: &Snapshot) -> Vec<Problem> {
         add(Health::Degraded, message, "/brokers");
     }
     problems
+}
+
+/// Returns the problems that only the brokers' metrics show.
+fn signalled_problems(cx: &Context) -> impl Iterator<Item = Problem> {
+    let nodes = cx.app.history(&cx.cluster).nodes();
+    let signals = Vec::from_iter(nodes.iter().filter_map(Node::current_signals));
+    let slow = signals
+        .iter()
+        .filter(|it| it.1.delay_ms > Signals::DELAY_MS_MAX);
+    let slowest = slow.max_by(|a, b| a.1.delay_ms.total_cmp(&b.1.delay_ms));
+    let delay =
+        slowest.map(|(id, it)| cx.t2("dashboard.delay", id, format::duration(it.delay_ms / 1e3)));
+    let any = |key, count: fn(&Signals) -> f64| {
+        signals
+            .iter()
+            .any(|it| count(&it.1) > 0.0)
+            .then(|| cx.t(key))
+    };
+    let found = [
+        (delay, "/latency?tab=slow"),
+        (
+            any("dashboard.mirror_failing", |it| it.mirror_failures),
+            "/brokers/mirrors",
+        ),
+        (
+            any("dashboard.stuck_moves", |it| it.stuck_moves),
+            "/brokers/balance",
+        ),
+        (any("dashboard.copy_hold", |it| it.copy_holds), "/brokers"),
+    ];
+    found.into_iter().filter_map(|(message, page)| {
+        Some(Problem {
+            severity: Health::Degraded,
+            message: message?,
+            link: cx.link(page),
+        })
+    })
 }

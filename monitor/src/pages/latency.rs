@@ -3,17 +3,15 @@
 use askama::Template;
 use axum::response::Response;
 use axum::routing::get;
+use ringlog::profile::{Incident, Origin, STAGE_COLOURS};
 use serde::Serialize;
 
+use super::incidents::{self, Diagnosis};
 use super::metrics::LINES_MAX;
 use super::slow_requests::{self, SlowRequests};
 use crate::history::{Activity, CHARTED_APIS, Family, Line, Metric, Node, charts, subject};
 use crate::web::{Chart, Context, Error, Result, Routes, Series, format};
 
-/// The stages in the order of a request's path. Those of a newer broker follow them.
-const STAGES: &str = "read_frame admit decode validate session enqueue append write flush \
-                      replicate wait_high_watermark read_memory read_disk read_remote \
-                      wait_records handle reply_queue send";
 const CHARTED_STAGES: usize = 6;
 /// The stages whose history is read to find the slowest ones.
 const STAGE_COUNT_MAX: usize = 32;
@@ -45,6 +43,8 @@ struct LatencyPage<'a> {
     flush_p99: Option<f64>,
     stages: Vec<Stage>,
     slow_requests: SlowRequests,
+    #[serde(flatten)]
+    diagnosis: Diagnosis,
     apis: Vec<Api>,
     cores: Vec<Core>,
     charts: Vec<Chart>,
@@ -67,6 +67,8 @@ struct Api {
     p50: Option<f64>,
     p99: Option<f64>,
     p999: Option<f64>,
+    /// Without a fetch's wait for records. Only Produce and Fetch have it.
+    arrival_p99: Option<f64>,
 }
 
 #[derive(Serialize)]
@@ -102,11 +104,13 @@ fn api(activity: &Activity, name: &str) -> Api {
         p50: quantile(0.5),
         p99: quantile(0.99),
         p999: quantile(0.999),
+        arrival_p99: activity.quantile(Family::Latency, name, 0.99),
     }
 }
 
+/// Returns a stage's position on a request's path, unless only a newer broker has it.
 fn stage_position(name: &str) -> Option<usize> {
-    STAGES.split(' ').position(|it| it == name)
+    STAGE_COLOURS.iter().position(|it| it.0 == name)
 }
 
 fn stages(cx: &Context, activity: &Activity, api: &str) -> Vec<Stage> {
@@ -209,6 +213,18 @@ fn plan(page: &LatencyPage, activity: &Activity) -> Vec<(&'static str, Vec<Line>
 }
 
 impl LatencyPage<'_> {
+    fn cause(&self, origin: &Origin) -> String {
+        slow_requests::translate(origin.cause.name(), self.cx.language)
+    }
+
+    fn place(&self, origin: &Origin) -> String {
+        incidents::place(self.cx, origin)
+    }
+
+    fn longest(&self, incident: &Incident) -> String {
+        format::duration(incident.longest_us as f64 / 1e6)
+    }
+
     /// Returns the charts of the current tab.
     fn shown_charts(&self) -> Vec<&Chart> {
         let (requests, cores) = self
@@ -263,11 +279,13 @@ async fn page(cx: Context) -> Result<Response> {
         apis: activity.apis().map(|name| api(&activity, name)).collect(),
         cores: cores(&nodes),
         slow_requests: SlowRequests::new(&nodes, cx.language),
+        diagnosis: Diagnosis::new(&cx, broker),
         charts: Vec::new(),
     };
     if page.is_configured {
         let plan = plan(&page, &activity);
         page.charts = charts(&cx, &plan).await;
+        page.charts[STAGE_CHART].is_of_stages = true;
         let stages = &mut page.charts[STAGE_CHART].series;
         let total = |it: &Series| it.values.iter().flatten().sum::<f64>();
         let slowest = largest(stages, CHARTED_STAGES, total);

@@ -5,6 +5,7 @@ mod alerts;
 mod brokers;
 mod consumers;
 mod dashboard;
+mod incidents;
 mod latency;
 mod messages;
 mod metrics;

@@ -12,8 +12,7 @@ use crate::web::{Language, format};
 
 const ROWS_MAX: usize = 20;
 
-/// Further stages share the next colour, which is grey.
-const COLOURED_STAGES: usize = 8;
+const LEGEND_STAGES_MAX: usize = 8;
 
 #[derive(Serialize)]
 pub(super) struct SlowRequests {
@@ -21,9 +20,9 @@ pub(super) struct SlowRequests {
     pub(super) rows: Vec<Row>,
     /// Why a broker's requests are missing, by its ID.
     pub(super) errors: BTreeMap<String, String>,
-    /// The stages that take the most time, in the order of their colours.
+    /// The stages that take the most time.
     #[serde(skip)]
-    pub(super) coloured: Vec<String>,
+    pub(super) legend: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -41,30 +40,29 @@ pub(super) struct Row {
 /// One stage in a request's bar, which is 100 wide.
 pub(super) struct Part {
     pub(super) label: String,
-    pub(super) colour: usize,
+    pub(super) stage: String,
     pub(super) start: f64,
     pub(super) width: f64,
 }
 
 /// Returns the seconds of each stage that counts as a delay.
 fn delays(request: &SlowRequest) -> Vec<(&str, f64)> {
-    let stages = request.stages.iter();
+    let stages = request.waits.iter().chain(&request.stages);
     let stages = stages.filter(|it| it.us > 0 && it.stage != "wait_records");
     stages
         .map(|it| (it.stage.as_str(), it.us as f64 / 1e6))
         .collect()
 }
 
-fn parts(request: &SlowRequest, coloured: &[String]) -> Vec<Part> {
+fn parts(request: &SlowRequest) -> Vec<Part> {
     let stages = delays(request);
     let total: f64 = stages.iter().map(|it| it.1).sum();
     let (mut parts, mut start) = (Vec::new(), 0.0);
     for (name, seconds) in stages {
         let width = 100.0 * seconds / total;
-        let colour = coloured.iter().position(|it| it == name);
         parts.push(Part {
             label: format!("{name} {}", format::duration(seconds)),
-            colour: colour.unwrap_or(COLOURED_STAGES),
+            stage: name.to_owned(),
             start,
             width,
         });
@@ -74,7 +72,7 @@ fn parts(request: &SlowRequest, coloured: &[String]) -> Vec<Part> {
 }
 
 /// Translates a cause. One that only a newer broker knows keeps its name.
-fn translate(cause: &str, language: Language) -> String {
+pub(super) fn translate(cause: &str, language: Language) -> String {
     let key = format!("metrics.cause_{cause}");
     match language.text(&key) {
         text if text == key => cause.to_owned(),
@@ -108,7 +106,7 @@ impl SlowRequests {
                 errors.insert(id.clone(), error.clone());
             }
         }
-        slowest.sort_by_key(|it| Reverse(it.1.delay_us));
+        slowest.sort_by_key(|it| Reverse(it.1.latency_us()));
         slowest.truncate(ROWS_MAX);
         let mut totals: BTreeMap<&str, f64> = BTreeMap::new();
         for (name, seconds) in slowest.iter().flat_map(|it| delays(it.1)) {
@@ -116,26 +114,26 @@ impl SlowRequests {
         }
         let mut ranked: Vec<(&str, f64)> = totals.into_iter().collect();
         ranked.sort_by(|a, b| b.1.total_cmp(&a.1));
-        ranked.truncate(COLOURED_STAGES);
-        let coloured: Vec<String> = ranked.iter().map(|it| it.0.to_owned()).collect();
+        ranked.truncate(LEGEND_STAGES_MAX);
+        let legend: Vec<String> = ranked.iter().map(|it| it.0.to_owned()).collect();
         let rows = slowest.into_iter().map(|(broker, request)| Row {
             broker: broker.clone(),
             request: request.clone(),
-            parts: parts(request, &coloured),
+            parts: parts(request),
             cause: request.cause.as_ref().map(|it| translate(it, language)),
         });
         let rows = rows.collect();
         SlowRequests {
             rows,
             errors,
-            coloured,
+            legend,
         }
     }
 }
 
 impl Row {
     pub(super) fn delay(&self) -> String {
-        format::duration(self.request.delay_us as f64 / 1e6)
+        format::duration(self.request.latency_us() as f64 / 1e6)
     }
 
     pub(super) fn slowest_stage(&self) -> &str {
@@ -149,6 +147,17 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn stages_have_the_colours_of_the_benchmarks_reports() {
+        for (name, colour) in ringlog::profile::STAGE_COLOURS {
+            let rule = format!(".stage-{name} {{ --series: #{colour:06x}; }}");
+            assert!(
+                include_str!("../../static/base.css").contains(&rule),
+                "{rule}"
+            );
+        }
+    }
 
     #[test]
     fn brokers_are_merged_and_waiting_for_records_is_not_drawn() {
@@ -173,8 +182,8 @@ mod tests {
         let nodes = nodes.map(|(id, node)| (id.to_owned(), node));
         let table = SlowRequests::new(&nodes, Language::English);
         let (row, parts) = (&table.rows[0], table.rows[0].parts.iter());
-        let parts: Vec<_> = parts.map(|it| (it.colour, it.start, it.width)).collect();
-        assert_eq!(parts, [(0, 0.0, 75.0), (1, 75.0, 25.0)]);
+        let parts: Vec<_> = parts.map(|it| (&*it.stage, it.start, it.width)).collect();
+        assert_eq!(parts, [("read_disk", 0.0, 75.0), ("send", 75.0, 25.0)]);
         assert_eq!(
             (row.broker.as_str(), row.slowest_stage()),
             ("2", "read_disk 1.5 s")

@@ -82,6 +82,9 @@ pub(crate) struct Chart {
     /// Shown instead of the lines if there are no values.
     #[serde(skip)]
     pub(crate) empty_text: String,
+    /// Whether the series are stages of requests, which have their own colours.
+    #[serde(skip)]
+    pub(crate) is_of_stages: bool,
 }
 
 struct Line {
@@ -187,6 +190,7 @@ mod tests {
         let chart = Chart {
             title: String::new(),
             unit: Unit::Count,
+            is_of_stages: false,
             start_ms: 0,
             step_ms: 60_000,
             series: vec![Series {

@@ -299,7 +299,8 @@ async fn a_new_cluster_gets_default_rules_once() {
     let kinds: Vec<_> = first.iter().filter_map(|it| it["kind"].as_str()).collect();
     assert_eq!(
         kinds.join(" "),
-        "broker_down under_replicated disk lag_seconds remote_failing"
+        "broker_down under_replicated disk lag_seconds remote_failing delay mirror_failing \
+         stuck_moves copy_hold"
     );
     add_cluster(&mut site, "covered").await;
     assert_eq!(rules().await.len(), first.len());
@@ -315,5 +316,5 @@ async fn a_new_cluster_gets_default_rules_once() {
         .iter()
         .map(|it| it["cluster"].clone())
         .collect();
-    assert_eq!(clusters, ["new"; 5]);
+    assert_eq!(clusters, ["new"; 9]);
 }

@@ -51,6 +51,11 @@ async fn the_page_shows_the_lag_and_the_stops_of_permitted_topics() {
         .json_when(PAGE, |it| it["partitions"]["rows"][0]["state"] == "stopped")
         .await;
     assert!(admin.html(PAGE).await.contains("delete the topic here too"));
+    let names_mirror = |it: &Value| it["problems"].to_string().contains(PAGE);
+    assert_ne!(
+        admin.json_when("/clusters/test", names_mirror).await["health"],
+        "healthy"
+    );
 
     let viewer = site.user("viewer").await;
     let text = "[[permissions]]\nto = 'user:viewer'\ntopics = 'orders'\nallow = 'describe'";

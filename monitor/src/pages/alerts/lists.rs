@@ -51,8 +51,14 @@ impl Row {
     fn link(&self) -> String {
         let subject = encode(&self.alert.subject);
         let page = match self.alert.kind {
-            RuleKind::BrokerDown | RuleKind::Disk | RuleKind::RemoteFailing => "brokers".to_owned(),
+            RuleKind::BrokerDown
+            | RuleKind::Disk
+            | RuleKind::RemoteFailing
+            | RuleKind::CopyHold => "brokers".to_owned(),
             RuleKind::UnderReplicated | RuleKind::Silent => format!("topics/{subject}"),
+            RuleKind::Delay => "latency?tab=slow".to_owned(),
+            RuleKind::MirrorFailing => "brokers/mirrors".to_owned(),
+            RuleKind::StuckMoves => "brokers/balance".to_owned(),
             RuleKind::Latency => format!("latency?broker={subject}"),
             _ => format!("consumers/group?id={subject}"),
         };

@@ -132,7 +132,9 @@ async fn save(cx: Context, Input(form): Input<RuleForm>) -> Result<Response> {
     };
     let mut watched =
         (cx.app.clusters.iter()).filter(|it| form.cluster.is_empty() || it.name() == form.cluster);
-    if form.kind == RuleKind::Latency && watched.all(|it| cx.app.history(it).nodes().is_empty()) {
+    if matches!(form.kind, RuleKind::Latency | RuleKind::Delay)
+        && watched.all(|it| cx.app.history(it).nodes().is_empty())
+    {
         return Err(Error::invalid("alerts.latency_rule"));
     }
     if form.for_seconds > FOR_SECONDS_MAX {

@@ -1,0 +1,47 @@
+//! The main causes and the incidents on the latency page.
+
+use ringlog::profile::{Incident, Origin, Verdict};
+use serde::Serialize;
+
+use crate::web::Context;
+
+const ROWS_MAX: usize = 20;
+
+#[derive(Serialize)]
+pub(super) struct Diagnosis {
+    /// Of the whole cluster.
+    pub(super) verdict: Verdict,
+    pub(super) incidents: Vec<Incident>,
+}
+
+impl Diagnosis {
+    /// `broker` is an ID, or empty for all brokers.
+    pub(super) fn new(cx: &Context, broker: &str) -> Diagnosis {
+        let waits = cx.app.history(&cx.cluster).waits();
+        let (mut verdict, mut incidents) = (waits.verdict(), waits.incidents());
+        incidents.retain(|it| broker.is_empty() || broker.parse() == Ok(it.origin.node_id));
+        // Clients and requests can belong to hidden topics.
+        if !cx.cluster.rights.sees_all() {
+            verdict.findings.retain(|it| it.origin.client_id.is_none());
+            incidents.retain(|it| it.origin.client_id.is_none());
+            incidents.iter_mut().for_each(|it| it.slowest = None);
+        }
+        incidents.truncate(ROWS_MAX);
+        Diagnosis { verdict, incidents }
+    }
+}
+
+/// Describes where a cause lies, in the user's language.
+pub(super) fn place(cx: &Context, origin: &Origin) -> String {
+    let id = origin.node_id;
+    let place = match (&origin.client_id, origin.leader_id, origin.shard) {
+        (Some(client_id), ..) => cx.t1("metrics.client_n", client_id),
+        (_, Some(leader_id), _) => cx.t2("metrics.link", leader_id, id),
+        (.., Some(shard)) => cx.t2("metrics.core_n", id, shard),
+        _ => cx.t1("metrics.broker_n", id),
+    };
+    origin
+        .disk
+        .iter()
+        .fold(place, |place, disk| format!("{place}, {disk}"))
+}
