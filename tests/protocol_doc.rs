@@ -64,7 +64,6 @@ const fn absent(key: i16, name: &'static str, why: &'static str) -> Absent {
 
 const INTERNAL: &str = "Internal to Kafka";
 const TOKENS: &str = "Delegation tokens are not supported";
-const TELEMETRY: &str = "Ringlog has no client telemetry receiver";
 
 /// Kafka 4.4's APIs besides the table's.
 const ABSENT: &[Absent] = &[
@@ -82,8 +81,6 @@ const ABSENT: &[Absent] = &[
     absent(63, "BrokerHeartbeat", INTERNAL),
     absent(67, "AllocateProducerIds", INTERNAL),
     absent(70, "ControllerRegistration", INTERNAL),
-    absent(71, "GetTelemetrySubscriptions", TELEMETRY),
-    absent(72, "PushTelemetry", TELEMETRY),
     absent(73, "AssignReplicasToDirs", INTERNAL),
     absent(82, "UpdateRaftVoter", INTERNAL),
 ];

@@ -492,12 +492,6 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Client telemetry",
-        rest: Rest::NotBuilt,
-        reason: "client metrics (KIP-714) are not collected",
-        names: &["telemetry.max.bytes"],
-    },
-    Group {
         title: "Listening",
         rest: Rest::NotBuilt,
         reason: "the kernel's limit (`net.core.somaxconn`) is used",

@@ -28,6 +28,7 @@
 //!   called again when the broker's defaults change.
 
 mod broker;
+pub(crate) mod client_metrics;
 pub(crate) mod client_names;
 mod cluster;
 mod coordinators;

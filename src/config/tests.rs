@@ -106,6 +106,8 @@ fn another_value(key: &Key) -> String {
 /// each time, since they may change.
 const CHECKED_ELSEWHERE: &[&str] = &[
     "cordoned.log.dirs",
+    "metrics.client.telemetry.enable",
+    "telemetry.max.bytes",
     "errors.deadletterqueue.auto.create.topics.enable",
     "errors.deadletterqueue.topic.name.prefix",
     "max.connections",

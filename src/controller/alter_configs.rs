@@ -21,8 +21,8 @@ use crate::config::{
     BrokerLevel, InvalidBrokerConfig, Key, Kind, Overrides, StoreKey, alterable_broker_key, table,
 };
 use crate::metadata::{
-    AnyRecord, ConfigRecord, ConfigResource, ConfigResourceType, GROUP_RESOURCE_TYPE,
-    MetadataRecord, validate_topic_name,
+    AnyRecord, CLIENT_METRICS_RESOURCE_TYPE, ConfigRecord, ConfigResource, ConfigResourceType,
+    GROUP_RESOURCE_TYPE, MetadataRecord, validate_topic_name,
 };
 use crate::types::{KafkaErrorCode, NodeId};
 
@@ -33,8 +33,8 @@ pub(super) struct Refusal(pub(super) KafkaErrorCode, pub(super) String);
 type Change = (String, Option<String>);
 
 impl Controller {
-    /// Without `with_groups`, a group is an unknown resource type. Only the broker `validated` may
-    /// get new values for the store keys of its listeners.
+    /// Without `with_groups`, groups and client metrics are unknown resource types. Only the broker
+    /// `validated` may get new values for the store keys of its listeners.
     pub(super) fn alter_configs(
         &self,
         request: AlterConfigs,
@@ -42,6 +42,7 @@ impl Controller {
         validated: Option<NodeId>,
     ) -> Decision {
         let mut room = CONFIGURED_GROUPS_MAX.saturating_sub(self.image.configured_groups().len());
+        let mut subscription_count = self.image.client_metrics().len();
         let repeated = repeated_resources(&request.resources);
         let mut records = Vec::new();
         let mut results = Vec::new();
@@ -54,6 +55,11 @@ impl Controller {
                 false if with_groups && resource.resource_type == GROUP_RESOURCE_TYPE => {
                     check_names(&resource.change)
                         .and_then(|()| self.alter_group(&resource, &mut room))
+                }
+                false if with_groups && resource.resource_type == CLIENT_METRICS_RESOURCE_TYPE => {
+                    check_names(&resource.change).and_then(|()| {
+                        self.alter_client_metrics(&resource, &mut subscription_count)
+                    })
                 }
                 false => self
                     .alter_resource(&resource, validated)

@@ -141,6 +141,7 @@ impl Controller {
                 Ok(())
             }
             AnyRecord::GroupConfig(_)
+            | AnyRecord::ClientMetrics(_)
             | AnyRecord::Cluster(_)
             | AnyRecord::Security(_)
             | AnyRecord::Mirror(_) => self.image.apply_any(record, delta),

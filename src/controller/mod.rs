@@ -19,6 +19,7 @@ mod alter_configs;
 mod balance;
 mod brokers;
 mod catch_up;
+mod client_metrics;
 mod cluster;
 mod create_partitions;
 mod create_topics;

@@ -18,9 +18,9 @@ pub(crate) use cluster::{encode_entry, split_entry};
 pub(crate) use security::may_hold_scram_keys;
 
 use super::record::{
-    AnyRecord, ConfigRecord, ConfigResource, ConfigResourceType, Endpoint, FeatureRecord,
-    GroupConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord, RegisterBroker,
-    RemoveTopicRecord, TopicRecord,
+    AnyRecord, ClientMetricsRecord, ConfigRecord, ConfigResource, ConfigResourceType, Endpoint,
+    FeatureRecord, GroupConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord,
+    RegisterBroker, RemoveTopicRecord, TopicRecord,
 };
 use crate::types::{DirectoryId, Release, TopicId};
 
@@ -52,6 +52,8 @@ const PRODUCER_IDS: u64 = 5;
 const REGISTER_BROKER: u64 = 6;
 const FEATURE: u64 = 7;
 const GROUP_CONFIG: u64 = 8;
+/// Leaves room for the consecutive types of mirrors.
+const CLIENT_METRICS: u64 = 40;
 
 /// Why bytes are not a metadata record of this release.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -114,7 +116,11 @@ impl MetadataRecord {
     /// The record in `bytes`, which must hold it and nothing else. Never reserves more memory than
     /// `bytes` has.
     pub fn decode(bytes: &[u8]) -> Result<MetadataRecord, RecordError> {
-        decode(bytes, FEATURE, Reader::record)
+        decode(
+            bytes,
+            |kind| matches!(kind, TOPIC..=FEATURE),
+            Reader::record,
+        )
     }
 }
 
@@ -126,6 +132,12 @@ impl AnyRecord {
             AnyRecord::Cluster(record) => out.cluster_record(record),
             AnyRecord::Mirror(record) => out.mirror_record(record),
             AnyRecord::Security(record) => out.security_record(record),
+            AnyRecord::ClientMetrics(record) => {
+                out.kind(CLIENT_METRICS);
+                out.string(&record.name);
+                out.string(&record.key);
+                out.optional_string(record.value.as_deref());
+            }
             AnyRecord::GroupConfig(record) => {
                 out.kind(GROUP_CONFIG);
                 out.string(&record.group_id);
@@ -139,7 +151,7 @@ impl AnyRecord {
     pub(crate) fn decode(bytes: &[u8]) -> Result<AnyRecord, RecordError> {
         decode(
             bytes,
-            mirror::LAST_KIND,
+            |kind| matches!(kind, TOPIC..=mirror::LAST_KIND | CLIENT_METRICS),
             |input, kind, version| match kind {
                 security::FIRST_KIND..=security::LAST_KIND => {
                     input.security_record(kind).map(AnyRecord::Security)
@@ -152,6 +164,11 @@ impl AnyRecord {
                 mirror::FIRST_KIND..=mirror::LAST_KIND => {
                     input.mirror_record(kind, version).map(AnyRecord::Mirror)
                 }
+                CLIENT_METRICS => Ok(AnyRecord::ClientMetrics(ClientMetricsRecord {
+                    name: input.string()?,
+                    key: input.string()?.to_string(),
+                    value: input.optional_string()?.map(|value| value.to_string()),
+                })),
                 GROUP_CONFIG => Ok(AnyRecord::GroupConfig(GroupConfigRecord {
                     group_id: input.string()?,
                     key: input.string()?.to_string(),
@@ -163,11 +180,11 @@ impl AnyRecord {
     }
 }
 
-/// Checks the frame of a record whose type is at most `last_kind`. `fields` gets its type and
+/// Checks the frame of a record whose type passes `is_known`. `fields` gets its type and
 /// version, and reads the rest.
 fn decode<'a, T>(
     bytes: &'a [u8],
-    last_kind: u64,
+    is_known: fn(u64) -> bool,
     fields: impl FnOnce(&mut Reader<'a>, u64, u64) -> Result<T, RecordError>,
 ) -> Result<T, RecordError> {
     let mut input = Reader(bytes);
@@ -176,7 +193,7 @@ fn decode<'a, T>(
         return Err(RecordError::UnknownFrame(frame));
     }
     let kind = input.unsigned()?;
-    if !(TOPIC..=last_kind).contains(&kind) {
+    if !is_known(kind) {
         return Err(RecordError::UnknownType(kind));
     }
     let version = input.unsigned()?;

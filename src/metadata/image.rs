@@ -12,8 +12,8 @@ use self::mirrors::Mirrors;
 use super::cluster_record::BrokerStatus;
 use super::delta::MetadataDelta;
 use super::record::{
-    AnyRecord, ConfigRecord, ConfigResource, FeatureRecord, GroupConfigRecord, MetadataRecord,
-    PartitionRecord, ProducerIdsRecord, RegisterBroker, TopicRecord,
+    AnyRecord, ClientMetricsRecord, ConfigRecord, ConfigResource, FeatureRecord, GroupConfigRecord,
+    MetadataRecord, PartitionRecord, ProducerIdsRecord, RegisterBroker, TopicRecord,
 };
 use super::security::{ClientQuotas, SecurityState};
 use crate::config::Overrides;
@@ -32,6 +32,7 @@ pub struct MetadataImage {
     topics_by_name: Arc<BTreeMap<Arc<str>, Arc<TopicImage>>>,
     configs: Arc<BTreeMap<ConfigResource, Arc<BTreeMap<String, String>>>>,
     group_configs: Arc<BTreeMap<Arc<str>, Arc<Overrides>>>,
+    client_metrics: Arc<BTreeMap<Arc<str>, Arc<Overrides>>>,
     brokers: Arc<BTreeMap<NodeId, Arc<BrokerImage>>>,
     features: Arc<BTreeMap<Arc<str>, i16>>,
     next_producer_id: ProducerId,
@@ -133,6 +134,11 @@ impl MetadataImage {
         self.group_configs.keys()
     }
 
+    /// Returns the subscriptions to client telemetry, by name.
+    pub(crate) fn client_metrics(&self) -> &Arc<BTreeMap<Arc<str>, Arc<Overrides>>> {
+        &self.client_metrics
+    }
+
     pub(crate) fn security(&self) -> &SecurityState {
         &self.security
     }
@@ -221,6 +227,11 @@ impl MetadataImage {
                 self.security.apply(record);
                 Ok(())
             }
+            AnyRecord::ClientMetrics(record) => {
+                let configs = Arc::make_mut(&mut self.client_metrics);
+                set_value(configs, &record.name, &record.key, &record.value);
+                Ok(())
+            }
             AnyRecord::GroupConfig(record) => {
                 let configs = Arc::make_mut(&mut self.group_configs);
                 set_value(configs, &record.group_id, &record.key, &record.value);
@@ -236,6 +247,15 @@ impl MetadataImage {
             records.extend(values.iter().map(|(key, value)| {
                 AnyRecord::GroupConfig(GroupConfigRecord {
                     group_id: Arc::clone(group_id),
+                    key: key.clone(),
+                    value: Some(value.clone()),
+                })
+            }));
+        }
+        for (name, values) in self.client_metrics.iter() {
+            records.extend(values.iter().map(|(key, value)| {
+                AnyRecord::ClientMetrics(ClientMetricsRecord {
+                    name: Arc::clone(name),
                     key: key.clone(),
                     value: Some(value.clone()),
                 })

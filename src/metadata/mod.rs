@@ -49,6 +49,7 @@ pub(crate) use mirror::{
 pub(crate) use owner_table::OwnerTable;
 pub use placement::owner_shard;
 pub(crate) use record::{AnyRecord, GROUP_RESOURCE_TYPE, GroupConfigRecord};
+pub(crate) use record::{CLIENT_METRICS_RESOURCE_TYPE, ClientMetricsRecord};
 pub use record::{
     ConfigRecord, ConfigResource, ConfigResourceType, Endpoint, FeatureRecord, MetadataRecord,
     PartitionRecord, ProducerIdsRecord, RegisterBroker, RemoveTopicRecord, TopicRecord,

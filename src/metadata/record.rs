@@ -29,6 +29,7 @@ pub enum MetadataRecord {
 pub(crate) enum AnyRecord {
     Base(MetadataRecord),
     GroupConfig(GroupConfigRecord),
+    ClientMetrics(ClientMetricsRecord),
     Cluster(ClusterRecord),
     Security(SecurityRecord),
     Mirror(MirrorRecord),
@@ -52,6 +53,14 @@ impl AnyRecord {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct GroupConfigRecord {
     pub(crate) group_id: Arc<str>,
+    pub(crate) key: String,
+    pub(crate) value: Option<String>,
+}
+
+/// Sets a key of a subscription to client telemetry or, with `None`, removes it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct ClientMetricsRecord {
+    pub(crate) name: Arc<str>,
     pub(crate) key: String,
     pub(crate) value: Option<String>,
 }
@@ -98,6 +107,7 @@ pub enum ConfigResourceType {
 
 /// Kafka's `ConfigResource.Type` for groups. [`ConfigResourceType`] is public and cannot grow.
 pub(crate) const GROUP_RESOURCE_TYPE: i8 = 32;
+pub(crate) const CLIENT_METRICS_RESOURCE_TYPE: i8 = 16;
 
 /// A topic by name, or a broker by its id in decimal ("" for all brokers).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

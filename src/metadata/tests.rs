@@ -646,3 +646,22 @@ fn a_group_config_record_has_stable_bytes() {
     let unknown = super::AnyRecord::decode(&[1, 99, 0]);
     assert_eq!(unknown, Err(RecordError::UnknownType(99)));
 }
+
+#[test]
+fn a_client_metrics_record_has_fixed_bytes_and_survives_a_snapshot() {
+    let record = super::AnyRecord::ClientMetrics(super::ClientMetricsRecord {
+        name: "a".into(),
+        key: "metrics".into(),
+        value: Some("*".into()),
+    });
+    assert_eq!(record.encode(), b"\x01\x28\x00\x01a\x07metrics\x02*");
+    assert_eq!(
+        super::AnyRecord::decode(&record.encode()).as_ref(),
+        Ok(&record)
+    );
+    let mut image = MetadataImage::default();
+    image
+        .apply_any(&record, &mut MetadataDelta::default())
+        .unwrap();
+    assert!(image.full_snapshot().contains(&record));
+}

@@ -31,6 +31,14 @@ pub(crate) struct KeptDelay {
     pub(super) client_id: Option<Arc<str>>,
 }
 
+impl KeptDelay {
+    /// Orders the delays of all shards for a [`Reporter`].
+    pub(crate) fn sorted(mut delays: Vec<KeptDelay>) -> Vec<KeptDelay> {
+        delays.sort_by_key(|it| (it.kind, it.part.span.end));
+        delays
+    }
+}
+
 fn second(at: Monotonic) -> u64 {
     Duration::from_nanos(at.0).as_secs()
 }
@@ -70,10 +78,8 @@ impl Delays {
 impl Reporter<'_> {
     /// Merges the delays of all shards.
     fn merged(&self, kind: DelayKind) -> impl Iterator<Item = KeptDelay> {
-        let mut all = Vec::from_iter(self.delays.iter().filter(|it| it.kind == kind));
-        all.sort_by_key(|it| it.part.span.end);
         let mut merged = Delays::default();
-        for delay in all {
+        for delay in self.delays.iter().filter(|it| it.kind == kind) {
             merged.offer(delay.part.span.end, delay.part.us, || delay.clone());
         }
         merged.0.into_iter().map(|it| KeptDelay {
@@ -108,14 +114,12 @@ impl Reporter<'_> {
 
     /// Returns the network's longest delay around a wait for a follower.
     pub(super) fn link_us(&self, wait: &Part) -> Option<u64> {
-        let seconds = second(wait.span.start)..=second(wait.span.end) + 1;
         let kind = DelayKind::Link(wait.follower?);
-        let links = self
-            .delays
-            .iter()
-            .filter(|it| it.kind == kind)
-            .map(|it| &it.part);
-        let own = links.filter(|it| seconds.contains(&second(it.span.end)));
-        own.map(|it| it.us).max()
+        let index = |from| {
+            self.delays
+                .partition_point(|it| (it.kind, second(it.part.span.end)) < (kind, from))
+        };
+        let near = index(second(wait.span.start))..index(second(wait.span.end) + 2);
+        self.delays[near].iter().map(|it| it.part.us).max()
     }
 }

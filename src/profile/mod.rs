@@ -65,7 +65,7 @@ pub use discovery::{BrokerListener, find_listeners};
 pub(crate) use explanation::format_us;
 pub(crate) use filter::{Filter, WindowFilter, parse_api};
 pub use followers::Followers;
-pub(crate) use recorder::{Client, Recorder};
+pub(crate) use recorder::{Client, Recorder, kept_client_id};
 pub use report::{
     Activity, ApiProfile, CauseCount, CauseTime, Disk, FollowerDelay, Origin, Profile, SlowRequest,
     SlowRequests, Stacks, StageTime, Stall, Tail,

@@ -42,7 +42,7 @@ fn kind(clock: &StageClock) -> usize {
     usize::from(clock.api_key().cast_unsigned()).min(KIND_COUNT - 1)
 }
 
-pub(super) fn kept_client_id(id: &str) -> &str {
+pub(crate) fn kept_client_id(id: &str) -> &str {
     &id[..id.floor_char_boundary(CLIENT_ID_SIZE_MAX)]
 }
 

@@ -35,6 +35,7 @@ pub(crate) struct Reporter<'a> {
     pub(crate) topic_name: &'a dyn Fn(TopicId) -> Option<String>,
     /// By index in `log.dirs`.
     pub(crate) disks: BTreeMap<usize, Disk>,
+    /// From [`KeptDelay::sorted`].
     pub(crate) delays: Vec<KeptDelay>,
     /// The oldest first.
     pub(crate) host: Vec<HostTick>,

@@ -193,6 +193,10 @@ apis! {
         CONSUMER_GROUP_HEARTBEAT_REQUEST, CONSUMER_GROUP_HEARTBEAT_RESPONSE;
     ConsumerGroupDescribe = 69: 0..=1, 0, OnDispatch, Finish,
         CONSUMER_GROUP_DESCRIBE_REQUEST, CONSUMER_GROUP_DESCRIBE_RESPONSE;
+    GetTelemetrySubscriptions = 71: 0..=0, 0, OnDispatch, Finish,
+        GET_TELEMETRY_SUBSCRIPTIONS_REQUEST, GET_TELEMETRY_SUBSCRIPTIONS_RESPONSE;
+    PushTelemetry = 72: 0..=0, 0, OnDispatch, Finish,
+        PUSH_TELEMETRY_REQUEST, PUSH_TELEMETRY_RESPONSE;
     ListConfigResources = 74: 0..=1, 0, OnDispatch, Finish,
         LIST_CONFIG_RESOURCES_REQUEST, LIST_CONFIG_RESOURCES_RESPONSE;
     DescribeTopicPartitions = 75: 0..=0, 0, OnDispatch, Finish,

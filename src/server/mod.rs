@@ -39,6 +39,7 @@ mod security;
 mod session;
 mod shard_body;
 mod share_page;
+mod telemetry;
 mod zero_copy;
 
 pub use broker::{Broker, BrokerInfo, StartError};

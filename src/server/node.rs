@@ -10,6 +10,7 @@ use super::connections::Connections;
 use super::follower_memory::FollowerMemory;
 use super::quotas::QuotaBuckets;
 use super::request_memory::{RequestMemory, RequestPermit};
+use super::telemetry::Telemetry;
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
 use crate::io::{Reactor, Semaphore};
@@ -46,6 +47,8 @@ pub(super) struct Node {
     pub(super) authorizer: Option<Arc<dyn Authorizer>>,
     pub(super) audit: Audit,
     pub(super) quotas: Arc<QuotaBuckets>,
+    /// Set if clients may send their metrics.
+    pub(super) telemetry: Option<Telemetry>,
 }
 
 impl Node {

@@ -8,12 +8,13 @@ use serde::Serialize;
 
 use super::monitor::Monitor;
 use super::share_page::percent_decode;
+use super::telemetry::Telemetry;
 use crate::http::{Response, Status};
 use crate::io::{CpuProfile, Watchdog, device_name};
 use crate::profile::{
-    CPU_TIME_MAX, Disk, FREQUENCY_MAX, Filter, Profile, ProfileError, RECENT_TIME, Reporter,
-    Stacks, WINDOW_GRACE, WINDOW_TIME_MAX, WindowFilter, WindowId, list_slowest, parse_api,
-    summarize,
+    CPU_TIME_MAX, Disk, FREQUENCY_MAX, Filter, KeptDelay, Profile, ProfileError, RECENT_TIME,
+    Reporter, Stacks, WINDOW_GRACE, WINDOW_TIME_MAX, WindowFilter, WindowId, list_slowest,
+    parse_api, summarize,
 };
 use crate::types::Monotonic;
 
@@ -30,12 +31,14 @@ pub(super) struct Profiling {
     windows: RefCell<Vec<OpenWindow>>,
     cpu: RefCell<Option<(WindowId, CpuProfile)>>,
     watchdog: Option<Watchdog>,
+    telemetry: Option<Telemetry>,
 }
 
 impl Profiling {
-    pub(super) fn new(watchdog: Option<Watchdog>) -> Profiling {
+    pub(super) fn new(watchdog: Option<Watchdog>, telemetry: Option<Telemetry>) -> Profiling {
         Profiling {
             watchdog,
+            telemetry,
             ..Profiling::default()
         }
     }
@@ -251,6 +254,7 @@ impl Monitor {
         let disks = self.shard.log_dir_devices().into_iter();
         let watchdog = self.profiling.watchdog.as_ref();
         let host = watchdog.map(|it| it.host_ticks(self.reactor.now()));
+        let telemetry = self.profiling.telemetry.clone();
         let work = move || {
             let disks = disks.map(|(index, log_dir, devices)| {
                 let devices = devices.into_iter().filter_map(device_name).collect();
@@ -260,9 +264,11 @@ impl Monitor {
                 node_id,
                 topic_name: &|id| Some(image.topic(id)?.name.to_string()),
                 disks: disks.collect(),
-                delays,
+                delays: KeptDelay::sorted(delays),
                 host: host.unwrap_or_default(),
-                clients: Vec::new(),
+                clients: telemetry
+                    .map(|it| it.reports_since(start))
+                    .unwrap_or_default(),
             })
         };
         Ok(self.reactor.beside(work).await)

@@ -49,6 +49,8 @@ pub struct Session {
     /// When the first authentication must be complete, and then when the session expires.
     deadline: Cell<Option<Monotonic>>,
     frame_count: Cell<u32>,
+    /// The name and version of the client's library. Kept only for client telemetry.
+    pub(super) software: OnceCell<[String; 2]>,
     pub(super) throttle: Throttle,
     pub(super) produce_window: RefCell<ProduceWindow>,
     pub(super) share_connection: ShareConnection,
@@ -87,6 +89,7 @@ impl Session {
             mechanism: OnceCell::new(),
             deadline: Cell::new(has_sasl.then_some(deadline)),
             frame_count: Cell::new(0),
+            software: OnceCell::new(),
             throttle: Throttle::default(),
             produce_window: RefCell::default(),
             share_connection: ShareConnection::default(),

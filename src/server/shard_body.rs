@@ -24,6 +24,7 @@ use super::pages::Pages;
 use super::profiling::Profiling;
 use super::request_memory::RequestMemory;
 use super::security::{BrokerSecurity, SecurityLoader};
+use super::telemetry::Telemetry;
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
 use crate::io::{
@@ -66,6 +67,7 @@ pub struct BrokerPlan {
     metrics_address: Arc<OnceLock<Option<SocketAddr>>>,
     /// A simulation has none.
     watchdog: Option<Watchdog>,
+    telemetry: Option<Telemetry>,
 }
 
 impl BrokerPlan {
@@ -79,6 +81,7 @@ impl BrokerPlan {
         let config = Arc::new(config);
         BrokerPlan {
             shards: ShardPlan::new(Arc::clone(&config), shard_count),
+            telemetry: config.telemetry_size_max().map(Telemetry::new),
             config,
             counts: ConnectionCounts::new(shard_count),
             stop,
@@ -346,7 +349,7 @@ async fn start(
         bound: addresses,
         endpoints,
         started,
-        profiling: Profiling::new(plan.watchdog.clone()),
+        profiling: Profiling::new(plan.watchdog.clone(), plan.telemetry.clone()),
     };
     Ok(Started {
         acceptors: acceptors(reactor, plan, shard, bound, overrides),
@@ -424,6 +427,7 @@ fn serve_connections(
             shard.metrics().clone(),
         ),
         connections: Connections::new(),
+        telemetry: plan.telemetry.clone(),
         gate: Gate::new(&plan.config, &security.listeners),
         stores: security.stores.clone(),
         acl_authorizer: security.authorizer.clone(),

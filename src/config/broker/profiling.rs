@@ -7,6 +7,12 @@ impl BrokerConfig {
         self.settings.boolean("metrics.profiling.enable")
     }
 
+    /// Returns the size limit of a client's telemetry, or `None` if the broker receives none.
+    pub(crate) fn telemetry_size_max(&self) -> Option<usize> {
+        let is_enabled = self.settings.boolean("metrics.client.telemetry.enable");
+        is_enabled.then(|| self.settings.number("telemetry.max.bytes") as usize)
+    }
+
     pub(crate) fn allows_remote_profiling(&self) -> bool {
         self.settings.boolean("metrics.profiling.remote.enable")
     }

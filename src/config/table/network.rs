@@ -89,6 +89,14 @@ pub(super) const KEYS: &[Key] = &[
              An empty value disables the server. It has no authentication. By default, voters on \
              one host use consecutive ports, and other nodes of a loopback cluster a free port.",
         ),
+    Key::broker("metrics.client.telemetry.enable", Kind::Boolean)
+        .own()
+        .default("false")
+        .doc("Whether clients may send their own metrics (KIP-714) for `ringlog profile`."),
+    Key::broker("telemetry.max.bytes", Kind::Int)
+        .default("1048576")
+        .valid(Valid::AtLeast(1))
+        .doc("The maximum size of the metrics in one push of a client."),
     Key::broker("metrics.profiling.enable", Kind::Boolean)
         .own()
         .default("true")

@@ -43,6 +43,7 @@ mod elect_leaders;
 mod end_txn;
 mod fetch;
 mod find_coordinator;
+mod get_telemetry_subscriptions;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -60,6 +61,7 @@ mod offset_delete;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
+mod push_telemetry;
 mod read_share_group_state;
 mod read_share_group_state_summary;
 mod remove_raft_voter;
@@ -141,6 +143,9 @@ pub use elect_leaders::{ELECT_LEADERS_REQUEST, ELECT_LEADERS_RESPONSE};
 pub use end_txn::{END_TXN_REQUEST, END_TXN_RESPONSE};
 pub use fetch::{FETCH_REQUEST, FETCH_RESPONSE};
 pub use find_coordinator::{FIND_COORDINATOR_REQUEST, FIND_COORDINATOR_RESPONSE};
+pub use get_telemetry_subscriptions::{
+    GET_TELEMETRY_SUBSCRIPTIONS_REQUEST, GET_TELEMETRY_SUBSCRIPTIONS_RESPONSE,
+};
 pub use heartbeat::{HEARTBEAT_REQUEST, HEARTBEAT_RESPONSE};
 pub use incremental_alter_configs::{
     INCREMENTAL_ALTER_CONFIGS_REQUEST, INCREMENTAL_ALTER_CONFIGS_RESPONSE,
@@ -166,6 +171,7 @@ pub use offset_for_leader_epoch::{
     OFFSET_FOR_LEADER_EPOCH_REQUEST, OFFSET_FOR_LEADER_EPOCH_RESPONSE,
 };
 pub use produce::{PRODUCE_REQUEST, PRODUCE_RESPONSE};
+pub use push_telemetry::{PUSH_TELEMETRY_REQUEST, PUSH_TELEMETRY_RESPONSE};
 pub use read_share_group_state::{READ_SHARE_GROUP_STATE_REQUEST, READ_SHARE_GROUP_STATE_RESPONSE};
 pub use read_share_group_state_summary::{
     READ_SHARE_GROUP_STATE_SUMMARY_REQUEST, READ_SHARE_GROUP_STATE_SUMMARY_RESPONSE,

@@ -146,6 +146,8 @@ macro_rules! for_request_type {
             66 => $function::<messages::ListTransactionsRequest>$arguments,
             68 => $function::<messages::ConsumerGroupHeartbeatRequest>$arguments,
             69 => $function::<messages::ConsumerGroupDescribeRequest>$arguments,
+            71 => $function::<messages::GetTelemetrySubscriptionsRequest>$arguments,
+            72 => $function::<messages::PushTelemetryRequest>$arguments,
             74 => $function::<messages::ListConfigResourcesRequest>$arguments,
             75 => $function::<messages::DescribeTopicPartitionsRequest>$arguments,
             76 => $function::<messages::ShareGroupHeartbeatRequest>$arguments,

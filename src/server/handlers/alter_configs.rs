@@ -11,9 +11,7 @@
 use serde_json::{Value, json};
 
 use super::cluster_access::Rejection;
-use super::config_access::{
-    self, BROKER_LOGGER, CLIENT_METRICS, NO_CLIENT_METRICS, audited_setting, resource_of,
-};
+use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS, audited_setting, resource_of};
 use super::logger_configs;
 use super::store_changes::StoreChange;
 use crate::controller::{AlterConfigs, AlterResource, ConfigChange};
@@ -136,7 +134,9 @@ impl Call {
             );
             self.audit_change(resource, code, || {
                 let mut details = json!({ "configs": audited_settings(&asked.change, code) });
-                if resource == Resource::Cluster {
+                if asked.resource_type == CLIENT_METRICS {
+                    details["subscription"] = asked.name.as_str().into();
+                } else if resource == Resource::Cluster {
                     details["broker"] = asked.name.as_str().into();
                 }
                 details
@@ -150,9 +150,6 @@ impl Call {
         config_access::authorize(self, AclOperation::AlterConfigs, resource_type, name)
             .and_then(|()| config_access::authorize_dead_letters(self, resource))
             .map_err(|(error, message)| Rejection::new(error.code(), message))?;
-        if resource_type == CLIENT_METRICS {
-            return Err(Rejection::invalid(NO_CLIENT_METRICS));
-        }
         self.validate_cordon(resource)?;
         let validated = self.validate_stores(resource).await;
         validated.map_err(Rejection::invalid)

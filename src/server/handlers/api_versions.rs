@@ -9,9 +9,10 @@
 //! the address now belongs to another one (KIP-1242).
 
 use crate::metrics::RequestStage;
+use crate::profile::kept_client_id;
 use crate::protocol::latest::ApiVersionsRequest;
 use crate::protocol::messages::ApiVersionsResponse;
-use crate::protocol::{CheckedBody, api_versions_response_at, is_client_software_valid};
+use crate::protocol::{Api, CheckedBody, api_versions_response_at, is_client_software_valid};
 use crate::server::controller_listener::CONTROLLER_APIS;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, ready};
 use crate::types::KafkaErrorCode;
@@ -34,6 +35,21 @@ pub(super) fn handle(call: &Call, body: CheckedBody) -> Result<ReplyFuture, Clos
     if call.session.is_on_controller {
         let is_served = |key| CONTROLLER_APIS.iter().any(|api| api.code() == key);
         response.api_keys.retain(|it| is_served(it.api_key));
+    }
+    if call.node.telemetry.is_none() {
+        let hidden = [
+            Api::GetTelemetrySubscriptions.code(),
+            Api::PushTelemetry.code(),
+        ];
+        response.api_keys.retain(|it| !hidden.contains(&it.api_key));
+    } else if version >= CLIENT_SOFTWARE_VERSION_MIN && response.error_code == 0 {
+        let software = [
+            &request.client_software_name,
+            &request.client_software_version,
+        ];
+        call.session
+            .software
+            .get_or_init(|| software.map(|it| kept_client_id(it).to_owned()));
     }
     call.lap(RequestStage::Handle);
     let mut header = call.header.clone();

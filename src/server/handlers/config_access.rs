@@ -4,17 +4,14 @@ use serde_json::{Value, json};
 
 use crate::config::{DeadLetterTopic, StoreKey};
 use crate::controller::{AlterResource, ConfigChange};
-use crate::metadata::{ConfigResourceType, GROUP_RESOURCE_TYPE};
+use crate::metadata::{CLIENT_METRICS_RESOURCE_TYPE, ConfigResourceType, GROUP_RESOURCE_TYPE};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
 use crate::types::KafkaErrorCode;
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
 pub(super) const BROKER_LOGGER: i8 = 8;
-pub(super) const CLIENT_METRICS: i8 = 16;
-
-pub(super) const NO_CLIENT_METRICS: &str =
-    "Client metrics subscriptions are not supported, because Ringlog collects no client telemetry.";
+pub(super) const CLIENT_METRICS: i8 = CLIENT_METRICS_RESOURCE_TYPE;
 
 // Operations of IncrementalAlterConfigs.
 pub(super) const SET: i8 = 0;

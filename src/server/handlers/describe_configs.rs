@@ -10,7 +10,7 @@
 //!
 //! A node also describes its own loggers (KIP-412).
 //!
-//! Not supported: client metrics, which get INVALID_REQUEST. Kafka rejects the whole request if one
+//! A subscription to client metrics need not exist either. Kafka rejects the whole request if one
 //! type is unknown; Ringlog still describes the other resources.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,12 +18,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS, NO_CLIENT_METRICS};
+use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS};
 use super::logger_configs;
 use crate::client::BOUND_METRICS_LISTENER;
 use crate::config::{
     BrokerLevel, ConfigSource, Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription,
-    group_overrides,
+    client_metrics, group_overrides,
 };
 use crate::metadata::{
     ConfigResource, ConfigResourceType, GROUP_RESOURCE_TYPE, MetadataImage, validate_topic_name,
@@ -51,6 +51,7 @@ const TYPE_VERSION_MIN: i16 = 3;
 
 /// Kafka's source of a value that is set on a group.
 const DYNAMIC_GROUP_CONFIG: i8 = 8;
+const DYNAMIC_CLIENT_METRICS_CONFIG: i8 = 7;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeConfigsRequest = call.decode(body)?;
@@ -201,7 +202,7 @@ impl Describer<'_> {
             BROKER_LOGGER => {
                 return logger_configs::describe(self.node_id, resource).map_err(invalid);
             }
-            CLIENT_METRICS => return Err(invalid(NO_CLIENT_METRICS.to_owned())),
+            CLIENT_METRICS => named(self.subscription(name)?),
             number => return Err(invalid(format!("Unknown resource type {number}"))),
         };
         let asked: Option<BTreeSet<&str>> = resource
@@ -216,6 +217,7 @@ impl Describer<'_> {
         });
         let source_code = |source| match (source, resource.resource_type) {
             (ConfigSource::Topic, GROUP_RESOURCE_TYPE) => DYNAMIC_GROUP_CONFIG,
+            (ConfigSource::Topic, CLIENT_METRICS) => DYNAMIC_CLIENT_METRICS_CONFIG,
             (source, _) => source as i8,
         };
         Ok(shown
@@ -233,6 +235,14 @@ impl Describer<'_> {
             self.settings.settings(),
             overrides,
         ))
+    }
+
+    fn subscription(&self, name: &str) -> Result<Vec<Described>, Failure> {
+        if name.is_empty() {
+            return Err(invalid("Subscription name must not be empty".to_owned()));
+        }
+        let values = self.image.client_metrics().get(name).cloned();
+        Ok(client_metrics::describe(&values.unwrap_or_default()))
     }
 
     fn topic(&self, name: &str) -> Result<Vec<Described>, Failure> {

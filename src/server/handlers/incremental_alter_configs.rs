@@ -14,7 +14,7 @@
 //!
 //! A node changes the levels of its own loggers, until it restarts (KIP-412).
 //!
-//! Not supported: client metrics.
+//! At most 100 subscriptions to client metrics can exist (KIP-714).
 
 use crate::controller::{AlterConfigs, AlterResource, ConfigChange, ConfigOperation};
 use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;

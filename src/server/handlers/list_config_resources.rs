@@ -1,9 +1,9 @@
 //! ListConfigResources (74), versions 0-1: lists the resources that can be configured (KIP-1142).
 //!
-//! Version 0 is the former ListClientMetricsResources and returns an empty list. Version 1 returns
-//! the topics, the brokers, their loggers and the groups that have settings, optionally filtered by
-//! type. There are no client metrics resources. A type that Kafka does not define fails the whole
-//! request with UNSUPPORTED_VERSION, as in Kafka.
+//! Version 0 is the former ListClientMetricsResources and returns the subscriptions to client
+//! metrics. Version 1 adds the topics, the brokers, their loggers and the groups that have
+//! settings, optionally filtered by type. A type that Kafka does not define fails the whole request
+//! with UNSUPPORTED_VERSION, as in Kafka.
 
 use super::config_access::{BROKER_LOGGER, CLIENT_METRICS};
 use crate::metadata::{ConfigResourceType, GROUP_RESOURCE_TYPE};
@@ -41,10 +41,11 @@ fn answer(call: &Call, request: &ListConfigResourcesRequest) -> Result<Answer, C
         call.count_error(error);
         return call.finish(&ListConfigResourcesResponse::default().with_error_code(error.code()));
     }
-    if call.header.api_version < TYPES_VERSION_MIN {
-        return call.finish(&ListConfigResourcesResponse::default());
-    }
-    let asked = &request.resource_types;
+    let asked = if call.header.api_version < TYPES_VERSION_MIN {
+        &[CLIENT_METRICS]
+    } else {
+        &request.resource_types[..]
+    };
     if asked.iter().any(|number| !KNOWN_TYPES.contains(number)) {
         let error = KafkaErrorCode::UNSUPPORTED_VERSION;
         call.count_error(error);
@@ -56,6 +57,10 @@ fn answer(call: &Call, request: &ListConfigResourcesRequest) -> Result<Answer, C
     if is_asked(GROUP_RESOURCE_TYPE) {
         let groups = image.configured_groups();
         resources.extend(groups.map(|id| resource(GROUP_RESOURCE_TYPE, id.to_string())));
+    }
+    if is_asked(CLIENT_METRICS) {
+        let names = image.client_metrics().keys();
+        resources.extend(names.map(|name| resource(CLIENT_METRICS, name.to_string())));
     }
     for number in [BROKER_LOGGER, BROKER]
         .into_iter()

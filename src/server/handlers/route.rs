@@ -39,6 +39,8 @@ routes! {
     DescribeConfigs => describe_configs,
     AlterConfigs => alter_configs,
     IncrementalAlterConfigs => incremental_alter_configs,
+    GetTelemetrySubscriptions => get_telemetry_subscriptions,
+    PushTelemetry => push_telemetry,
     ListConfigResources => list_config_resources,
     AlterReplicaLogDirs => alter_replica_log_dirs,
     DescribeLogDirs => describe_log_dirs,

@@ -19,9 +19,9 @@ use crate::controller::{
 use crate::io::{Notify, OneshotReceiver};
 use crate::log::LogError;
 use crate::metadata::{
-    AnyRecord, ConfigResource, ConfigResourceType, GROUP_METADATA_TOPIC, GROUP_RESOURCE_TYPE,
-    MetadataDelta, MetadataImage, MetadataRecord, SHARE_GROUP_STATE_TOPIC, SecurityRecord,
-    is_internal_topic,
+    AnyRecord, CLIENT_METRICS_RESOURCE_TYPE, ConfigResource, ConfigResourceType,
+    GROUP_METADATA_TOPIC, GROUP_RESOURCE_TYPE, MetadataDelta, MetadataImage, MetadataRecord,
+    SHARE_GROUP_STATE_TOPIC, SecurityRecord, is_internal_topic,
 };
 use crate::shard::broken_promise::BrokenPromise;
 use crate::shard::core::{Core, ReplyTo, Shard};
@@ -593,8 +593,13 @@ fn altered(reply: &ControllerResponse) -> Vec<ConfigResource> {
         return Vec::new();
     };
     let altered = results.iter().filter(|result| !result.error.is_error());
-    // The settings of a group take effect with the image.
-    let altered = altered.filter(|result| result.resource_type != GROUP_RESOURCE_TYPE);
+    // The settings of a group or of client metrics take effect with the image.
+    let altered = altered.filter(|result| {
+        !matches!(
+            result.resource_type,
+            GROUP_RESOURCE_TYPE | CLIENT_METRICS_RESOURCE_TYPE
+        )
+    });
     let is_topic =
         |result: &ConfigAlteration| result.resource_type == ConfigResourceType::Topic as i8;
     let resources = altered.map(|result| match is_topic(result) {

@@ -33,8 +33,7 @@ pub(crate) const BROKER: i8 = 4;
 pub(crate) const NODE: &str = "1";
 
 const NO_LOGGERS: &str = "Broker loggers are not supported in a program that embeds the broker.";
-const NO_CLIENT_METRICS: &str =
-    "Client metrics subscriptions are not supported, because Ringlog collects no client telemetry.";
+const NO_SUBSCRIPTION: &str = "Subscription name must not be empty";
 
 pub(crate) const SET: i8 = 0;
 pub(crate) const DELETE: i8 = 1;
@@ -258,8 +257,8 @@ fn resources_that_there_are_not_are_refused_beside_those_that_there_are() {
         ),
         (0, "t", InvalidRequest, Some("Unknown resource type 0")),
         (8, "1", InvalidRequest, Some(NO_LOGGERS)),
-        (16, "t", InvalidRequest, Some(NO_CLIENT_METRICS)),
-        (16, "t", InvalidRequest, Some(NO_CLIENT_METRICS)),
+        (16, "", InvalidRequest, Some(NO_SUBSCRIPTION)),
+        (16, "", InvalidRequest, Some(NO_SUBSCRIPTION)),
         (32, "", InvalidRequest, Some("Group name must not be empty")),
     ];
     for version in versions(ApiKey::DescribeConfigs) {

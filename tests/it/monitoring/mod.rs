@@ -5,4 +5,5 @@ pub(crate) mod loggers;
 pub(crate) mod metrics;
 pub(crate) mod profile;
 pub(crate) mod profile_cluster;
-pub(crate) mod top;
+pub(crate) mod telemetry;
+mod top;

@@ -24,7 +24,7 @@ fn ask(wire: &mut Wire, version: i16) -> ApiVersionsResponse {
 
 #[test]
 fn every_version_lists_what_is_served_and_nothing_else() {
-    let broker = TestBroker::start(&[]);
+    let broker = TestBroker::start(&["metrics.client.telemetry.enable=true"]);
     let mut wire = broker.connect();
     let served = APIS.iter().map(|row| {
         let versions = row.advertised;

@@ -264,9 +264,16 @@ impl Suite {
 }
 
 /// The APIs that need no permission.
-const WITHOUT_CASE: &[Api] = &[Api::SaslHandshake, Api::ApiVersions, Api::SaslAuthenticate];
+const WITHOUT_CASE: &[Api] = &[
+    Api::SaslHandshake,
+    Api::ApiVersions,
+    Api::SaslAuthenticate,
+    Api::GetTelemetrySubscriptions,
+    Api::PushTelemetry,
+];
 
-const SETTINGS: [&str; 3] = [
+const SETTINGS: [&str; 4] = [
+    "metrics.client.telemetry.enable=true",
     "share.coordinator.state.topic.num.partitions=1",
     "offsets.topic.num.partitions=1",
     "transaction.state.log.num.partitions=1",

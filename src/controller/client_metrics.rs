@@ -1,0 +1,51 @@
+//! Changes to the subscriptions to client telemetry. One without any key does not exist.
+
+use super::alter_configs::{Refusal, changes, invalid, wanted};
+use super::machine::Controller;
+use super::request::AlterResource;
+use crate::config::Overrides;
+use crate::config::client_metrics::{self, Subscription, TEXT_SIZE_MAX};
+use crate::metadata::{AnyRecord, ClientMetricsRecord};
+use crate::types::{KafkaErrorCode, Release};
+
+/// Each request of a client is matched with all subscriptions.
+const SUBSCRIPTION_COUNT_MAX: usize = 100;
+
+impl Controller {
+    /// `count` includes the subscriptions that the same request has added.
+    pub(super) fn alter_client_metrics(
+        &self,
+        resource: &AlterResource,
+        count: &mut usize,
+    ) -> Result<Vec<AnyRecord>, Refusal> {
+        let name = resource.name.as_str();
+        if !(1..=TEXT_SIZE_MAX).contains(&name.len()) {
+            return Err(invalid(format!(
+                "A subscription name must have 1 to {TEXT_SIZE_MAX} bytes."
+            )));
+        }
+        let finalized = self
+            .image
+            .check_finalized(Release::V0_5, "Client telemetry");
+        finalized.map_err(invalid)?;
+        let current = self.image.client_metrics().get(name);
+        let current = current.map(|it| Overrides::clone(it)).unwrap_or_default();
+        let wanted = wanted(&resource.change, &current, client_metrics::key)?;
+        Subscription::parse(&wanted).map_err(|error| Refusal(error.code(), error.to_string()))?;
+        if current.is_empty() && !wanted.is_empty() {
+            if *count >= SUBSCRIPTION_COUNT_MAX {
+                let message = format!("At most {SUBSCRIPTION_COUNT_MAX} subscriptions can exist.");
+                return Err(Refusal(KafkaErrorCode::POLICY_VIOLATION, message));
+            }
+            *count += 1;
+        }
+        let records = changes(&current, wanted).into_iter().map(|(key, value)| {
+            AnyRecord::ClientMetrics(ClientMetricsRecord {
+                name: name.into(),
+                key,
+                value,
+            })
+        });
+        Ok(records.collect())
+    }
+}

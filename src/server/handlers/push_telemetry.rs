@@ -1,0 +1,22 @@
+//! PushTelemetry (72), version 0: receives a client's metrics for the latency profile (KIP-714).
+//!
+//! It is available like GetTelemetrySubscriptions. The broker keeps the latest queue time, request
+//! latency, throttle time and buffer use of at most 4,096 clients, and discards other metrics.
+
+use crate::protocol::CheckedBody;
+use crate::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::telemetry::serve;
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: PushTelemetryRequest = call.decode(body)?;
+    Ok(Box::pin(async move {
+        let pushed = serve(
+            &call,
+            request.client_instance_id,
+            move |registry, caller| registry.push(caller, &request),
+        );
+        let code = pushed.await.err().map_or(0, |it| call.counted(it.code()));
+        call.finish(&PushTelemetryResponse::default().with_error_code(code))
+    }))
+}
