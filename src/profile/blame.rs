@@ -131,7 +131,10 @@ fn blame_unread(evidence: &Evidence<'_>) -> Vec<Part> {
     split.rest.stage = Unread::THROTTLE;
     split.take(Cause::ClientQuota, unread.throttle_us.into());
     split.rest.stage = Unread::SOCKET;
-    split.take_queue(unread.held_us.into(), evidence.earlier.as_ref());
+    // A new connection is not ready either, but has no earlier request.
+    if evidence.responded_at > split.rest.span.start {
+        split.take_queue(unread.held_us.into(), evidence.earlier.as_ref());
+    }
     split.take_unavailable();
     split.finish(Cause::Unknown)
 }

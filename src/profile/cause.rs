@@ -114,7 +114,7 @@ impl Cause {
         use Cause::*;
         match self {
             SlowFlush | SlowWrite => {
-                "Check the disk's load and limits with `iostat -x`, or move partitions off it."
+                "Check the disk's load with `iostat -x`, and whether a snapshot froze it."
             }
             SlowRead => {
                 "Check the disk with `iostat -x`, and whether consumers have fallen behind."
@@ -137,7 +137,7 @@ impl Cause {
             SlowClient => "Check the client's pauses and its network.",
             EarlierRequest => "Send long polls and other requests over separate connections.",
             ClientQuota => "Raise the client's quota with `ringlog quota`, or lower its rate.",
-            ClientQueue => "Lower the producer's linger.ms; if that is short, add producers.",
+            ClientQueue => "Check the producer's linger.ms and limit of requests in flight.",
             ClientBuffer => {
                 "The producer's buffer.memory is full. Lower linger.ms, or add producers."
             }

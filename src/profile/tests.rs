@@ -246,12 +246,20 @@ fn the_wait_before_a_read_goes_to_the_quota_the_earlier_request_or_the_shard() {
         );
         let found = shares(&Evidence {
             during: &|_, _| core(times),
+            responded_at: ms(100),
             earlier: Some(Part::new(Cause::SlowFlush, SHARD, ms(0)..ms(90))),
             ..evidence(&clock)
         });
         assert_eq!(found, expected, "{ready_ms} {pause_ms:?} {times:?}");
         assert_eq!((clock.delay_us(), clock.latency_us()), (0, 100_000));
     }
+}
+
+#[test]
+fn a_connections_first_request_does_not_wait_for_an_earlier_one() {
+    let mut clock = StageClock::start(0, ms(100));
+    clock.unread = Unread::new(ms(0)..ms(100), ms(100), ms(0)..ms(0));
+    assert_eq!(shares(&evidence(&clock)), "unknown 100");
 }
 
 #[test]

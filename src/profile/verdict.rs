@@ -204,13 +204,12 @@ impl Waits {
         });
         let mut incidents = Vec::from_iter(series.map(|waits| {
             let requests = waits.iter().filter_map(|it| it.request.as_ref());
+            let longest = waits.iter().max_by_key(|it| it.us).unwrap_or(&waits[0]);
             Incident {
-                origin: self
-                    .root(&waits[0].causes[0].origin, waits[0].at_ms)
-                    .clone(),
+                origin: self.root(&longest.causes[0].origin, longest.at_ms).clone(),
                 first_at_ms: waits[0].at_ms,
                 last_at_ms: waits[waits.len() - 1].at_ms,
-                longest_us: waits.iter().map(|it| it.us).max().unwrap_or(0),
+                longest_us: longest.us,
                 request_count: requests.clone().count(),
                 slowest: requests.max_by_key(|it| it.latency_us()).cloned(),
             }
@@ -239,15 +238,20 @@ impl Waits {
     }
 }
 
-/// A client is the same cause on every node.
+/// A client is one cause on every node, and so are the writes and flushes of a disk.
 fn key(origin: &Origin) -> Origin {
     let node_id = if origin.client_id.is_some() {
         -1
     } else {
         origin.node_id
     };
+    let cause = match origin.cause {
+        Cause::SlowWrite => Cause::SlowFlush,
+        cause => cause,
+    };
     Origin {
         node_id,
+        cause,
         ..origin.clone()
     }
 }
@@ -271,7 +275,13 @@ impl Verdict {
             format!("Main cause: {main} of the longest waits, which took up to {longest}."),
             format!("What to do: {}", main.advice),
         ];
-        lines.extend(others.iter().map(|it| format!("Also: {it}. {}", it.advice)));
+        lines.extend(others.iter().map(|it| {
+            if it.advice == main.advice {
+                format!("Also: {it}.")
+            } else {
+                format!("Also: {it}. {}", it.advice)
+            }
+        }));
         lines
     }
 }

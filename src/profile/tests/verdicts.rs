@@ -77,12 +77,13 @@ fn an_incident_has_one_cause_and_ends_at_a_gap() {
     let flushes = [(1, 500), (2, 900), (70, 200), (150, 9), (250, 300)];
     let mut requests = Vec::from(flushes.map(|(at_s, ms)| request(at_s, &[("slow_flush", 1, ms)])));
     requests.push(request(2, &[("cpu_hog", 1, 400)]));
+    requests.push(request(0, &[("slow_write", 1, 100)]));
     let incidents = waits(&requests, json!({})).incidents();
     let found = incidents
         .iter()
         .map(|it| (it.origin.cause, it.request_count, it.last_at_ms));
     let expected = [
-        (Cause::SlowFlush, 3, 70_000),
+        (Cause::SlowFlush, 4, 70_000),
         (Cause::CpuHog, 1, 2000),
         (Cause::SlowFlush, 1, 250_000),
     ];
