@@ -60,7 +60,7 @@ async fn snapshots_and_broker_metrics_become_charts() {
         admin
             .html("/clusters/test/latency?tab=slow")
             .await
-            .contains("<rect class=\"c0\"")
+            .contains("<rect class=\"c8 stage-")
     );
 
     site.stop_broker();
