@@ -243,8 +243,13 @@ impl Split {
     /// Takes a wait behind earlier requests of the connection.
     fn take_queue(&mut self, us: u64, earlier: Option<&Part>) {
         let us = us.min(self.rest.us);
-        // After a stall, each request but the first also waits for the one before it.
-        if us == 0 || is_most(self.core.unavailable_us(), self.rest.us) && self.is_slow_to_wake() {
+        // On a stalled or saturated shard, each request also waits for the one before it. The
+        // shard's own times then give the shares.
+        let is_saturated = earlier.is_some_and(|it| {
+            it.shard == self.rest.shard && matches!(it.cause, Cause::CpuHog | Cause::BusyCore)
+        });
+        let is_unavailable = is_most(self.core.unavailable_us(), self.rest.us);
+        if us == 0 || is_unavailable && (is_saturated || self.is_slow_to_wake()) {
             return;
         }
         match earlier.filter(|it| it.us >= QUEUE_CAUSE_US.min(us / 4)) {

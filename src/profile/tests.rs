@@ -356,6 +356,18 @@ fn a_queued_request_inherits_a_cause_only_if_that_explains_its_wait() {
 }
 
 #[test]
+fn a_queue_on_a_saturated_shard_keeps_both_shares() {
+    let queued = clock(&ShardMetrics::new(), &[(RequestStage::ReplyQueue, 100_000)]);
+    let found = shares(&Evidence {
+        during: &|_, _| core([30, 70, 0, 5]),
+        responded_at: ms(100),
+        earlier: Some(Part::new(Cause::CpuHog, SHARD, ms(0)..ms(50))),
+        ..evidence(&queued)
+    });
+    assert_eq!(found, "CPU hog 70, busy core 30");
+}
+
+#[test]
 fn causes_have_one_name_and_future_ones_are_unknown() {
     for cause in [
         Cause::CpuHog,
