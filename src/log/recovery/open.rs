@@ -524,9 +524,8 @@ impl<'a> Opening<'a> {
         let stop = if segment_scan.end() < scan.state_from {
             ScanStop::new(segment_scan.end(), "unexpected end of file")
         } else {
-            segment_scan
-                .replay(state, &mut index, from, scan.state_from, first_offset)
-                .await?
+            let stop = segment_scan.replay(state, &mut index, from, scan.state_from, first_offset);
+            stop.await?
         };
         if !self.directory.breaks(BrokenRule::CutsCorruption) {
             scan.check_recovery_point(&path, &stop, state, later)?;
