@@ -141,6 +141,14 @@ fn is_complete_elsewhere(image: &MetadataImage, of: TopicIdPartition, node_id: i
     image.has_records_of(of, None) && (is_in_sync || has_other(&extra.elr))
 }
 
+/// Returns whether a partition was reassigned to brokers that have all its committed records.
+fn has_moved_away(image: &MetadataImage, of: TopicIdPartition, node_id: i32) -> bool {
+    let is_unassigned = image
+        .partition(of)
+        .is_some_and(|it| !it.replicas.contains(&node_id));
+    is_unassigned && is_complete_elsewhere(image, of, node_id)
+}
+
 async fn delete_replica(
     directory: &LogDirectory,
     (topic, index): (&str, PartitionIndex),
@@ -249,7 +257,10 @@ impl Core {
                 is_complete_elsewhere(known.image, of, self.config.node_id)
                     || matches!(directory.is_redundant(&path, source).await, Ok(true))
             }
-            None => partition.is_some_and(|it| known.deleted.contains(&it.topic_id)),
+            None => partition.is_some_and(|it| {
+                known.deleted.contains(&it.topic_id)
+                    || has_moved_away(known.image, it, self.config.node_id)
+            }),
         };
         if is_obsolete || matches!(self.has_records(&path).await, Ok(false)) {
             // The rename spares later scans the comparison. A full disk may reject it.

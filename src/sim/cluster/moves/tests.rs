@@ -103,3 +103,19 @@ fn a_copy_that_cannot_be_created_leaves_no_directory() {
         cluster.end_and_wait(BROKER, Ending::Stop);
     });
 }
+
+#[test]
+fn an_interrupted_copy_is_deleted_once_its_partition_has_left_the_broker() {
+    with_stopped_broker(|cluster| {
+        assign(cluster, [2, 3, 1]);
+        let (mut files, copy) = (
+            cluster.snapshot(BROKER),
+            format!("/plain-0.{:032}-future/", 7),
+        );
+        for (path, _) in &mut files {
+            *path = path.to_string_lossy().replace("/plain-0/", &copy).into();
+        }
+        cluster.replace_files(BROKER, &files);
+        assert!(cluster.is_moving_between_disks(BROKER));
+    });
+}
