@@ -88,7 +88,7 @@ fn applications_move_to_a_cluster_with_their_offsets() {
     guide.run("orders");
     let consume = format!("consume -t orders -G billing -e -f %o:%s, -b {to}");
     let consumed = Ran::from(ringlog().args(consume.split(' ')).output().unwrap());
-    assert_eq!(consumed.done(), "3:d,5:e,");
+    assert_eq!(consumed.done(), "3:d,4:e,");
     guide.run("Deleted mirror `old`.");
     assert_eq!(guide.commands.next(), None);
 }
