@@ -77,11 +77,27 @@ impl Pair {
         self.heal()?;
         self.set_retention(ConfigEdit::Delete)?;
         self.run_for(RETENTION_WAIT);
-        let start = self
-            .eventually("read", |it| it.observe(Side::Source, EXPIRED))?
-            .start;
-        self.history(EXPIRED).deletable_end = start;
+        let source = self.eventually("read", |it| it.observe(Side::Source, EXPIRED))?;
+        self.source.log(format_args!(
+            "retention has left {:?}",
+            source.start..source.end
+        ));
+        self.history(EXPIRED).deletable_end = source.start.max(self.highest_source_start());
         Ok(())
+    }
+
+    /// Each replica applies retention by itself, and any of them may become the source's leader.
+    fn highest_source_start(&self) -> Offset {
+        let metadata = self.source.shared.metadata();
+        let found = metadata.live().find(|(_, it)| it.topic.name == EXPIRING);
+        let (_, history) = found.expect("the topic exists");
+        let start_on = |&id| self.source.replica(id, history, usize::MAX).start_offset();
+        history
+            .latest
+            .replicas
+            .iter()
+            .map(start_on)
+            .fold(0, Offset::max)
     }
 
     fn set_retention(&mut self, edit: ConfigEdit) -> Verdict {

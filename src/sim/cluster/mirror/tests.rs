@@ -35,7 +35,7 @@ fn resuming_on_restored_metadata_keeps_the_promoted_records() {
 /// In 1950 the source has records above its high watermark. In 2426 a topic is copied again.
 #[test]
 fn seeds_that_have_failed_pass() {
-    for seed in [37, 66, 277, 287, 1950, 2426] {
+    for seed in [37, 66, 277, 287, 704, 1950, 2426] {
         let options = ClusterOptions {
             steps: 20,
             ..ClusterOptions::new(seed)
