@@ -188,7 +188,8 @@ def request_memory(rig, scope):
 # The benchmark's own partition and connection may be on the other shard.
 @scenario(prepare=create_side_topic, attribution="")
 def hot_shard(rig, scope):
-    batch = frames.batch([bytes(100)] * 3000, "gzip")
+    # Much to decompress and little to store, or an optimised build would overload the disk.
+    batch = frames.batch([b"abc" * 40_000] * 30, "gzip")
     request = frames.produce("side", {rig.leaders("side")[rig.leader.id]: batch}, acks=1)
     hot, before = [], rig.leader.connection_count(1)
     for _ in range(12):
