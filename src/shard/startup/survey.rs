@@ -257,10 +257,15 @@ impl Core {
                 is_complete_elsewhere(known.image, of, self.config.node_id)
                     || matches!(directory.is_redundant(&path, source).await, Ok(true))
             }
-            None => partition.is_some_and(|it| {
-                known.deleted.contains(&it.topic_id)
-                    || has_moved_away(known.image, it, self.config.node_id)
-            }),
+            None => match partition {
+                Some(of) if has_moved_away(known.image, of, self.config.node_id) => {
+                    // The copy may be newer than restored metadata.
+                    let checkpoint = directory.peek_checkpoint(&path).await;
+                    let epoch = checkpoint.and_then(|(state, _)| state.epochs.latest_epoch());
+                    known.image.has_records_of(of, epoch)
+                }
+                other => other.is_some_and(|it| known.deleted.contains(&it.topic_id)),
+            },
         };
         if is_obsolete || matches!(self.has_records(&path).await, Ok(false)) {
             // The rename spares later scans the comparison. A full disk may reject it.
