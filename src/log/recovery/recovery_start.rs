@@ -13,7 +13,7 @@ use crate::log_state::{
     FoundCheckpoints, LogState, OffsetIndexEntry, ProducerState, RecoveryCheckpoint,
     SNAPSHOT_SIZE_MAX, TimeIndexEntry,
 };
-use crate::types::Offset;
+use crate::types::{LeaderEpoch, Offset};
 
 /// Both slots of a checkpoint file are read in one go up to this size of the file: nearly always.
 const READ_TOGETHER_MAX: u64 = 1 << 20;
@@ -51,6 +51,11 @@ impl LogDirectory {
             .read_file(&log.join(CHECKPOINT_FILE), SMALL_FILE_SIZE_MAX);
         let (found, link) = FoundCheckpoints::with_link(&read.await.ok()?);
         Some((found.newest?.0.state, link))
+    }
+
+    /// Returns the latest leader epoch in that checkpoint.
+    pub(crate) async fn peek_latest_epoch(&self, log: &Path) -> Option<LeaderEpoch> {
+        self.peek_checkpoint(log).await?.0.epochs.latest_epoch()
     }
 }
 

@@ -146,10 +146,8 @@ async fn remove_unassigned(
     of: TopicIdPartition,
     name: &TopicPartition,
 ) -> Result<(), LogError> {
-    let checkpoint = directory
-        .peek_checkpoint(&directory.path().join(name.to_string()))
-        .await;
-    let own_epoch = checkpoint.and_then(|(state, _)| state.epochs.latest_epoch());
+    let path = directory.path().join(name.to_string());
+    let own_epoch = directory.peek_latest_epoch(&path).await;
     if image.has_records_of(of, own_epoch) && directory.save_unserved(name).await.is_ok() {
         tracing::info!(partition = %name,
             "deleting a replica that was reassigned to another broker");

@@ -23,7 +23,9 @@ use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use crate::shard::core::Core;
 use crate::shard::directories::storage;
 use crate::shard::error::ShardError;
-use crate::types::{DirectoryId, PartitionIndex, TopicId, TopicIdPartition, TopicPartition};
+use crate::types::{
+    DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition, TopicPartition,
+};
 
 /// What the name of a directory ends with that belongs to no partition (Kafka's name for it). It is
 /// kept: whoever is sure may remove it.
@@ -133,20 +135,18 @@ impl Survey {
     }
 }
 
-/// Returns whether another broker is known to have all committed records of a partition.
-fn is_complete_elsewhere(image: &MetadataImage, of: TopicIdPartition, node_id: i32) -> bool {
+/// Returns whether another broker is known to have all committed records of a copy whose latest
+/// leader epoch is `epoch`. The copy may be newer than restored metadata.
+fn is_complete_elsewhere(
+    image: &MetadataImage,
+    of: TopicIdPartition,
+    epoch: Option<LeaderEpoch>,
+    node_id: i32,
+) -> bool {
     let extra = image.partition_extra(of);
     let has_other = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
     let is_in_sync = image.partition(of).is_some_and(|it| has_other(&it.isr));
-    image.has_records_of(of, None) && (is_in_sync || has_other(&extra.elr))
-}
-
-/// Returns whether a partition was reassigned to brokers that have all its committed records.
-fn has_moved_away(image: &MetadataImage, of: TopicIdPartition, node_id: i32) -> bool {
-    let is_unassigned = image
-        .partition(of)
-        .is_some_and(|it| !it.replicas.contains(&node_id));
-    is_unassigned && is_complete_elsewhere(image, of, node_id)
+    image.has_records_of(of, epoch) && (is_in_sync || has_other(&extra.elr))
 }
 
 async fn delete_replica(
@@ -252,20 +252,21 @@ impl Core {
         let path = directory.path().join(name);
         let source = name.rsplit_once('.').map_or(name, |(source, _)| source);
         let partition = self.identify(&path, source).await.unwrap_or_default();
-        let is_obsolete = match partition.and_then(|it| survey.found.get_key_value(&it)) {
-            Some((&of, (_, source))) => {
-                is_complete_elsewhere(known.image, of, self.config.node_id)
-                    || matches!(directory.is_redundant(&path, source).await, Ok(true))
+        let (image, node_id) = (known.image, self.config.node_id);
+        let epoch = directory.peek_latest_epoch(&path).await;
+        let is_elsewhere = |of| is_complete_elsewhere(image, of, epoch, node_id);
+        let is_unassigned = |of| {
+            let state = image.partition(of);
+            state.is_some_and(|it| !it.replicas.contains(&node_id))
+        };
+        let is_obsolete = match partition.map(|of| (of, survey.found.get(&of))) {
+            Some((of, Some((_, source)))) => {
+                is_elsewhere(of) || matches!(directory.is_redundant(&path, source).await, Ok(true))
             }
-            None => match partition {
-                Some(of) if has_moved_away(known.image, of, self.config.node_id) => {
-                    // The copy may be newer than restored metadata.
-                    let checkpoint = directory.peek_checkpoint(&path).await;
-                    let epoch = checkpoint.and_then(|(state, _)| state.epochs.latest_epoch());
-                    known.image.has_records_of(of, epoch)
-                }
-                other => other.is_some_and(|it| known.deleted.contains(&it.topic_id)),
-            },
+            Some((of, None)) => {
+                known.deleted.contains(&of.topic_id) || (is_unassigned(of) && is_elsewhere(of))
+            }
+            None => false,
         };
         if is_obsolete || matches!(self.has_records(&path).await, Ok(false)) {
             // The rename spares later scans the comparison. A full disk may reject it.

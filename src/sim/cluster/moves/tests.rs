@@ -1,8 +1,10 @@
 //! Scripted failures of a broker's disks.
 
+use std::path::Path;
 use std::time::Duration;
 
 use crate::io::sim::DiskFault;
+use crate::log_state::RecoveryCheckpoint;
 use crate::protocol::messages::BrokerId;
 use crate::sim::cluster::ClusterOptions;
 use crate::sim::cluster::clients::{Link, move_to_directory, reassign};
@@ -118,4 +120,53 @@ fn an_interrupted_copy_is_deleted_once_its_partition_has_left_the_broker() {
         cluster.replace_files(BROKER, &files);
         assert!(cluster.is_moving_between_disks(BROKER));
     });
+}
+
+/// Returns a file of a log as it would be after a later election.
+fn from_later_epoch(path: &Path, mut contents: Vec<u8>) -> Vec<u8> {
+    const EPOCH: i32 = 1_000;
+    if path.ends_with("ringlog-checkpoint") {
+        let (mut checkpoint, _) = RecoveryCheckpoint::newest(&contents).unwrap();
+        checkpoint.state.epochs.assign(EPOCH, 0);
+        let slot = checkpoint.encode();
+        contents.fill(0);
+        contents[..slot.len()].copy_from_slice(&slot);
+    } else if path.extension().is_some_and(|it| it == "log") && !contents.is_empty() {
+        // The base offset of a batch that the source lacks.
+        contents[..8].copy_from_slice(&1_000_000_i64.to_be_bytes());
+    }
+    contents
+}
+
+#[test]
+fn an_interrupted_copy_that_is_newer_than_the_metadata_is_kept() {
+    for has_left in [false, true] {
+        with_stopped_broker(|cluster| {
+            if has_left {
+                assign(cluster, [2, 3, 1]);
+            }
+            let (mut files, copy) = (
+                cluster.snapshot(BROKER),
+                format!("{LOG_DIRECTORY}/plain-0.{:032}-future", 7),
+            );
+            let source = Path::new(SECOND_DIRECTORY).join("plain-0");
+            for (path, contents) in files.clone() {
+                if let Ok(name) = path.strip_prefix(&source) {
+                    files.push((
+                        Path::new(&copy).join(name),
+                        from_later_epoch(name, contents),
+                    ));
+                }
+            }
+            files.retain(|(path, _)| !(has_left && path.starts_with(&source)));
+            cluster.replace_files(BROKER, &files);
+            cluster.restart_after(BROKER, Duration::ZERO);
+            cluster.run_until(Duration::from_secs(60), |it| it.is_serving(BROKER));
+            cluster.end_and_wait(BROKER, Ending::Stop);
+            let mut files = cluster.snapshot(BROKER);
+            let strays = files.extract_if(.., |it| it.0.to_string_lossy().contains("-stray/"));
+            assert!(strays.count() > 0, "{has_left}");
+            cluster.replace_files(BROKER, &files);
+        });
+    }
 }
