@@ -265,7 +265,7 @@ impl Monitor {
                 topic_name: &|id| Some(image.topic(id)?.name.to_string()),
                 disks: disks.collect(),
                 delays: KeptDelay::sorted(delays),
-                host: host.unwrap_or_default(),
+                host: host.map(|read| read()).unwrap_or_default(),
                 clients: telemetry
                     .map(|it| it.reports_since(start))
                     .unwrap_or_default(),

@@ -1,6 +1,6 @@
 //! Observes from outside what a shard cannot tell about its own stalls.
 //!
-//! The watchdog's thread does this, because reading the files of a cgroup can block.
+//! No shard does this, because reading the files of a cgroup can block.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -11,14 +11,18 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
+use super::cgroups::Cgroups;
 use super::wakes::locked;
 use crate::types::{Monotonic, ShardId};
 
 /// Covers the longest profiling window.
-const TICK_COUNT_MAX: usize = 16 << 10;
+const TICK_COUNT_MAX: usize = 20 << 10;
 
 /// A thread that wakes less late was not paused.
 const LATE_MIN: Duration = Duration::from_millis(20);
+
+/// The longest period of a CPU quota.
+const QUOTA_PERIOD_MAX: Duration = Duration::from_secs(1);
 
 static STORES: Mutex<Vec<Weak<MappedStore>>> = Mutex::new(Vec::new());
 
@@ -62,72 +66,82 @@ impl MappedStore {
     }
 }
 
-/// The ticks in which something happened, the oldest first.
-#[derive(Clone, Default)]
-pub(super) struct HostLog(Arc<Mutex<VecDeque<Entry>>>);
-
 struct Entry {
     span: Range<Instant>,
     tick: HostTick,
 }
 
-impl HostLog {
-    /// Returns the ticks on the clock of a reactor whose time is `now`.
-    pub(super) fn ticks(&self, now: Monotonic) -> Vec<HostTick> {
-        let instant = Instant::now();
-        let convert = |at| now.before(instant.duration_since(at));
-        let entries = locked(&self.0);
-        let ticks = entries.iter().map(|it| HostTick {
-            span: convert(it.span.start)..convert(it.span.end),
-            ..it.tick.clone()
-        });
-        ticks.collect()
-    }
+/// What one cgroup's quota has done.
+#[derive(Default)]
+struct Throttling {
+    total: Duration,
+    grew_at: Option<Instant>,
 }
 
-/// The totals of the previous tick.
+/// The history of the process, and its totals at the last tick.
 pub(super) struct HostWatch {
-    log: HostLog,
+    /// The ticks in which something happened, the oldest first.
+    entries: VecDeque<Entry>,
     at: Instant,
+    /// When the watchdog should wake next.
+    due_at: Instant,
     /// By the path of `cpu.stat`.
-    throttled: BTreeMap<PathBuf, Duration>,
+    throttling: BTreeMap<PathBuf, Throttling>,
     io_sizes: [u64; 2],
 }
 
 impl HostWatch {
-    pub(super) fn new(log: HostLog) -> HostWatch {
+    pub(super) fn new(interval: Duration) -> HostWatch {
+        let at = Instant::now();
         let mut watch = HostWatch {
-            log,
-            at: Instant::now(),
-            throttled: BTreeMap::new(),
+            entries: VecDeque::new(),
+            at,
+            due_at: at + interval,
+            throttling: BTreeMap::new(),
             io_sizes: [0; 2],
         };
         watch.measure();
         watch
     }
 
-    /// Records a tick that was due `interval` after the previous one.
+    /// Records a tick of the watchdog, which then sleeps for `interval`.
     pub(super) fn tick(&mut self, interval: Duration) {
+        self.record();
+        self.due_at = self.at + interval;
+    }
+
+    /// Returns the history up to this moment, on a clock that showed `now` at `instant`.
+    pub(super) fn ticks(&mut self, instant: Instant, now: Monotonic) -> Vec<HostTick> {
+        // A stall may have ended since the last tick.
+        self.record();
+        let convert =
+            |at: Instant| now.before(instant.duration_since(at)) + at.duration_since(instant);
+        let ticks = self.entries.iter().map(|it| HostTick {
+            span: convert(it.span.start)..convert(it.span.end),
+            ..it.tick.clone()
+        });
+        ticks.collect()
+    }
+
+    fn record(&mut self) {
         let mut tick = self.measure();
         let span = self.at..Instant::now();
         self.at = span.end;
-        tick.late = (span.end - span.start).saturating_sub(interval);
+        tick.late = span.end.duration_since(self.due_at.max(span.start));
         let is_stalled = tick.late >= LATE_MIN || !tick.throttled.is_zero();
         if is_stalled || tick.read_size > 0 || !tick.storing.is_empty() {
-            let mut entries = locked(&self.log.0);
-            if entries.len() == TICK_COUNT_MAX {
-                entries.pop_front();
+            if self.entries.len() == TICK_COUNT_MAX {
+                self.entries.pop_front();
             }
-            entries.push_back(Entry { span, tick });
+            self.entries.push_back(Entry { span, tick });
         }
     }
 
     fn measure(&mut self) -> HostTick {
-        let mut tick = HostTick::default();
-        if let Ok(cgroups) = fs::read_to_string("/proc/self/cgroup") {
-            tick.throttled =
-                self.throttled_time(&stat_files(Path::new("/sys/fs/cgroup"), &cgroups));
-        }
+        let mut tick = HostTick {
+            throttled: self.throttled_time(&Cgroups::of_this_process(), Instant::now()),
+            ..HostTick::default()
+        };
         if let Ok(text) = fs::read_to_string("/proc/self/io") {
             let sizes = ["read_bytes: ", "write_bytes: "].map(|it| field(&text, it).unwrap_or(0));
             tick.read_size = sizes[0].saturating_sub(self.io_sizes[0]);
@@ -140,19 +154,29 @@ impl HostWatch {
         tick
     }
 
-    /// Returns the largest increase in `files` and in the cgroups that the process has just left.
-    fn throttled_time(&mut self, files: &BTreeSet<PathBuf>) -> Duration {
-        for file in files {
-            self.throttled.entry(file.clone()).or_default();
+    /// Returns the largest increase in the process's cgroups, and in those that it has just left.
+    fn throttled_time(&mut self, cgroups: &Cgroups, now: Instant) -> Duration {
+        let files = stat_files(cgroups);
+        for file in &files {
+            self.throttling.entry(file.clone()).or_default();
         }
-        let mut longest = Duration::ZERO;
-        self.throttled.retain(|file, known| {
+        let (mut longest, previous_at) = (Duration::ZERO, self.at);
+        self.throttling.retain(|file, known| {
             let text = fs::read_to_string(file).unwrap_or_default();
             let total = field(&text, "throttled_usec ").map(Duration::from_micros);
             let total = total.or(field(&text, "throttled_time ").map(Duration::from_nanos));
-            let total = total.unwrap_or(*known);
-            longest = longest.max(total.saturating_sub(std::mem::replace(known, total)));
-            files.contains(file)
+            let total = total.unwrap_or(known.total);
+            longest = longest.max(total.saturating_sub(known.total));
+            // The kernel counts a throttling when it ends. Leaving the cgroup ends it uncounted.
+            let is_recent = |at: &Instant| previous_at.duration_since(*at) <= QUOTA_PERIOD_MAX;
+            let has_left = !files.contains(file);
+            if let Some(at) = known.grew_at.filter(|at| has_left && is_recent(at)) {
+                longest = longest.max(now.duration_since(at));
+            }
+            if std::mem::replace(&mut known.total, total) < total {
+                known.grew_at = Some(now);
+            }
+            !has_left
         });
         longest
     }
@@ -165,37 +189,23 @@ fn field(text: &str, name: &str) -> Option<u64> {
         .ok()
 }
 
-/// Returns `cpu.stat` of the process's cgroup and its ancestors, in cgroup version 1 or 2.
-fn stat_files(root: &Path, cgroups: &str) -> BTreeSet<PathBuf> {
-    let mut files = BTreeSet::new();
-    let lines = cgroups
-        .lines()
-        .filter_map(|it| it.split_once(':')?.1.split_once(':'));
-    for (controllers, cgroup) in lines {
-        let Some(mount) = controllers.split(',').find(|it| ["", "cpu"].contains(it)) else {
-            continue;
-        };
-        let directories = Path::new(cgroup.trim_start_matches('/')).ancestors();
-        let directories = directories.map(|it| root.join(mount).join(it));
-        // The host's root cgroup has no quota, and its statistics are the costliest to read.
-        let limit = if mount.is_empty() {
-            "cpu.max"
-        } else {
-            "cpu.cfs_quota_us"
-        };
-        let limited = directories.filter(|it| it.join(limit).exists());
-        files.extend(limited.map(|it| it.join("cpu.stat")));
-    }
-    files
+/// Returns `cpu.stat` of each cgroup that can have a quota. The host's root cgroup has none, and
+/// its statistics are the costliest to read.
+fn stat_files(cgroups: &Cgroups) -> BTreeSet<PathBuf> {
+    let limits = ["cpu.max", "cpu.cfs_quota_us"];
+    let directories = cgroups.directories("cpu").into_iter();
+    let limited = directories.filter(|it| limits.iter().any(|name| it.join(name).exists()));
+    limited.map(|it| it.join("cpu.stat")).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn throttling_of_a_parent_cgroup_counts_in_both_versions() {
-        for (cgroups, parent, limit, line) in [
+    /// Returns the throttled milliseconds of ticks. Each has its time in ms, the total of the
+    /// parent cgroup, and whether the process is below that. Both versions must agree.
+    fn throttled_ms<const N: usize>(ticks: [(u64, u64, bool); N]) -> [u128; N] {
+        let versions = [
             ("0::/a/b\n", "a", "cpu.max", "throttled_usec N000"),
             (
                 "3:cpuset:/c\n2:cpu,cpuacct:/a/b\n",
@@ -203,26 +213,59 @@ mod tests {
                 "cpu.cfs_quota_us",
                 "throttled_time N000000",
             ),
-        ] {
+        ];
+        let [one, other] = versions.map(|(list, parent, limit, line)| {
             let root = tempfile::tempdir().unwrap();
             let parent = root.path().join(parent);
             fs::create_dir_all(&parent).unwrap();
             fs::write(parent.join(limit), "").unwrap();
-            let mut watch = HostWatch::new(HostLog::default());
-            watch.throttled.clear();
-            let steps = [
-                ("5", cgroups),
-                ("5", cgroups),
-                ("7", "0::/\n"),
-                ("9", "0::/\n"),
-            ];
-            let increases = steps.map(|(ms, cgroups)| {
-                fs::write(parent.join("cpu.stat"), line.replace('N', ms)).unwrap();
-                watch
-                    .throttled_time(&stat_files(root.path(), cgroups))
-                    .as_millis()
-            });
-            assert_eq!(increases, [5, 0, 2, 0], "{cgroups}");
-        }
+            let mut watch = HostWatch::new(Duration::ZERO);
+            watch.throttling.clear();
+            let began = watch.at;
+            ticks.map(|(at_ms, total_ms, is_inside)| {
+                let text = line.replace('N', &total_ms.to_string());
+                fs::write(parent.join("cpu.stat"), text).unwrap();
+                let cgroups = Cgroups::new(root.path(), if is_inside { list } else { "0::/\n" });
+                let now = began + Duration::from_millis(at_ms);
+                let time = watch.throttled_time(&cgroups, now);
+                watch.at = now;
+                time.as_millis()
+            })
+        });
+        assert_eq!(one, other);
+        one
+    }
+
+    #[test]
+    fn throttling_of_a_parent_cgroup_counts_until_the_process_has_left() {
+        let ticks = [
+            (0, 5, true),
+            (2000, 5, true),
+            (2250, 7, false),
+            (2500, 9, false),
+        ];
+        assert_eq!(throttled_ms(ticks), [5, 0, 2, 0]);
+    }
+
+    #[test]
+    fn throttling_that_ends_by_leaving_the_cgroup_counts() {
+        let ticks = [(400, 398, true), (1600, 398, false), (1850, 398, false)];
+        assert_eq!(throttled_ms(ticks), [398, 1200, 0]);
+    }
+
+    #[test]
+    fn the_history_has_a_pause_that_the_watchdog_has_yet_to_see() {
+        let (mut watch, pause) = (HostWatch::new(Duration::ZERO), Duration::from_secs(2));
+        watch.at -= pause;
+        watch.due_at = watch.at;
+        let now = Monotonic(0) + Duration::from_secs(10);
+        let ticks = watch.ticks(Instant::now(), now);
+        assert!(ticks[0].late >= pause && ticks[0].span.contains(&now.before(pause / 2)));
+        watch.tick(Duration::ZERO);
+        let late: Duration = watch.entries.iter().map(|it| it.tick.late).sum();
+        assert!(
+            late <= watch.at - watch.entries[0].span.start,
+            "it counts once"
+        );
     }
 }

@@ -1,44 +1,25 @@
 //! How much memory this process may use: the smaller of RAM and its cgroup's limit.
 
-use std::fs;
-use std::path::Path;
-
 use nix::sys::sysinfo::sysinfo;
+
+use super::cgroups::Cgroups;
 
 /// Returns the limit in bytes, or `None` if the system reports neither figure.
 pub(crate) fn memory_limit() -> Option<u64> {
     let ram = sysinfo().ok().map(|info| info.ram_total());
-    let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let cgroup = cgroup_limit(Path::new("/sys/fs/cgroup"), &cgroups);
+    let cgroup = cgroup_limit(&Cgroups::of_this_process());
     ram.into_iter().chain(cgroup).min()
 }
 
-/// Returns the lowest limit of the process's cgroup and its ancestors, in cgroup version 1 or 2.
-/// A container may see its own cgroup mounted at the root, which is the last ancestor.
-fn cgroup_limit(root: &Path, cgroups: &str) -> Option<u64> {
-    let mut files = Vec::new();
-    for line in cgroups.lines() {
-        let mut fields = line.splitn(3, ':').skip(1);
-        let (Some(controllers), Some(cgroup)) = (fields.next(), fields.next()) else {
-            continue;
-        };
-        let (mount, names): (_, &[&str]) = if controllers.is_empty() {
-            (root.to_owned(), &["memory.max", "memory.high"])
-        } else if controllers.split(',').any(|name| name == "memory") {
-            (root.join("memory"), &["memory.limit_in_bytes"])
-        } else {
-            continue;
-        };
-        for directory in Path::new(cgroup.trim_start_matches('/')).ancestors() {
-            files.extend(names.iter().map(|name| mount.join(directory).join(name)));
-        }
-    }
-    let limit_in = |file| fs::read_to_string(file).ok()?.trim().parse().ok();
-    files.iter().filter_map(limit_in).min()
+fn cgroup_limit(cgroups: &Cgroups) -> Option<u64> {
+    let names = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+    cgroups.lowest_limit("memory", &names)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn limit(files: &[(&str, &str)], cgroups: &str) -> Option<u64> {
@@ -48,7 +29,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         }
-        cgroup_limit(root.path(), cgroups)
+        cgroup_limit(&Cgroups::new(root.path(), cgroups))
     }
 
     #[test]

@@ -15,7 +15,7 @@
 //! | `file`, `direct`, `primer`, `extents` | files opened for direct IO |
 //! | `page_cache` | files read through the page cache, for sendfile and splice |
 //! | `mapped` | files written through a shared mapping |
-//! | `memory_limit` | RAM and the cgroup's memory limit |
+//! | `cgroups`, `memory_limit` | the process's cgroups; RAM and their memory limit |
 //! | `directory`, `facts` | names, small files, locks, what the disk says of itself |
 //! | `origin` | the identity of a directory's disk and machine |
 //! | `descriptors` | how many there are |
@@ -40,6 +40,7 @@
 )]
 
 mod btrfs;
+mod cgroups;
 mod cpu_profile;
 mod descriptors;
 mod direct;

@@ -3,12 +3,10 @@
 //! io_uring's workers count too. They start on demand, and the kernel cancels an operation if its
 //! shard gets none, so the workers of all shards must fit at the same time.
 
-use std::fs;
-use std::path::Path;
-
 use nix::libc;
 use nix::sys::resource::Resource;
 
+use super::cgroups::Cgroups;
 use super::preflight::{PreflightError, raise_limit};
 use super::start::blocking_thread_count;
 use super::workers::WORKERS_MAX;
@@ -95,26 +93,18 @@ fn lowest_limit() -> (u64, &'static str) {
     } else {
         raise_limit(Resource::RLIMIT_NPROC)
     };
-    let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let of_cgroup = cgroup_limit(&cgroups, Path::new("/sys/fs/cgroup")).unwrap_or(u64::MAX);
+    let of_cgroup = cgroup_limit(&Cgroups::of_this_process()).unwrap_or(u64::MAX);
     (of_user, "RLIMIT_NPROC").min((of_cgroup, "pids.max"))
 }
 
-/// Returns the lowest `pids.max` of the listed cgroups, of either version, and their ancestors.
-fn cgroup_limit(cgroups: &str, root: &Path) -> Option<u64> {
-    let limits = cgroups.lines().filter_map(|line| {
-        let (controller, path) = line.split_once(':')?.1.split_once(":/")?;
-        let read = |cgroup: &Path| {
-            let file = root.join(controller).join(cgroup).join("pids.max");
-            fs::read_to_string(file).ok()?.trim().parse::<u64>().ok()
-        };
-        Path::new(path).ancestors().filter_map(read).min()
-    });
-    limits.min()
+fn cgroup_limit(cgroups: &Cgroups) -> Option<u64> {
+    cgroups.lowest_limit("pids", &["pids.max"])
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -141,7 +131,7 @@ mod tests {
             fs::create_dir(root.path().join(path)).unwrap();
             fs::write(root.path().join(path).join("pids.max"), limit).unwrap();
         }
-        let limit = |cgroups| cgroup_limit(cgroups, root.path());
+        let limit = |cgroups| cgroup_limit(&Cgroups::new(root.path(), cgroups));
         assert_eq!(limit("0::/slice/unit\n"), Some(50));
         assert_eq!(limit("4:cpu:/slice\n3:pids:/docker/a\n0::/\n"), Some(70));
         assert_eq!(limit("0::/other\n"), None);

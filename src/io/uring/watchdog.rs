@@ -8,13 +8,13 @@ use std::io::{ErrorKind, Read, Result};
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::libc;
 use nix::sys::socket::{Shutdown, shutdown};
 use socket2::Socket;
 
-use super::host_watch::{HostLog, HostTick, HostWatch};
+use super::host_watch::{HostTick, HostWatch};
 use super::wakes::locked;
 use crate::io::net::ListenerSide;
 use crate::io::{Accepted, Listener, Reactor};
@@ -38,7 +38,7 @@ type Respond = fn(&[u8]) -> Option<Vec<u8>>;
 #[derive(Clone)]
 pub(crate) struct Watchdog {
     state: Arc<Mutex<State>>,
-    host_log: HostLog,
+    host: Option<Arc<Mutex<HostWatch>>>,
     _keeps_running: mpsc::Sender<()>,
 }
 
@@ -89,12 +89,12 @@ impl Watchdog {
         }));
         let (shared, (sender, ended)) = (Arc::clone(&state), mpsc::channel());
         let thread = std::thread::Builder::new().name("watchdog".to_owned());
-        let host_log = HostLog::default();
-        let log = watches_host.then(|| host_log.clone());
-        thread.spawn(move || run(&shared, &ended, log.map(HostWatch::new)))?;
+        let host = watches_host.then(|| Arc::new(Mutex::new(HostWatch::new(TICK))));
+        let watched = host.clone();
+        thread.spawn(move || run(&shared, &ended, watched.as_deref()))?;
         Ok(Watchdog {
             state,
-            host_log,
+            host,
             _keeps_running: sender,
         })
     }
@@ -107,9 +107,11 @@ impl Watchdog {
         }
     }
 
-    /// Returns what has happened to the process, on the clock of a reactor whose time is `now`.
-    pub(crate) fn host_ticks(&self, now: Monotonic) -> Vec<HostTick> {
-        self.host_log.ticks(now)
+    /// Returns a blocking call that reads what has happened to the process, on the clock of a
+    /// reactor whose time is `now`.
+    pub(crate) fn host_ticks(&self, now: Monotonic) -> impl FnOnce() -> Vec<HostTick> + use<> {
+        let (host, instant) = (self.host.clone(), Instant::now());
+        move || host.map_or_else(Vec::new, |it| locked(&it).ticks(instant, now))
     }
 
     pub(crate) fn has_blocked_shard(&self) -> bool {
@@ -173,7 +175,7 @@ fn queued(listener: &Weak<Socket>) -> impl Iterator<Item = Socket> {
     (0..ACCEPTS_MAX).map_while(move |_| Some(listener.upgrade()?.accept4(flags).ok()?.0))
 }
 
-fn run(state: &Mutex<State>, ended: &mpsc::Receiver<()>, mut host: Option<HostWatch>) {
+fn run(state: &Mutex<State>, ended: &mpsc::Receiver<()>, host: Option<&Mutex<HostWatch>>) {
     let (mut checks, mut was_overdue) = (VecDeque::<Check>::new(), false);
     while ended.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
         let mut state = locked(state);
@@ -216,8 +218,8 @@ fn run(state: &Mutex<State>, ended: &mpsc::Receiver<()>, mut host: Option<HostWa
             (true, None) => tracing::info!("all shards run again; accepting client connections"),
             _ => {}
         }
-        if let Some(host) = &mut host {
-            host.tick(TICK);
+        if let Some(host) = host {
+            locked(host).tick(TICK);
         }
     }
 }
