@@ -39,6 +39,9 @@ use output::baseline::Regression;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static ALLOCATOR_OPTIONS: &[u8; 28] = b"oversize_threshold:33554432\0";
+
 fn main() -> ExitCode {
     // `--brokers` runs this program as its brokers, so that `ringlog` need not be installed.
     if std::env::args_os().next() == Some(LocalCluster::PROGRAM_NAME.into()) {

@@ -169,3 +169,17 @@ fn no_command_panics_on_a_closed_pipe() {
         assert_eq!(status.unwrap().code(), Some(code), "{command}");
     }
 }
+
+#[test]
+fn the_allocator_keeps_the_memory_that_the_tail_cache_frees() {
+    let mut command = ringlog();
+    command.arg("--version");
+    let output = command
+        .env("_RJEM_MALLOC_CONF", "stats_print:true")
+        .output();
+    let settings = String::from_utf8(output.unwrap().stderr).unwrap();
+    assert!(
+        settings.contains("opt.oversize_threshold: 33554432"),
+        "{settings}"
+    );
+}
