@@ -142,6 +142,9 @@ impl Journal {
         let prepared = self.prepare_range(ring, from..from + end - start, new_size > 0);
         let prepared = prepared.await;
         directory.space().settle(new_size);
+        if ring == Ring::Direct {
+            directory.journal_state().router.ring_grew(new_size);
+        }
         match &prepared {
             // The direct ring needs nothing after its first lap.
             Ok(()) if ring == Ring::Direct && end == space.size => space.prepared.set(u64::MAX),

@@ -43,8 +43,12 @@ struct Traffic {
     size: u64,
     medium_size: u64,
     batch_count: u32,
+    /// The zeros with which rings grew.
+    zeroed_size: u64,
     /// The waits of a sample of them.
     wait_sum: Duration,
+    /// The part of those waits that the disk's own latency does not explain.
+    queued_sum: Duration,
     wait_count: u32,
 }
 
@@ -54,7 +58,11 @@ struct Load {
     byte_rate: f64,
     batch_rate: f64,
     waiting_size: f64,
+    /// Otherwise the latency is most of a wait, and the disk has bandwidth to spare.
+    is_mostly_queued: bool,
     is_mostly_medium: bool,
+    /// The journal is slower than it will be once its rings have their size.
+    is_growing: bool,
 }
 
 impl Traffic {
@@ -62,7 +70,9 @@ impl Traffic {
         self.size += other.size;
         self.medium_size += other.medium_size;
         self.batch_count = self.batch_count.saturating_add(other.batch_count);
+        self.zeroed_size += other.zeroed_size;
         self.wait_sum += other.wait_sum;
+        self.queued_sum += other.queued_sum;
         self.wait_count += other.wait_count;
     }
 
@@ -75,7 +85,9 @@ impl Traffic {
             batch_rate: f64::from(self.batch_count) / time.as_secs_f64(),
             // Little's law.
             waiting_size: byte_rate * wait.as_secs_f64(),
+            is_mostly_queued: self.queued_sum >= self.wait_sum / 2,
             is_mostly_medium: self.medium_size > self.size / 2,
+            is_growing: self.zeroed_size > self.size / 4,
         })
     }
 }
@@ -129,13 +141,15 @@ impl Choice {
         let is_light = load.waiting_size < LIGHT_SIZE_MAX;
         let stays_light = std::mem::replace(&mut self.was_light, is_light) && is_light;
         let is_heavy = load.waiting_size >= HEAVY_SIZE_MIN;
-        let is_slow = is_heavy && load.is_mostly_medium && load.batch_rate < SLOW_BATCH_RATE_MAX;
+        let is_queued = is_heavy && load.is_mostly_queued;
+        let is_slow = is_queued && load.is_mostly_medium && load.batch_rate < SLOW_BATCH_RATE_MAX;
         match self.route {
             Route::Large if is_heavy => {
                 self.overload.begin(now);
                 self.route = Route::Medium;
             }
             Route::Large => {}
+            Route::Medium if is_slow && load.is_growing => {}
             Route::Medium if is_slow && now >= self.bypass.ends_at => {
                 self.slow_count += 1;
                 self.journal_rate = self.journal_rate.max(load.byte_rate);
@@ -197,6 +211,8 @@ pub(super) struct Router {
     route: Cell<Route>,
     unreported: RefCell<Traffic>,
     reported_at: Cell<Monotonic>,
+    /// The disk's own latency. It is never measured again, because a lasting queue would hide it.
+    shortest_wait: Cell<Option<Duration>>,
 }
 
 impl Router {
@@ -217,10 +233,18 @@ impl Router {
         }
     }
 
+    /// Notes that the direct ring has grown by `size` bytes.
+    pub(super) fn ring_grew(&self, size: u64) {
+        self.unreported.borrow_mut().zeroed_size += size;
+    }
+
     /// Notes that such a batch has become durable after `wait`.
     pub(super) fn waited(&self, now: Monotonic, wait: Duration) {
+        let shortest = self.shortest_wait.get().map_or(wait, |it| it.min(wait));
+        self.shortest_wait.set(Some(shortest));
         self.unreported.borrow_mut().add(Traffic {
             wait_sum: wait,
+            queued_sum: wait - shortest,
             wait_count: 1,
             ..Traffic::default()
         });

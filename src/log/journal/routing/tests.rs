@@ -9,6 +9,7 @@ struct Model([(f64, f64); 2]);
 const FAST: Model = Model([(600.0, 0.3), (200.0, 1.0)]);
 const LOW_BANDWIDTH: Model = Model([(60.0, 1.0), (105.0, 3.0)]);
 const FEW_OPERATIONS: Model = Model([(60.0, 1.0), (20.0, 3.0)]);
+const HIGH_LATENCY: Model = Model([(600.0, 20.0), (600.0, 60.0)]);
 
 #[derive(Default)]
 struct Rig {
@@ -21,6 +22,9 @@ impl Rig {
     /// percentage of the time in which the journal took them.
     fn run(&mut self, disk: Model, size: usize, count: usize, offered: f64) -> u64 {
         let (end, mut journal_time) = (self.now + Duration::from_secs(300), Duration::ZERO);
+        // The first batch finds no queue.
+        self.router
+            .waited(self.now, Duration::from_secs_f64(disk.0[0].1 / 1e3));
         while self.now < end {
             let is_journaled = self.router.wants_journal(size, false);
             let (capacity, wait_ms) = disk.0[usize::from(!is_journaled)];
@@ -77,6 +81,14 @@ fn each_load_takes_the_route_that_serves_it_best() {
             1e9,
             98..=100,
         ),
+        (
+            "latency is the limit",
+            HIGH_LATENCY,
+            16_000,
+            80,
+            1e9,
+            100..=100,
+        ),
         ("one large batch at a time", FAST, 100_000, 1, 1e9, 99..=100),
         ("bulk", FAST, 130_000, 40, 1e9, 0..=0),
         (
@@ -107,4 +119,17 @@ fn bulk_is_still_written_once_after_a_pause() {
         assert!(!router.wants_journal(500_000, false), "{millisecond} ms");
         router.waited(Monotonic(0) + Duration::from_millis(millisecond), wait);
     }
+}
+
+#[test]
+fn the_journal_is_judged_only_after_its_ring_has_grown() {
+    let (router, size) = (Router::default(), 60_000);
+    router.waited(Monotonic(0), Duration::from_millis(1));
+    let first_bypassed = (1..3_000).find(|&millisecond| {
+        router.ring_grew(if millisecond < 2_000 { size } else { 0 });
+        let now = Monotonic(0) + Duration::from_millis(millisecond);
+        router.waited(now, Duration::from_millis(20));
+        !router.wants_journal(size as usize, false)
+    });
+    assert!(first_bypassed > Some(2_000), "{first_bypassed:?}");
 }
