@@ -179,6 +179,10 @@ impl Core {
         self.appended_bytes - self.submitted_bytes
     }
 
+    pub(super) fn is_write_demanded(&self) -> bool {
+        self.submitted_bytes < self.placement.demanded_bytes
+    }
+
     /// Extends the durable prefix over the `RWF_DSYNC` writes that directly follow it.
     pub(super) fn count_durable_writes(&mut self) {
         if self.durable_bytes >= self.plain_bytes {

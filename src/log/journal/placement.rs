@@ -173,7 +173,11 @@ pub(in crate::log) fn place(log: &Rc<LogInner>) {
         let mut is_eligible = batch.base_offset == placement.offered_end;
         if is_power_safe && batch.size() >= MEDIUM_SIZE_MIN {
             let router = &log.directory.journal_state().router;
-            is_eligible &= router.wants_journal(batch.size(), batch.segment.mark.get().is_some());
+            if !router.wants_journal(batch.size(), batch.segment.mark.get().is_some()) {
+                is_eligible = false;
+                // Its writes are part of the bulk, however small they are.
+                log.small_writes.set(0);
+            }
             placement
                 .timed
                 .get_or_insert((run.to, log.reactor.recent()));

@@ -56,7 +56,7 @@ fn logs_share_the_budget_and_an_idle_one_returns_its_part() {
         };
         let idle = open_log(&directory, "idle", config.clone()).await;
         let busy = open_log(&directory, "busy", config).await;
-        append_large(&reactor, &idle, 6).await;
+        append_large(&reactor, &idle, 9).await;
         append_large(&reactor, &busy, 6).await;
         reactor.sleep(SETTLE).await;
         assert!(ahead(&idle) > 0);

@@ -52,6 +52,24 @@ fn a_large_append_needs_no_separate_flush_unless_acks_1_waits_or_space_is_low() 
 }
 
 #[test]
+fn a_partial_unit_does_not_stay_in_flight_during_a_long_flush() {
+    for (latency_ms, is_durable) in [(1, true), (20, false)] {
+        let sim = simulation(4);
+        let latency = Duration::from_millis(latency_ms);
+        sim.delay_disk(MachineId::FIRST, DiskFault::Flush, latency);
+        run(&sim, async move |reactor| {
+            let (_, log) = open(&reactor, segments_of(64 * MIB)).await;
+            for _ in 0..16 {
+                append_sized(&reactor, &log, 1_000_000);
+                acknowledged(&log).await.unwrap();
+            }
+            append_sized(&reactor, &log, BATCH_SIZE);
+            assert_eq!(needs_no_flush(&log).await, is_durable, "{latency_ms} ms");
+        });
+    }
+}
+
+#[test]
 fn without_dsync_a_write_waits_until_a_thin_volume_has_space() {
     let sim = Rc::new(simulation(3));
     let world = Rc::clone(&sim);

@@ -59,6 +59,29 @@ fn a_disk_with_a_high_latency_and_no_queue_is_kept_busy() {
 }
 
 #[test]
+fn a_single_log_opens_the_window_again_after_the_disk_was_slow() {
+    let sim = Rc::new(simulation(48));
+    let world = Rc::clone(&sim);
+    run(&sim, async move |reactor| {
+        let directory = open_directory_with_window(&reactor, 16 << 20).await;
+        let log = open_log(&directory, "t", LogConfig::default()).await;
+        let mut sizes = Vec::new();
+        for (delay_ms, count) in [(0, 16), (30, 32), (0, 96)] {
+            world.end_disk_delays(MachineId::FIRST);
+            let delay = Duration::from_millis(delay_ms);
+            world.delay_disk(MachineId::FIRST, DiskFault::Write, delay);
+            (0..count).for_each(|_| _ = append_sized(&reactor, &log, 1_000_000));
+            let durable = log
+                .inner
+                .wait_until(|core| core.durable_bytes == core.appended_bytes);
+            durable.await.unwrap();
+            sizes.push(directory.write_window().write_size_max() >> 10);
+        }
+        assert_eq!(sizes, [1024, 256, 1024]);
+    });
+}
+
+#[test]
 fn a_disk_is_left_less_at_a_time_while_somebody_writes_a_little_now_and_then() {
     let outstanding = |seed, has_small| {
         let sim = simulation(seed);

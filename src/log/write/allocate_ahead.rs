@@ -27,7 +27,7 @@ const AHEAD_WRITE_COUNT: u64 = 16;
 const RATE_STEP_PER_WRITE_MAX: u64 = 4 << 20;
 
 /// A file grows by at most its own size, and by at least this.
-const STEP_MIN: u64 = 1 << 20;
+const STEP_MIN: u64 = 256 << 10;
 
 /// What a segment has allocated ahead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

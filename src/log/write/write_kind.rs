@@ -3,8 +3,11 @@
 //! `RWF_DSYNC` saves a separate sync with its kernel worker and its wake-up. But such a write
 //! covers no other bytes, completes later, and cannot be repeated on a full disk.
 
+use std::time::Duration;
+
 use super::allocate_ahead::Allocation;
 use super::committer::FlushPhase;
+use super::write_window::SMALL_WRITE_SIZE_MAX;
 use super::writer::Plan;
 use crate::log::LogDirectory;
 use crate::log::log::{Core, LogInner};
@@ -12,7 +15,10 @@ use crate::log::segment::{align_down, align_up};
 use crate::log::segment_state::Unflushed;
 
 /// With the write window, this bounds the syncs that the kernel runs at a time.
-const DURABLE_SIZE_MIN: u64 = 32 << 10;
+const DURABLE_SIZE_MIN: u64 = 16 << 10;
+
+/// On a disk that needs this long for a bulk write, the CPU time of a sync no longer matters.
+const LONG_FLUSH_MIN: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WriteKind {
@@ -55,15 +61,23 @@ fn is_safe(log: &LogInner, plan: &Plan) -> bool {
 
 /// Returns whether a durable write replaces a sync, and delays no other acknowledgement.
 fn is_faster(log: &LogInner, core: &Core, plan: &Plan) -> bool {
-    let is_awaited = core.placement.durable.bytes < core.submitted_bytes + (plan.end - plan.start);
     let is_flush_wanted = matches!(
         log.flush_phase.get(),
         FlushPhase::Wanted | FlushPhase::RunningAndWanted
     );
-    is_awaited
+    plan.is_awaited(log, core)
         && log.flushes_before_ack()
+        && !delays_next_write(log, plan)
         && (core.unflushed.is_empty() || is_flush_wanted)
         && !core.placement.is_hurried_after(core.submitted_bytes)
         // Their syncs would wait for the whole write (rule 10).
         && !log.directory.write_window().expects_small_writes(log.reactor.recent())
+}
+
+/// Returns whether the log's next write would wait long for this one's flush, because both have a
+/// part of one unit (rule 2). After a plain write, it overlaps with the flush.
+fn delays_next_write(log: &LogInner, plan: &Plan) -> bool {
+    align_down(plan.end) < plan.end
+        && plan.end - plan.start > SMALL_WRITE_SIZE_MAX as u64
+        && log.directory.write_window().base_latency() >= Some(LONG_FLUSH_MIN)
 }

@@ -46,9 +46,9 @@ const SHRINKING: usize = 4;
 /// The growth on a disk whose own latency sets the target. Its window turns over less often.
 const HIGH_LATENCY_GROWTH: usize = 1 << 20;
 
-/// Writes of one log in flight at most. With a low latency, four reach 94 % of what sixteen do.
-const LOG_WRITES_MAX: usize = 4;
-const HIGH_LATENCY_LOG_WRITES_MAX: usize = 16;
+/// A disk with a high latency gets this many writes of one log at a time, even if they are short.
+const HIGH_LATENCY_LOG_WRITE_COUNT: usize = 16;
+const LOG_WRITES_MAX: usize = 64;
 
 /// So many writes have room at the same time.
 const WRITES_MIN: usize = 4;
@@ -68,7 +68,7 @@ pub(in crate::log) const SMALL_LOG_WRITES: u32 = 16;
 pub(in crate::log) struct WindowShare {
     pub(in crate::log) size: usize,
     pub(in crate::log) since: Monotonic,
-    /// Of a log that writes a little at a time.
+    /// Of a log that writes a little at a time, and has an acknowledgement waiting for it.
     pub(in crate::log) is_of_small_log: bool,
 }
 
@@ -175,13 +175,21 @@ impl WriteWindow {
     /// Returns the target for a disk that misses the usual one even without a queue. A smaller
     /// window would shorten no wait there.
     fn high_latency_target(&self) -> Option<Duration> {
-        Some(2 * self.base_latency.get().get()?).filter(|it| *it > HELD_TIME_WANTED)
+        Some(2 * self.base_latency()?).filter(|it| *it > HELD_TIME_WANTED)
     }
 
-    /// Returns how many writes one log may have in flight.
+    /// Returns the shortest time in which a bulk write has become durable without a queue.
+    pub(super) fn base_latency(&self) -> Option<Duration> {
+        self.base_latency.get().get()
+    }
+
+    /// Returns how many writes one log may have in flight. The last one does not fit if all have
+    /// the largest size, because only a log that waits makes the window grow.
     pub(super) fn log_writes_max(&self) -> usize {
-        self.high_latency_target()
-            .map_or(LOG_WRITES_MAX, |_| HIGH_LATENCY_LOG_WRITES_MAX)
+        let count_min = self
+            .high_latency_target()
+            .map_or(WRITES_MIN, |_| HIGH_LATENCY_LOG_WRITE_COUNT);
+        (self.limit() / self.write_size_max() as usize + 1).clamp(count_min, LOG_WRITES_MAX)
     }
 
     /// Takes room for a write; `false` makes the log wait its turn. Small ones do not wait behind
@@ -202,7 +210,7 @@ impl WriteWindow {
         true
     }
 
-    pub(super) fn expects_small_writes(&self, now: Monotonic) -> bool {
+    pub(in crate::log) fn expects_small_writes(&self, now: Monotonic) -> bool {
         self.small_writes.are_expected(now)
     }
 

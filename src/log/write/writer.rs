@@ -61,6 +61,16 @@ impl Plan {
         segment_path(&log.path, self.segment.base_offset, extension::LOG)
     }
 
+    /// Returns whether an acknowledgement waits for the write, which is not yet submitted.
+    pub(super) fn is_awaited(&self, log: &LogInner, core: &Core) -> bool {
+        let covered = if log.flushes_before_ack() {
+            &core.placement.durable
+        } else {
+            &core.placement.written
+        };
+        covered.bytes < core.submitted_bytes + (self.end - self.start)
+    }
+
     /// Asserts that the write continues its segment with the tail's next bytes.
     fn check(&self, core: &Core) {
         let Plan {
@@ -101,14 +111,29 @@ impl Plan {
 struct Limits {
     write_size_max: u64,
     in_flight_max: usize,
-    /// Bytes that nothing waits for are written once there are so many.
-    gather_size: u64,
-    is_power_safe: bool,
     /// As in [`within_unflushed`].
     unflushed_max: u64,
     /// What tests break.
     may_overlap: bool,
     passes_mark: bool,
+}
+
+impl Limits {
+    fn of(log: &LogInner) -> Limits {
+        let directory = &log.directory;
+        let unflushed_max = if directory.breaks(BrokenRule::IgnoresUnflushedLimit) {
+            0
+        } else {
+            log.checkpoint.unflushed_bytes_max()
+        };
+        Limits {
+            write_size_max: directory.write_window().write_size_max(),
+            in_flight_max: directory.write_window().log_writes_max(),
+            unflushed_max,
+            may_overlap: directory.breaks(BrokenRule::OverlapsWrites),
+            passes_mark: directory.breaks(BrokenRule::PassesTheMark),
+        }
+    }
 }
 
 /// Submits what may be submitted of a log now.
@@ -120,24 +145,9 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
     if log.directory.has_failed() || log.transactions.awaits_format.get() {
         return;
     }
-    let unflushed_max = match log.directory.breaks(BrokenRule::IgnoresUnflushedLimit) {
-        true => 0,
-        false => log.checkpoint.unflushed_bytes_max(),
-    };
     flush_before_limit(log);
-    let may_overlap = log.directory.breaks(BrokenRule::OverlapsWrites);
-    let passes_mark = log.directory.breaks(BrokenRule::PassesTheMark);
-    loop {
-        let limits = Limits {
-            write_size_max: log.directory.write_window().write_size_max(),
-            in_flight_max: log.directory.write_window().log_writes_max(),
-            gather_size: log.directory.gather_size(),
-            is_power_safe: log.flushes_before_ack(),
-            unflushed_max,
-            may_overlap,
-            passes_mark,
-        };
-        let Some(plan) = plan_write(&log.core.borrow(), &limits) else {
+    while let Some(wanted_size) = wanted_size(log) {
+        let Some(plan) = plan_write(&log.core.borrow(), wanted_size, &Limits::of(log)) else {
             return;
         };
         let buffer_size = align_up(plan.end) - align_down(plan.start);
@@ -164,18 +174,23 @@ fn flush_before_limit(log: &Rc<LogInner>) {
     }
 }
 
-/// Decides what the next write covers; `None` while there is nothing to do but wait.
-fn plan_write(core: &Core, limits: &Limits) -> Option<Plan> {
-    let is_demanded = core.submitted_bytes < core.placement.demanded_bytes;
-    let wanted_bytes = if !is_demanded && limits.is_power_safe {
+/// Returns the bytes that are ready to be written. Those that nothing waits for gather first.
+fn wanted_size(log: &LogInner) -> Option<u64> {
+    let core = log.core.borrow();
+    if core.is_write_demanded() {
+        return Some(core.unsubmitted_bytes());
+    }
+    let end = if log.flushes_before_ack() {
         core.placement.durable.bytes
     } else {
         core.appended_bytes
     };
-    let wanted_size = wanted_bytes.saturating_sub(core.submitted_bytes);
-    if !is_demanded && wanted_size < limits.gather_size {
-        return None;
-    }
+    Some(end.saturating_sub(core.submitted_bytes)).filter(|it| *it >= log.directory.gather_size())
+}
+
+/// Decides what the next write covers; `None` while there is nothing to do but wait.
+fn plan_write(core: &Core, wanted_size: u64, limits: &Limits) -> Option<Plan> {
+    let is_demanded = core.is_write_demanded();
     let first = core.tail.get(core.submit_number)?;
     let segment = &first.segment;
     let file = segment.open_file()?;
@@ -255,6 +270,7 @@ fn within_unflushed(core: &Core, start: u64, end: u64, unflushed_max: u64) -> Op
 fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
     plan.check(&log.core.borrow());
     let kind = WriteKind::of(log, &log.core.borrow(), &plan);
+    let is_awaited = plan.is_awaited(log, &log.core.borrow());
     let (segment, start, end) = (&plan.segment, plan.start, plan.end);
     let mut core = log.core.borrow_mut();
     let position = align_down(start);
@@ -288,7 +304,7 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
     let share = WindowShare {
         size: buffer_size,
         since: log.reactor.now(),
-        is_of_small_log: log.small_writes.get() >= SMALL_LOG_WRITES,
+        is_of_small_log: is_awaited && log.small_writes.get() >= SMALL_LOG_WRITES,
     };
     let (reactor, log) = (&log.reactor, Rc::clone(log));
     if kind == WriteKind::Durable {

@@ -121,6 +121,53 @@ fn large_batches_take_the_journal_while_the_load_is_light() {
 }
 
 #[test]
+fn medium_batches_that_bypass_the_journal_need_no_separate_sync() {
+    let sim = Rc::new(simulation(11));
+    let world = Rc::clone(&sim);
+    run(&sim, async move |reactor| {
+        let (directory, logs) = warm(&reactor, 48).await;
+        let slow = Duration::from_millis(6);
+        world.delay_disk(MachineId::FIRST, DiskFault::Flush, slow);
+        let journaled = || {
+            let metrics = directory.metrics().snapshot();
+            metrics.counter_value(ShardCounter::JournalBytes)
+        };
+        let plain_bytes = || logs[0].inner.core.borrow().plain_bytes;
+        // For each round that bypassed the journal, whether it had a plain write.
+        let mut rounds = Vec::new();
+        for _ in 0..200 {
+            let before = (journaled(), plain_bytes());
+            for log in &logs {
+                append_sized(&reactor, log, 16_000);
+            }
+            for log in &logs {
+                acknowledged(log).await;
+            }
+            rounds.extend((journaled() == before.0).then(|| plain_bytes() > before.1));
+        }
+        let plain_count = rounds.iter().filter(|it| **it).count();
+        assert!(rounds.len() > 24 && plain_count <= 4, "{rounds:?}");
+    });
+}
+
+#[test]
+fn small_writes_that_nothing_waits_for_do_not_slow_large_ones_down() {
+    let sim = Rc::new(simulation(12));
+    let world = Rc::clone(&sim);
+    run(&sim, async move |reactor| {
+        let (directory, logs) = warm(&reactor, 1).await;
+        let slow = Duration::from_millis(10);
+        world.delay_disk(MachineId::FIRST, DiskFault::Write, slow);
+        for _ in 0..20 {
+            append_sized(&reactor, &logs[0], 100);
+            acknowledged(&logs[0]).await;
+            logs[0].flush_all().await.unwrap();
+        }
+        assert!(!directory.write_window().expects_small_writes(reactor.now()));
+    });
+}
+
+#[test]
 fn many_quiet_logs_cost_as_few_writes_as_a_few_do_and_lose_nothing() {
     let sim = simulation(6);
     run(&sim, async |reactor| {
