@@ -252,9 +252,11 @@ impl Split {
         if us == 0 || is_unavailable && (is_saturated || self.is_slow_to_wake()) {
             return;
         }
+        // Requests that a shard was too busy to read lost only one earlier request's time to it.
+        let is_backlog = self.rest.stage == Unread::SOCKET && is_most(self.core.busy_us, us);
         match earlier.filter(|it| it.us >= QUEUE_CAUSE_US.min(us / 4)) {
             Some(earlier) => self.take_part(Part {
-                us,
+                us: if is_backlog { us.min(earlier.us) } else { us },
                 is_inherited: true,
                 ..earlier.clone()
             }),

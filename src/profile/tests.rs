@@ -236,6 +236,7 @@ fn the_wait_before_a_read_goes_to_the_quota_the_earlier_request_or_the_shard() {
         (0, 0..0, [0; 4], "unknown 100"),
         (0, 0..100, [40, 60, 0, 3], "client quota 100"),
         (100, 0..0, [40, 60, 0, 3], "slow flush 100"),
+        (100, 0..0, [100, 0, 0, 3], "slow flush 90, busy core 10"),
         (90, 80..100, [0; 4], "slow flush 80, client quota 20"),
     ] {
         let mut clock = StageClock::start(0, ms(100));
