@@ -125,7 +125,7 @@ struct Choice {
     route: Route,
     /// One light interval may be only the pause before a burst.
     was_light: bool,
-    /// The consecutive intervals in which the journal was the limit, and its best rate in them.
+    /// The consecutive intervals in which the journal was the limit, and its mean rate in them.
     slow_count: u32,
     journal_rate: f64,
     /// The smoothed rate of [`Route::Small`].
@@ -152,7 +152,7 @@ impl Choice {
             Route::Medium if is_slow && load.is_growing => {}
             Route::Medium if is_slow && now >= self.bypass.ends_at => {
                 self.slow_count += 1;
-                self.journal_rate = self.journal_rate.max(load.byte_rate);
+                self.journal_rate += load.byte_rate / f64::from(SLOW_INTERVAL_COUNT);
                 if self.slow_count == SLOW_INTERVAL_COUNT {
                     self.bypass.begin(now);
                     (self.route, self.bypass_rate) = (Route::Small, None);
