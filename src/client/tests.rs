@@ -7,6 +7,7 @@ mod connection;
 mod coordinator;
 mod fetcher;
 mod partitioning;
+mod pipelining;
 mod producer;
 mod producer_extensions;
 mod routing;

@@ -23,6 +23,10 @@ use crate::io::{Notify, Reactor, Semaphore};
 use crate::protocol::StrBytes;
 use crate::types::{Monotonic, NodeId, ProducerEpoch, ProducerId};
 
+/// Such a request is written before the next one is compressed and checksummed. The broker can then
+/// work meanwhile, and the bytes are still in the CPU's cache.
+const LARGE_REQUEST_SIZE_MIN: usize = 128 << 10;
+
 /// The earliest of several times.
 #[derive(Default)]
 pub(super) struct Wake {
@@ -206,7 +210,12 @@ impl Shared {
                     break;
                 }
                 sent_count += batches.len();
+                let size: usize = batches.iter().map(|it| it.bytes.len()).sum();
                 self.send(&connection, slot, batches);
+                if size >= LARGE_REQUEST_SIZE_MIN && !ready.is_empty() {
+                    wake.before(now);
+                    break;
+                }
             }
             self.offered(*leader, now, sent_count > sent_before);
         }
