@@ -17,7 +17,7 @@ pub(crate) const RECORDS_SIZE_MAX: usize = 128 << 20;
 /// No message has more bytes besides its records.
 pub(crate) const HEADER_SIZE_MAX: usize = 40;
 /// Smaller pieces of records are copied, which is cheaper than another element of a vectored write.
-const COPIED_SIZE_MAX: usize = 2 << 10;
+const COPIED_SIZE_MAX: usize = 512;
 
 const HEARTBEAT: u8 = 0;
 const CLOSE: u8 = 1;

@@ -96,3 +96,12 @@ fn unknown_kinds_and_oversized_appends_are_rejected() {
     );
     assert_eq!(Greeting::from_tags(&pair_to_tags(0, 1)), None);
 }
+
+#[test]
+fn a_batch_of_one_kilobyte_is_sent_without_a_copy() {
+    let (mut outbox, mut pieces) = (Outbox::default(), Vec::new());
+    let batch = Bytes::from(vec![7; 1_000]);
+    outbox.put_append(9, OFFSETS, vec![batch.clone()]);
+    outbox.take_into(&mut pieces);
+    assert_eq!(pieces.last().unwrap().as_ptr(), batch.as_ptr());
+}

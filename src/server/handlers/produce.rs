@@ -334,12 +334,13 @@ async fn validated(
         Err(error) => return Err((error, Vec::new())),
     }
     let size_max = size_max();
-    let _turn = call.node.unpacking.acquire(1).await;
-    let beside = call
-        .node
-        .reactor
-        .beside(move || validate(&records, &limits, size_max, &mut Decompressor::new()));
-    beside.await
+    // Boxed, because this function's future is moved for every batch.
+    Box::pin(async move {
+        let _turn = call.node.unpacking.acquire(1).await;
+        let validating = move || validate(&records, &limits, size_max, &mut Decompressor::new());
+        call.node.reactor.beside(validating).await
+    })
+    .await
 }
 
 fn validate(

@@ -24,8 +24,9 @@ pub(super) struct Delivery {
     pub(super) from: Offset,
     pub(super) high_watermark: Offset,
     log_start_offset: Offset,
-    /// A copy, so that a consumer that pauses keeps no other memory.
     pub(super) records: Bytes,
+    /// `records` keeps a chunk of the tail cache in memory.
+    is_shared: bool,
     fetched: FetchedDeliveries,
 }
 
@@ -40,8 +41,10 @@ impl FetchedDeliveries {
 }
 
 impl Delivery {
-    /// Returns `None` if a fetch at `from` needs more than a small read of the leader's tail cache.
-    pub(super) fn of(replica: &Replica, from: Offset) -> Option<Delivery> {
+    /// Returns `None` if a fetch at `from` needs more than a small read of the leader's tail cache,
+    /// or more than `size_max` bytes.
+    pub(super) fn of(replica: &Replica, from: Offset, size_max: usize) -> Option<Delivery> {
+        let size_max = size_max.min(RECORDS_SIZE_MAX);
         let (log, high_watermark) = (replica.log(), replica.high_watermark());
         if from >= high_watermark || log.state().last_stable_offset(high_watermark) < high_watermark
         {
@@ -49,16 +52,21 @@ impl Delivery {
         }
         let request = ReadRequest {
             offset: from,
-            size_max: RECORDS_SIZE_MAX,
+            size_max,
             end_bound: high_watermark,
         };
-        let Ok(ReadOutcome::Batches(batches)) = log.read(request) else {
+        let Ok(ReadOutcome::Batches(mut batches)) = log.read(request) else {
             return None;
         };
-        if batches.next_offset != high_watermark || batches.size > RECORDS_SIZE_MAX {
+        if batches.next_offset != high_watermark || batches.size > size_max {
             return None;
         }
-        let records = copied(&batches.pieces, 0, batches.size);
+        let is_shared = batches.pieces.len() == 1;
+        let records = if is_shared {
+            batches.pieces.remove(0)
+        } else {
+            copied(&batches.pieces, 0, batches.size)
+        };
         // No transaction is open, so an aborted one that overlaps the records has its marker here.
         if BatchIter::new(&records, CrcCheck::Skip).any(|it| it.is_transactional()) {
             return None;
@@ -68,8 +76,16 @@ impl Delivery {
             high_watermark,
             log_start_offset: replica.readable_start()?,
             records,
+            is_shared,
             fetched: replica.fetched_deliveries.clone(),
         })
+    }
+
+    /// Copies the records if they keep other memory.
+    pub(super) fn unshare(&mut self) {
+        if std::mem::take(&mut self.is_shared) {
+            self.records = Bytes::copy_from_slice(&self.records);
+        }
     }
 
     /// What it counts against [`DELIVERED_SIZE_MAX`] while it waits.
@@ -91,4 +107,25 @@ pub(super) fn joined(deliveries: Vec<Delivery>, size_max: usize) -> Option<Parti
         records: deliveries.into_iter().map(|it| it.records).collect(),
         ..PartitionRead::failed(KafkaErrorCode::NONE)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unshared_delivery_keeps_its_records_and_no_chunk() {
+        let chunk = Bytes::from(b"other records".to_vec());
+        let mut delivery = Delivery {
+            from: 0,
+            high_watermark: 1,
+            log_start_offset: 0,
+            records: chunk.slice(6..),
+            is_shared: true,
+            fetched: FetchedDeliveries::default(),
+        };
+        delivery.unshare();
+        assert!(chunk.is_unique());
+        assert_eq!(delivery.records, "records");
+    }
 }

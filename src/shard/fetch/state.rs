@@ -15,7 +15,7 @@ use crate::shard::core::Core;
 use crate::shard::gauges::gauge;
 use crate::shard::message::{Reply, Request};
 use crate::shard::replicas::replica::Replica;
-use crate::types::ShardId;
+use crate::types::{Monotonic, ShardId};
 
 /// Sessions that each shard reserves for followers.
 const FOLLOWER_SESSION_COUNT_MAX: usize = 256;
@@ -54,6 +54,11 @@ impl Fetches {
         if let Some(waiting) = self.waits.borrow().get(&watcher) {
             waiting.notify_all();
         }
+    }
+
+    /// Lets go of the tail cache's memory that paused consumers keep.
+    pub(in crate::shard) fn release_memory(&self, now: Monotonic) {
+        self.subscriptions.borrow_mut().unshare_if_due(now);
     }
 
     pub(in crate::shard) fn set_gauges(&self, metrics: &ShardMetrics) {

@@ -23,6 +23,8 @@ const KEPT_SIZE_MAX: usize = 16 << 20;
 const SLOT_SIZE: usize = 200;
 /// An older subscription is replaced, which drops the partitions that its client has left.
 const AGE_MAX: Duration = Duration::from_secs(30);
+/// For at most this time, the deliveries of a paused consumer keep chunks of the tail cache.
+const UNSHARE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What must be the same for a request to continue a subscription.
 #[derive(PartialEq)]
@@ -113,6 +115,18 @@ pub(crate) struct News {
 pub(super) struct Subscriptions {
     kept: BTreeMap<u64, Box<Subscription>>,
     size: usize,
+    unshared_at: Monotonic,
+}
+
+impl Subscriptions {
+    pub(super) fn unshare_if_due(&mut self, now: Monotonic) {
+        if now.since(self.unshared_at) >= UNSHARE_INTERVAL {
+            self.unshared_at = now;
+            for subscription in self.kept.values() {
+                subscription.watcher.unshare_deliveries();
+            }
+        }
+    }
 }
 
 impl Subscription {

@@ -44,6 +44,10 @@ struct Marks {
 }
 
 impl Inbox {
+    fn room(&self, marks: &Marks) -> usize {
+        self.delivered_size_max - marks.delivered_size
+    }
+
     fn marks(&self) -> MutexGuard<'_, Marks> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -98,6 +102,12 @@ impl Watcher {
         drop(marks);
         list.sort_by_key(|it| it.slot);
         list
+    }
+
+    pub(super) fn unshare_deliveries(&self) {
+        let mut marks = self.inbox.marks();
+        let deliveries = marks.list.iter_mut().filter_map(|it| it.delivery.as_mut());
+        deliveries.for_each(Delivery::unshare);
     }
 
     /// Waits until there is a mark.
@@ -189,19 +199,20 @@ impl Watches {
 
     /// Marks all watchers, and removes the watches of those that get no delivery.
     pub(super) fn deliver(&self, core: &Core, source: Option<&Replica>) {
-        let read = |from| Delivery::of(source?, from);
-        let (mut read_from, mut shared) = (None, None);
+        let (mut read_from, mut read_size, mut shared) = (None, 0, None);
         self.set.borrow_mut().retain_mut(|watch| {
             let Some(inbox) = watch.inbox.upgrade() else {
                 return false;
             };
             watch.from.take_if(|_| inbox.delivered_size_max == 0);
-            if watch.from != read_from {
-                (read_from, shared) = (watch.from, watch.from.and_then(read));
+            let room = inbox.room(&inbox.marks());
+            if watch.from != read_from || (shared.is_none() && room > read_size) {
+                (read_from, read_size) = (watch.from, room);
+                shared = watch.from.and_then(|it| Delivery::of(source?, it, room));
             }
             let mut marks = inbox.marks();
-            let room = inbox.delivered_size_max - marks.delivered_size;
-            let delivery = shared.as_ref().filter(|it| it.memory_size() <= room);
+            let fits = |it: &&Delivery| it.memory_size() <= inbox.room(&marks);
+            let delivery = shared.as_ref().filter(fits);
             marks.delivered_size += delivery.map_or(0, Delivery::memory_size);
             marks.list.push(Mark {
                 slot: watch.slot,

@@ -345,6 +345,7 @@ pub(in crate::shard) async fn expire_waiters(core: Rc<Core>) {
         core.recorder.timer_fired(now, now + EXPIRY_INTERVAL);
         // A shard without appends must still release frames that it shares with other shards.
         core.tail_budget.evict();
+        core.fetches.release_memory(now);
         for replica in core.replicas.take_due(now) {
             replica.fire_timer(&core, now);
         }
