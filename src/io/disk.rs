@@ -3,6 +3,7 @@
 mod cached;
 mod detached;
 mod mapped;
+mod round_trip;
 mod syncs;
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -160,6 +161,7 @@ pub struct Disk {
     zero_buffers: Rc<RefCell<Vec<WriteBuffer>>>,
     last_changed_at: Rc<Cell<Monotonic>>,
     last_read_at: Rc<Cell<Monotonic>>,
+    shortest_write: Rc<Cell<Option<Duration>>>,
 }
 
 macro_rules! on_disk {
@@ -182,6 +184,7 @@ impl Disk {
             zero_buffers: Rc::default(),
             last_changed_at: Rc::new(Cell::new(Monotonic(0))),
             last_read_at: Rc::new(Cell::new(Monotonic(0))),
+            shortest_write: Rc::default(),
         }
     }
 
@@ -196,6 +199,7 @@ impl Disk {
             metrics,
             last_changed_at: Rc::new(Cell::new(Monotonic(0))),
             last_read_at: Rc::new(Cell::new(Monotonic(0))),
+            shortest_write: Rc::default(),
             ..self
         }
     }
@@ -555,8 +559,9 @@ impl File {
             let _running = file.disk.metrics.begin_work(BackgroundWork::Preallocation);
             let mut at = position;
             while at < end {
-                let size = usize::try_from(end - at)
-                    .map_or(ZERO_WRITE_SIZE, |rest| rest.min(ZERO_WRITE_SIZE));
+                let budget_count = (file.disk.background.capacity() / ZERO_WRITE_SIZE).max(1);
+                let size_max = ZERO_WRITE_SIZE * file.disk.distance().min(budget_count);
+                let size = (end - at).min(size_max as u64) as usize;
                 let zeros = file.disk.take_zeros(size);
                 let zeros = file.write_at(zeros, at, class).await?;
                 file.disk.keep_zeros(zeros);
@@ -719,6 +724,8 @@ impl Disk {
         self.metrics.record_time(time, now.since(submitted));
         if result.is_err() {
             self.metrics.count_one(ShardCounter::DiskErrors);
+        } else if time == Distribution::DiskWriteTime {
+            self.record_write(now.since(submitted));
         }
         result
     }

@@ -653,11 +653,8 @@ impl LogDirectory {
 
     /// What had this share of the write window is as durable as its log's acknowledgements.
     pub(super) fn release_window(&self, share: WindowShare) {
-        if self
-            .inner
-            .write_window
-            .release(share, self.inner.reactor.now())
-        {
+        let (now, round_trip) = (self.inner.reactor.now(), self.inner.disk.round_trip());
+        if self.inner.write_window.release(share, now, round_trip) {
             self.inner.dirty_changed.notify_all();
         }
     }

@@ -71,9 +71,12 @@ fn a_single_log_opens_the_window_again_after_the_disk_was_slow() {
             let delay = Duration::from_millis(delay_ms);
             world.delay_disk(MachineId::FIRST, DiskFault::Write, delay);
             (0..count).for_each(|_| _ = append_sized(&reactor, &log, 1_000_000));
+            // A disk that stayed slow would open the window too.
+            let has_shut =
+                || delay_ms > 0 && directory.write_window().write_size_max() == 256 << 10;
             let durable = log
                 .inner
-                .wait_until(|core| core.durable_bytes == core.appended_bytes);
+                .wait_until(|core| core.durable_bytes == core.appended_bytes || has_shut());
             durable.await.unwrap();
             sizes.push(directory.write_window().write_size_max() >> 10);
         }

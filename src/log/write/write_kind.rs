@@ -35,14 +35,19 @@ impl LogDirectory {
 }
 
 impl WriteKind {
-    pub(super) fn of(log: &LogInner, core: &Core, plan: &Plan) -> WriteKind {
+    pub(super) fn is_in_new_blocks(self) -> bool {
+        self != WriteKind::Plain(Unflushed::InCoveredBlocks)
+    }
+
+    pub(super) fn of(log: &LogInner, plan: &Plan, is_awaited: bool) -> WriteKind {
         let (start, end) = (align_down(plan.start), align_up(plan.end));
         if plan.segment.covered.get().contains(start, end) {
             // One device flush for many files is as fast.
             WriteKind::Plain(Unflushed::InCoveredBlocks)
         } else if end - start >= DURABLE_SIZE_MIN
             && is_safe(log, plan)
-            && is_faster(log, core, plan)
+            && is_awaited
+            && is_faster(log, &log.core.borrow(), plan)
         {
             WriteKind::Durable
         } else {
@@ -65,8 +70,7 @@ fn is_faster(log: &LogInner, core: &Core, plan: &Plan) -> bool {
         log.flush_phase.get(),
         FlushPhase::Wanted | FlushPhase::RunningAndWanted
     );
-    plan.is_awaited(log, core)
-        && log.flushes_before_ack()
+    log.flushes_before_ack()
         && !delays_next_write(log, plan)
         && (core.unflushed.is_empty() || is_flush_wanted)
         && !core.placement.is_hurried_after(core.submitted_bytes)

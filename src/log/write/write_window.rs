@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::base_latency::BaseLatency;
+use super::base_latency::{Awaited, BaseLatency, Periods};
 use super::disk_budget::DiskBudget;
 use super::writer::WRITE_SIZE_MAX;
 use crate::config::FULL_BUDGET_SHARDS_MAX;
@@ -70,6 +70,7 @@ pub(in crate::log) struct WindowShare {
     pub(in crate::log) since: Monotonic,
     /// Of a log that writes a little at a time, and has an acknowledgement waiting for it.
     pub(in crate::log) is_of_small_log: bool,
+    pub(super) awaited: Awaited,
 }
 
 impl WindowShare {
@@ -79,6 +80,7 @@ impl WindowShare {
             size: self.size + other.size,
             since: self.since.min(other.since),
             is_of_small_log: self.is_of_small_log,
+            awaited: self.awaited.max(other.awaited),
         })
     }
 }
@@ -89,6 +91,8 @@ impl WindowShare {
 pub struct SmallWrites {
     /// [`Monotonic`]; 0 is never.
     last_waited: Arc<AtomicU64>,
+    /// The windows of a disk also measure its latency together.
+    periods: Arc<Periods>,
 }
 
 impl SmallWrites {
@@ -100,6 +104,12 @@ impl SmallWrites {
         let last = self.last_waited.load(Ordering::Relaxed);
         last > 0 && now.since(Monotonic(last)) < SMALL_WRITES_EXPECTED
     }
+}
+
+/// Returns the target for a disk that misses the usual one even without a queue. A smaller window
+/// would shorten no wait there.
+fn high_latency_target(base_latency: Option<Duration>) -> Option<Duration> {
+    Some(2 * base_latency?).filter(|it| *it > HELD_TIME_WANTED)
 }
 
 /// A write is in it until it is as durable as its log's acknowledgements: until it was flushed in
@@ -172,22 +182,15 @@ impl WriteWindow {
         align_down(size as u64).min(WRITE_SIZE_MAX)
     }
 
-    /// Returns the target for a disk that misses the usual one even without a queue. A smaller
-    /// window would shorten no wait there.
-    fn high_latency_target(&self) -> Option<Duration> {
-        Some(2 * self.base_latency()?).filter(|it| *it > HELD_TIME_WANTED)
-    }
-
     /// Returns the shortest time in which a bulk write has become durable without a queue.
     pub(super) fn base_latency(&self) -> Option<Duration> {
-        self.base_latency.get().get()
+        self.base_latency.get().longest()
     }
 
     /// Returns how many writes one log may have in flight. The last one does not fit if all have
     /// the largest size, because only a log that waits makes the window grow.
     pub(super) fn log_writes_max(&self) -> usize {
-        let count_min = self
-            .high_latency_target()
+        let count_min = high_latency_target(self.base_latency())
             .map_or(WRITES_MIN, |_| HIGH_LATENCY_LOG_WRITE_COUNT);
         (self.limit() / self.write_size_max() as usize + 1).clamp(count_min, LOG_WRITES_MAX)
     }
@@ -215,7 +218,14 @@ impl WriteWindow {
     }
 
     /// Gives room back; whether it is somebody's turn now.
-    pub(in crate::log) fn release(&self, share: WindowShare, now: Monotonic) -> bool {
+    pub(in crate::log) fn release(
+        &self,
+        share: WindowShare,
+        now: Monotonic,
+        round_trip: Option<Duration>,
+    ) -> bool {
+        self.base_latency
+            .update(|it| it.with_round_trip(round_trip));
         self.set_used(self.used.get() - share.size);
         let is_wanted = !self.waiting.borrow().is_empty();
         let held = now.since(share.since);
@@ -227,12 +237,16 @@ impl WriteWindow {
             true => HELD_TIME_BESIDE_SMALL,
             false => HELD_TIME_WANTED,
         };
+        let target = || high_latency_target(self.base_latency.get().of(share.awaited));
         if share.size > SMALL_WRITE_SIZE_MAX {
             let is_at_floor = self.size.get() == SIZE_MIN;
+            // The queue of another broker on the disk, with a similar target, stays below that.
+            let is_shut = is_at_floor && held > 2 * target().unwrap_or(HELD_TIME_WANTED);
+            let period = self.small_writes.periods.after_write(now, held, is_shut);
             self.base_latency
-                .update(|it| it.with(now, held, is_at_floor));
+                .update(|it| it.in_period(period).with(share.awaited, held, is_at_floor));
         }
-        let held_wanted = self.high_latency_target().unwrap_or(held_wanted);
+        let held_wanted = target().unwrap_or(held_wanted);
         self.adapt(share.size, held > held_wanted, is_wanted);
         is_wanted && self.has_room()
     }
@@ -252,9 +266,8 @@ impl WriteWindow {
         let size = if is_late {
             size.saturating_sub(released / SHRINKING)
         } else if is_wanted {
-            let growth = self
-                .high_latency_target()
-                .map_or(GROWTH, |_| HIGH_LATENCY_GROWTH);
+            let growth =
+                high_latency_target(self.base_latency()).map_or(GROWTH, |_| HIGH_LATENCY_GROWTH);
             size + growth * released / size
         } else {
             size
@@ -336,6 +349,7 @@ mod tests {
                         size,
                         since: now,
                         is_of_small_log: false,
+                        awaited: Awaited::Device,
                     };
                     in_flight.push_back((
                         free_at + Duration::from_millis(latency_ms),
@@ -346,7 +360,7 @@ mod tests {
             }
             let (done_at, window, share) = in_flight.pop_front().unwrap();
             now = done_at;
-            window.release(share, now);
+            window.release(share, now, None);
             total_size += share.size as u64;
             weighted_ms += share.size as u64 * now.since(share.since).as_millis() as u64;
         }
@@ -365,6 +379,59 @@ mod tests {
                 "{latency_ms} ms, {rate_mb} MB/s: {rate} MB/s in {held_ms} ms"
             );
         }
+    }
+
+    /// Keeps a window full from `now` on, with writes of the same duration. Returns its limits.
+    fn turn_over(
+        window: &WriteWindow,
+        now: &mut Monotonic,
+        (awaited, held_ms): (Awaited, u64),
+        round_trip_ms: Option<u64>,
+    ) -> [usize; 40] {
+        window.waiting.borrow_mut().push_back(Weak::new());
+        std::array::from_fn(|_| {
+            let share = WindowShare {
+                size: window.limit(),
+                since: *now,
+                is_of_small_log: false,
+                awaited,
+            };
+            *now = *now + Duration::from_millis(held_ms);
+            window.set_used(share.size);
+            window.release(share, *now, round_trip_ms.map(Duration::from_millis));
+            window.limit()
+        })
+    }
+
+    #[test]
+    fn the_window_opens_again_on_a_disk_that_stays_slower() {
+        let window = &WriteWindow::new(16 * MIB, SmallWrites::default());
+        let now = &mut Monotonic(0);
+        turn_over(window, now, (Awaited::Device, 1), None);
+        let limits = turn_over(window, now, (Awaited::Device, 40), None);
+        assert!(
+            limits.contains(&MIB) && limits[39] == 16 * MIB,
+            "{limits:?}"
+        );
+    }
+
+    #[test]
+    fn another_shards_queue_does_not_pass_for_the_disks_latency() {
+        let (periods, held) = (Periods::default(), Duration::from_millis(40));
+        for count in 1..100 {
+            let now = Monotonic(0) + held * count;
+            assert_eq!(periods.after_write(now, held, count % 4 > 0), 0);
+        }
+    }
+
+    #[test]
+    fn a_distant_disk_without_a_queue_never_shrinks_the_window() {
+        let window = &WriteWindow::new(16 * MIB, SmallWrites::default());
+        // The measurements expire meanwhile.
+        let now = &mut (Monotonic(0) + Duration::from_secs(28));
+        let limits = [(Awaited::Device, 21), (Awaited::FileSystem, 62)]
+            .map(|write| turn_over(window, now, write, Some(20)));
+        assert!(limits.as_flattened().is_sorted(), "{limits:?}");
     }
 
     #[test]

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::base_latency::Awaited;
 use super::committer::FlushPhase;
 use super::completion::completed;
 use super::write_kind::WriteKind;
@@ -62,7 +63,7 @@ impl Plan {
     }
 
     /// Returns whether an acknowledgement waits for the write, which is not yet submitted.
-    pub(super) fn is_awaited(&self, log: &LogInner, core: &Core) -> bool {
+    fn is_awaited(&self, log: &LogInner, core: &Core) -> bool {
         let covered = if log.flushes_before_ack() {
             &core.placement.durable
         } else {
@@ -269,8 +270,8 @@ fn within_unflushed(core: &Core, start: u64, end: u64, unflushed_max: u64) -> Op
 
 fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
     plan.check(&log.core.borrow());
-    let kind = WriteKind::of(log, &log.core.borrow(), &plan);
     let is_awaited = plan.is_awaited(log, &log.core.borrow());
+    let kind = WriteKind::of(log, &plan, is_awaited);
     let (segment, start, end) = (&plan.segment, plan.start, plan.end);
     let mut core = log.core.borrow_mut();
     let position = align_down(start);
@@ -305,6 +306,11 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
         size: buffer_size,
         since: log.reactor.now(),
         is_of_small_log: is_awaited && log.small_writes.get() >= SMALL_LOG_WRITES,
+        awaited: if is_awaited && log.flushes_before_ack() && kind.is_in_new_blocks() {
+            Awaited::FileSystem
+        } else {
+            Awaited::Device
+        },
     };
     let (reactor, log) = (&log.reactor, Rc::clone(log));
     if kind == WriteKind::Durable {
