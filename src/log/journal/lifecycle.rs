@@ -214,6 +214,7 @@ impl LogDirectory {
         let is_cached = options.is_cached && writes_in_place;
         let journal = Journal::create(self, ring_size, is_cached).await?;
         journal.start(self).await;
+        self.journal_state().router.ring_size.set(ring_size);
         let was_first = self.journal_state().running.set(journal).is_ok();
         assert!(was_first, "a journal starts once");
         Ok(())

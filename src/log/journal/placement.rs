@@ -13,10 +13,6 @@ use crate::log::{Log, LogError};
 use crate::metrics::ShardCounter;
 use crate::types::{Monotonic, Offset};
 
-/// A power-safe log with this many bytes waiting for a flush bypasses the journal, because they
-/// make a large write anyway.
-const DURABLE_BACKLOG_MAX: u64 = 256 << 10;
-
 /// After [`Log::hurry_write`], this many more bytes are hurried too: the next `acks=1` batch would
 /// wait for them.
 const HURRIED_SIZE: u64 = 1 << 20;
@@ -150,7 +146,9 @@ pub(in crate::log) fn place(log: &Rc<LogInner>) {
         return;
     }
     let is_power_safe = log.flushes_before_ack();
-    let is_bulk = core.appended_bytes - core.placement.durable.bytes > DURABLE_BACKLOG_MAX;
+    let router = &log.directory.journal_state().router;
+    let backlog_size = core.appended_bytes - core.placement.durable.bytes;
+    let is_bulk = !router.allows_backlog(log.reactor.recent(), backlog_size);
     let journal = log.directory.journal().filter(|_| {
         // Acknowledged batches must not depend on space that the disk may not have.
         let is_held = log.directory.is_low_on_space() || log.transactions.awaits_format.get();
@@ -172,7 +170,6 @@ pub(in crate::log) fn place(log: &Rc<LogInner>) {
         // Replay could not tell a gap from a lost batch.
         let mut is_eligible = batch.base_offset == placement.offered_end;
         if is_power_safe && batch.size() >= MEDIUM_SIZE_MIN {
-            let router = &log.directory.journal_state().router;
             if !router.wants_journal(batch.size(), batch.segment.mark.get().is_some()) {
                 is_eligible = false;
                 // Its writes are part of the bulk, however small they are.
@@ -264,10 +261,11 @@ pub(in crate::log) fn report_durable(log: &LogInner) {
     let Placement { timed, durable, .. } = &mut core.placement;
     if let Some((_, since)) = timed.take_if(|(end, _)| *end <= durable.bytes) {
         let now = log.reactor.recent();
-        log.directory
-            .journal_state()
-            .router
-            .waited(now, now.since(since));
+        log.directory.journal_state().router.waited(
+            now,
+            now.since(since),
+            log.directory.disk().round_trip(),
+        );
     }
     drop(core);
     log.tell_progress();

@@ -23,6 +23,9 @@ const GENERATION_DIVISOR: u64 = 8;
 /// rest of the ring takes appends meanwhile.
 pub(super) const KEPT_DIVISOR: u64 = 2;
 
+/// Bulk needs no time to gather, and fills more of the ring during a release.
+const BULK_KEPT_DIVISOR: u64 = 8;
+
 /// A generation is released at this age, if checkpoints have stored its batches by then.
 const AGE_MIN: Duration = Duration::from_secs(10);
 
@@ -36,7 +39,8 @@ const OPEN_AGE_MAX: Duration = Duration::from_secs(4);
 /// How often the memory of the requests that unwritten batches pin is checked.
 const PIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Logs that write for a release at the same time. Commits wait behind them in the device's queue.
+/// Logs that write for a release at the same time, on a local disk. Commits wait behind them in the
+/// device's queue.
 const WRITING_LOGS_MAX: usize = 16;
 
 /// The generations of a journal, oldest first. The last one may still be open.
@@ -204,9 +208,14 @@ impl Journal {
         let wanted = generations.wanted_number.get();
         let wanted = wanted.saturating_sub(generations.first_number.get()) as usize;
         let ended_count = queue.iter().filter(|it| it.ends.is_some()).count();
+        let kept_divisor = if directory.journal_state().router.takes_bulk(now) {
+            BULK_KEPT_DIVISOR
+        } else {
+            KEPT_DIVISOR
+        };
         let is_displaced = |ends: [u64; 2]| {
             let mut rings = generations.last_ends.get().into_iter().zip(ends);
-            rings.any(|(last, end)| last - end >= self.ring_size() / KEPT_DIVISOR)
+            rings.any(|(last, end)| last - end >= self.ring_size() / kept_divisor)
         };
         let is_due = |it: &&Generation| it.ends.is_some_and(is_displaced) || it.has_expired(now);
         let rings_size = self.ring_size() * directory.reactor().shard_count() as u64;
@@ -229,11 +238,11 @@ impl Journal {
 
     async fn release_oldest(&self, directory: &LogDirectory, count: usize) -> Result<(), LogError> {
         let generations = &self.generations;
-        for index in 0..count {
-            let members = generations.queue.borrow()[index].members.clone();
-            if !directory.breaks_journal(BrokenJournal::ReleasesUnwritten) {
-                store_members(&members).await?;
-            }
+        let members: Vec<_> = (generations.queue.borrow().range(..count))
+            .flat_map(|it| it.members.iter().cloned())
+            .collect();
+        if !directory.breaks_journal(BrokenJournal::ReleasesUnwritten) {
+            store_members(&members, WRITING_LOGS_MAX * directory.disk().distance()).await?;
         }
         directory.check_runs()?;
         let starts = generations.queue.borrow()[count - 1].ends;
@@ -268,10 +277,10 @@ impl Journal {
 }
 
 /// Waits until the segments hold the members' batches as safely as the journal does.
-async fn store_members(members: &[Member]) -> Result<(), LogError> {
+async fn store_members(members: &[Member], running_max: usize) -> Result<(), LogError> {
     let mut unstarted = members.iter();
     for (index, member) in members.iter().enumerate() {
-        let start_count = if index == 0 { WRITING_LOGS_MAX } else { 1 };
+        let start_count = if index == 0 { running_max } else { 1 };
         for next in unstarted.by_ref().take(start_count) {
             match next.log.upgrade() {
                 Some(log) if next.needs_flush => log.demand_flush(next.bytes),

@@ -10,7 +10,8 @@ use super::commit::{self, Commits};
 use super::gathering::Gathering;
 use super::release::{self, Generations};
 use super::ring_space::RingSpace;
-use crate::io::{File, IoClass, MappedFile};
+use crate::io::{File, IoClass, MappedFile, WRITE_UNIT};
+use crate::log::space::space_wait::is_out_of_space;
 use crate::log::write::tail::CachedBatch;
 use crate::log::{LogDirectory, LogError};
 use crate::log_state::journal::{FRAME_DIVISOR, JournalHeader, Ring, frame_header, frame_size};
@@ -81,12 +82,25 @@ impl Journal {
         if self.has_cached_ring() {
             self.prepare(directory, Ring::Cached).await;
         }
-        self.prepare(directory, Ring::Direct).await;
+        if self.prepare(directory, Ring::Direct).await {
+            self.time_round_trip(directory).await;
+        }
         let reactor = directory.reactor();
         let committing = commit::run(Rc::clone(self), directory.clone());
         reactor.spawn(committing).detach();
         let releasing = release::run(Rc::clone(self), directory.clone());
         reactor.spawn(releasing).detach();
+    }
+
+    /// Overwrites a unit of the empty ring, so that the disk's round trip is known before any load.
+    async fn time_round_trip(&self, directory: &LogDirectory) {
+        let (from, _) = Ring::Direct.locate(0, self.ring_size());
+        let write = self
+            .file
+            .write_zeros(from, from + WRITE_UNIT as u64, IoClass::Commit);
+        if let Some(error) = write.await.err().filter(|it| !is_out_of_space(it)) {
+            directory.fail(&LogError::io(self.file.path(), error));
+        }
     }
 
     /// Lets the journal's tasks see that the directory has stopped or failed.

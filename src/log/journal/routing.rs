@@ -2,26 +2,31 @@
 //!
 //! The journal acknowledges sooner than an append to a new file does, and writes each byte twice.
 //! The choice therefore follows the disk's load. It changes no guarantee.
-//!
-//! A full queue alone does not show that the disk lacks bandwidth. So bypassing the journal is
-//! tried, and kept for as long as it carries more than the journal did.
+
+mod choice;
 
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use self::choice::{Choice, Load, Route};
 use crate::types::Monotonic;
 
 /// Smaller batches always take the journal, because a segment write is padded to whole units.
 pub(super) const MEDIUM_SIZE_MIN: usize = 8 << 10;
 const LARGE_SIZE_MIN: usize = 64 << 10;
 
-/// The load is light or heavy if on average fewer or more bytes than these wait for the disk.
-const LIGHT_SIZE_MAX: f64 = 192e3;
-const HEAVY_SIZE_MIN: f64 = 512e3;
+/// A log with more bytes waiting for a flush bypasses the journal, because they make a large write
+/// anyway.
+const BACKLOG_SIZE_MAX: u64 = 256 << 10;
 
-/// A journal that takes more batches in a second is faster than a sync of each one's file.
-const SLOW_BATCH_RATE_MAX: f64 = 14e3;
+/// The waits, in round trips to the disk, that the journal can shorten. Without a queue, an append
+/// to new blocks takes two or three, and may wait as long for its log's previous one.
+const DISTANT_ROUND_TRIPS: Range<f64> = 2.0..12.0;
+
+/// The bulk has ended if a shard has reported nothing for this long.
+const BULK_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// How often a shard adds its measurements, and how often their sum is judged.
 const REPORT_INTERVAL: Duration = Duration::from_millis(10);
@@ -29,13 +34,6 @@ const INTERVAL: Duration = Duration::from_millis(150);
 
 /// An interval also lasts for this many waits for the disk.
 const INTERVAL_WAIT_COUNT: u32 = 6;
-
-/// The journal must be the limit in this many consecutive intervals.
-const SLOW_INTERVAL_COUNT: u32 = 3;
-
-/// The bounds of a [`Backoff`].
-const PAUSE_MIN: Duration = Duration::from_secs(4);
-const PAUSE_MAX: Duration = Duration::from_secs(256);
 
 /// The medium and large power-safe batches of some time.
 #[derive(Clone, Copy, Default)]
@@ -45,24 +43,12 @@ struct Traffic {
     batch_count: u32,
     /// The zeros with which rings grew.
     zeroed_size: u64,
+    rings_size: u64,
     /// The waits of a sample of them.
     wait_sum: Duration,
     /// The part of those waits that the disk's own latency does not explain.
     queued_sum: Duration,
     wait_count: u32,
-}
-
-/// What [`Traffic`] amounts to. Rates are per second.
-#[derive(Clone, Copy)]
-struct Load {
-    byte_rate: f64,
-    batch_rate: f64,
-    waiting_size: f64,
-    /// Otherwise the latency is most of a wait, and the disk has bandwidth to spare.
-    is_mostly_queued: bool,
-    is_mostly_medium: bool,
-    /// The journal is slower than it will be once its rings have their size.
-    is_growing: bool,
 }
 
 impl Traffic {
@@ -71,110 +57,26 @@ impl Traffic {
         self.medium_size += other.medium_size;
         self.batch_count = self.batch_count.saturating_add(other.batch_count);
         self.zeroed_size += other.zeroed_size;
+        self.rings_size += other.rings_size;
         self.wait_sum += other.wait_sum;
         self.queued_sum += other.queued_sum;
         self.wait_count += other.wait_count;
     }
 
     /// Returns `None` if `time` is too short to judge.
-    fn over(&self, time: Duration) -> Option<Load> {
+    fn over(&self, time: Duration, round_trip: Duration) -> Option<Load> {
         let wait = self.wait_sum.checked_div(self.wait_count)?;
         let byte_rate = self.size as f64 / time.as_secs_f64();
         (time >= INTERVAL.max(wait * INTERVAL_WAIT_COUNT)).then(|| Load {
             byte_rate,
             batch_rate: f64::from(self.batch_count) / time.as_secs_f64(),
-            // Little's law.
-            waiting_size: byte_rate * wait.as_secs_f64(),
+            wait: wait.as_secs_f64(),
+            rings_size: self.rings_size as f64,
             is_mostly_queued: self.queued_sum >= self.wait_sum / 2,
+            is_distant: DISTANT_ROUND_TRIPS.contains(&wait.div_duration_f64(round_trip)),
             is_mostly_medium: self.medium_size > self.size / 2,
             is_growing: self.zeroed_size > self.size / 4,
         })
-    }
-}
-
-/// A pause that doubles while its cause recurs.
-#[derive(Clone, Copy, Default)]
-struct Backoff {
-    length: Duration,
-    ends_at: Monotonic,
-}
-
-impl Backoff {
-    fn begin(&mut self, now: Monotonic) {
-        let has_recurred = now.since(self.ends_at) < self.length;
-        self.length = if has_recurred {
-            (self.length * 2).min(PAUSE_MAX)
-        } else {
-            PAUSE_MIN
-        };
-        self.ends_at = now + self.length;
-    }
-}
-
-/// The largest batches that the journal takes.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-enum Route {
-    Small,
-    #[default]
-    Medium,
-    Large,
-}
-
-#[derive(Default)]
-struct Choice {
-    route: Route,
-    /// One light interval may be only the pause before a burst.
-    was_light: bool,
-    /// The consecutive intervals in which the journal was the limit, and its mean rate in them.
-    slow_count: u32,
-    journal_rate: f64,
-    /// The smoothed rate of [`Route::Small`].
-    bypass_rate: Option<f64>,
-    /// Until it ends, no other trial of [`Route::Small`] begins, and the running one may last.
-    bypass: Backoff,
-    /// Follows a load that was too heavy for [`Route::Large`].
-    overload: Backoff,
-}
-
-impl Choice {
-    fn step(&mut self, now: Monotonic, load: Load) {
-        let is_light = load.waiting_size < LIGHT_SIZE_MAX;
-        let stays_light = std::mem::replace(&mut self.was_light, is_light) && is_light;
-        let is_heavy = load.waiting_size >= HEAVY_SIZE_MIN;
-        let is_queued = is_heavy && load.is_mostly_queued;
-        let is_slow = is_queued && load.is_mostly_medium && load.batch_rate < SLOW_BATCH_RATE_MAX;
-        match self.route {
-            Route::Large if is_heavy => {
-                self.overload.begin(now);
-                self.route = Route::Medium;
-            }
-            Route::Large => {}
-            Route::Medium if is_slow && load.is_growing => {}
-            Route::Medium if is_slow && now >= self.bypass.ends_at => {
-                self.slow_count += 1;
-                self.journal_rate += load.byte_rate / f64::from(SLOW_INTERVAL_COUNT);
-                if self.slow_count == SLOW_INTERVAL_COUNT {
-                    self.bypass.begin(now);
-                    (self.route, self.bypass_rate) = (Route::Small, None);
-                }
-            }
-            Route::Medium => {
-                (self.slow_count, self.journal_rate) = (0, 0.0);
-                if stays_light && now >= self.overload.ends_at {
-                    self.route = Route::Large;
-                }
-            }
-            Route::Small => {
-                // In the first interval, the segments also get what the journal had taken.
-                let rate = self
-                    .bypass_rate
-                    .map_or(self.journal_rate, |it| it.midpoint(load.byte_rate));
-                self.bypass_rate = Some(rate);
-                if rate < self.journal_rate || now >= self.bypass.ends_at {
-                    (self.route, self.slow_count, self.journal_rate) = (Route::Medium, 0, 0.0);
-                }
-            }
-        }
     }
 }
 
@@ -187,20 +89,24 @@ struct Shared {
     choice: Choice,
     traffic: Traffic,
     since: Option<Monotonic>,
+    /// The shortest that any shard has measured.
+    round_trip: Option<Duration>,
 }
 
-impl DiskRoute {
-    fn report(&self, now: Monotonic, traffic: Traffic) -> Route {
-        let shared = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        shared.traffic.add(traffic);
-        if let Some(load) = shared
-            .traffic
-            .over(now.since(*shared.since.get_or_insert(now)))
-        {
-            shared.choice.step(now, load);
-            (shared.traffic, shared.since) = (Traffic::default(), Some(now));
+impl Shared {
+    fn add(&mut self, now: Monotonic, traffic: Traffic, round_trip: Option<Duration>) {
+        self.traffic.add(traffic);
+        self.round_trip = round_trip.into_iter().chain(self.round_trip).min();
+        let time = now.since(*self.since.get_or_insert(now));
+        if let Some(load) = self.traffic.over(time, self.round_trip.unwrap_or_default()) {
+            let before = self.choice.route();
+            self.choice.step(now, load);
+            let (route, bytes_per_second) = (self.choice.route(), load.byte_rate as u64);
+            if route != before {
+                tracing::debug!(?route, bytes_per_second, "the journal changes its route");
+            }
+            (self.traffic, self.since) = (Traffic::default(), Some(now));
         }
-        shared.choice.route
     }
 }
 
@@ -211,7 +117,11 @@ pub(super) struct Router {
     route: Cell<Route>,
     unreported: RefCell<Traffic>,
     reported_at: Cell<Monotonic>,
-    /// The disk's own latency. It is never measured again, because a lasting queue would hide it.
+    /// The size of the direct ring, or 0 without a journal.
+    pub(super) ring_size: Cell<u64>,
+    /// The start of the last interval that has counted that ring.
+    counted_since: Cell<Option<Monotonic>>,
+    /// The wait without a queue. It is never measured again, because a lasting queue would hide it.
     shortest_wait: Cell<Option<Duration>>,
 }
 
@@ -229,8 +139,19 @@ impl Router {
         match self.route.get() {
             Route::Small => false,
             Route::Medium => is_medium,
-            Route::Large => is_medium || !is_overwrite,
+            Route::Large | Route::All => is_medium || !is_overwrite,
         }
+    }
+
+    /// Returns whether the journal takes bulk, to save round trips to a distant disk. Small batches
+    /// alone never change the route, so it counts only while others are reported.
+    pub(super) fn takes_bulk(&self, now: Monotonic) -> bool {
+        self.route.get() == Route::All && now.since(self.reported_at.get()) < BULK_PAUSE_MAX
+    }
+
+    /// Returns whether a log may use the journal while `size` of its bytes wait for a flush.
+    pub(super) fn allows_backlog(&self, now: Monotonic, size: u64) -> bool {
+        size <= BACKLOG_SIZE_MAX || self.takes_bulk(now)
     }
 
     /// Notes that the direct ring has grown by `size` bytes.
@@ -239,7 +160,7 @@ impl Router {
     }
 
     /// Notes that such a batch has become durable after `wait`.
-    pub(super) fn waited(&self, now: Monotonic, wait: Duration) {
+    pub(super) fn waited(&self, now: Monotonic, wait: Duration, round_trip: Option<Duration>) {
         let shortest = self.shortest_wait.get().map_or(wait, |it| it.min(wait));
         self.shortest_wait.set(Some(shortest));
         self.unreported.borrow_mut().add(Traffic {
@@ -249,10 +170,29 @@ impl Router {
             ..Traffic::default()
         });
         if now.since(self.reported_at.get()) >= REPORT_INTERVAL {
-            self.reported_at.set(now);
-            self.route
-                .set(self.disk.borrow().report(now, self.unreported.take()));
+            self.report(now, round_trip);
         }
+    }
+
+    fn report(&self, now: Monotonic, round_trip: Option<Duration>) {
+        let (disk, mut traffic) = (self.disk.borrow(), self.unreported.take());
+        let mut shared = disk.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.counted_since.replace(shared.since) != shared.since {
+            traffic.rings_size = self.ring_size.get();
+        }
+        shared.add(now, traffic, round_trip);
+        self.route.set(shared.choice.route());
+        self.reported_at.set(now);
+    }
+}
+
+#[cfg(test)]
+impl crate::log::LogDirectory {
+    /// Makes the journal take bulk for good.
+    pub(in crate::log) fn journal_bulk(&self) {
+        let router = &self.journal_state().router;
+        router.route.set(Route::All);
+        router.reported_at.set(Monotonic::MAX);
     }
 }
 

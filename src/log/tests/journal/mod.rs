@@ -2,5 +2,6 @@
 
 mod behaviour;
 mod costs;
+mod distant;
 mod fixture;
 mod model;

@@ -9,6 +9,8 @@ use crate::io::sim::Random;
 const SEED_COUNT: u64 = 12;
 /// From this seed on, batches and segments are large enough for segment writes with `RWF_DSYNC`.
 const FIRST_LARGE_SEED: u64 = 1 << 32;
+/// From this seed on, the journal also takes bulk, as on a distant disk.
+const FIRST_DISTANT_SEED: u64 = 1 << 33;
 const TOPICS: [&str; 3] = ["a", "b", "c"];
 
 /// What one log may and must contain. A batch is identified by its timestamp.
@@ -30,6 +32,7 @@ struct World {
     /// Groups are large enough to be in flight together.
     is_bulk: bool,
     is_large: bool,
+    is_distant: bool,
     has_durable_write: Cell<bool>,
     is_checked: Cell<bool>,
     move_count: Cell<u32>,
@@ -168,6 +171,9 @@ impl World {
         };
         for directory in &directories {
             directory.start_journal(options).await;
+            if self.is_distant {
+                directory.journal_bulk();
+            }
         }
         loop {
             let index = self.below(3) as usize;
@@ -211,7 +217,8 @@ fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<
         next_id: Cell::new(1),
         broken,
         violation: RefCell::default(),
-        is_bulk: seed % 4 == 3,
+        is_bulk: seed % 4 == 3 || seed >= FIRST_DISTANT_SEED,
+        is_distant: seed >= FIRST_DISTANT_SEED,
         is_large: seed >= FIRST_LARGE_SEED,
         has_durable_write: Cell::new(false),
         is_checked: Cell::new(false),
@@ -270,6 +277,15 @@ fn the_same_holds_beside_durable_segment_writes() {
     };
     let worlds = (FIRST_LARGE_SEED..).take(count).map(run);
     assert!(worlds.filter(|it| it.has_durable_write.get()).count() > count / 4);
+}
+
+#[test]
+fn the_same_holds_while_the_journal_takes_bulk() {
+    let count = std::env::var("RINGLOG_SIM_SEEDS").map_or(4, |it| it.parse().unwrap());
+    for seed in (FIRST_DISTANT_SEED..).take(count) {
+        let violation = run_shards(seed, 1 + seed as usize % 2, None).err();
+        assert_eq!(violation, None, "seed {seed}");
+    }
 }
 
 #[test]
