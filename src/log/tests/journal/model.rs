@@ -152,6 +152,14 @@ impl World {
 
     /// Acts for all shards, which share a thread in a simulation.
     async fn process(self: Rc<Self>, reactors: Vec<Reactor>) {
+        // As in a broker, the lock is free only after a killed process's last rename.
+        let _lock = loop {
+            match reactors[0].disk().lock_file(Path::new("/.lock")).await {
+                Ok(lock) => break lock,
+                Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock),
+            }
+            reactors[0].sleep(Duration::from_millis(20)).await;
+        };
         let mut journals = Journals::default();
         journals.broken = self.broken;
         let mut directories = Vec::new();
