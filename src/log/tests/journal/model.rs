@@ -27,6 +27,9 @@ struct World {
     logs: [RefCell<Expected>; 3],
     random: RefCell<Random>,
     next_id: Cell<Timestamp>,
+    /// A restarted broker leads in a new epoch. Until a log's link has ended, only that keeps a
+    /// second recovery from replaying batches that the first has dropped (rule 14).
+    leader_epoch: Cell<LeaderEpoch>,
     broken: Option<BrokenJournal>,
     violation: RefCell<Option<String>>,
     /// Groups are large enough to be in flight together.
@@ -100,7 +103,7 @@ impl World {
         self.logs[index].borrow_mut().batches.push(id);
         let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
         builder.append(id, None, Some(&vec![7; size]), &[]);
-        append_bytes(log, builder.close(), 0, id);
+        append_bytes(log, builder.close(), self.leader_epoch.get(), id);
         let core = log.inner.core.borrow();
         self.has_durable_write
             .update(|it| it || core.plain_bytes < core.written_bytes);
@@ -223,6 +226,7 @@ fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<
         logs: Default::default(),
         random: RefCell::new(sim.random("journal model")),
         next_id: Cell::new(1),
+        leader_epoch: Cell::new(0),
         broken,
         violation: RefCell::default(),
         is_bulk: seed % 4 == 3 || seed >= FIRST_DISTANT_SEED,
@@ -234,6 +238,7 @@ fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<
     });
     for _ in 0..10 {
         world.is_checked.set(false);
+        world.leader_epoch.update(|it| it + 1);
         let reactors = Rc::new(RefCell::new(Vec::new()));
         let process = sim.start(MachineId::FIRST, count, |reactor| {
             reactors.borrow_mut().push(reactor.clone());
@@ -290,7 +295,8 @@ fn the_same_holds_beside_durable_segment_writes() {
 #[test]
 fn the_same_holds_while_the_journal_takes_bulk() {
     let count = std::env::var("RINGLOG_SIM_SEEDS").map_or(4, |it| it.parse().unwrap());
-    for seed in (FIRST_DISTANT_SEED..).take(count) {
+    let known = [32, 62].map(|it| FIRST_DISTANT_SEED + it);
+    for seed in (FIRST_DISTANT_SEED..).take(count).chain(known) {
         let violation = run_shards(seed, 1 + seed as usize % 2, None).err();
         assert_eq!(violation, None, "seed {seed}");
     }
