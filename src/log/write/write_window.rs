@@ -182,7 +182,7 @@ impl WriteWindow {
         align_down(size as u64).min(WRITE_SIZE_MAX)
     }
 
-    /// Returns the shortest time in which a bulk write has become durable without a queue.
+    /// Returns how soon a bulk write is durable without a queue: at least a round trip.
     pub(super) fn base_latency(&self) -> Option<Duration> {
         self.base_latency.get().longest()
     }

@@ -17,6 +17,8 @@ use crate::types::{KafkaErrorCode, Offset};
 pub(crate) const DELIVERED_SIZE_MAX: usize = 32 << 10;
 /// More records than this are not worth their copy.
 const RECORDS_SIZE_MAX: usize = 16 << 10;
+/// Fewer bytes are copied. This bounds the chunks of the tail cache that one response keeps.
+const SHARED_SIZE_MIN: usize = 512;
 
 /// The batches from `from` to the high watermark. Both isolation levels get the same result.
 #[derive(Clone)]
@@ -55,18 +57,13 @@ impl Delivery {
             size_max,
             end_bound: high_watermark,
         };
-        let Ok(ReadOutcome::Batches(mut batches)) = log.read(request) else {
+        let Ok(ReadOutcome::Batches(batches)) = log.read(request) else {
             return None;
         };
         if batches.next_offset != high_watermark || batches.size > size_max {
             return None;
         }
-        let is_shared = batches.pieces.len() == 1;
-        let records = if is_shared {
-            batches.pieces.remove(0)
-        } else {
-            copied(&batches.pieces, 0, batches.size)
-        };
+        let (records, is_shared) = shared_or_copied(batches.pieces, batches.size);
         // No transaction is open, so an aborted one that overlaps the records has its marker here.
         if BatchIter::new(&records, CrcCheck::Skip).any(|it| it.is_transactional()) {
             return None;
@@ -94,6 +91,15 @@ impl Delivery {
     }
 }
 
+/// Returns `pieces` as one buffer, and whether it shares their memory.
+fn shared_or_copied(mut pieces: Vec<Bytes>, size: usize) -> (Bytes, bool) {
+    if pieces.len() == 1 && size >= SHARED_SIZE_MIN {
+        (pieces.remove(0), true)
+    } else {
+        (copied(&pieces, 0, size), false)
+    }
+}
+
 /// Joins consecutive deliveries into the result of a fetch, unless they exceed `size_max`.
 pub(super) fn joined(deliveries: Vec<Delivery>, size_max: usize) -> Option<PartitionRead> {
     let size: usize = deliveries.iter().map(|it| it.records.len()).sum();
@@ -112,6 +118,16 @@ pub(super) fn joined(deliveries: Vec<Delivery>, size_max: usize) -> Option<Parti
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn small_records_keep_no_chunk_and_large_ones_are_not_copied() {
+        for (size, should_share) in [(70, false), (511, false), (512, true)] {
+            let chunk = Bytes::from(vec![7; 64 << 10]);
+            let (records, is_shared) = shared_or_copied(vec![chunk.slice(..size)], size);
+            assert_eq!([is_shared, !chunk.is_unique()], [should_share; 2], "{size}");
+            assert_eq!(records, chunk[..size]);
+        }
+    }
 
     #[test]
     fn an_unshared_delivery_keeps_its_records_and_no_chunk() {
