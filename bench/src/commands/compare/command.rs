@@ -38,7 +38,7 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
         true => print(&comparison.to_json()?),
         false => print(&tables::text(&comparison)),
     };
-    outputs.write(&comparison).and(printed)
+    outputs.write(&comparison, args).and(printed)
 }
 
 fn measure(args: &CompareArgs) -> Result<Comparison> {
@@ -146,7 +146,7 @@ impl Outputs {
 
     /// Saves the result first, so that it can be rendered again. The other files change only after
     /// all of them have been rendered.
-    fn write(self, comparison: &Comparison) -> Result<()> {
+    fn write(self, comparison: &Comparison, args: &CompareArgs) -> Result<()> {
         if let Some(file) = self.save {
             file.write(comparison.to_json()?)?;
         }
@@ -155,7 +155,8 @@ impl Outputs {
             files.push((file, page::html(comparison)?));
         }
         if let Some(file) = self.svg {
-            files.push((file, page::svg(comparison)?.context(NO_RATIOS)?));
+            let chart = page::svg(comparison, &args.svg_rows)?;
+            files.push((file, chart.context(NO_RATIOS)?));
         }
         let prepare = |path: PathBuf| Update::prepare(&path, &markdown::render(comparison));
         let update = self.update.map(prepare).transpose()?;

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Args};
 
+use super::figures::Figure;
 use crate::measurement::disk_bytes::DRAIN_SECONDS;
 use crate::options::quantity;
 use crate::options::{idle_partition_count, rtt_ms, seconds};
@@ -164,6 +165,10 @@ pub(crate) struct CompareArgs {
     /// Write an SVG chart of the ratios
     #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
     pub(super) svg: Option<PathBuf>,
+    /// With --from, the chart's rows, separated by commas, as the JSON's `summary` names them
+    #[arg(long, value_name = "WORKLOAD:FIGURE", value_parser = row_name, help_heading = OUTPUT)]
+    #[arg(value_delimiter = ',', requires_all = ["svg", "from"])]
+    pub(super) svg_rows: Vec<Named<Figure>>,
     /// Replace the text between the `bench compare` markers of a Markdown file
     #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
     pub(super) update: Option<PathBuf>,
@@ -187,7 +192,7 @@ pub(super) struct RinglogOption {
     pub(super) overrides: Vec<String>,
 }
 
-/// An option's value of the form `NAME=VALUE`.
+/// An option's value that begins with a name.
 #[derive(Clone, Debug)]
 pub(super) struct Named<T> {
     pub(super) name: String,
@@ -225,6 +230,15 @@ fn broker_name(text: &str) -> Result<String, String> {
             "a broker's name must have 1 to {NAME_LENGTH_MAX} printable characters"
         )),
     }
+}
+
+fn row_name(text: &str) -> Result<Named<Figure>, String> {
+    let expected = "expected WORKLOAD:FIGURE, such as defaults:mb_per_s";
+    let (name, figure) = text.split_once(':').ok_or(expected)?;
+    Ok(Named {
+        name: name.trim().to_owned(),
+        value: serde_json::from_value(figure.trim().into()).map_err(|it| it.to_string())?,
+    })
 }
 
 fn running(text: &str) -> Result<Named<String>, String> {

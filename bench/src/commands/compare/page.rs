@@ -1,9 +1,10 @@
 //! `--html` and `--svg`: the comparison as charts.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::figures::Figure;
+use super::options::Named;
 use super::results::{Comparison, Row, WorkloadResult};
 use super::statistics::rounded;
 use super::tables::{self, Table};
@@ -90,12 +91,25 @@ pub(super) fn html(comparison: &Comparison) -> Result<String> {
     page.to_html()
 }
 
-/// Returns one chart of the headline ratios, or `None` if the comparison has none.
-pub(super) fn svg(comparison: &Comparison) -> Result<Option<String>> {
+/// Returns one chart of the `chosen` ratios or else the main ones, or `None` if there are none.
+pub(super) fn svg(comparison: &Comparison, chosen: &[Named<Figure>]) -> Result<Option<String>> {
     let rows = comparison.rows();
+    let labelled = match chosen {
+        [] => main_rows(&rows),
+        _ => (chosen.iter().map(|it| chosen_row(&rows, it))).collect::<Result<_>>()?,
+    };
+    let bars = ratio_bars(comparison, labelled.into_iter());
+    if bars.is_empty() {
+        return Ok(None);
+    }
+    let chart = html::ratio_bars(&relation(comparison), &bars)?;
+    Ok(Some(chart.standalone_svg()))
+}
+
+fn main_rows(rows: &[Row]) -> Vec<(String, &Row)> {
     let mut labelled = Vec::new();
     for (group, figures) in GROUPS {
-        for row in &rows {
+        for row in rows {
             // The variants of the basic workloads would double the height of the chart.
             let is_basic = ["defaults", "power-safe", "kill-safe"].contains(&row.workload.as_str());
             let is_shown = |it| figures.contains(&it) && (is_basic || it != Figure::CpuMsPerMb);
@@ -104,12 +118,19 @@ pub(super) fn svg(comparison: &Comparison) -> Result<Option<String>> {
             }
         }
     }
-    let bars = ratio_bars(comparison, labelled.into_iter());
-    if bars.is_empty() {
-        return Ok(None);
-    }
-    let chart = html::ratio_bars(&relation(comparison), &bars)?;
-    Ok(Some(chart.standalone_svg()))
+    labelled
+}
+
+fn chosen_row<'a>(rows: &'a [Row], chosen: &Named<Figure>) -> Result<(String, &'a Row)> {
+    let (name, label) = (&chosen.name, chosen.value.label());
+    let is_chosen = |row: &&Row| row.workload == *name && row.figure == Some(chosen.value);
+    let row = rows
+        .iter()
+        .find(is_chosen)
+        .filter(|it| !it.ratios.is_empty());
+    let row = row.with_context(|| format!("--svg-rows: {name} has no ratio for `{label}`"))?;
+    let without_unit = label.split(" (").next().unwrap_or(label);
+    Ok((format!("{without_unit}: {}", row.title), row))
 }
 
 fn relation(comparison: &Comparison) -> String {

@@ -141,9 +141,28 @@ fn names_stay_text_in_every_output() {
     assert!(!tables::text(&comparison).contains('\u{1b}'));
     let mut comparison = sample("<script>");
     comparison.workloads[0].title = "<script>".to_owned();
-    let svg = page::svg(&comparison).unwrap().unwrap();
+    let svg = page::svg(&comparison, &[]).unwrap().unwrap();
     for output in [page::html(&comparison).unwrap(), svg] {
         assert!(output.contains("&lt;script&gt;") && !output.contains("<script>"));
+    }
+}
+
+#[test]
+fn a_chart_has_all_the_chosen_rows_and_no_others() {
+    let chart = |rows: &str| {
+        let args = parse(&format!("--from a --svg b --svg-rows {rows}"))?;
+        page::svg(&sample("own"), &args.svg_rows)
+    };
+    let svg = chart("many:mb_per_s").unwrap().unwrap();
+    assert!(svg.contains("Throughput: many") && !svg.contains("few"));
+    for (rows, message) in [
+        ("many", "WORKLOAD:FIGURE"),
+        ("many:speed", "`mb_per_s`"),
+        ("many:mb_per_s,none:mb_per_s", "none has no ratio"),
+        ("few:cpu_ms_per_mb", "few has no ratio"),
+    ] {
+        let error = chart(rows).unwrap_err().to_string();
+        assert!(error.contains(message), "{error}");
     }
 }
 
@@ -392,8 +411,8 @@ fn defaults_set_no_mode_and_have_the_first_table() {
     let mut selected = workloads::select(&args.workloads, false).unwrap();
     assert!(workloads::set_conditions(&mut selected[1..], &args).is_err());
     workloads::set_conditions(&mut selected, &args).unwrap();
-    let mut result = rounds::empty_result(&selected[0], 3.0);
-    let expected = "produce --partitions 16 --batch-size 16384 --seconds 3 --warmup-seconds 1 \
+    let mut result = rounds::empty_result(&selected[0], 60.0);
+    let expected = "produce --partitions 16 --batch-size 16384 --seconds 60 --warmup-seconds 1 \
                     --steady 1000000 --counts";
     assert_eq!(result.command.as_deref(), Some(expected));
     let report = json!({

@@ -26,6 +26,8 @@ const QUEUED_RECORDS_PER_SECOND: f64 = 200_000.0;
 const FILL_TIME_FACTOR: f64 = 10.0;
 /// A run at the retention limit must span many retention checks.
 const RETENTION_SECONDS_MIN: f64 = 60.0;
+/// The fill already precedes a steady run.
+const STEADY_RAMP_SECONDS_MAX: f64 = 1.0;
 
 /// What loads the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,6 +127,9 @@ impl Workload {
     pub(super) fn command(&self, seconds: f64) -> Option<String> {
         let rounded = |seconds: f64| (seconds * 1e3).round() / 1e3;
         let (ramp, seconds) = (rounded(seconds * self.ramp_share), rounded(seconds));
+        let ramp = self
+            .steady
+            .map_or(ramp, |_| ramp.min(STEADY_RAMP_SECONDS_MAX));
         let seconds = if self.setup == Setup::Retention {
             seconds.max(RETENTION_SECONDS_MIN)
         } else {
