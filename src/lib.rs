@@ -1,7 +1,8 @@
 //! Ringlog is a Kafka-compatible broker for Linux. It runs one thread (a *shard*) per core, each
 //! with its own io_uring reactor, and assigns every partition to one shard.
 //!
-//! This crate contains the broker, a Kafka client and the `ringlog` command line.
+//! This crate contains the broker, a Kafka client and the `ringlog` command line. A program
+//! that needs only the client builds faster with `ringlog-client`, which has the same paths.
 //!
 //! # What to build on
 //!
@@ -22,6 +23,9 @@
 //! add fields or variants to types marked `#[non_exhaustive]`. The wording of errors and log
 //! messages can change, so match on types and error codes instead.
 //!
+//! The promise covers what this crate exports by name. It does not cover other items of the crates
+//! behind it, or fields and methods that are hidden from this documentation.
+//!
 //! # Modules
 //!
 //! A module imports only from lower layers; `tests/tidy.rs` enforces this.
@@ -29,57 +33,208 @@
 //! | Layer | Module | Contents |
 //! |---|---|---|
 //! | 0 | [`types`] | Offsets, epochs, IDs, error codes and time |
-//! | 1 | [`assignor`] | Range, round-robin and sticky partition assignors (private) |
+//! | 1 | `assignor` | Range, round-robin and sticky partition assignors (private) |
 //! | 1 | [`batch`] | Record batch v2: parsing, validation, iteration, building and compression |
 //! | 1 | [`config`] | Configuration keys, properties files and validation |
 //! | 1 | [`metrics`] | Counters, gauges, histograms and request stages |
-//! | 2 | [`io`] | Real and simulated disk, network, shard messaging, clocks and tasks |
 //! | 2 | [`protocol`] | API table, field layouts, length checks and framing |
 //! | 2 | [`log_state`] | Producer state, leader epochs, and index and checkpoint formats |
 //! | 2 | [`security`] | TLS settings, SASL mechanisms and the ACL authorizer |
-//! | 3 | [`log`] | Partition logs: segments, appends, reads, indexes and recovery |
-//! | 3 | [`fetch_session`] | Incremental fetch sessions and their cache |
-//! | 3 | [`share_partition`] | In-flight records and sessions of share groups (private) |
-//! | 3 | [`metadata`] | Metadata records, images and deltas |
-//! | 3 | [`remote`] | Formats and fencing of partitions in an object store (private) |
-//! | 3 | [`purgatory`] | Delayed produce and fetch operations |
-//! | 3 | [`client`] | Kafka client: connections, producer, fetcher and admin calls |
-//! | 3 | [`http`] | Minimal HTTP server for `/metrics` and `/status` |
-//! | 4 | [`partition`] | Partition leader state machine: sequences and high watermark |
-//! | 4 | [`controller`] | Turns admin and producer ID requests into metadata records |
-//! | 4 | [`coordinator`] | Coordinator runtime and the group coordinator (private) |
-//! | 4 | [`quorum`] | Raft quorum that replicates the metadata of a cluster (private) |
-//! | 4 | [`inspect`] | Offline reading and verification of log files |
-//! | 4 | [`profile`] | Slow requests with their causes, and profiling windows |
-//! | 5 | [`shard`] | Per-core driver that performs I/O for the state machines |
-//! | 6 | [`server`] | Listeners, connections, dispatch and one handler per API |
-//! | 7 | [`sim`] | Deterministic simulation of the broker, with clients and invariant checks |
-//! | 8 | [`cli`] | The `ringlog` command line |
+//! | 3 | [`io`] | Real and simulated disk, network, shard messaging, clocks and tasks |
+//! | 4 | [`log`] | Partition logs: segments, appends, reads, indexes and recovery |
+//! | 4 | [`fetch_session`] | Incremental fetch sessions and their cache |
+//! | 4 | `share_partition` | In-flight records and sessions of share groups (private) |
+//! | 4 | [`metadata`] | Metadata records, images and deltas |
+//! | 4 | `remote` | Formats and fencing of partitions in an object store (private) |
+//! | 4 | [`purgatory`] | Delayed produce and fetch operations |
+//! | 4 | [`client`] | Kafka client: connections, producer, fetcher and admin calls |
+//! | 4 | [`http`] | Minimal HTTP server for `/metrics` and `/status` |
+//! | 5 | [`partition`] | Partition leader state machine: sequences and high watermark |
+//! | 5 | [`controller`] | Turns admin and producer ID requests into metadata records |
+//! | 5 | `coordinator` | Coordinator runtime and the group coordinator (private) |
+//! | 5 | `quorum` | Raft quorum that replicates the metadata of a cluster (private) |
+//! | 5 | [`inspect`] | Offline reading and verification of log files |
+//! | 5 | [`profile`] | Slow requests with their causes, and profiling windows |
+//! | 6 | [`shard`] | Per-core driver that performs I/O for the state machines |
+//! | 7 | [`server`] | Listeners, connections, dispatch and one handler per API |
+//! | 8 | [`sim`] | Deterministic simulation of the broker, with clients and invariant checks |
+//! | 9 | [`cli`] | The `ringlog` command line |
 
-pub(crate) mod assignor;
-pub mod batch;
-pub mod cli;
-pub mod client;
-pub mod config;
-pub mod controller;
-pub(crate) mod coordinator;
-pub mod fetch_session;
-pub mod http;
-pub mod inspect;
-pub mod io;
-pub mod log;
-pub mod log_state;
-pub mod metadata;
-pub mod metrics;
-pub mod partition;
-pub mod profile;
-pub mod protocol;
-pub mod purgatory;
-pub(crate) mod quorum;
-pub(crate) mod remote;
-pub mod security;
-pub mod server;
-pub mod shard;
-pub(crate) mod share_partition;
-pub mod sim;
-pub mod types;
+#[doc(inline)]
+pub use ringlog_client::{batch, client, config, for_request_type, io, protocol, security, types};
+
+/// The `ringlog` command line.
+pub mod cli {
+    #[doc(hidden)]
+    pub use ringlog_commands::cli::fuzzing;
+    pub use ringlog_commands::cli::main;
+    #[doc(hidden)]
+    pub use ringlog_launcher::cli::{
+        LocalCluster, LocalOptions, ManArgs, PropertyArgs, PropertyOption, convert_durations,
+        disk_probe, draw_flame_graph, escape_control, parse_arguments, parse_milliseconds,
+        parse_seconds, prepare_sampling, systemd, wait_for_stacks,
+    };
+}
+
+/// Turns admin and producer ID requests into metadata records.
+///
+/// See the [overview](ringlog_control::controller).
+pub mod controller {
+    pub use ringlog_control::controller::{
+        AlterConfigs, AlterResource, AlterResult, ConfigChange, ConfigOperation, Controller,
+        ControllerReply, ControllerRequest, CreatePartitions, CreatePartitionsResult,
+        CreateTopicResult, CreateTopics, DeleteTopicResult, DeleteTopics, DirectorySpace,
+        GrownTopic, LogsAhead, ManualAssignment, NewTopic, Outcome, PRODUCER_ID_BLOCK_SIZE,
+        ProducerIdBlock, RECORDS_PER_REQUEST_MAX, TopicReference, bootstrap_records,
+    };
+}
+
+/// Incremental fetch sessions and their cache.
+///
+/// See the [overview](ringlog_machines::fetch_session).
+pub mod fetch_session {
+    pub use ringlog_machines::fetch_session::{
+        EVICTION_AGE_MIN, FINAL_EPOCH, FetchContext, FetchSession, INITIAL_EPOCH, IncrementalFetch,
+        PARTITIONS_MAX, PartitionAnswer, SessionCache,
+    };
+}
+
+/// Minimal HTTP server for `/metrics` and `/status`.
+///
+/// See the [overview](ringlog_runtime::http).
+pub mod http {
+    pub use ringlog_runtime::http::{
+        CONNECTIONS_MAX, HEAD_SIZE_MAX, Handler, Method, REQUEST_TIME_MAX, Request, Response,
+        Status, serve,
+    };
+}
+
+/// Offline reading and verification of log files.
+///
+/// See the [overview](ringlog_storage::inspect).
+pub mod inspect {
+    pub use ringlog_storage::inspect::{
+        BatchWalk, FileKind, Files, Finding, PartitionOptions, ReadAt, Report, Severity,
+        StoredBatch, Summary, read_small_file, verify_log_directory, verify_partition,
+        written_at_most,
+    };
+}
+
+/// Partition logs: segments, appends, reads, indexes and recovery.
+///
+/// See the [overview](ringlog_storage::log).
+pub mod log {
+    pub use ringlog_storage::log::{
+        AdoptionError, AppendPlan, BatchToAppend, BrokenRule, CHECKPOINT_FILE, COLD_READ_SIZE,
+        COLD_READ_SIZE_MIN, CheckpointEntry, DELETED_SUFFIX, DamageReport, DirectoryFault,
+        DirectoryOptions, DirectoryState, FLUSH_FAILED_PREFIX, FlushFault, Judgement, KafkasLog,
+        LEADER_EPOCH_CHECKPOINT, Landmark, Landmarks, Log, LogConfig, LogDirectory, LogError,
+        LogProgress, MAGIC_END, OnProgress, OpenLog, PARTITION_METADATA, ReadBatches, ReadOutcome,
+        ReadRequest, ReadSource, RecoveryReport, Remainder, Rest, RestBounds, RestWalk, ScanStop,
+        SmallWrites, TailBudget, TimestampOffset, Turn, UnwrittenBytes, VerifyPace, adopt,
+        check_failed_flush, discontinuity, examine, extension, mark_place, may_be_of_flush,
+        note_failed_flush, parse_segment_name, replay_batch, segment_path, written_at_most,
+    };
+}
+
+/// Producer state, leader epochs, and index and checkpoint formats.
+///
+/// See the [overview](ringlog_storage::log_state).
+pub mod log_state {
+    pub use ringlog_storage::log_state::{
+        AbortedTransaction, BatchMetadata, EpochEntry, FORMAT_VERSION, FormatError,
+        FoundCheckpoints, LeaderEpochCache, LogState, MetaProperties, OffsetIndexEntry,
+        ProducerBatch, ProducerEntry, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX,
+        SequenceCheck, TimeIndexEntry, decode_offsets, decode_partition_metadata, encode_offsets,
+        encode_partition_metadata, format_version,
+    };
+}
+
+/// Metadata records, images and deltas.
+///
+/// See the [overview](ringlog_machines::metadata).
+pub mod metadata {
+    pub use ringlog_machines::metadata::{
+        ApplyError, BrokerImage, CLUSTER_METADATA_TOPIC, ConfigRecord, ConfigResource,
+        ConfigResourceType, CursorError, Endpoint, FeatureRecord, GROUP_METADATA_TOPIC,
+        MetadataDelta, MetadataImage, MetadataRecord, PagedTopic, PartitionImage, PartitionRecord,
+        ProducerIdsRecord, RecordError, RegisterBroker, RemoveTopicRecord, TRANSACTION_STATE_TOPIC,
+        TopicCursor, TopicImage, TopicPage, TopicRecord, collision_key, is_internal_topic, kraft,
+        owner_shard, validate_topic_name,
+    };
+}
+
+/// Counters, gauges, histograms and request stages.
+///
+/// See the [overview](ringlog_base::metrics).
+pub mod metrics {
+    pub use ringlog_base::metrics::{
+        ApiSnapshot, Broker, CONTENT_TYPE, Counter, Distribution, ExtraCounter, ExtraGauge,
+        ExtraStage, Gauge, HistogramSnapshot, Metric, ShardMetrics, ShareCounts,
+        SharePartitionMetrics, ShareScrape, Snapshot, Stage, StageClock, Summary, Unit, names,
+        prometheus_text,
+    };
+}
+
+/// Partition leader state machine: sequences and high watermark.
+///
+/// See the [overview](ringlog_machines::partition).
+pub mod partition {
+    pub use ringlog_machines::partition::{
+        Acks, BatchSummary, Effect, Event, Isolation, Leader, LeaderPolicy, OffsetAnswer,
+        OffsetSpec, ProduceOutcome, Progress, Ticket,
+    };
+}
+
+/// Slow requests with their causes, and profiling windows.
+///
+/// See the [overview](ringlog_broker::profile).
+pub mod profile {
+    pub use ringlog_broker::profile::{
+        Activity, ApiProfile, BrokerListener, Cause, CauseCount, CauseTime, ClientReport, Disk,
+        Finding, FollowerDelay, Followers, Incident, Origin, Profile, ProfileClient, ProfileError,
+        STAGE_COLOURS, SlowRequest, SlowRequests, Stacks, StageTime, Stall, Tail, Verdict,
+        WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
+    };
+}
+
+/// Delayed produce and fetch operations.
+///
+/// See the [overview](ringlog_machines::purgatory).
+pub mod purgatory {
+    pub use ringlog_machines::purgatory::{
+        DelayedFetch, DelayedProduce, FetchStep, TICK, TimerId, TimingWheel,
+    };
+}
+
+/// Listeners, connections, dispatch and one handler per API.
+///
+/// See the [overview](ringlog_broker::server).
+pub mod server {
+    #[doc(hidden)]
+    pub use ringlog_broker::server::authorization;
+    pub use ringlog_broker::server::{Broker, BrokerInfo, BrokerPlan, StartError, run_shard};
+}
+
+/// Per-core driver that performs I/O for the state machines.
+///
+/// See the [overview](ringlog_broker::shard).
+pub mod shard {
+    pub use ringlog_broker::shard::{
+        Broken, BrokenPromise, DeleteRecordsItem, DescribedLogDir, EpochEnd, EpochEndItem,
+        FetchItem, FetchLimits, FetchOutcome, FetchWait, Formatted, Incoming, ListOffsetsItem,
+        ListedOffset, LogDirState, LogSize, Opened, ProduceItem, ProduceOutcome, RangeItem,
+        RangeRead, RecordsRange, ServerEvent, ServerStart, Shard, ShardError, ShardPlan, TopicView,
+    };
+}
+
+/// Deterministic simulation of the broker, with clients and invariant checks.
+///
+/// See the [overview](ringlog_simulator::sim).
+pub mod sim {
+    pub use ringlog_simulator::sim::{
+        ClusterOptions, ClusterOutcome, Fault, FaultSet, Invariant, Outcome, SeedOptions, Tally,
+        Violation, faults_of, run_cluster_seed, run_seed, run_store_operator_seed,
+        run_transaction_seed,
+    };
+}

@@ -108,16 +108,10 @@ fn files(root: &Path, extension: &str) -> Vec<String> {
     found
 }
 
-/// The modules of the library: the directories and files directly in `src/`.
+/// The modules of the library: the directories in each crate of `src/`.
 fn modules(root: &Path) -> Vec<String> {
-    let mut modules = Vec::new();
-    for entry in std::fs::read_dir(root.join("src")).unwrap() {
-        let path = entry.unwrap().path();
-        let stem = path.file_stem().unwrap().to_string_lossy().into_owned();
-        if stem != "lib" && stem != "main" {
-            modules.push(stem);
-        }
-    }
-    modules.sort();
-    modules
+    let files = files(&root.join("src"), "rs");
+    let maps = files.iter().filter_map(|it| it.strip_suffix("/mod.rs"));
+    let modules = maps.filter_map(|it| Some(it.split_once('/')?.1.to_owned()));
+    modules.filter(|it| !it.contains('/')).collect()
 }

@@ -16,8 +16,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
-use ringlog::io::Reactor;
-use ringlog::types::Monotonic;
+use ringlog_client::io::Reactor;
+use ringlog_client::types::Monotonic;
 
 use crate::load::backlog::Backlog;
 use crate::load::interrupt::Interrupt;

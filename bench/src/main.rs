@@ -30,7 +30,7 @@ mod records;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use ringlog::cli::{LocalCluster, escape_control, parse_arguments};
+use ringlog_launcher::cli::{LocalCluster, escape_control, parse_arguments};
 
 use options::{Cli, Command};
 use output::baseline::Regression;
@@ -45,7 +45,7 @@ static ALLOCATOR_OPTIONS: &[u8; 28] = b"oversize_threshold:33554432\0";
 fn main() -> ExitCode {
     // `--brokers` runs this program as its brokers, so that `ringlog` need not be installed.
     if std::env::args_os().next() == Some(LocalCluster::PROGRAM_NAME.into()) {
-        return ringlog::cli::main();
+        return ringlog_launcher::cli::node_main();
     }
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("warn"));

@@ -12,9 +12,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::builder::RangedU64ValueParser;
 use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
-use ringlog::batch::Codec;
-use ringlog::cli::{PropertyArgs, PropertyOption, parse_milliseconds, parse_seconds};
-use ringlog::client::ClientProperties;
+use ringlog_client::batch::Codec;
+use ringlog_client::client::ClientProperties;
+use ringlog_launcher::cli::{PropertyArgs, PropertyOption, parse_milliseconds, parse_seconds};
 
 use crate::agents::{AgentArgs, DriverArgs};
 use crate::commands::groups::GroupsArgs;
@@ -63,7 +63,7 @@ pub(crate) enum Command {
     /// Generate load for a `produce`, `e2e` or `sweep` that names this machine in --agents
     Agent(AgentArgs),
     /// Write the man pages to a directory
-    Man(ringlog::cli::ManArgs),
+    Man(ringlog_launcher::cli::ManArgs),
 }
 
 /// The most producers of a run, and the most consumers.
@@ -659,7 +659,7 @@ mod tests {
             panic!("produce");
         };
         let options = crate::load::producer::options(&args.run.properties().unwrap()).unwrap();
-        assert!(options.is_idempotent && options.acks == ringlog::client::Acks::All);
+        assert!(options.is_idempotent && options.acks == ringlog_client::client::Acks::All);
         for good in [
             "bench produce --acks -1 --class p --verify --json",
             "bench produce --acks 0 --idempotent false --verify cold",

@@ -40,6 +40,7 @@ class Crate:
             )
         self.index: dict[int, Json] = {int(key): item for key, item in document["index"].items()}
         self.summaries: dict[int, Json] = {int(k): v for k, v in document["paths"].items()}
+        self.known = known
         self.paths: dict[int, set[str]] = defaultdict(set)
         self._walk(document["root"], "", (document["root"],))
         self.names = {key: self._choose_name(key, known) for key in self.paths}
@@ -143,6 +144,11 @@ class Crate:
             for key in inner["implementations" if kind == "trait" else "impls"]:
                 yield from self._impl(path, self.index[key]["inner"]["impl"], kind == "trait")
 
+    def _is_promised(self, owner: str, member: Json) -> bool:
+        """Hidden members are public only for Ringlog's other crates, unless they were released."""
+        is_hidden = {"other": "#[doc(hidden)]"} in member["attrs"]
+        return not is_hidden or f"{owner}::{member['name']}" in self.known
+
     def _fields(self, path: str, item: Json, shape: Json) -> Iterator[Fact]:
         """The fields of a struct or variant, and its literal if other crates can write one."""
         kind, inner = tagged(shape)
@@ -152,7 +158,8 @@ class Crate:
             keys, complete = [key for key in inner if key is not None], None not in inner
         else:
             keys, complete = inner["fields"], not inner["has_stripped_fields"]
-        fields = [self.index[key] for key in keys]
+        fields = [self.index[key] for key in keys if self._is_promised(path, self.index[key])]
+        complete &= len(fields) == len(keys)
         for field in fields:
             yield path, f".{field['name']}: {self.render.type(field['inner']['struct_field'])}"
         if complete and "non_exhaustive" not in item["attrs"]:
@@ -201,7 +208,7 @@ class Crate:
         items = [self.index[key] for key in impl["items"]]
         header = "" if target == path else f" for{parameters} {target}{clause}"
         if impl["trait"] is None:
-            for item in items:
+            for item in (it for it in items if self._is_promised(path, it)):
                 for name, fact in self._item(f"{path}::{item['name']}", item, render):
                     yield name, fact + header
             return

@@ -7,7 +7,9 @@ import tempfile
 import unittest
 from pathlib import Path
 
+from crates import join
 from facts import Crate, Fact, described_paths, from_text, to_text
+from signatures import Json
 
 HERE = Path(__file__).resolve().parent
 
@@ -155,19 +157,39 @@ COMPATIBLE = {
 }
 
 
-def facts_of(side: int, known: set[str]) -> set[Fact]:
-    """The facts of a crate with one module per case; `side` is 0 for before and 1 for after."""
-    cases = {**BREAKING, **COMPATIBLE}
-    source = "\n".join(f"pub mod {name} {{ {case[side]} }}" for name, case in cases.items())
+def facts_behind_facade(source: str, known: set[str]) -> set[Fact]:
+    """The facts of a crate that exports everything from another crate with this source."""
     with tempfile.TemporaryDirectory() as out:
-        (Path(out) / "cases.rs").write_text(source)
+        documents = {"cases": document(out, "cases", source)}
+        options = ["--edition=2024", "--crate-type=lib", "--emit=metadata", "--cap-lints=allow"]
         subprocess.run(
-            [HERE / "rustdoc-json", "--edition=2024", Path(out) / "cases.rs"],
-            cwd=HERE,
-            env={**os.environ, "RINGLOG_API_OUT": out},
-            check=True,
+            ["rustc", *options, f"--out-dir={out}", f"{out}/cases.rs"], cwd=HERE, check=True
         )
-        return Crate(json.loads((Path(out) / "cases.json").read_text()), known).facts()
+        extern = f"--extern=cases={out}/libcases.rmeta"
+        documents["facade"] = document(out, "facade", "pub use cases::*;", extern)
+        return Crate(join(documents, "facade"), known).facts()
+
+
+def document(out: str, name: str, source: str, *options: str) -> Json:
+    (Path(out) / f"{name}.rs").write_text(source)
+    subprocess.run(
+        [HERE / "rustdoc-json", "--edition=2024", *options, Path(out) / f"{name}.rs"],
+        cwd=HERE,
+        env={**os.environ, "RINGLOG_API_OUT": out},
+        check=True,
+    )
+    return json.loads((Path(out) / f"{name}.json").read_text())
+
+
+def source_of(side: int) -> str:
+    """A crate with one module per case; `side` is 0 for before and 1 for after."""
+    cases = {**BREAKING, **COMPATIBLE}
+    return "\n".join(f"pub mod {name} {{ {case[side]} }}" for name, case in cases.items())
+
+
+def facts_of(side: int, known: set[str]) -> set[Fact]:
+    with tempfile.TemporaryDirectory() as out:
+        return Crate(document(out, "cases", source_of(side)), known).facts()
 
 
 class ApiCheck(unittest.TestCase):
@@ -192,6 +214,17 @@ class ApiCheck(unittest.TestCase):
         for name in COMPATIBLE:
             with self.subTest(name):
                 self.assertEqual(self.lost_in(f"{name}::", "_::Late::"), [])
+
+    def test_a_move_to_another_crate_neither_hides_nor_adds_a_break(self) -> None:
+        after = facts_behind_facade(source_of(1), described_paths(self.before))
+        self.assertEqual(self.before - after, self.lost)
+
+    def test_hidden_members_count_only_if_they_were_released(self) -> None:
+        source = """pub struct S { #[doc(hidden)] pub a: u8 }
+            impl S { #[doc(hidden)] pub fn old() {} #[doc(hidden)] pub fn new() {} }"""
+        facts = facts_behind_facade(source, {"S::old"})
+        self.assertEqual({path for path, _ in facts}, {"S", "S::old"})
+        self.assertEqual([it for _, it in facts if it.startswith((".", "literal"))], [])
 
     def test_the_baseline_format_keeps_every_fact(self) -> None:
         self.assertEqual(from_text("# comment\n" + to_text(self.before)), self.before)

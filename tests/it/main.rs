@@ -11,14 +11,7 @@
     reason = "a client of the broker: it has threads, files, clocks and sockets of its own"
 )]
 
-#[allow(
-    dead_code,
-    unreachable_pub,
-    unused_imports,
-    reason = "tests use some of the messages"
-)]
-#[path = "../../src/protocol/latest/mod.rs"]
-mod latest;
+use ringlog_base::protocol::latest;
 
 mod admin;
 mod client;

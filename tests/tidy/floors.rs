@@ -3,36 +3,35 @@
 use super::Finding;
 use super::source::Source;
 
-/// As in the code map of `src/lib.rs`; modules that are still to come are listed too.
+/// As in the code map of `src/lib.rs`.
 pub(super) const FLOORS: &[(&str, u8)] = &[
     ("types", 0),
     ("assignor", 1),
     ("batch", 1),
     ("config", 1),
     ("metrics", 1),
-    ("io", 2),
     ("log_state", 2),
     ("protocol", 2),
     ("security", 2),
-    ("client", 3),
-    ("fetch_session", 3),
-    ("http", 3),
-    ("log", 3),
-    ("metadata", 3),
-    ("purgatory", 3),
-    ("remote", 3),
-    ("share_partition", 3),
-    ("controller", 4),
-    ("coordinator", 4),
-    ("inspect", 4),
-    ("partition", 4),
-    ("profile", 4),
-    ("quorum", 4),
-    ("shard", 5),
-    ("server", 6),
-    ("web", 6),
-    ("sim", 7),
-    ("cli", 8),
+    ("io", 3),
+    ("client", 4),
+    ("fetch_session", 4),
+    ("http", 4),
+    ("log", 4),
+    ("metadata", 4),
+    ("purgatory", 4),
+    ("remote", 4),
+    ("share_partition", 4),
+    ("controller", 5),
+    ("coordinator", 5),
+    ("inspect", 5),
+    ("partition", 5),
+    ("profile", 5),
+    ("quorum", 5),
+    ("shard", 6),
+    ("server", 7),
+    ("sim", 8),
+    ("cli", 9),
 ];
 
 fn floor(module: &str) -> Option<u8> {
@@ -42,16 +41,10 @@ fn floor(module: &str) -> Option<u8> {
         .map(|(_, floor)| *floor)
 }
 
-/// The module of the library that a file belongs to; `None` for `lib.rs`, `main.rs` and files
-/// outside `src/`.
+/// The module of a file in `src/CRATE/MODULE/`.
 fn module(path: &str) -> Option<&str> {
-    let inside = path.strip_prefix("src/")?;
-    let first = inside.split('/').next()?;
-    match first.strip_suffix(".rs") {
-        Some("lib" | "main") => None,
-        Some(file) => Some(file),
-        None => Some(first),
-    }
+    let (_, in_crate) = path.strip_prefix("src/")?.split_once('/')?;
+    Some(in_crate.split_once('/')?.0)
 }
 
 /// Imports of one file.
@@ -88,14 +81,14 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
 
 /// The library's module that a path leads to, through `crate` or enough of `super`.
 fn top_module<'a>(file: &str, segments: &[&'a str]) -> Option<&'a str> {
-    if segments[0] == "crate" {
+    if segments[0] == "crate" || segments[0].starts_with("ringlog_") {
         return segments.get(1).copied();
     }
     let supers = segments
         .iter()
         .take_while(|segment| **segment == "super")
         .count();
-    let parts = file.trim_start_matches("src/").split('/');
+    let parts = file.split('/').skip(2);
     let depth = parts.filter(|part| *part != "mod.rs").count();
     if supers > 0 && supers >= depth {
         segments.get(supers).copied()
@@ -120,10 +113,10 @@ pub(super) fn check_map(lib: &str, modules: &[String]) -> Vec<Finding> {
         let Some(row) = line.strip_prefix("//! | ") else {
             continue;
         };
-        let Some((number, rest)) = row.split_once(" | [`") else {
+        let Some((number, rest)) = row.split_once(" | ") else {
             continue;
         };
-        let Some((name, _)) = rest.split_once("`]") else {
+        let Some(name) = rest.split('`').nth(1) else {
             continue;
         };
         mapped.push(name);

@@ -13,7 +13,7 @@ const BANNED_ENDINGS: &[&str] = &["Manager", "Impl"];
 /// `mod.rs` files that may hold code, and why.
 const MOD_RS_WITH_CODE: &[&str] = &[
     // The one match over every API.
-    "src/server/handlers/mod.rs",
+    "src/broker/server/handlers/mod.rs",
 ];
 
 /// Types that only adapters may import, as (module, name, successor).
@@ -32,6 +32,7 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
         module_docs(source, &mut findings);
         mod_rs(source, &mut findings);
         fence(source, &mut findings);
+        log_targets(source, &mut findings);
     }
     replaced_types(source, &mut findings);
     reactor_name(source, &mut findings);
@@ -158,7 +159,7 @@ fn module_docs(source: &Source, findings: &mut Vec<Finding>) {
 
 /// `mod.rs` and `lib.rs` hold docs, `mod` and `use`.
 fn mod_rs(source: &Source, findings: &mut Vec<Finding>) {
-    let is_map = source.path.ends_with("/mod.rs") || source.path == "src/lib.rs";
+    let is_map = source.path.ends_with("/mod.rs") || source.path.ends_with("/lib.rs");
     if !is_map || MOD_RS_WITH_CODE.contains(&source.path.as_str()) {
         return;
     }
@@ -182,6 +183,11 @@ fn mod_rs(source: &Source, findings: &mut Vec<Finding>) {
                 index = matching(&tokens, index) + 1;
             }
         }
+        let opens = text(index) == "mod" && text(index + 2) == "{";
+        if (opens || text(index) == "}") && source.path.ends_with("/lib.rs") {
+            index += if opens { 3 } else { 1 };
+            continue;
+        }
         let declares = text(index) == "use" || (text(index) == "mod" && text(index + 2) == ";");
         if !declares {
             let line = source.line(tokens[item].position);
@@ -201,10 +207,11 @@ fn mod_rs(source: &Source, findings: &mut Vec<Finding>) {
 /// of key stores, which never runs on a shard.
 fn fence(source: &Source, findings: &mut Vec<Finding>) {
     let outside = [
-        "src/io/",
-        "src/cli/",
+        "src/runtime/io/",
+        "src/commands/cli/",
+        "src/launcher/cli/",
         "src/main.rs",
-        "src/security/files.rs",
+        "src/settings/security/files.rs",
     ];
     if outside.iter().any(|prefix| source.path.starts_with(prefix)) {
         return;
@@ -219,7 +226,7 @@ fn fence(source: &Source, findings: &mut Vec<Finding>) {
             "files belong to io/; use its Disk"
         } else if path.ends_with(&["Instant", "now"]) || path.ends_with(&["SystemTime", "now"]) {
             "time comes in as an argument, or from io/'s Clock"
-        } else if is_std_hash(&path.segments) && !source.path.starts_with("src/types/") {
+        } else if is_std_hash(&path.segments) && !source.path.starts_with("src/base/types/") {
             "its order is random; use BTreeMap or BTreeSet, or a hasher without a seed"
         } else {
             continue;
@@ -240,6 +247,20 @@ fn fence(source: &Source, findings: &mut Vec<Finding>) {
     }
 }
 
+/// The macros of `tracing` would put the crate's name into the target.
+fn log_targets(source: &Source, findings: &mut Vec<Finding>) {
+    for path in source.paths() {
+        if let [
+            "tracing",
+            name @ ("error" | "warn" | "info" | "debug" | "trace"),
+        ] = path.segments[..]
+        {
+            let text = format!("use `logging::{name}!`, whose targets are stable");
+            report(source, source.line(path.position), text, findings);
+        }
+    }
+}
+
 fn is_std_hash(segments: &[&str]) -> bool {
     segments.starts_with(&["std", "collections"])
         && segments
@@ -249,18 +270,24 @@ fn is_std_hash(segments: &[&str]) -> bool {
 
 /// `io/uring` is the only one who names glommio.
 fn reactor_name(source: &Source, findings: &mut Vec<Finding>) {
-    if source.path.starts_with("src/io/uring") {
+    if source.path.starts_with("src/runtime/io/uring") {
         return;
     }
     if let Some(token) = source.tokens().iter().find(|token| token.text == "glommio") {
-        let text = "only src/io/uring names glommio; use crate::io".to_owned();
+        let text = "only src/runtime/io/uring names glommio; use crate::io".to_owned();
         report(source, source.line(token.position), text, findings);
     }
 }
 
 /// Nobody outside `io/` asks which side it runs on; a program and a test choose one.
 fn sides(source: &Source, findings: &mut Vec<Finding>) {
-    let may_choose = ["src/io/", "src/sim/", "src/cli/", "src/main.rs"];
+    let may_choose = [
+        "src/runtime/io/",
+        "src/simulator/sim/",
+        "src/commands/cli/",
+        "src/launcher/cli/",
+        "src/main.rs",
+    ];
     let exempt = may_choose
         .iter()
         .any(|prefix| source.path.starts_with(prefix));

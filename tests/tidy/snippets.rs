@@ -25,20 +25,23 @@ fn green(path: &str, text: &str) {
 #[test]
 fn imports_lead_down() {
     let red_imports = [
-        ("src/log/a.rs", "//! x\nuse crate::shard::A;\n"),
-        ("src/log/a.rs", "//! x\nuse crate::client::A;\n"),
+        ("src/storage/log/a.rs", "//! x\nuse crate::shard::A;\n"),
+        ("src/storage/log/a.rs", "//! x\nuse crate::client::A;\n"),
         (
-            "src/log/a.rs",
+            "src/storage/log/a.rs",
             "//! x\nuse crate::{types::B, partition::A};\n",
         ),
-        ("src/log/a.rs", "//! x\nfn f(a: crate::server::A) {}\n"),
         (
-            "src/log/a/b.rs",
+            "src/storage/log/a.rs",
+            "//! x\nfn f(a: crate::server::A) {}\n",
+        ),
+        (
+            "src/storage/log/a/b.rs",
             "//! x\nuse super::super::super::cli::run;\n",
         ),
-        ("src/log/mod.rs", "//! x\nuse super::cli::run;\n"),
+        ("src/storage/log/mod.rs", "//! x\nuse super::cli::run;\n"),
         (
-            "src/types/a.rs",
+            "src/base/types/a.rs",
             "//! x\n#[cfg(test)]\nmod tests { use crate::log::A; }\n",
         ),
     ];
@@ -47,23 +50,29 @@ fn imports_lead_down() {
         red(path, text, line, "lower floors only");
     }
     green(
-        "src/log/a.rs",
+        "src/storage/log/a.rs",
         "//! x\nuse crate::{io::{Disk, File}, types::Offset, log::b::C};\n",
     );
     green(
-        "src/log/a.rs",
+        "src/storage/log/a.rs",
         "//! x\nuse super::cli;\nuse super::super::batch::View;\n",
     );
     green(
-        "src/log/a.rs",
+        "src/storage/log/a.rs",
         "//! crate::server\n// crate::server\nconst A: &str = \"crate::server\";\n",
     );
     green(
-        "src/batch/a.rs",
+        "src/base/batch/a.rs",
         "//! x\n#[cfg(test)]\nmod tests { use crate::io::sim::Simulation; }\n",
     );
-    green("src/batch/a/tests.rs", "use crate::io::sim::Simulation;\n");
-    green("src/cli/a.rs", "//! x\nuse crate::server::Server;\n");
+    green(
+        "src/base/batch/a/tests.rs",
+        "use crate::io::sim::Simulation;\n",
+    );
+    green(
+        "src/commands/cli/a.rs",
+        "//! x\nuse crate::server::Server;\n",
+    );
     green("src/main.rs", "//! x\nuse crate::cli::run;\n");
 }
 
@@ -86,7 +95,7 @@ fn the_map_is_complete() {
     );
     assert!(missing[2].to_string().contains("src/novel has no floor"));
     assert_eq!(
-        floors::check_map("//! | 2 | [`io`] | x |\n", &names(&["io"])),
+        floors::check_map("//! | 3 | [`io`] | x |\n", &names(&["io"])),
         []
     );
 }
@@ -94,79 +103,107 @@ fn the_map_is_complete() {
 #[test]
 fn sizes_are_limited() {
     let long_file = format!("//! x\n{}", "\n".repeat(800));
-    red("src/log/a.rs", &long_file, 801, "split the file");
+    red("src/storage/log/a.rs", &long_file, 801, "split the file");
     let wide = format!("//! {}\n", "x".repeat(97));
-    red("src/log/a.rs", &wide, 1, "wrap the line");
-    green("src/log/a.rs", &format!("//! {}\n", "x".repeat(96)));
-    green("src/log/a.rs", &format!("//! https://{}\n", "x".repeat(97)));
+    red("src/storage/log/a.rs", &wide, 1, "wrap the line");
+    green("src/storage/log/a.rs", &format!("//! {}\n", "x".repeat(96)));
+    green(
+        "src/storage/log/a.rs",
+        &format!("//! https://{}\n", "x".repeat(97)),
+    );
 
     let function =
         |lines: usize| format!("//! x\nfn f(a: [u8; 3]) {{{}}}\n", "\n".repeat(lines - 1));
-    red("src/log/a.rs", &function(71), 2, "`f` has 71 lines");
+    red("src/storage/log/a.rs", &function(71), 2, "`f` has 71 lines");
     red("bench/src/a.rs", &function(71), 2, "`f` has 71 lines");
-    green("src/log/a.rs", &function(70));
+    green("src/storage/log/a.rs", &function(70));
     let braces = format!(
         "fn f() {{ let a = \"{{\"; let b = '{{'; /* {{ */ }}\n{}",
         "\n".repeat(80)
     );
-    green("src/log/a.rs", &format!("//! x\n{braces}"));
+    green("src/storage/log/a.rs", &format!("//! x\n{braces}"));
     green(
-        "src/log/a.rs",
+        "src/storage/log/a.rs",
         &format!("//! x\ntrait T {{ fn f();{}}}\n", "\n".repeat(80)),
     );
 }
 
 #[test]
 fn names_say_something() {
-    red("src/log/utils.rs", "//! x\n", 1, "`utils.rs` says nothing");
+    red(
+        "src/storage/log/utils.rs",
+        "//! x\n",
+        1,
+        "`utils.rs` says nothing",
+    );
     red("src/common/a.rs", "//! x\n", 1, "`common` says nothing");
     red(
-        "src/log/a.rs",
+        "src/storage/log/a.rs",
         "//! x\nstruct LogManager;\n",
         2,
         "`LogManager`",
     );
     red(
-        "src/log/a.rs",
+        "src/storage/log/a.rs",
         "//! x\ntrait DiskImpl {}\n",
         2,
         "`DiskImpl`",
     );
-    red("src/log/a.rs", "//! x\nmod helpers;\n", 2, "`helpers`");
+    red(
+        "src/storage/log/a.rs",
+        "//! x\nmod helpers;\n",
+        2,
+        "`helpers`",
+    );
     green(
-        "src/log/a.rs",
+        "src/storage/log/a.rs",
         "//! x\nstruct Managers;\nimpl Managers {}\n",
     );
 }
 
 #[test]
 fn files_say_what_they_are() {
-    red("src/log/a.rs", "fn f() {}\n", 1, "no `//!`");
-    green("src/log/a.rs", "#![allow(dead_code)]\n\n//! x\n");
-    green("src/log/a/tests.rs", "fn f() {}\n");
+    red("src/storage/log/a.rs", "fn f() {}\n", 1, "no `//!`");
+    green("src/storage/log/a.rs", "#![allow(dead_code)]\n\n//! x\n");
+    green("src/storage/log/a/tests.rs", "fn f() {}\n");
 }
 
 #[test]
 fn mod_rs_is_a_map() {
     red(
-        "src/log/mod.rs",
+        "src/storage/log/mod.rs",
         "//! x\nmod a;\nfn f() {}\n",
         3,
         "move the code",
     );
-    red("src/log/mod.rs", "//! x\nmod a { }\n", 2, "move the code");
     red(
-        "src/lib.rs",
+        "src/storage/log/mod.rs",
+        "//! x\nmod a { }\n",
+        2,
+        "move the code",
+    );
+    red(
+        "src/base/lib.rs",
         "//! x\npub const A: u8 = 1;\n",
         2,
         "move the code",
     );
     green(
-        "src/log/mod.rs",
+        "src/storage/log/mod.rs",
         "//! x\n#![warn(x)]\nmod a;\n#[cfg(test)]\nmod tests;\npub(crate) mod c;\n\
          pub use a::{B, C};\npub(in crate::log) use c::*;\n",
     );
-    green("src/server/handlers/mod.rs", "//! x\nfn dispatch() {}\n");
+    green("src/lib.rs", "//! x\npub mod a { pub use b::C; }\n");
+    red(
+        "src/lib.rs",
+        "//! x\npub mod a { fn f() {} }\n",
+        2,
+        "move the code",
+    );
+    green(
+        "src/broker/server/handlers/mod.rs",
+        "//! x\nfn dispatch() {}\n",
+    );
 }
 
 #[test]
@@ -186,48 +223,48 @@ fn the_fence_holds() {
     ];
     for (code, says) in breaches {
         let text = format!("//! x\n{code}\n");
-        red("src/log/a.rs", &text, 2, says);
-        red("src/batch/a.rs", &text, 2, says);
-        green("src/io/uring/a.rs", &text);
-        green("src/cli/a.rs", &text);
+        red("src/storage/log/a.rs", &text, 2, says);
+        red("src/base/batch/a.rs", &text, 2, says);
+        green("src/runtime/io/uring/a.rs", &text);
+        green("src/commands/cli/a.rs", &text);
         green("src/main.rs", &text);
-        green("src/log/a/tests.rs", &text);
+        green("src/storage/log/a/tests.rs", &text);
         green("tests/it/a.rs", &text);
     }
     green(
-        "src/log/a.rs",
+        "src/storage/log/a.rs",
         "//! x\nuse std::time::{Duration, Instant};\nfn f(select: A) {}\n",
     );
     green(
-        "src/types/hash.rs",
+        "src/base/types/hash.rs",
         "//! x\nuse std::collections::HashMap;\n",
     );
     red(
-        "src/log/a.rs",
+        "src/storage/log/a.rs",
         "//! x\nuse glommio::io::DmaFile;\n",
         2,
-        "only src/io/uring",
+        "only src/runtime/io/uring",
     );
     red(
         "bench/src/a.rs",
         "use glommio::spawn_local;\n",
         1,
-        "only src/io/uring",
+        "only src/runtime/io/uring",
     );
     red(
-        "src/io/sim/a.rs",
+        "src/runtime/io/sim/a.rs",
         "//! x\nuse glommio::io::DmaFile;\n",
         2,
-        "only src/io/uring",
+        "only src/runtime/io/uring",
     );
     red(
-        "src/log/a.rs",
+        "src/storage/log/a.rs",
         "//! x\nuse crate::io::sim::Disk;\n",
         2,
         "both sides",
     );
     red(
-        "src/server/a.rs",
+        "src/broker/server/a.rs",
         "//! x\nuse crate::io::{uring::Ring, Net};\n",
         2,
         "both sides",
@@ -265,7 +302,8 @@ fn anchors_are_derived_from_headings() {
 #[test]
 fn nothing_is_left_unfinished() {
     for mark in [concat!("TO", "DO"), concat!("FIX", "ME")] {
-        let found = documents::check_unfinished("src/log/a.rs", &format!("x\n// {mark}: later"));
+        let found =
+            documents::check_unfinished("src/storage/log/a.rs", &format!("x\n// {mark}: later"));
         assert_eq!(found.len(), 1);
         assert_eq!(found[0].line, 2);
     }
@@ -277,7 +315,7 @@ fn nothing_is_left_unfinished() {
 fn literals_and_comments_are_blanked() {
     let text = "a r#\"b \" c\"# d 'e' '\\'' '\\u{1}' &'f b\"g\" // h\n\
                 /* i /* j */ k */ l \"\\\" m\" n r#o";
-    let source = Source::new("src/log/a.rs", text);
+    let source = Source::new("src/storage/log/a.rs", text);
     assert_eq!(source.code.len(), text.len());
     let left: Vec<&str> = source.code.split_whitespace().collect();
     assert_eq!(left, ["a", "d", "&'f", "b", "l", "n", "r#o"]);
@@ -292,11 +330,22 @@ fn only_adapters_use_the_replaced_error_codes() {
         "fn f(code: ringlog::types::ErrorCode) {}",
     ] {
         let text = format!("//! x\n{line}\n");
-        for path in ["src/log/a.rs", "src/log/tests.rs", "monitor/src/a.rs"] {
+        for path in [
+            "src/storage/log/a.rs",
+            "src/storage/log/tests.rs",
+            "monitor/src/a.rs",
+        ] {
             red(path, &text, 2, "use `KafkaErrorCode`");
         }
-        green("src/log/released.rs", &text);
+        green("src/storage/log/released.rs", &text);
         green("tests/it/a.rs", &text);
     }
     green("monitor/src/a.rs", "use rusqlite::ErrorCode;\n");
+}
+
+#[test]
+fn log_targets_do_not_name_crates() {
+    let text = "//! x\nfn f() { tracing::warn!(); }\n";
+    red("src/storage/log/a.rs", text, 2, "use `logging::warn!`");
+    green("bench/src/a.rs", text);
 }

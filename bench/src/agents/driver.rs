@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
-use ringlog::client::ClientRole;
+use ringlog_client::client::ClientRole;
 
 use super::clock::ClockOffset;
 use super::fleet::Fleet;

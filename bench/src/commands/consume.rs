@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use ringlog::batch::Decompressor;
-use ringlog::client::{
+use ringlog_client::batch::Decompressor;
+use ringlog_client::client::{
     Admin, Client, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher,
     OffsetSpec, StartOffset,
 };
-use ringlog::io::Reactor;
-use ringlog::protocol::ApiKey;
+use ringlog_client::io::Reactor;
+use ringlog_client::protocol::ApiKey;
 
 use crate::commands::group_consume::{self, GroupProgress};
 use crate::commands::queue_consume::{self, QueueProgress};

@@ -7,12 +7,12 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog::client::{
+use ringlog_client::client::{
     AutoOffsetReset, Client, ClientProperties, ClientRole, Consumer, ConsumerOptions,
     ConsumerRecord, ListenerResult, RebalanceListener,
 };
-use ringlog::io::Reactor;
-use ringlog::types::TopicPartition;
+use ringlog_client::io::Reactor;
+use ringlog_client::types::TopicPartition;
 
 use crate::commands::consume::{ReaderPlan, bounds};
 use crate::load::LoadState;

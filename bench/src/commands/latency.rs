@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use ringlog::batch::Decompressor;
-use ringlog::client::{
+use ringlog_client::batch::Decompressor;
+use ringlog_client::client::{
     Acks, ClientProperties, ClientRole, FetchOptions, Fetcher, ProducerOptions, ProducerRecord,
     StartOffset,
 };
-use ringlog::io::Reactor;
-use ringlog::protocol::ApiKey;
+use ringlog_client::io::Reactor;
+use ringlog_client::protocol::ApiKey;
 
 use crate::commands::produce::{acks_text, class_text};
 use crate::environment::target::{Target, inspect_host};

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog::client::{Acks, ClientProperties};
-use ringlog::protocol::ApiKey;
+use ringlog_client::client::{Acks, ClientProperties};
+use ringlog_client::protocol::ApiKey;
 
 use self::loaded::{Clients, Loaded};
 use self::summary::settings;
@@ -656,7 +656,7 @@ mod tests {
     #[test]
     fn a_large_machine_gives_the_broker_and_the_clients_their_own_cpus() {
         // Eight cores, of which the broker's six are all the same real CPU.
-        let cpus = ringlog::io::available_cpus();
+        let cpus = ringlog_client::io::available_cpus();
         let (first, last) = (cpus[0], cpus[cpus.len() - 1]);
         let machine = Machine {
             cores: [vec![vec![first]; 6], vec![vec![last]; 2]].concat(),
@@ -676,6 +676,6 @@ mod tests {
         assert_eq!(report.settings.producers, 2);
         let verified = report.verified.unwrap();
         assert_eq!((verified.rate.records, verified.faults.count()), (101, 0));
-        assert_eq!(ringlog::io::available_cpus(), cpus);
+        assert_eq!(ringlog_client::io::available_cpus(), cpus);
     }
 }

@@ -5,12 +5,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ringlog::client::{
+use ringlog_client::client::{
     AcknowledgementMode, Admin, Client, ClientRole, ConfigEdit, ShareConsumer,
     ShareConsumerOptions, ShareRecord,
 };
-use ringlog::io::Reactor;
-use ringlog::types::TopicPartition;
+use ringlog_client::io::Reactor;
+use ringlog_client::types::TopicPartition;
 
 use crate::commands::consume::{Part, ReaderPlan, bounds};
 use crate::commands::group_consume::lock;

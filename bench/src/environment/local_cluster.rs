@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use ringlog::cli::{LocalCluster, LocalOptions, convert_durations};
-use ringlog::client::ClientProperties;
+use ringlog_client::client::ClientProperties;
+use ringlog_launcher::cli::{LocalCluster, LocalOptions, convert_durations};
 
 use crate::environment::ports::free_addresses;
 use crate::environment::relay::Relay;

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result, anyhow, ensure};
-use ringlog::cli::{convert_durations, escape_control};
-use ringlog::client::ClientProperties;
-use ringlog::config::{self, BrokerConfig};
-use ringlog::io::{StopSignal, available_cpus};
-use ringlog::metrics::Snapshot;
-use ringlog::server::Broker;
+use ringlog_base::metrics::Snapshot;
+use ringlog_broker::server::Broker;
+use ringlog_client::client::ClientProperties;
+use ringlog_client::config::{self, BrokerConfig};
+use ringlog_client::io::{StopSignal, available_cpus};
+use ringlog_launcher::cli::{convert_durations, escape_control};
 
 use crate::environment::local_cluster::Cluster;
 use crate::environment::tuning;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use ringlog::io::{Notify, Reactor, Shards, available_cpus};
+use ringlog_client::io::{Notify, Reactor, Shards, available_cpus};
 
 use crate::load::end_to_end::{self, Group};
 use crate::load::producer::{self, ProducePlan, Produced, ProducerThread};

@@ -4,13 +4,13 @@ use std::future::Future;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use ringlog::cli::escape_control;
-use ringlog::client::{
+use ringlog_client::client::{
     Admin, Client, ClientError, ClientOptions, ClientProperties, ClientRole, ClientSecurity,
     NewTopic, OffsetSpec,
 };
-use ringlog::io::{self, Reactor, ReactorOptions};
-use ringlog::types::KafkaErrorCode;
+use ringlog_client::io::{self, Reactor, ReactorOptions};
+use ringlog_client::types::KafkaErrorCode;
+use ringlog_launcher::cli::escape_control;
 
 use crate::options::AckClass;
 use crate::options::topic::TopicArgs;

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use ringlog::client::{Client, ClientRole, CommittedOffset, Consumer, ConsumerRecord};
-use ringlog::io::Reactor;
-use ringlog::types::{Monotonic, TopicPartition};
+use ringlog_client::client::{Client, ClientRole, CommittedOffset, Consumer, ConsumerRecord};
+use ringlog_client::io::Reactor;
+use ringlog_client::types::{Monotonic, TopicPartition};
 
 use crate::commands::consume;
 use crate::commands::group_consume::{self, Membership, POLL_TIMEOUT, lock};

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use ringlog::batch::HEADER_SIZE;
-use ringlog::client::{
+use ringlog_client::batch::HEADER_SIZE;
+use ringlog_client::client::{
     BatchReport, ClientProperties, ClientRole, ProducerOptions, ProducerRecord, TopicProducer,
     partition_for_key,
 };
-use ringlog::io::{Notify, Reactor};
-use ringlog::types::{Monotonic, Timestamp};
+use ringlog_client::io::{Notify, Reactor};
+use ringlog_client::types::{Monotonic, Timestamp};
 
 use crate::load::LoadState;
 use crate::load::clients::{self, failed};

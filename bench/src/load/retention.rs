@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ringlog::client::{Client, ClientRole};
-use ringlog::io::{Reactor, Shards};
+use ringlog_client::client::{Client, ClientRole};
+use ringlog_client::io::{Reactor, Shards};
 
 use crate::commands::consume::bounds;
 use crate::environment::workspace::free_bytes;

@@ -3,8 +3,8 @@
 //! Percentiles of different measurements do not add up, so this compares their sizes and claims
 //! no more than where most of the time goes.
 
-use ringlog::cli::escape_control;
-use ringlog::profile::{Cause, Verdict};
+use ringlog_broker::profile::{Cause, Verdict};
+use ringlog_launcher::cli::escape_control;
 
 use crate::measurement::profiler::BrokerProfile;
 use crate::measurement::validity;

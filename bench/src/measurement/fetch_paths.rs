@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog::metrics::{Counter, ExtraCounter, Snapshot};
+use ringlog_base::metrics::{Counter, ExtraCounter, Snapshot};
 
 /// Bytes of batches by path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]

@@ -52,7 +52,7 @@ pub(crate) struct HostFacts {
 pub(crate) fn facts(directory: Option<&Path>) -> HostFacts {
     HostFacts {
         cpu_model: field("/proc/cpuinfo", "model name").unwrap_or_else(|| "unknown".to_owned()),
-        core_count: ringlog::io::available_cpus().len(),
+        core_count: ringlog_client::io::available_cpus().len(),
         kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
         memory_bytes: memory_bytes("MemTotal"),
         file_system: directory.and_then(file_system),

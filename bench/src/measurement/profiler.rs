@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ringlog::cli::{escape_control, prepare_sampling, wait_for_stacks};
-use ringlog::client::{Admin, ClientProperties, ClientRole};
-use ringlog::profile::{
+use ringlog_broker::profile::{
     ApiProfile, BrokerListener, Followers, Profile, ProfileClient, ProfileError, SlowRequest,
     StageTime, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
 };
-use ringlog::protocol::ApiKey;
-use ringlog::server::Broker;
+use ringlog_broker::server::Broker;
+use ringlog_client::client::{Admin, ClientProperties, ClientRole};
+use ringlog_client::protocol::ApiKey;
+use ringlog_launcher::cli::{escape_control, prepare_sampling, wait_for_stacks};
 
 use crate::environment::target::Target;
 use crate::load::clients;

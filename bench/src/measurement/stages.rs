@@ -2,8 +2,8 @@
 
 use std::fmt::{self, Formatter};
 
-use ringlog::metrics::{HistogramSnapshot, Snapshot};
-use ringlog::protocol::ApiKey;
+use ringlog_base::metrics::{HistogramSnapshot, Snapshot};
+use ringlog_client::protocol::ApiKey;
 
 use crate::measurement::latency_log::percentile_curve;
 

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use ringlog::cli::convert_durations;
-use ringlog::client::{ClientProperties, ConsumerOptions};
+use ringlog_client::client::{ClientProperties, ConsumerOptions};
+use ringlog_launcher::cli::convert_durations;
 
 use super::AckClass;
 use super::workload::DriverFile;

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog::cli::draw_flame_graph;
+use ringlog_launcher::cli::draw_flame_graph;
 
 use crate::measurement::latencies::Latencies;
 use crate::options::FormatArgs;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter, Write as _};
 
 use anyhow::Result;
-use ringlog::cli::escape_control;
+use ringlog_launcher::cli::escape_control;
 
 use crate::agents::AgentReport;
 use crate::limits::raw::RawReport;

@@ -1,6 +1,6 @@
 //! Ringlog's client against a broker's SASL listeners, with and without TLS.
 
-#[path = "../../../src/security/sasl/tests/provider.rs"]
+#[path = "../../../src/settings/security/sasl/tests/provider.rs"]
 mod provider;
 
 use std::net::SocketAddr;

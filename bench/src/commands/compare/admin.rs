@@ -1,7 +1,7 @@
 //! Administrative requests to a started broker with a plaintext listener.
 
 use anyhow::Result;
-use ringlog::client::{Admin, ClientProperties, ClientRole, ConfigEdit, ConfigTarget};
+use ringlog_client::client::{Admin, ClientProperties, ClientRole, ConfigEdit, ConfigTarget};
 
 use crate::load::clients;
 use crate::options::AckClass;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use ringlog::cli::escape_control;
+use ringlog_launcher::cli::escape_control;
 
 use super::admin;
 use super::kafka::{self, Kafka};

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use ringlog::client::{
+use ringlog_client::client::{
     AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
     AclResourceType, Admin, ClientRole,
 };
-use ringlog::security::tls::generate::{Authority, Subject, Validity};
+use ringlog_client::security::tls::generate::{Authority, Subject, Validity};
 
 use super::admin;
 use super::brokers::TOPIC_PREFIX;

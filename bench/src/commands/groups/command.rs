@@ -5,9 +5,9 @@ use std::fmt::{self, Display, Formatter};
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use ringlog::cli::{PropertyArgs, PropertyOption};
-use ringlog::client::{ClientOptions, ClientProperties, ClientRole, ClientSecurity};
-use ringlog::io::Reactor;
+use ringlog_client::client::{ClientOptions, ClientProperties, ClientRole, ClientSecurity};
+use ringlog_client::io::Reactor;
+use ringlog_launcher::cli::{PropertyArgs, PropertyOption};
 
 use super::commits::{self, CommitsArgs};
 use super::compaction::{self, CompactionArgs};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::{Args, value_parser};
-use ringlog::client::{
+use ringlog_client::client::{
     Admin, Client, ConfigEdit, ConfigTarget, Delivery, NewTopic, Producer, ProducerOptions,
     ProducerRecord, TopicProducer,
 };

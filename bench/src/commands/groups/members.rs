@@ -8,14 +8,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use bytes::{BufMut, Bytes};
 use clap::{Args, value_parser};
-use ringlog::client::Connection;
-use ringlog::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use ringlog::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use ringlog::protocol::messages::{
+use ringlog_client::client::Connection;
+use ringlog_client::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ringlog_client::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ringlog_client::protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
-use ringlog::protocol::{Api, StrBytes};
-use ringlog::types::KafkaErrorCode;
+use ringlog_client::protocol::{Api, StrBytes};
+use ringlog_client::types::KafkaErrorCode;
 
 use super::command::Figures;
 use super::requests::{Cluster, commit_request, is_served, text};

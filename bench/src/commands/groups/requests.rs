@@ -6,13 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use ringlog::client::{BrokerAddress, Client, ClientOptions, ClientSecurity, Connection};
-use ringlog::io::Reactor;
-use ringlog::protocol::messages::offset_commit_request::{
+use ringlog_client::client::{BrokerAddress, Client, ClientOptions, ClientSecurity, Connection};
+use ringlog_client::io::Reactor;
+use ringlog_client::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use ringlog::protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
-use ringlog::protocol::{Api, StrBytes};
+use ringlog_client::protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
+use ringlog_client::protocol::{Api, StrBytes};
 
 use crate::load::interrupt::Interrupt;
 

@@ -8,13 +8,13 @@ use std::time::SystemTime;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use ringlog::client::{Admin, Connection, NewTopic};
-use ringlog::metadata::GROUP_METADATA_TOPIC;
-use ringlog::protocol::messages::metadata_request::MetadataRequestTopic;
-use ringlog::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use ringlog::protocol::messages::{MetadataRequest, OffsetFetchRequest};
-use ringlog::protocol::{Api, coordinator_partition};
-use ringlog::types::KafkaErrorCode;
+use ringlog_client::client::{Admin, Connection, NewTopic};
+use ringlog_client::protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_client::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use ringlog_client::protocol::messages::{MetadataRequest, OffsetFetchRequest};
+use ringlog_client::protocol::{Api, coordinator_partition};
+use ringlog_client::types::KafkaErrorCode;
+use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
 
 use super::command::Figures;
 use super::requests::{Cluster, commit_request, is_served, text};

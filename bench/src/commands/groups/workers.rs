@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, value_parser};
-use ringlog::client::{ShareConsumer, ShareConsumerOptions};
+use ringlog_client::client::{ShareConsumer, ShareConsumerOptions};
 
 use super::command::Figures;
 use super::members::resident_mb;

@@ -1,7 +1,7 @@
 //! Builds the report of a run from its settings and its load.
 
 use anyhow::Result;
-use ringlog::client::{ClientProperties, ClientRole};
+use ringlog_client::client::{ClientProperties, ClientRole};
 
 use super::loaded::Loaded;
 use super::{Run, acks_text, class_text};

@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
-use ringlog::cli::parse_seconds;
-use ringlog::client::{Acks, ClientProperties};
+use ringlog_client::client::{Acks, ClientProperties};
+use ringlog_launcher::cli::parse_seconds;
 
 use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult};
 use super::search::{End, Limits, Search};
@@ -97,7 +97,7 @@ impl SweepArgs {
             "--max-rate is below --min-rate {min_rate}"
         );
         ensure!(self.seconds > 0.0, "--seconds must be above 0");
-        let default = [(PARTITIONS_PER_CPU * ringlog::io::available_cpus().len()) as u32];
+        let default = [(PARTITIONS_PER_CPU * ringlog_client::io::available_cpus().len()) as u32];
         let partitions = match self.partitions.is_empty() {
             true => &default[..],
             false => &self.partitions,

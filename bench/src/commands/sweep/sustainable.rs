@@ -1,7 +1,7 @@
 //! Finds the rate of a workload file with `producerRate: 0`.
 
 use anyhow::{Context, Result, ensure};
-use ringlog::client::ClientProperties;
+use ringlog_client::client::ClientProperties;
 
 use super::search::{Limits, Search};
 use crate::commands::consume;

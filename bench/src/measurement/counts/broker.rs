@@ -5,8 +5,8 @@ use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use ringlog::metrics::{Counter, ExtraCounter, Snapshot};
-use ringlog::protocol::ApiKey;
+use ringlog_base::metrics::{Counter, ExtraCounter, Snapshot};
+use ringlog_client::protocol::ApiKey;
 
 use super::report::{REQUESTS, Totals};
 

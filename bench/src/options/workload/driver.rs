@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
-use ringlog::client::ClientProperties;
-use ringlog::config::{decode_properties, properties};
+use ringlog_client::client::ClientProperties;
+use ringlog_client::config::{decode_properties, properties};
 
 use super::fields::{Fields, integer};
 use crate::options::input_file;

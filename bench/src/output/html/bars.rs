@@ -3,7 +3,7 @@
 use anyhow::Result;
 use plotters::style::RGBColor;
 use plotters::style::text_anchor::HPos;
-use ringlog::profile::STAGE_COLOURS;
+use ringlog_broker::profile::STAGE_COLOURS;
 
 use super::axis::Axis;
 use super::chart::{Canvas, Chart, GRID, INK, LINE_HEIGHT, MUTED, colour, shorten, text_width};

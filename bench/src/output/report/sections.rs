@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use anyhow::Result;
-use ringlog::metrics::{ExtraStage, Stage};
-use ringlog::profile::StageTime;
+use ringlog_base::metrics::{ExtraStage, Stage};
+use ringlog_broker::profile::StageTime;
 
 use super::{CpuReport, ProduceSettings};
 use crate::measurement::explanation::Explanation;

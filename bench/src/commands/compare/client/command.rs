@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
-use ringlog::client::ClientProperties;
+use ringlog_client::client::ClientProperties;
 use serde_json::{Value, json};
 
 use super::kcat::{Backlog, find_kcat};

@@ -1,0 +1,58 @@
+//! Counters, gauges and histograms of one shard, and the named stages of a request.
+//!
+//! - [`names`]: one table each for `ShardCounter`, `ShardGauge` and [`Distribution`], with name,
+//!   unit and description.
+//! - `RequestStage`: where a request's time goes; the same names appear in histograms, the web page
+//!   and bench's reports. [`StageClock`] measures them.
+//! - `released`: [`Counter`], [`Gauge`], [`Stage`] and the other public subsets of those tables.
+//! - [`ShardMetrics`]: the handle that components of a shard record with. A counter costs some
+//!   1 ns, a histogram 10 to 25: record by request, write or flush, never by record.
+//! - [`Snapshot`]: plain data that crosses shards, is merged, and subtracted for an interval.
+//! - [`prometheus_text`]: snapshots as Prometheus reads them.
+//!
+//! A shard owns its [`ShardMetrics`] and never shares it; only snapshots leave the shard.
+//!
+//! # Non-obvious
+//! - Histograms are made on first use: a full set for every API and stage would take megabytes.
+//! - Counts are 32 bits wide in a shard and fold into 64 before they could saturate, so a broker
+//!   that runs for months still reports true totals.
+//! - Recording never allocates after the first use, reads no clock, and cannot fail: values
+//!   beyond the largest are counted as the largest.
+
+mod activity;
+mod groups;
+mod histogram;
+mod mirrors;
+pub mod names;
+mod prometheus;
+mod released;
+mod replication;
+mod shard_metrics;
+mod shares;
+mod snapshot;
+mod stage;
+#[cfg(test)]
+mod tests;
+mod totals;
+mod traffic;
+
+pub use activity::{
+    ACTIVITY_INTERVAL, Activity, ConnectionActivity, PartitionActivity, ShardActivity,
+    StageActivity, TOTAL_STAGE,
+};
+pub use groups::{GroupMetrics, GroupScrape};
+pub use histogram::Summary;
+pub use mirrors::{MirrorMetrics, mirrors_text};
+pub use names::{Distribution, Metric, Unit};
+pub use names::{ShardCounter, ShardGauge};
+pub use prometheus::{Broker, CONTENT_TYPE, prometheus_text};
+pub use prometheus::{Buckets, LogDirSpace, log_dir_space_text, prometheus_text_with};
+pub use released::{Counter, ExtraCounter, ExtraGauge, ExtraStage, Gauge, Stage};
+pub use replication::ReplicationScrape;
+pub use shard_metrics::ShardMetrics;
+pub use shares::{ShareCounts, SharePartitionMetrics, ShareScrape};
+pub use snapshot::{ApiSnapshot, HistogramSnapshot, Snapshot};
+pub use stage::StageClock;
+pub use stage::{RequestStage, Unread};
+pub use totals::{BackgroundWork, Totals};
+pub use traffic::{Baseline, Traffic, TrafficCounter, keep_busiest};

@@ -1,0 +1,397 @@
+//! The one table of metric names. A row makes the enum's variant and what is shown of it.
+
+pub use super::released::{Counter, ExtraCounter, ExtraGauge, Gauge};
+
+/// What a value counts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Unit {
+    Count,
+    Bytes,
+    Nanoseconds,
+}
+
+/// What is shown of a metric.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Metric {
+    /// In snake case, without prefix; unique among all metrics.
+    pub name: &'static str,
+    pub unit: Unit,
+    pub doc: &'static str,
+}
+
+macro_rules! metrics {
+    ($(#[$meta:meta])* $vis:vis $kind:ident {
+        $($variant:ident, $name:literal, $unit:ident, $doc:literal;)*
+    }) => {
+        $(#[$meta])*
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        $vis enum $kind {
+            $(#[doc = $doc] $variant,)*
+        }
+
+        impl $kind {
+            $vis const ALL: &[$kind] = &[$($kind::$variant,)*];
+
+            const TABLE: &[Metric] = &[
+                $(Metric { name: $name, unit: Unit::$unit, doc: $doc },)*
+            ];
+
+            /// The row of the table.
+            $vis fn metric(self) -> Metric {
+                Self::TABLE[self as usize]
+            }
+        }
+    };
+}
+
+metrics! {
+    /// Only goes up while the shard lives.
+    pub ShardCounter {
+        ConnectionsAccepted, "connections_accepted", Count, "Connections accepted.";
+        ConnectionsClosed, "connections_closed", Count, "Connections closed by either side.";
+        ConnectionsRefused, "connections_refused", Count,
+            "Connections rejected because of a per-IP connection limit or quota.";
+        ConnectionsIdleClosed, "connections_idle_closed", Count,
+            "Connections closed because they were idle.";
+        RequestsMalformed, "requests_malformed", Count,
+            "Invalid requests that caused their connection to be closed.";
+        ReceivedBytes, "received_bytes", Bytes, "Request bytes received, including size prefixes.";
+        SentBytes, "sent_bytes", Bytes, "Response bytes sent, including size prefixes.";
+        AdmissionWaits, "admission_waits", Count, "Requests that waited for memory.";
+        ProducedRecords, "produced_records", Count, "Records appended by Produce requests.";
+        ProducedBytes, "produced_bytes", Bytes, "Batch bytes appended by Produce requests.";
+        ProducedBatches, "produced_batches", Count, "Batches appended by Produce requests.";
+        DuplicateBatches, "duplicate_batches", Count,
+            "Retried batches that were already in the log.";
+        FetchedBytesMemory, "fetched_memory_bytes", Bytes, "Bytes served from the tail cache.";
+        FetchedBytesDirect, "fetched_direct_bytes", Bytes, "Bytes served from O_DIRECT reads.";
+        FetchWakeups, "fetch_wakeups", Count, "Times a waiting fetch was woken to read again.";
+        FetchesExpired, "fetches_expired", Count,
+            "Fetches completed because their maximum wait time expired.";
+        FetchSessionEvictions, "fetch_session_evictions", Count,
+            "Fetch sessions evicted from the session cache.";
+        ProducesExpired, "produces_expired", Count,
+            "Produced batches that timed out waiting for the disk or the high watermark.";
+        ProducersForgotten, "producers_forgotten", Count, "Idempotent producer IDs that expired.";
+        DiskWrites, "disk_writes", Count, "Writes submitted to log files.";
+        DiskWrittenBytes, "disk_written_bytes", Bytes,
+            "Bytes written to log files, including padding.";
+        DiskFlushes, "disk_flushes", Count, "Device flushes (fdatasync) submitted.";
+        DiskReads, "disk_reads", Count, "Reads submitted to log files.";
+        DiskReadBytes, "disk_read_bytes", Bytes, "Bytes read from log files.";
+        CorruptBatches, "corrupt_batches", Count, "Distinct corrupt locations found in log files.";
+        VerifiedBatches, "verified_batches", Count,
+            "Stored batches that were read and passed verification.";
+        VerifiedBytes, "verified_bytes", Bytes, "Segment bytes read for verification.";
+        DiskErrors, "disk_errors", Count, "Failed operations on log directories.";
+        SegmentsRolled, "segments_rolled", Count, "Segments rolled.";
+        SegmentsRecycled, "segments_recycled", Count,
+            "New segments that reused the file of a deleted segment.";
+        MeshMessages, "mesh_messages", Count, "Messages sent to other shards.";
+        FetchedBytesSendfile, "fetched_sendfile_bytes", Bytes, "Bytes served by sendfile.";
+        FetchedBytesSplice, "fetched_splice_bytes", Bytes, "Bytes served by splice.";
+        CleanerPasses, "cleaner_passes", Count, "Completed passes of the log cleaner.";
+        CleanerFailures, "cleaner_failures", Count, "Passes of the log cleaner that failed.";
+        CleanerReadBytes, "cleaner_read_bytes", Bytes, "Bytes read by the log cleaner.";
+        CleanerWrittenBytes, "cleaner_written_bytes", Bytes, "Bytes written by the log cleaner.";
+        CleanerRemovedRecords, "cleaner_removed_records", Count, "Records removed by compaction.";
+        ReplicatedBytes, "replicated_bytes", Bytes, "Batch bytes copied from leaders.";
+        PushedBytes, "pushed_bytes", Bytes, "Batch bytes pushed to followers.";
+        ProducePauses, "produce_pauses", Count,
+            "Times that a connection's waiting Produce requests filled its window.";
+        PushFallbacks, "push_fallbacks", Count, "Times that a pushed follower returned to Fetch.";
+        ShardMoves, "shard_moves", Count, "Partitions moved to another shard.";
+        ShardMovesAbandoned, "shard_moves_abandoned", Count,
+            "Attempts to move a partition that left it on its shard.";
+        ShardMovePauseTime, "shard_move_pause", Nanoseconds,
+            "Time for which attempts to move a partition held its requests.";
+        ShardMoveLongPauses, "shard_move_long_pauses", Count,
+            "Attempts to move a partition that held its requests for more than 50 ms.";
+        FetchPartitionReads, "fetch_partition_reads", Count,
+            "Partitions that Fetch requests have looked at, with or without records.";
+        FetchWatchOverflows, "fetch_watch_overflows", Count,
+            "Fetch requests whose watches were dropped because the shard had too many.";
+        IsrShrinks, "isr_shrinks", Count, "Changes that removed replicas from an ISR led here.";
+        IsrExpansions, "isr_expansions", Count, "Changes that added replicas to an ISR led here.";
+        ShardCpuTime, "shard_cpu", Nanoseconds, "User and system CPU time of the shard's thread.";
+        ShardWakeups, "shard_wakeups", Count,
+            "Times the shard's thread slept and was woken (voluntary context switches).";
+        ShareDelivered, "share_delivered_records", Count,
+            "Records that share groups acquired, including redeliveries.";
+        ShareRedelivered, "share_redelivered_records", Count,
+            "Records that share groups acquired with a delivery count above 1.";
+        ShareAccepted, "share_accepted_records", Count, "Records that share consumers accepted.";
+        ShareReleased, "share_released_records", Count, "Records that share consumers released.";
+        ShareRejected, "share_rejected_records", Count, "Records that share consumers rejected.";
+        ShareGaps, "share_gap_offsets", Count,
+            "Offsets that share consumers acknowledged as having no record.";
+        ShareLockExpired, "share_lock_expired_records", Count,
+            "Records whose acquisition lock expired.";
+        ShareLimitReached, "share_delivery_limit_records", Count,
+            "Records that were archived because they reached the delivery count limit.";
+        ShareStateWrites, "share_state_writes", Count,
+            "Changes that share partitions sent to their share coordinators.";
+        ShareStateFailures, "share_state_failures", Count,
+            "Writes of share partition state that failed, and reads that timed out.";
+        AuthenticationsSucceeded, "authentications", Count,
+            "Connections that completed authentication on a TLS or SASL listener.";
+        AuthenticationsFailed, "authentication_failures", Count,
+            "TLS or SASL handshakes that were rejected.";
+        Reauthentications, "reauthentications", Count, "SASL sessions that were renewed.";
+        AuthorizationsDenied, "authorizations_denied", Count, "Operations that ACLs denied.";
+        RequestsThrottled, "throttled_requests", Count, "Requests that exceeded a client quota.";
+        SocketWaitTime, "socket_wait", Nanoseconds,
+            "Time between the arrival of requests and their first stage, without quotas.";
+        ThrottleTime, "throttle", Nanoseconds, "Time for which quotas paused connections.";
+        CertificateReloads, "certificate_reloads", Count,
+            "Times that a listener loaded a changed key store or trust store.";
+        JournalBytes, "journal_bytes", Bytes, "Batch bytes that were acknowledged from a journal.";
+        JournalOverflowBytes, "journal_overflow_bytes", Bytes,
+            "Batch bytes that waited for their segment because a journal had no space for them.";
+        DiskExtendingWrites, "disk_extending_writes", Count,
+            "Direct writes that extended their file, which needs a kernel worker.";
+        ShareDeadLettered, "share_dead_letter_records", Count,
+            "Records that were written to dead-letter topics.";
+        RemoteCopiedBytes, "remote_copied_bytes", Bytes, "Batch bytes uploaded to the store.";
+        RemoteCopiedSegments, "remote_copied_segments", Count,
+            "Segments whose upload the store has confirmed.";
+        RemoteExpiredSegments, "remote_expired_segments", Count,
+            "Remote segments that retention or DeleteRecords removed.";
+        RemoteDownloadedBytes, "remote_downloaded_bytes", Bytes,
+            "Batch bytes downloaded from the store, including read-ahead.";
+        FetchedBytesRemote, "fetched_remote_bytes", Bytes, "Bytes served from the store.";
+        RemoteErrors, "remote_errors", Count,
+            "Uploads, downloads and other work on the store that failed.";
+        RemoteCorruptions, "remote_corruptions", Count,
+            "Reads that found an object missing or corrupt.";
+        ShareDeadLettersIncomplete, "share_dead_letter_incomplete_records", Count,
+            "Dead letters without their record's value, which was too large or corrupt.";
+    }
+}
+
+metrics! {
+    /// Goes up and down; the value of the broker is the sum over its shards.
+    pub ShardGauge {
+        Connections, "connections", Count, "Open connections.";
+        Partitions, "partitions", Count, "Partitions with an open log.";
+        OfflinePartitions, "offline_partitions", Count, "Partitions whose log cannot be opened.";
+        LogSizeBytes, "log_size_bytes", Bytes, "Total size of the batches in all logs.";
+        LogOffsets, "log_offsets", Count,
+            "Log end offset minus log start offset, summed over all logs.";
+        RequestMemoryBytes, "request_memory_bytes", Bytes, "Memory held by in-flight requests.";
+        RequestMemoryLimitBytes, "request_memory_limit_bytes", Bytes,
+            "Limit on the memory held by in-flight requests.";
+        RequestMemoryWaiters, "request_memory_waiters", Count,
+            "Connections waiting for request memory.";
+        ResponseMemoryBytes, "response_memory_bytes", Bytes,
+            "Memory held by records in pending responses.";
+        TailCacheBytes, "tail_cache_bytes", Bytes, "Memory used by the tail cache.";
+        UnwrittenBytes, "unwritten_bytes", Bytes, "Bytes appended but not yet written.";
+        UnflushedBytes, "unflushed_bytes", Bytes, "Bytes written but not yet flushed.";
+        ParkedProduces, "parked_produces", Count,
+            "Produce requests waiting for the high watermark.";
+        ParkedFetches, "parked_fetches", Count, "Fetch requests waiting for records.";
+        PushedReplicas, "pushed_replicas", Count, "Followers here that their leaders push to.";
+        FetchedReplicas, "fetched_replicas", Count, "Followers here that fetch from their leaders.";
+        FetchSessions, "fetch_sessions", Count, "Cached incremental fetch sessions.";
+        FetchSessionPartitions, "fetch_session_partitions", Count,
+            "Partitions in cached fetch sessions.";
+        CommitDepth, "commit_depth", Count, "Commits and tail reads in flight to the disk.";
+        BackgroundDepthBytes, "background_depth_bytes", Bytes,
+            "Bytes of background I/O in flight to the disk.";
+        ReactorTasks, "reactor_tasks", Count, "Unfinished reactor tasks.";
+        ReactorOperations, "reactor_operations", Count,
+            "File operations and worker thread calls in flight.";
+        ReactorTimers, "reactor_timers", Count, "Pending reactor timers.";
+        BackgroundWaiting, "background_waiting", Count,
+            "Background operations waiting for the disk.";
+        UncleanablePartitions, "cleaner_uncleanable_partitions", Count,
+            "Compacted partitions whose last cleaning failed.";
+        GroupMemoryBytes, "group_memory_bytes", Bytes,
+            "Estimated memory of groups, members and committed offsets.";
+        UnavailableCoordinators, "unavailable_coordinators", Count,
+            "Partitions of __consumer_offsets that are loading or have failed.";
+        ShareSessions, "share_sessions", Count, "Open share sessions; shard 0 reports all.";
+        SharePartitions, "share_partitions", Count, "Loaded share partitions.";
+        ShareBacklog, "share_backlog_records", Count,
+            "Unfinished offsets of the loaded share partitions, including those in flight.";
+        ShareInFlight, "share_in_flight_records", Count, "Offsets that share consumers hold.";
+        CleanerDirtyBytes, "cleaner_dirty_bytes", Bytes,
+            "Size of the sealed segments of compacted partitions that are not cleaned yet.";
+        OldestTransactionAge, "oldest_open_transaction_age_seconds", Count,
+            "Age of the oldest open transaction in the partitions of a shard.";
+        StableOffsetLag, "last_stable_offset_lag_max", Count,
+            "Most offsets by which a partition's last stable offset is below its high watermark.";
+        ShareDeadLettersPending, "share_dead_letter_pending_records", Count,
+            "Records that have yet to be written to dead-letter topics.";
+        RemoteSizeBytes, "remote_size_bytes", Bytes,
+            "Size of the remote segments of the partitions led here.";
+        RemoteSegments, "remote_segments", Count, "Remote segments of the partitions led here.";
+        RemoteCopyLagBytes, "remote_copy_lag_bytes", Bytes,
+            "Size of the rolled segments of the partitions led here that await their upload.";
+        RemoteFailingPartitions, "remote_failing_partitions", Count,
+            "Partitions led here whose latest upload, deletion or manifest access failed.";
+        RemoteReadMemoryBytes, "remote_read_memory_bytes", Bytes,
+            "Memory of downloaded records and indexes.";
+        RemoteCopyHold, "remote_copy_hold", Count,
+            "1 on shard 0 while a copy hold prevents deletions in the store, otherwise 0.";
+    }
+}
+
+metrics! {
+    /// How values are spread.
+    pub Distribution {
+        DiskWriteTime, "disk_write_time", Nanoseconds,
+            "Time from submitting a write to its completion.";
+        DiskFlushTime, "disk_flush_time", Nanoseconds,
+            "Time from submitting a device flush to its completion.";
+        DiskReadTime, "disk_read_time", Nanoseconds,
+            "Time from submitting a read to its completion.";
+        DiskWriteSize, "disk_write_size", Bytes, "Bytes per disk write.";
+        FlushSize, "flush_size", Bytes, "Batch bytes made durable per flush.";
+        FlushLogs, "flush_logs", Count, "Logs covered per flush.";
+        BackgroundWaitTime, "background_wait_time", Nanoseconds,
+            "Time that background I/O waited for its share of the disk.";
+        SendSize, "send_size", Bytes, "Bytes per socket send.";
+        ReactorStallTime, "reactor_stall_time", Nanoseconds,
+            "Delay between a shard timer's deadline and its firing.";
+    }
+}
+
+/// How values are spread over requests: label `api`.
+pub const REQUEST_TIME: Metric = Metric {
+    name: "request_time",
+    unit: Unit::Nanoseconds,
+    doc: "Total request time, from the first byte read to the last byte sent.",
+};
+
+/// Labelled by API.
+pub(super) const REQUEST_LATENCY: Metric = Metric {
+    name: "request_latency",
+    unit: Unit::Nanoseconds,
+    doc: "Produce and Fetch time from arrival to the last byte sent, without a wait for records.",
+};
+
+/// As [`REQUEST_TIME`] by stage: labels `api`, `stage`.
+pub const STAGE_TIME: Metric = Metric {
+    name: "stage_time",
+    unit: Unit::Nanoseconds,
+    doc: "Request time by stage; the stages of a request add up to its total time.",
+};
+
+/// Answers with an error code, counted by partition where the answer has one each: labels `api`,
+/// `error`.
+pub const REQUEST_ERRORS: Metric = Metric {
+    name: "request_errors",
+    unit: Unit::Count,
+    doc: "Error codes returned in responses.",
+};
+
+/// Always 1: labels `version`, `cluster_id`, `node_id`.
+pub const BUILD_INFO: Metric = Metric {
+    name: "build_info",
+    unit: Unit::Count,
+    doc: "Always 1; the labels give the version, cluster ID and node ID.",
+};
+
+/// Of the process.
+pub const UPTIME: Metric = Metric {
+    name: "uptime",
+    unit: Unit::Nanoseconds,
+    doc: "Time since the broker started.",
+};
+
+/// For each log directory: label `directory`, its path.
+pub const LOG_DIRECTORY_ONLINE: Metric = Metric {
+    name: "log_directory_online",
+    unit: Unit::Count,
+    doc: "1 if the log directory is online, 0 if it is offline.",
+};
+
+/// As [`LOG_DIRECTORY_ONLINE`]; not shown of one that is offline.
+pub const LOG_DIRECTORY_FREE: Metric = Metric {
+    name: "log_directory_free",
+    unit: Unit::Bytes,
+    doc: "Free bytes on the log directory's file system.",
+};
+
+/// Labelled by group and topic.
+pub(super) const GROUP_LAG: Metric = Metric {
+    name: "group_lag",
+    unit: Unit::Count,
+    doc: "Offsets between the committed offsets of a group and the high watermarks of a topic.",
+};
+
+pub(super) const GROUP_MEMBERS: Metric = Metric {
+    name: "group_members",
+    unit: Unit::Count,
+    doc: "Members of a group.",
+};
+
+pub(super) const GROUP_REBALANCES: Metric = Metric {
+    name: "group_rebalances",
+    unit: Unit::Count,
+    doc: "New generations or epochs of a group since its coordinator was loaded.",
+};
+
+pub(super) const GROUPS_OMITTED: Metric = Metric {
+    name: "group_metrics_omitted",
+    unit: Unit::Count,
+    doc: "Groups without metrics, because the samples of groups are limited to 8 MiB.",
+};
+
+/// Labelled by group and topic.
+pub(super) const SHARE_GROUP_BACKLOG: Metric = Metric {
+    name: "share_group_backlog",
+    unit: Unit::Count,
+    doc: "Unfinished offsets of a share group in the partitions of a topic that this broker leads.",
+};
+
+/// Labelled by group and topic.
+pub(super) const SHARE_GROUP_IN_FLIGHT: Metric = Metric {
+    name: "share_group_in_flight",
+    unit: Unit::Count,
+    doc: "Offsets that the members of a share group hold.",
+};
+
+pub(super) const SHARE_PARTITIONS_OMITTED: Metric = Metric {
+    name: "share_group_metrics_omitted",
+    unit: Unit::Count,
+    doc: "Share partitions that the size limit excludes from the metrics of their groups.",
+};
+
+/// Labelled like [`LOG_DIRECTORY_ONLINE`].
+pub(super) const LOG_DIRECTORY_FULL: Metric = Metric {
+    name: "log_directory_full",
+    unit: Unit::Count,
+    doc: "1 while a log directory rejects produce requests for lack of disk space.",
+};
+
+/// Labelled like [`LOG_DIRECTORY_ONLINE`].
+pub(super) const LOG_DIRECTORY_RESERVE: Metric = Metric {
+    name: "log_directory_reserve",
+    unit: Unit::Bytes,
+    doc: "Free bytes below which a log directory rejects produce requests.",
+};
+
+/// Labelled like [`LOG_DIRECTORY_ONLINE`].
+pub(super) const LOG_DIRECTORY_REJECTED: Metric = Metric {
+    name: "log_directory_rejected_batches",
+    unit: Unit::Count,
+    doc: "Produced batches that a log directory rejected for lack of disk space.",
+};
+
+/// The rows that are not of a shard.
+pub const FAMILIES: &[Metric] = &[
+    REQUEST_TIME,
+    STAGE_TIME,
+    REQUEST_LATENCY,
+    REQUEST_ERRORS,
+    BUILD_INFO,
+    UPTIME,
+    LOG_DIRECTORY_ONLINE,
+    LOG_DIRECTORY_FREE,
+    LOG_DIRECTORY_FULL,
+    LOG_DIRECTORY_RESERVE,
+    LOG_DIRECTORY_REJECTED,
+];

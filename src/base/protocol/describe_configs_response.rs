@@ -1,0 +1,51 @@
+//! DescribeConfigs responses from results that are encoded one by one: one that a request asks for
+//! again and again is there once, and what was described need not be kept until all is.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::protocol::Encodable;
+
+use super::api::Api;
+use super::api_key::EncodeError;
+use super::codec::{Unencodable, put_response_header};
+use super::frame::Header;
+use super::gather::{FramePiece, Gather};
+use super::layout::DESCRIBE_CONFIGS_RESULT;
+use super::length_check::check_own;
+use super::messages::describe_configs_response::DescribeConfigsResult;
+
+/// One result as it is in a response of this version.
+pub fn encode_described_configs(
+    version: i16,
+    result: &DescribeConfigsResult,
+) -> Result<Bytes, EncodeError> {
+    let key = Api::DescribeConfigs;
+    let mut encoded = BytesMut::new();
+    let written = result.encode(&mut encoded, version);
+    written.map_err(|error| Unencodable::new(key, version, error))?;
+    check_own(key.row(), &DESCRIBE_CONFIGS_RESULT, version, &encoded)
+        .map_err(|error| Unencodable::new(key, version, error))?;
+    Ok(encoded.freeze())
+}
+
+impl Header {
+    /// Returns the response frame as pieces in order, size prefix included. `results` come from
+    /// [`encode_described_configs`] and are not copied.
+    #[doc(hidden)]
+    pub fn encode_describe_configs(
+        &self,
+        results: &[Bytes],
+    ) -> Result<Vec<FramePiece>, Unencodable> {
+        let (key, version) = (self.api_key, self.api_version);
+        let mut frame = BytesMut::new();
+        put_response_header(&mut frame, key, version, self.correlation_id);
+        let mut out = Gather::new(frame, key.row().is_flexible(version));
+        let throttle_time_ms = 0;
+        out.buffer().put_i32(throttle_time_ms);
+        let put = out.put_length(Some(results.len())).and_then(|()| {
+            results.iter().for_each(|result| out.put_encoded(result));
+            out.put_no_tags();
+            out.finish()
+        });
+        put.map_err(|reason| Unencodable::new(key, version, reason))
+    }
+}

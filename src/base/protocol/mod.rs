@@ -1,0 +1,84 @@
+//! The Kafka wire protocol: API table, field layouts, length check, framing, and a thin wrap of
+//! the `kafka-protocol` crate. Pure functions over bytes; nothing here knows a shard or a socket.
+//!
+//! For a request, [`request_frame_size`] bounds the frame, [`Header::parse`] splits off the header,
+//! [`Api::check_request`] checks every length and computes the memory that decoding needs, and
+//! [`CheckedBody::decode_request`] decodes. [`Header::encode_response`] encodes the response;
+//! [`FetchResponseBody`] does so without copying records.
+//!
+//! [`ApiKey`] and the items that mention it cover only 20 APIs. Use [`Api`], which covers all.
+//!
+//! # Non-obvious
+//! - **Invariant: no byte of a peer reaches the crate's decoder before the length check has walked
+//!   it.** The decoder reserves what a length says; an allocation that fails aborts the process.
+//! - The crate ignores the size of a tagged field that it knows and reads on behind the field.
+//!   The check therefore insists that size and content agree: both must see the same bytes.
+//! - The crate takes a tag above 2^31 for a negative one. It keeps such a tag, counts it, and does
+//!   not write it: a message with one encodes to what nobody can read, and is an error here. No
+//!   message that was decoded is ever encoded, except by tests.
+//! - The header of an ApiVersions response is always version 0, also in flexible versions.
+//! - Invalid UTF-8 in a string is replaced with U+FFFD, as in Kafka, and is never an error.
+//! - Left-over bytes behind a body are ignored: there are clients that send them.
+
+mod api;
+mod api_key;
+mod api_versions;
+mod authorized_operations;
+pub mod balance;
+mod codec;
+pub mod consumer_protocol;
+mod coordinator_key;
+mod describe_configs_response;
+mod fetch_response;
+mod frame;
+mod gather;
+pub mod hostile;
+
+pub mod latest;
+pub mod layout;
+mod length_check;
+mod lossy_text;
+pub mod mirror;
+mod produce_request;
+mod released;
+mod remote_log;
+pub mod replication_stream;
+mod share_fetch_response;
+#[cfg(test)]
+mod tests;
+mod topic_id;
+mod transaction_marker;
+
+pub use api::{APIS, Api, ApiSpec, OnDisconnect, OrderingClass};
+pub use api_key::{
+    API_TABLE, ApiKey, ApiRow, EncodeError, Incoming, RequestHeader, check_request, check_response,
+    decode_request, describe_configs_response, encode_request, encode_response, parse_request,
+};
+pub use api_versions::{
+    FEATURES, Feature, api_versions_response, is_client_software_valid, unknown_version_reply,
+};
+pub use api_versions::{METADATA_VERSION, RINGLOG_VERSION, api_versions_response_at};
+pub use authorized_operations::{CLUSTER_OPERATIONS, OPERATIONS_NOT_ASKED, TOPIC_OPERATIONS};
+pub use balance::{BalanceView, BrokerLoadView, MoveView};
+pub use codec::{Unencodable, decode_response, encode_request_frame};
+pub use coordinator_key::{coordinator_partition, java_hash};
+pub use describe_configs_response::encode_described_configs;
+pub use fetch_response::{FetchResponseBody, PartitionTags, ResponsePartition, ResponseTopic};
+pub use frame::{
+    FRAME_PREFIX_SIZE, FrameError, Header, Parsed, REQUEST_HEADER_SIZE_MIN, request_frame_size,
+    response_correlation_id, response_frame_size,
+};
+pub use frame::{leading_throttle_time_ms, throttle_time_position};
+pub use gather::FramePiece;
+pub use kafka_protocol::messages;
+pub use kafka_protocol::protocol::StrBytes;
+pub use length_check::{
+    CheckedBody, DECODED_SIZE_FLOOR, DECODED_SIZE_RATIO_MAX, Fault, MalformedFrame,
+    decoded_size_limit,
+};
+pub use mirror::{MirrorPartitionView, MirrorSpec, MirrorView};
+pub use produce_request::{ProduceRequestParts, ProduceTopicParts, ProducedPartition};
+pub use released::{FetchResponseParts, FetchTopicParts, FetchedPartition};
+pub use remote_log::RemoteLog;
+pub use share_fetch_response::{RecordPieces, encode_share_fetch_response};
+pub use topic_id::{from_uuid, to_uuid};

@@ -1,0 +1,284 @@
+//! The replication stream, on which a leader pushes batches to a follower.
+//!
+//! The leader opens it with a Fetch request that has no partitions and a [`Greeting`] in a tagged
+//! field. If the response has a [`Grant`], both ends leave Kafka's protocol. Older releases ignore
+//! the tag. Each message then starts with a kind byte, and its integers are big-endian.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
+
+use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
+
+/// The tag of the greeting and the grant. Another version of the messages needs another tag.
+const STREAM_TAG: i32 = 10_100;
+/// The most bytes of records in one message, as in a Fetch response.
+pub const RECORDS_SIZE_MAX: usize = 128 << 20;
+/// No message has more bytes besides its records.
+pub const HEADER_SIZE_MAX: usize = 40;
+/// Smaller pieces of records are copied, which is cheaper than another element of a vectored write.
+const COPIED_SIZE_MAX: usize = 512;
+
+const HEARTBEAT: u8 = 0;
+const CLOSE: u8 = 1;
+const OFFER: u8 = 2;
+const ACCEPT: u8 = 3;
+const APPEND: u8 = 4;
+const STORED: u8 = 5;
+
+/// Names one partition in one leader epoch. A stream never reuses an ID.
+pub type LaneId = u64;
+type Tags = BTreeMap<i32, Bytes>;
+
+/// What a leader tells a follower about itself, besides its ID and broker epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Greeting {
+    /// Each of them may open a stream.
+    pub shard_count: u32,
+    /// The interval at which the leader expects heartbeats.
+    pub heartbeat_ms: u32,
+}
+
+/// A follower's consent to a stream.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Grant {
+    /// Bytes of records that may be sent and not yet stored.
+    pub window_size: u32,
+    /// The interval at which both ends send heartbeats.
+    pub heartbeat_ms: u32,
+}
+
+fn pair_to_tags(first: u32, second: u32) -> Tags {
+    let value = [first.to_be_bytes(), second.to_be_bytes()].concat();
+    Tags::from([(STREAM_TAG, value.into())])
+}
+
+fn pair_from_tags(tags: &Tags) -> Option<(u32, u32)> {
+    let mut value = &tags.get(&STREAM_TAG)?[..];
+    let pair = (value.try_get_u32().ok()?, value.try_get_u32().ok()?);
+    (pair.0 > 0 && pair.1 > 0).then_some(pair)
+}
+
+impl Greeting {
+    pub fn to_tags(self) -> Tags {
+        pair_to_tags(self.shard_count, self.heartbeat_ms)
+    }
+
+    pub fn from_tags(tags: &Tags) -> Option<Greeting> {
+        let (shard_count, heartbeat_ms) = pair_from_tags(tags)?;
+        Some(Greeting {
+            shard_count,
+            heartbeat_ms,
+        })
+    }
+}
+
+impl Grant {
+    pub fn to_tags(self) -> Tags {
+        pair_to_tags(self.window_size, self.heartbeat_ms)
+    }
+
+    pub fn from_tags(tags: &Tags) -> Option<Grant> {
+        let (window_size, heartbeat_ms) = pair_from_tags(tags)?;
+        Some(Grant {
+            window_size,
+            heartbeat_ms,
+        })
+    }
+}
+
+/// A leader's offsets in an append.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PushedOffsets {
+    /// The follower's log must end here before the append.
+    pub from: Offset,
+    pub high_watermark: Offset,
+    pub log_start_offset: Offset,
+}
+
+/// How far a follower has stored a log, as safely as the topic requires.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StoredOffsets {
+    pub end: Offset,
+    pub log_start_offset: Offset,
+}
+
+/// A message about one lane.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum LaneMessage {
+    /// From the leader: it can push this partition.
+    Offer {
+        partition: TopicIdPartition,
+        leader_epoch: LeaderEpoch,
+    },
+    /// From the follower: it has stopped fetching, and its log ends here.
+    Accept {
+        end: Offset,
+        last_epoch: LeaderEpoch,
+    },
+    /// From the leader. It has no records if only the offsets have changed.
+    Append(PushedOffsets, Bytes),
+    /// From the follower.
+    Stored(StoredOffsets),
+    /// From either end: the partition returns to Fetch.
+    Close,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Decoded {
+    Heartbeat,
+    Lane(LaneId, LaneMessage),
+    /// The next message lacks at least this many bytes.
+    Incomplete(usize),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum MalformedMessage {
+    #[error("received a message of the unknown kind {0}")]
+    Kind(u8),
+    #[error("received {0} bytes of records, but the limit is {RECORDS_SIZE_MAX}")]
+    TooLarge(usize),
+}
+
+/// Removes the first message from `buffer` if it is complete.
+pub fn decode(buffer: &mut BytesMut) -> Result<Decoded, MalformedMessage> {
+    let Some((&kind, mut rest)) = buffer.split_first() else {
+        return Ok(Decoded::Incomplete(1));
+    };
+    if kind > STORED {
+        return Err(MalformedMessage::Kind(kind));
+    }
+    let Ok((mut decoded, size)) = decode_header(kind, &mut rest) else {
+        return Ok(Decoded::Incomplete(1));
+    };
+    if size > RECORDS_SIZE_MAX {
+        return Err(MalformedMessage::TooLarge(size));
+    }
+    if size > rest.len() {
+        return Ok(Decoded::Incomplete(size - rest.len()));
+    }
+    let header_size = buffer.len() - rest.len();
+    buffer.advance(header_size);
+    if let (Decoded::Lane(_, LaneMessage::Append(_, records)), 1..) = (&mut decoded, size) {
+        *records = buffer.split_to(size).freeze();
+    }
+    Ok(decoded)
+}
+
+/// Returns a message without its records, and their size.
+fn decode_header(kind: u8, from: &mut &[u8]) -> Result<(Decoded, usize), TryGetError> {
+    if kind == HEARTBEAT {
+        return Ok((Decoded::Heartbeat, 0));
+    }
+    let (lane, mut size) = (from.try_get_u64()?, 0);
+    let message = match kind {
+        OFFER => LaneMessage::Offer {
+            partition: TopicIdPartition {
+                topic_id: TopicId(from.try_get_u128()?.to_be_bytes()),
+                partition: from.try_get_i32()?,
+            },
+            leader_epoch: from.try_get_i32()?,
+        },
+        ACCEPT => LaneMessage::Accept {
+            end: from.try_get_i64()?,
+            last_epoch: from.try_get_i32()?,
+        },
+        APPEND => {
+            let offsets = PushedOffsets {
+                from: from.try_get_i64()?,
+                high_watermark: from.try_get_i64()?,
+                log_start_offset: from.try_get_i64()?,
+            };
+            size = from.try_get_u32()? as usize;
+            LaneMessage::Append(offsets, Bytes::new())
+        }
+        STORED => LaneMessage::Stored(StoredOffsets {
+            end: from.try_get_i64()?,
+            log_start_offset: from.try_get_i64()?,
+        }),
+        _ => LaneMessage::Close,
+    };
+    Ok((Decoded::Lane(lane, message), size))
+}
+
+/// The messages for the next send.
+#[derive(Default)]
+pub struct Outbox {
+    pieces: Vec<Bytes>,
+    /// The bytes after `pieces`.
+    buffer: BytesMut,
+}
+
+impl Outbox {
+    /// Adds a heartbeat. Those that follow each other while the socket is full take a byte each.
+    pub fn put_heartbeat(&mut self) {
+        self.buffer.put_u8(HEARTBEAT);
+    }
+
+    pub fn put(&mut self, lane: LaneId, message: LaneMessage) {
+        match message {
+            LaneMessage::Offer {
+                partition,
+                leader_epoch,
+            } => {
+                let out = self.begin(OFFER, lane);
+                out.put_slice(&partition.topic_id.0);
+                out.put_i32(partition.partition);
+                out.put_i32(leader_epoch);
+            }
+            LaneMessage::Accept { end, last_epoch } => {
+                let out = self.begin(ACCEPT, lane);
+                out.put_i64(end);
+                out.put_i32(last_epoch);
+            }
+            LaneMessage::Append(offsets, records) => self.put_append(lane, offsets, vec![records]),
+            LaneMessage::Stored(stored) => {
+                let out = self.begin(STORED, lane);
+                out.put_i64(stored.end);
+                out.put_i64(stored.log_start_offset);
+            }
+            LaneMessage::Close => _ = self.begin(CLOSE, lane),
+        }
+    }
+
+    /// Adds an append whose records are in several pieces.
+    pub fn put_append(&mut self, lane: LaneId, offsets: PushedOffsets, records: Vec<Bytes>) {
+        let size: usize = records.iter().map(Bytes::len).sum();
+        assert!(size <= RECORDS_SIZE_MAX, "an append of {size} bytes");
+        let out = self.begin(APPEND, lane);
+        out.put_i64(offsets.from);
+        out.put_i64(offsets.high_watermark);
+        out.put_i64(offsets.log_start_offset);
+        out.put_u32(size as u32);
+        for piece in records {
+            if piece.len() <= COPIED_SIZE_MAX {
+                self.buffer.put_slice(&piece);
+            } else {
+                self.end_piece();
+                self.pieces.push(piece);
+            }
+        }
+    }
+
+    /// Moves all messages to `pieces`.
+    pub fn take_into(&mut self, pieces: &mut Vec<Bytes>) {
+        self.end_piece();
+        pieces.append(&mut self.pieces);
+    }
+
+    fn begin(&mut self, kind: u8, lane: LaneId) -> &mut BytesMut {
+        self.buffer.reserve(HEADER_SIZE_MAX);
+        self.buffer.put_u8(kind);
+        self.buffer.put_u64(lane);
+        &mut self.buffer
+    }
+
+    fn end_piece(&mut self) {
+        if !self.buffer.is_empty() {
+            self.pieces.push(self.buffer.split().freeze());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,213 @@
+//! Accepting connections and handing them out.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::connections::ConnectionCounts;
+use super::descriptor_share::DescriptorShare;
+use super::quotas::QuotaBuckets;
+use crate::io::{Accepted, Listener, Reactor, Semaphore, Watchdog};
+use crate::metrics::ShardCounter;
+use crate::shard::{Incoming, Shard};
+use crate::types::{Monotonic, ShardId};
+
+/// How long accepting pauses after an error that will not go away at once (EMFILE, ENFILE, ...).
+const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);
+
+/// How often a place is looked for while there are `max.connections`.
+const PLACE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long the queue of the kernel is still emptied at a stop: closing a listener resets what was
+/// not accepted.
+const FINAL_ACCEPT_WAIT: Duration = Duration::from_millis(1);
+
+/// Connections that are still taken from one listener's queue at a stop; so many fit into it.
+const FINAL_ACCEPT_COUNT_MAX: usize = 1024;
+
+/// Connections above their quota that one listener holds open. Further ones are closed at once.
+pub(super) const THROTTLED_COUNT_MAX: usize = 256;
+
+/// The shortest time between two warnings about connection quotas.
+const THROTTLE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Addresses with a limit of their own, the names of the configuration looked up.
+pub(super) type IpLimits = BTreeMap<IpAddr, usize>;
+
+/// Accepts on one of shard 0's listeners.
+pub(super) struct Acceptor {
+    pub(super) reactor: Reactor,
+    pub(super) listener: Listener,
+    /// Its place in `listeners`.
+    pub(super) index: usize,
+    /// A separate inter-broker listener is exempt from `max.connections` and connection quotas.
+    pub(super) is_for_brokers: bool,
+    pub(super) shard: Shard,
+    pub(super) counts: ConnectionCounts,
+    pub(super) ip_limits: Rc<IpLimits>,
+    pub(super) quotas: Arc<QuotaBuckets>,
+    /// One permit for each throttled connection that is held open.
+    pub(super) throttled: Semaphore,
+    /// What the listeners have in common.
+    pub(super) descriptors: Rc<DescriptorShare>,
+    pub(super) watchdog: Option<Watchdog>,
+    /// What is not said again until it has ended.
+    pub(super) told: Told,
+}
+
+/// What was said in the log.
+#[derive(Default)]
+pub(super) struct Told {
+    is_full: Cell<bool>,
+    lacks_descriptors: Cell<bool>,
+    cannot_accept: Cell<bool>,
+    ip_refused: Cell<Option<IpAddr>>,
+    next_throttle_warning: Cell<Monotonic>,
+}
+
+impl Acceptor {
+    /// Accepts until dropped. While there are `max.connections`, new ones wait in the kernel's
+    /// queue, as with Kafka (`ConnectionQuotas`).
+    pub(super) async fn run(self: Rc<Self>) {
+        loop {
+            self.place_free().await;
+            self.descriptor_free().await;
+            match self.listener.accept().await {
+                Ok(accepted) => {
+                    if self.told.cannot_accept.replace(false) {
+                        logging::info!("accepting connections again");
+                    }
+                    self.place(accepted);
+                }
+                Err(error) => {
+                    if !self.told.cannot_accept.replace(true) {
+                        logging::warn!(
+                            %error,
+                            "failed to accept a connection, retrying; if the broker is out of file \
+                             descriptors, raise RLIMIT_NOFILE or lower max.connections"
+                        );
+                    }
+                    self.reactor.sleep(ACCEPT_ERROR_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Hands out what the kernel still has queued.
+    pub(super) async fn drain(&self) {
+        for _ in 0..FINAL_ACCEPT_COUNT_MAX {
+            let accept = self.listener.accept();
+            match self.reactor.timeout(FINAL_ACCEPT_WAIT, accept).await {
+                Some(Ok(accepted)) => self.place(accepted),
+                _ => return,
+            }
+        }
+    }
+
+    async fn place_free(&self) {
+        if self.is_for_brokers {
+            return;
+        }
+        loop {
+            let total = self.limit("max.connections");
+            if self.counts.total() < total {
+                break;
+            }
+            if !self.told.is_full.replace(true) {
+                logging::warn!(
+                    "reached max.connections ({total}); new connections wait until one closes"
+                );
+            }
+            self.reactor.sleep(PLACE_POLL_INTERVAL).await;
+        }
+        self.told.is_full.set(false);
+    }
+
+    async fn descriptor_free(&self) {
+        while !self.descriptors.take(&self.reactor) {
+            if !self.told.lacks_descriptors.replace(true) {
+                logging::warn!(
+                    "low on file descriptors; new connections wait because the rest are reserved \
+                     for log files. Raise RLIMIT_NOFILE or lower max.connections"
+                );
+            }
+            self.reactor.sleep(ACCEPT_ERROR_PAUSE).await;
+        }
+        self.told.lacks_descriptors.set(false);
+    }
+
+    /// As it is set now: it may change while the broker runs.
+    fn limit(&self, name: &str) -> usize {
+        let limit = self.shard.broker_settings().settings().number(name);
+        usize::try_from(limit).unwrap_or(0)
+    }
+
+    /// Closes a connection above its quota after `delay`, which slows down the client's retries.
+    fn throttle(&self, accepted: Accepted, ip: IpAddr, delay: Duration) {
+        self.shard
+            .metrics()
+            .count_one(ShardCounter::ConnectionsRefused);
+        let (now, warn_at) = (self.reactor.now(), &self.told.next_throttle_warning);
+        if now >= warn_at.get() {
+            warn_at.set(now + THROTTLE_WARNING_INTERVAL);
+            logging::warn!(
+                "rejecting connections from {ip}: it exceeds its connection_creation_rate quota"
+            );
+        }
+        if let Some(permit) = self.throttled.try_acquire(1) {
+            let reactor = self.reactor.clone();
+            let closing = async move {
+                reactor.sleep(delay).await;
+                drop((accepted, permit));
+            };
+            self.reactor.spawn(closing).detach();
+        }
+    }
+
+    fn place(&self, mut accepted: Accepted) {
+        if let Some(watchdog) = &self.watchdog {
+            if watchdog.is_disconnecting() {
+                return self
+                    .shard
+                    .metrics()
+                    .count_one(ShardCounter::ConnectionsRefused);
+            }
+            watchdog.watch(&mut accepted);
+        }
+        // One that is gone already is found out by its shard.
+        let Some(peer) = accepted.peer_address() else {
+            return;
+        };
+        let ip = peer.ip().to_canonical();
+        if !self.is_for_brokers
+            && let Some(rate) = self.shard.image().client_quotas().connection_rate(ip)
+            && let Err(delay) = self.quotas.admit_connection(self.reactor.now(), ip, rate)
+        {
+            return self.throttle(accepted, ip, delay);
+        }
+        let own_limit = self.ip_limits.get(&ip).copied();
+        let of_ip_max = own_limit.unwrap_or_else(|| self.limit("max.connections.per.ip"));
+        let Some(to) = self.counts.add(ip, of_ip_max) else {
+            self.shard
+                .metrics()
+                .count_one(ShardCounter::ConnectionsRefused);
+            if self.told.ip_refused.replace(Some(ip)) != Some(ip) {
+                logging::warn!(
+                    "rejecting connections from {ip}: it has reached max.connections.per.ip \
+                     ({of_ip_max})"
+                );
+            }
+            return;
+        };
+        let to = ShardId(u16::try_from(to).expect("as many shards as fit a ShardId"));
+        let incoming = Incoming {
+            accepted,
+            ip,
+            listener: self.index,
+        };
+        self.shard.hand_over(to, incoming);
+    }
+}

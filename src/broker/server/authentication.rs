@@ -1,0 +1,231 @@
+//! Authenticates clients: the TLS handshake, and the steps of a SASL exchange.
+
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_lite::future;
+
+use super::answer::Answer;
+use super::dispatch::{ReplyFuture, ready};
+use super::node::Node;
+use super::request_memory::RequestMemory;
+use super::session::{Phase, Session};
+use crate::config::BrokerConfig;
+use crate::io::{CpuShare, Stream};
+use crate::metrics::ShardCounter;
+use crate::quorum::KafkaClient;
+use crate::security::listener::ListenerSecurity;
+use crate::security::sasl::{Rejection, Step};
+
+/// Bytes of each shard for large SASL tokens that are arriving.
+const TOKEN_MEMORY_SIZE: usize = 8 << 20;
+
+/// Longer lifetimes are shortened to this, so that no deadline overflows.
+const SESSION_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// A shard's listeners, and what it grants to clients that have not authenticated.
+pub(super) struct Gate {
+    listeners: Vec<Arc<ListenerSecurity>>,
+    /// `authentication.timeout.ms`
+    timeout: Duration,
+    pub(super) cpu: CpuShare,
+    pub(super) memory: RequestMemory,
+}
+
+impl Gate {
+    pub(super) fn new(config: &BrokerConfig, listeners: &[Arc<ListenerSecurity>]) -> Gate {
+        let timeout_ms = config.settings.number("authentication.timeout.ms");
+        let size_max = listeners.iter().map(|it| it.token_size_max).max();
+        let size_max = size_max.unwrap_or(0);
+        Gate {
+            listeners: listeners.to_vec(),
+            timeout: Duration::from_millis(timeout_ms.unsigned_abs()),
+            cpu: CpuShare::new(),
+            memory: RequestMemory::new(TOKEN_MEMORY_SIZE.max(2 * size_max), size_max),
+        }
+    }
+}
+
+/// Runs the TLS handshake if the listener has one. `None` if the connection has ended.
+pub(super) async fn open_session(
+    node: &Node,
+    stream: Stream,
+    listener: usize,
+) -> Option<(Stream, Session)> {
+    let (peer, reactor, gate) = (stream.peer_address(), &node.reactor, &node.gate);
+    let security = &gate.listeners[listener];
+    let deadline = reactor.now() + gate.timeout;
+    let session = Session::new(peer, Arc::clone(security), deadline);
+    let Some(tls) = &security.tls else {
+        return Some((stream, session));
+    };
+    // Boxed, so that connections without TLS do not carry the handshake's state.
+    let handshake = Box::pin(gate.cpu.run(reactor, stream.accept_tls(tls.config())));
+    let stopping = async {
+        node.connections.stopping().await;
+        None
+    };
+    let ended = future::or(reactor.timeout(gate.timeout, handshake), stopping).await;
+    let stream = match ended.unwrap_or(Err(ErrorKind::TimedOut.into())) {
+        Ok(stream) => stream,
+        Err(error) if error.kind() == ErrorKind::InvalidData => {
+            report_failure(node, peer, security, None, &error.to_string());
+            return None;
+        }
+        // Health checks and the controller's watch connect without ever sending a byte.
+        Err(error) => {
+            logging::debug!(%peer, %error, "connection ended in the TLS handshake");
+            return None;
+        }
+    };
+    if security.sasl.is_none() {
+        let principal = tls.principal(stream.peer_certificate().as_deref());
+        let principal = principal
+            .inspect_err(|error| report_failure(node, peer, security, None, &error.to_string()));
+        session.begin(&principal.ok()?, None);
+        count(node, ShardCounter::AuthenticationsSucceeded);
+    }
+    Some((stream, session))
+}
+
+/// Starts the session of a client of the controller listener.
+pub(super) fn controller_session(
+    node: &Node,
+    security: Arc<ListenerSecurity>,
+    client: &KafkaClient,
+) -> Session {
+    let mut session = Session::new(
+        client.peer,
+        security,
+        node.reactor.now() + node.gate.timeout,
+    );
+    session.is_on_controller = true;
+    if session.security.tls.is_some() && session.security.sasl.is_none() {
+        session.begin(&client.principal, None);
+        count(node, ShardCounter::AuthenticationsSucceeded);
+    }
+    session
+}
+
+fn count(node: &Node, counter: ShardCounter) {
+    node.shard.metrics().count(counter, 1);
+}
+
+fn report_failure(
+    node: &Node,
+    peer: SocketAddr,
+    listener: &ListenerSecurity,
+    user: Option<&str>,
+    reason: &str,
+) {
+    count(node, ShardCounter::AuthenticationsFailed);
+    let now = node.reactor.wall_clock();
+    node.audit
+        .authentication_failed(now, peer, &listener.name, user, reason);
+}
+
+/// Records a failure. The connection closes once its responses are sent.
+pub(super) fn reject(node: &Node, session: &Session, user: Option<&str>, reason: &str) {
+    session.phase.set(Phase::Rejected);
+    session.exchange.take();
+    report_failure(node, session.peer, &session.security, user, reason);
+}
+
+/// The broker's token, and the lifetime of a session that has begun with it.
+pub(super) struct Accepted {
+    pub(super) token: Bytes,
+    pub(super) lifetime: Option<Duration>,
+}
+
+/// Takes the client's next token. The error is the message for the client.
+pub(super) fn step(node: &Node, session: &Session, token: &[u8]) -> Result<Accepted, String> {
+    let is_reported = (session.exchange.borrow().as_ref())
+        .is_some_and(|exchange| exchange.pending_rejection().is_some());
+    try_step(node, session, token).map_err(|rejection| {
+        match is_reported {
+            true => session.phase.set(Phase::Rejected),
+            false => reject(node, session, rejection.user.as_deref(), &rejection.reason),
+        }
+        rejection.message
+    })
+}
+
+fn try_step(node: &Node, session: &Session, token: &[u8]) -> Result<Accepted, Rejection> {
+    let (image, now_ms) = (node.shard.image(), node.reactor.wall_clock());
+    let mut exchange = session.exchange.take().expect("set in the exchange phases");
+    let stepped = exchange.step(token, now_ms, &|mechanism, user| {
+        image.scram_credential(mechanism, user).cloned()
+    });
+    let (response, user, expires_at_ms) = match stepped? {
+        Step::Challenge(challenge) => {
+            // A client may disconnect when the challenge says that its OAuth token is invalid.
+            if let Some(Rejection { user, reason, .. }) = exchange.pending_rejection() {
+                let (peer, listener) = (session.peer, &session.security);
+                report_failure(node, peer, listener, user.as_deref(), reason);
+            }
+            session.exchange.replace(Some(exchange));
+            return Ok(Accepted {
+                token: challenge.into(),
+                lifetime: None,
+            });
+        }
+        Step::Done {
+            response,
+            user,
+            expires_at_ms,
+        } => (response, user, expires_at_ms),
+    };
+    let token_lifetime = expires_at_ms.map(|at| at.saturating_sub(now_ms).max(0).unsigned_abs());
+    let mechanism = session.mechanism.get().map_or("", String::as_str);
+    let limits = [
+        token_lifetime.map(Duration::from_millis),
+        session.security.session_times.get(mechanism).copied(),
+    ];
+    let lifetime = limits.into_iter().flatten().min();
+    let lifetime = lifetime.map(|time| time.min(SESSION_TIME_MAX));
+    let counter = match session.has_principal() {
+        true => ShardCounter::Reauthentications,
+        false => ShardCounter::AuthenticationsSucceeded,
+    };
+    let principal = format!("User:{user}");
+    if !session.begin(&principal, lifetime.map(|time| node.reactor.now() + time)) {
+        let message = format!(
+            "Cannot change principals during re-authentication from {}: {principal}",
+            session.principal()
+        );
+        return Err(Rejection {
+            reason: message.clone(),
+            message,
+            user: Some(user),
+        });
+    }
+    count(node, counter);
+    Ok(Accepted {
+        token: response.into(),
+        lifetime,
+    })
+}
+
+/// Sends the response to a failed attempt late, which slows down guessing on one connection.
+pub(super) fn delayed(node: &Rc<Node>, session: &Session, answer: Answer) -> ReplyFuture {
+    let (node, delay) = (Rc::clone(node), session.security.failure_delay);
+    Box::pin(async move {
+        future::or(node.reactor.sleep(delay), node.connections.stopping()).await;
+        Ok(answer)
+    })
+}
+
+/// Handles a token that has no request header. A failure has no response.
+pub(super) fn raw_step(node: &Rc<Node>, session: &Session, token: &[u8]) -> ReplyFuture {
+    match step(node, session, token) {
+        Ok(Accepted { token, .. }) => {
+            let frame = [&(token.len() as u32).to_be_bytes()[..], &token].concat();
+            ready(Bytes::from(frame))
+        }
+        Err(_) => delayed(node, session, Answer::default()),
+    }
+}

@@ -1,0 +1,232 @@
+//! The broker of this machine: one thread a core.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+
+use super::authorization::Authorizer;
+use super::cpu_layout::{CpuLayout, HostCpus};
+use super::monitor::{EmbeddedCall, SnapshotRequests};
+use super::profiling::stopping;
+use super::shard_body::{BrokerPlan, run_shard};
+use crate::config::{BrokerConfig, FetchPath, MemoryBudget};
+use crate::io::{self, ReactorOptions, SendCall, StopSignal};
+use crate::metrics::Snapshot;
+use crate::profile::{Profile, ProfileError, WindowId};
+use crate::shard::{LogDirState, ShardError, StartupProgress};
+
+/// How long shards may take to hand out their metrics; they need some milliseconds.
+const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// A broker that does not start says in one sentence why, and what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The machine lacks something: memory lock limit, descriptors, io_uring.
+    #[error("{0}")]
+    Machine(String),
+    /// Directories, logs, addresses.
+    #[error(transparent)]
+    Shard(#[from] ShardError),
+    /// A shard ended before the broker was ready.
+    #[error("a shard stopped unexpectedly: {0}")]
+    Ended(String),
+}
+
+/// What a started broker says of itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BrokerInfo {
+    /// What its first listener is bound to, with the real port.
+    pub address: SocketAddr,
+    /// All listeners, by name.
+    pub listeners: Vec<(String, SocketAddr)>,
+    pub cluster_id: String,
+    pub shard_count: usize,
+    pub partition_count: usize,
+    /// Where the broker's own pages are, if anywhere.
+    pub metrics_address: Option<SocketAddr>,
+    /// In the order of `log.dirs`.
+    pub log_dirs: Vec<LogDirState>,
+    /// Lines that an operator should see at start: filesystem, journal, write cache.
+    pub disk: Vec<String>,
+}
+
+/// A running broker. It runs until [`Broker::stop`]; dropping the handle lets it run.
+pub struct Broker {
+    info: BrokerInfo,
+    memory: MemoryBudget,
+    stop: StopSignal,
+    snapshot_requests: SnapshotRequests,
+    shards: io::Shards<Result<(), ShardError>>,
+}
+
+impl Broker {
+    /// Starts all shards and returns when clients can connect. Formats an empty directory.
+    /// `stop` may be set from anywhere, a signal handler for example.
+    pub fn start(config: BrokerConfig, stop: StopSignal) -> Result<Broker, StartError> {
+        Broker::start_with_authorizer(config, stop, None)
+    }
+
+    /// Like [`Broker::start`], for tests of authorization. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn start_with_authorizer(
+        config: BrokerConfig,
+        stop: StopSignal,
+        authorizer: Option<Arc<dyn Authorizer>>,
+    ) -> Result<Broker, StartError> {
+        Broker::start_observed(config, stop, authorizer, StartupProgress::default())
+    }
+
+    /// Like [`Broker::start`], and keeps `progress` up to date meanwhile.
+    #[doc(hidden)]
+    pub fn start_observed(
+        mut config: BrokerConfig,
+        stop: StopSignal,
+        authorizer: Option<Arc<dyn Authorizer>>,
+        progress: StartupProgress,
+    ) -> Result<Broker, StartError> {
+        io::preflight().map_err(|error| StartError::Machine(error.to_string()))?;
+        let layout = CpuLayout::of(&config, &HostCpus::of_this_process(&config));
+        let layout = layout.map_err(StartError::Machine)?;
+        let budgets = config.io_budgets();
+        let shard_count = layout.shard_count;
+        let workers = thread_demand(&config, shard_count)
+            .worker_limits(budgets.kernel_workers_max)
+            .map_err(|error| StartError::Machine(error.to_string()))?;
+        let options = ReactorOptions {
+            name: "shard".to_owned(),
+            shard_count,
+            cpus: layout.pinned_to,
+            spin_before_park: config.shard_spin_before_park.unwrap_or(layout.default_spin),
+            directory_count: config.log_dirs.len(),
+            background_bytes_in_flight_max: budgets.background_max,
+        };
+        let (ready, started) = mpsc::channel();
+        let ready = Arc::new(Mutex::new(ready));
+        let report = move |result| {
+            let _ = ready.lock().expect("no panic under this lock").send(result);
+        };
+        let node_count = config.host_share().node_count as u64;
+        let memory_limit = io::memory_limit().map(|limit| limit / node_count);
+        let memory = MemoryBudget::apply(&mut config, memory_limit, shard_count);
+        let send_call = match config.fetch_path() {
+            FetchPath::Splice => Some(SendCall::Splice),
+            FetchPath::Direct => None,
+            _ => Some(SendCall::Sendfile),
+        };
+        let is_profiled = config.tracks_slow_requests();
+        let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report));
+        let plan = plan.with_page_cache(memory.page_cache_bytes());
+        let watchdog = io::Watchdog::start(shard_count, is_profiled)
+            .map_err(|error| StartError::Machine(format!("cannot start a thread: {error}")))?;
+        let plan = plan.with_authorizer(authorizer).with_watchdog(watchdog);
+        let plan = plan.with_progress(progress);
+        let snapshot_requests = plan.snapshot_requests();
+        let body = move |reactor| run_shard(reactor, plan.clone());
+        let shards = io::start_with_io_uring(options, workers.at_startup, body)
+            .map_err(|error| StartError::Machine(error.to_string()))?;
+        match started.recv() {
+            Ok(Ok(info)) => {
+                io::set_worker_limit(workers.running);
+                // One probe creates a ring, which must not take locked memory from the shards.
+                io::warn_of_slow_paths(send_call);
+                io::use_huge_pages_for_code();
+                Ok(Broker {
+                    info,
+                    memory,
+                    stop,
+                    snapshot_requests,
+                    shards,
+                })
+            }
+            Ok(Err(error)) => {
+                stop.set();
+                drop(shards.join());
+                Err(error.into())
+            }
+            Err(_) => Err(StartError::Ended(first_failure(shards))),
+        }
+    }
+
+    pub fn info(&self) -> &BrokerInfo {
+        &self.info
+    }
+
+    /// Returns the memory budgets that were derived at startup.
+    pub fn memory_budget(&self) -> MemoryBudget {
+        self.memory
+    }
+
+    /// The metrics of all shards together, as they are now; `None` when the broker has stopped.
+    pub fn snapshot(&self) -> Option<Snapshot> {
+        let (sender, answer) = mpsc::channel();
+        self.snapshot_requests.put(EmbeddedCall::Snapshot(sender));
+        let shards = answer.recv_timeout(SNAPSHOT_TIME_MAX).ok()?;
+        Some(Snapshot::sum_of(&shards))
+    }
+
+    /// Opens a [profiling window](crate::profile) that records until [`Broker::end_profile`], but
+    /// at most for `time_max`, which is limited to
+    /// [`WINDOW_TIME_MAX`](crate::profile::WINDOW_TIME_MAX). The result is discarded 60 s after
+    /// that.
+    pub fn begin_profile(&self, time_max: Duration) -> Result<WindowId, ProfileError> {
+        self.call(|caller| EmbeddedCall::BeginProfile(time_max, caller))
+    }
+
+    /// Closes a profiling window and returns its result.
+    pub fn end_profile(&self, window: WindowId) -> Result<Profile, ProfileError> {
+        self.call(|caller| EmbeddedCall::EndProfile(window, caller))
+    }
+
+    fn call<T>(
+        &self,
+        call: impl FnOnce(mpsc::Sender<Result<T, ProfileError>>) -> EmbeddedCall,
+    ) -> Result<T, ProfileError> {
+        let (sender, result) = mpsc::channel();
+        self.snapshot_requests.put(call(sender));
+        let result = result.recv_timeout(SNAPSHOT_TIME_MAX);
+        result.unwrap_or_else(|_| match self.stop.is_set() {
+            true => Err(stopping()),
+            false => Err(ProfileError::Unavailable(format!(
+                "the shards did not respond in {SNAPSHOT_TIME_MAX:?}"
+            ))),
+        })
+    }
+
+    /// Stops accepting, answers what was read, flushes, writes the marker of a clean stop.
+    pub fn stop(self) -> Result<(), StartError> {
+        self.stop.set();
+        self.wait()
+    }
+
+    /// Waits until the broker has stopped, by its stop signal or a failure.
+    pub fn wait(self) -> Result<(), StartError> {
+        for result in self.shards.join() {
+            match result {
+                Ok(outcome) => outcome?,
+                Err(error) => return Err(StartError::Ended(error.to_string())),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn thread_demand(config: &BrokerConfig, shard_count: usize) -> io::ThreadDemand {
+    let store = config.store_settings();
+    let of_store = store.map(|it| it.reader_threads + it.copier_threads + it.metadata_threads);
+    io::ThreadDemand {
+        shard_count,
+        directory_count: config.log_dirs.len(),
+        store_thread_count: of_store.unwrap_or(0),
+    }
+}
+
+fn first_failure(shards: io::Shards<Result<(), ShardError>>) -> String {
+    for result in shards.join() {
+        match result {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => return error.to_string(),
+            Err(error) => return error.to_string(),
+        }
+    }
+    "no error was reported".to_owned()
+}

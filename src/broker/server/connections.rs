@@ -1,0 +1,287 @@
+//! The connections of one shard: counted, reaped, drained.
+
+use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use super::connection::{ConnectionState, Overdue};
+use super::node::Node;
+use super::request_memory::{RequestMemory, SMALL_REQUEST_SIZE_MAX};
+use crate::io::{Notify, Reactor};
+use crate::metrics::{Baseline, ConnectionActivity, ShardCounter};
+use crate::shard::ConnectionSample;
+
+/// How often the reaper looks.
+pub(super) const REAP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// No connection moves to a shard that has this many more than the mean.
+const MOVED_ABOVE_MEAN_MAX: usize = 4;
+
+/// Who holds no more memory than this, bytes, is seldom in somebody's way: it takes tens of
+/// thousands of such connections to use up a shard's, or a request that needs all there is.
+const NEGLIGIBLE_SIZE_MAX: usize = 4 << 10;
+
+/// How many connections each shard has, and each address: the acceptors send a new one to the least
+/// loaded shard, and refuse one too many of an address.
+#[derive(Clone)]
+pub(super) struct ConnectionCounts {
+    counts: Arc<[AtomicUsize]>,
+    by_ip: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
+}
+
+impl ConnectionCounts {
+    pub(super) fn new(shard_count: usize) -> ConnectionCounts {
+        ConnectionCounts {
+            counts: (0..shard_count).map(|_| AtomicUsize::new(0)).collect(),
+            by_ip: Arc::default(),
+        }
+    }
+
+    pub(super) fn total(&self) -> usize {
+        self.counts
+            .iter()
+            .map(|count| count.load(Ordering::Relaxed))
+            .sum()
+    }
+
+    /// Counts a connection from an address on the shard with the fewest (the first of several),
+    /// from when it is handed over; `None` if the address has as many as it may.
+    pub(super) fn add(&self, ip: IpAddr, of_ip_max: usize) -> Option<usize> {
+        let mut by_ip = self.by_ip.lock().expect("no panic under this lock");
+        let of_ip = by_ip.get(&ip).copied().unwrap_or(0);
+        if of_ip >= of_ip_max {
+            return None;
+        }
+        by_ip.insert(ip, of_ip + 1);
+        let counts = self.counts.iter();
+        let loads = counts.map(|count| count.load(Ordering::Relaxed));
+        let least = loads.enumerate().min_by_key(|&(_, count)| count);
+        let shard = least.map_or(0, |(shard, _)| shard);
+        self.counts[shard].fetch_add(1, Ordering::Relaxed);
+        Some(shard)
+    }
+
+    /// Whether a connection may move to `shard`: producers of one partition must not crowd a core.
+    pub(super) fn has_room(&self, shard: usize) -> bool {
+        let mean = self.total().div_ceil(self.counts.len());
+        self.counts[shard].load(Ordering::Relaxed) < mean + MOVED_ABOVE_MEAN_MAX
+    }
+
+    pub(super) fn moved(&self, from: usize, to: usize) {
+        self.counts[to].fetch_add(1, Ordering::Relaxed);
+        self.counts[from].fetch_sub(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn remove(&self, ip: IpAddr, shard: usize) {
+        self.counts[shard].fetch_sub(1, Ordering::Relaxed);
+        let mut by_ip = self.by_ip.lock().expect("no panic under this lock");
+        match by_ip.get(&ip) {
+            Some(1) | None => by_ip.remove(&ip),
+            Some(&count) => by_ip.insert(ip, count - 1),
+        };
+    }
+}
+
+/// The connections that one shard serves.
+#[derive(Clone)]
+pub(super) struct Connections {
+    inner: Rc<Inner>,
+}
+
+struct Inner {
+    next: Cell<u64>,
+    open: RefCell<BTreeMap<u64, Rc<ConnectionState>>>,
+    draining: Cell<bool>,
+    drain_begun: Notify,
+    changed: Notify,
+}
+
+/// Membership in [`Connections`], given up when dropped.
+pub(super) struct Registration {
+    inner: Rc<Inner>,
+    number: u64,
+}
+
+impl Connections {
+    pub(super) fn new() -> Connections {
+        Connections {
+            inner: Rc::new(Inner {
+                next: Cell::new(0),
+                open: RefCell::new(BTreeMap::new()),
+                draining: Cell::new(false),
+                drain_begun: Notify::new(),
+                changed: Notify::new(),
+            }),
+        }
+    }
+
+    pub(super) fn register(&self, state: Rc<ConnectionState>) -> Registration {
+        let number = self.inner.next.get();
+        self.inner.next.set(number + 1);
+        if self.inner.draining.get() {
+            state.stop_reading();
+        }
+        self.inner.open.borrow_mut().insert(number, state);
+        Registration {
+            inner: Rc::clone(&self.inner),
+            number,
+        }
+    }
+
+    /// Starts to measure the traffic of the connections of `shard`, which is this one.
+    pub(super) fn sample(&self, shard: usize) -> ConnectionSample {
+        let inner = Rc::clone(&self.inner);
+        let open = self.inner.open.borrow();
+        let baseline = Baseline::new(open.iter().map(|(&number, it)| (number, &it.traffic)));
+        Box::new(move || {
+            let open = inner.open.borrow();
+            let busiest = baseline.busiest(open.iter().map(|(&number, it)| (number, &it.traffic)));
+            let listed = busiest.into_iter().map(|(number, traffic)| {
+                let state = &open[&number];
+                ConnectionActivity {
+                    client_id: state.client.id().to_string(),
+                    client_address: state.peer.to_string(),
+                    shard,
+                    bytes_in: traffic.bytes_in,
+                    bytes_out: traffic.bytes_out,
+                    requests: traffic.count,
+                }
+            });
+            listed.collect()
+        })
+    }
+
+    /// Lets every connection answer what it has read, waits until all have ended, and closes those
+    /// that have not after `deadline`.
+    pub(super) async fn drain(&self, reactor: &Reactor, deadline: Duration) {
+        self.inner.draining.set(true);
+        self.inner.drain_begun.notify_all();
+        for state in self.inner.open.borrow().values() {
+            state.stop_reading();
+        }
+        if reactor.timeout(deadline, self.all_ended()).await.is_none() {
+            for state in self.inner.open.borrow().values() {
+                logging::warn!(peer = %state.peer,
+                    "connection closed at shutdown: its responses could not be sent");
+                state.close();
+            }
+        }
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.inner.draining.get()
+    }
+
+    /// Completes when the broker stops: who waits for more answers with what there is.
+    pub(super) async fn stopping(&self) {
+        loop {
+            let begun = self.inner.drain_begun.notified();
+            if self.inner.draining.get() {
+                return;
+            }
+            begun.await;
+        }
+    }
+
+    /// Whether somebody who waits for memory could go on if all those gave way who hold next to
+    /// nothing.
+    fn is_little_enough(&self, node: &Node) -> bool {
+        let shortages = [&node.request_memory, &node.decoded_memory].map(RequestMemory::shortage);
+        let open = self.inner.open.borrow();
+        let held = open.values().map(|state| state.memory.in_the_way(node));
+        let little: usize = held.filter(|&held| held <= NEGLIGIBLE_SIZE_MAX).sum();
+        shortages
+            .into_iter()
+            .flatten()
+            .any(|shortage| little >= shortage)
+    }
+
+    async fn all_ended(&self) {
+        loop {
+            let changed = self.inner.changed.notified();
+            if self.inner.open.borrow().is_empty() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Closes connections that have been idle for too long, stopped in the middle of a request or
+    /// do not read their answers; the longest quiet first. While others wait for memory, who
+    /// stopped in the middle is given less time, and who holds much of it ends its long polls and
+    /// has to read at a pace; if that was not enough at the next look, who holds little does, too,
+    /// and who holds next to nothing if that is all that is missing.
+    pub(super) async fn reap(&self, node: &Node) {
+        let mut others_waited = false;
+        while !self.inner.draining.get() {
+            node.reactor.sleep(REAP_INTERVAL).await;
+            let now = node.reactor.now();
+            let spared_size_max = match others_waited {
+                false => SMALL_REQUEST_SIZE_MAX,
+                true if self.is_little_enough(node) => 0,
+                true => NEGLIGIBLE_SIZE_MAX,
+            };
+            let mut overdue: Vec<_> = {
+                let open = self.inner.open.borrow();
+                let overdue = open.values().filter_map(|state| {
+                    let is_in_the_way = state.memory.in_the_way(node) > spared_size_max;
+                    if is_in_the_way {
+                        state.memory.give_way();
+                    }
+                    let why = state.overdue(node, is_in_the_way)?;
+                    Some((state.quiet_time(now), why, Rc::clone(state)))
+                });
+                overdue.collect()
+            };
+            others_waited = node.waiting_for_memory() > 0;
+            overdue.sort_by_key(|(quiet, ..)| Reverse(*quiet));
+            for (_, why, state) in overdue {
+                let peer = state.peer;
+                match why {
+                    Overdue::Idle => {
+                        let metrics = node.shard.metrics();
+                        metrics.count_one(ShardCounter::ConnectionsIdleClosed);
+                        logging::debug!(%peer, "connection closed: idle");
+                    }
+                    // Health checks and the controller's watch never authenticate.
+                    Overdue::Unauthenticated => {
+                        logging::debug!(%peer, "connection closed: not authenticated in time");
+                    }
+                    Overdue::HalfRequest => logging::warn!(
+                        %peer,
+                        "connection closed: timed out waiting for the rest of a request"
+                    ),
+                    Overdue::Stalled => logging::warn!(
+                        %peer,
+                        "connection closed: the client is sending a request too slowly while other \
+                         connections wait for memory"
+                    ),
+                    Overdue::Unread => {
+                        logging::warn!(%peer,
+                            "connection closed: the client is not reading its responses");
+                    }
+                    Overdue::Slow => {
+                        logging::warn!(
+                            %peer,
+                            "connection closed: the client is reading responses too slowly, or not \
+                             at all, while other connections wait for memory"
+                        );
+                    }
+                }
+                state.close();
+            }
+        }
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.inner.open.borrow_mut().remove(&self.number);
+        self.inner.changed.notify_all();
+    }
+}

@@ -1,0 +1,318 @@
+//! From a frame to the handler of its API.
+
+use std::cell::Cell;
+use std::future::Future;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_lite::future;
+
+use super::answer::Answer;
+use super::authentication;
+use super::connection_memory::RequestCharge;
+use super::controller_listener::CONTROLLER_APIS;
+use super::handlers;
+use super::node::Node;
+use super::quotas::Meter;
+use super::session::{Phase, Session};
+use crate::metrics::{RequestStage, StageClock, Unread};
+use crate::profile::Client;
+use crate::protocol::{
+    Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
+    Parsed, Unencodable, unknown_version_reply,
+};
+use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
+
+/// What a request may take beyond its size without being counted: nearly all do.
+const UNCOUNTED_SIZE_MAX: usize = 4 << 10;
+
+/// What it takes to answer one element of a request's arrays, bytes: some bytes that name a
+/// partition become what is found out of it, a structure of the answer, and its part of the frame.
+const ELEMENT_ANSWER_SIZE: usize = 256;
+
+/// The answer to a request. It runs when all earlier requests of the connection are answered.
+///
+/// **Invariant:** what makes a large answer does so in here, not before. A client that sends
+/// requests and reads nothing could else have a hundred of them in memory.
+pub(super) type ReplyFuture = Pin<Box<dyn Future<Output = Result<Answer, CloseReason>>>>;
+
+/// Why a connection is closed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CloseReason {
+    #[error("{0}")]
+    Io(std::io::Error),
+    #[error("{0}")]
+    Frame(#[from] FrameError),
+    #[error("unsupported version {version} of {api}")]
+    UnsupportedVersion { api: Api, version: i16 },
+    #[error("malformed {api} request: {error}")]
+    Malformed { api: Api, error: MalformedFrame },
+    #[error(
+        "the {api} request needs {size} bytes of memory, but the limit is {capacity}; send smaller \
+         requests or raise shard.request.memory.bytes"
+    )]
+    TooLarge {
+        api: Api,
+        size: usize,
+        capacity: usize,
+    },
+    #[error("cannot encode the response: {0}")]
+    Encode(#[from] Unencodable),
+    #[error("a Produce request with acks=0 failed: {0}")]
+    UnacknowledgedProduce(String),
+    #[error("records in a response became unavailable before they were sent: {0}")]
+    RecordsGone(KafkaErrorCode),
+    #[error("the client speaks TLS, but this listener does not; check its security.protocol")]
+    UnexpectedTls,
+    #[error("the controller listener does not serve {0}; connect the client to a broker")]
+    NotForController(Api),
+    /// The audit log has the reason.
+    #[error("authentication failed")]
+    Unauthenticated,
+    #[error("the broker is shutting down")]
+    Stopping,
+}
+
+impl From<EncodeError> for CloseReason {
+    fn from(error: EncodeError) -> CloseReason {
+        CloseReason::Encode(error.into())
+    }
+}
+
+impl CloseReason {
+    /// Whether the client sent what cannot be understood.
+    pub(super) fn is_malformed(&self) -> bool {
+        matches!(
+            self,
+            CloseReason::Frame(_)
+                | CloseReason::UnsupportedVersion { .. }
+                | CloseReason::Malformed { .. }
+                | CloseReason::UnexpectedTls
+        )
+    }
+
+    /// The one line in the log. A peer that went away is no event.
+    pub(super) fn log(&self, peer: SocketAddr) {
+        match self {
+            CloseReason::Io(error) => logging::debug!(%peer, %error, "connection ended"),
+            CloseReason::Stopping | CloseReason::Unauthenticated => {
+                logging::debug!(%peer, "connection ended: {self}");
+            }
+            _ => logging::warn!(%peer, "connection closed: {self}"),
+        }
+    }
+}
+
+/// When a request came.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Arrival {
+    pub(super) unread: Unread,
+    /// Its first bytes were there.
+    pub(super) began: Monotonic,
+    /// There was memory for it.
+    pub(super) admitted: Monotonic,
+    /// Its last byte was there.
+    pub(super) complete: Monotonic,
+}
+
+/// A request's stage clock, shared by those who handle it one after the other.
+pub(super) type SharedClock = Rc<Cell<StageClock>>;
+
+/// A request on its way to its handler.
+pub(super) struct Call {
+    pub(super) node: Rc<Node>,
+    pub(super) header: Header,
+    pub(super) clock: SharedClock,
+    pub(super) session: Rc<Session>,
+    pub(super) charge: Rc<RequestCharge>,
+    pub(super) quota: QuotaState,
+}
+
+/// What the client's quotas mean for a Produce, Fetch or ShareFetch request.
+#[derive(Default)]
+pub(super) struct QuotaState {
+    /// How far the client was ahead of its quota when the request started.
+    pub(super) throttle_time: Duration,
+    pub(super) fetch_size_max: Option<usize>,
+}
+
+impl Call {
+    /// Takes memory for so many elements more than the request has itself, each of `size` bytes,
+    /// until it is answered; false if there is none.
+    ///
+    /// **Invariant:** it does not wait: two that hold memory already could wait for each other.
+    pub(super) fn has_room_for(&self, element_count: usize, size: usize) -> bool {
+        let size = element_count * (size + ELEMENT_ANSWER_SIZE);
+        if size <= UNCOUNTED_SIZE_MAX {
+            return true;
+        }
+        let memory = self.node.memory_to_decode(&self.header, &self.session);
+        let permit = memory.try_acquire(size);
+        permit.map(|permit| self.charge.add(permit)).is_some()
+    }
+
+    /// A stage of this request has ended.
+    pub(super) fn lap(&self, stage: RequestStage) {
+        lap(&self.node, &self.clock, stage);
+    }
+
+    /// Names what the request is about, in case it turns out to be slow.
+    pub(super) fn set_subject(&self, first: Option<TopicIdPartition>, partition_count: usize) {
+        if let Some(first) = first {
+            let mut clock = self.clock.get();
+            clock.set_subject(first, partition_count);
+            self.clock.set(clock);
+        }
+    }
+}
+
+/// A stage of a request has ended on this shard.
+pub(super) fn lap(node: &Node, clock: &SharedClock, stage: RequestStage) {
+    let mut running = clock.get();
+    let now = node.reactor.now();
+    running.end_stage(node.shard.metrics(), stage, now);
+    node.shard.recorder().tick(now);
+    clock.set(running);
+}
+
+/// A request whose messages to other shards are enqueued.
+pub(super) struct Dispatched {
+    pub(super) reply: ReplyFuture,
+    pub(super) on_disconnect: OnDisconnect,
+    pub(super) clock: SharedClock,
+    pub(super) ordering: OrderingClass,
+}
+
+/// Parses the header, finds the handler and starts it. Who waits for memory ends when its client
+/// has `gone`.
+pub(super) async fn dispatch(
+    node: &Rc<Node>,
+    (session, client): (&Rc<Session>, &Client),
+    charge: &Rc<RequestCharge>,
+    frame: Bytes,
+    arrival: Arrival,
+    gone: impl Future<Output = std::io::Error>,
+) -> Result<Dispatched, CloseReason> {
+    if session.phase.get() == Phase::RawExchange {
+        admit(node, session, Api::SaslAuthenticate, arrival)?;
+        return Ok(Dispatched {
+            reply: authentication::raw_step(node, session, &frame),
+            on_disconnect: OnDisconnect::Finish,
+            clock: start_clock(node, Api::SaslAuthenticate, arrival),
+            ordering: OrderingClass::OnReply,
+        });
+    }
+    let parsed = Header::parse(frame)?;
+    let (api, version) = parsed.api_and_version();
+    admit(node, session, api, arrival)?;
+    match parsed {
+        Parsed::UnsupportedVersion {
+            api: Api::ApiVersions,
+            correlation_id,
+            ..
+        } => Ok(Dispatched {
+            reply: ready(unknown_version_reply(correlation_id)),
+            on_disconnect: OnDisconnect::Finish,
+            clock: start_clock(node, Api::ApiVersions, arrival),
+            ordering: OrderingClass::OnDispatch,
+        }),
+        Parsed::Request { header, body } => {
+            let row = header.api_key.row();
+            client.set_id(header.client_id.as_deref().unwrap_or_default());
+            let clock = start_clock(node, header.api_key, arrival);
+            let body = header
+                .api_key
+                .check_request(header.api_version, body)
+                .map_err(|error| malformed(&header, error))?;
+            admit_answer(node, session, &header, &body, charge, gone).await?;
+            let call = Call {
+                node: Rc::clone(node),
+                header,
+                clock: Rc::clone(&clock),
+                session: Rc::clone(session),
+                charge: Rc::clone(charge),
+                quota: QuotaState::default(),
+            };
+            let reply = match Meter::of(&call) {
+                Some(meter) => Box::pin(meter.handle(call, body)).await?,
+                None => handlers::handle(call, body).await?,
+            };
+            Ok(Dispatched {
+                reply,
+                on_disconnect: row.on_disconnect,
+                clock,
+                ordering: row.ordering,
+            })
+        }
+        _ => Err(CloseReason::UnsupportedVersion { api, version }),
+    }
+}
+
+/// Ends a connection whose client may not send this request now.
+fn admit(node: &Node, session: &Session, api: Api, arrival: Arrival) -> Result<(), CloseReason> {
+    if session.is_on_controller && !CONTROLLER_APIS.contains(&api) {
+        return Err(CloseReason::NotForController(api));
+    }
+    session.admit(api, arrival.began).map_err(|reason| {
+        authentication::reject(node, session, None, &reason);
+        CloseReason::Unauthenticated
+    })
+}
+
+pub(super) fn malformed(header: &Header, error: MalformedFrame) -> CloseReason {
+    CloseReason::Malformed {
+        api: header.api_key,
+        error,
+    }
+}
+
+/// Waits for the memory that it takes to decode and answer a request, where that is more than its
+/// frame is charged. What was sent to be stored waits also when its client has gone.
+async fn admit_answer(
+    node: &Node,
+    session: &Session,
+    header: &Header,
+    body: &CheckedBody,
+    charge: &RequestCharge,
+    gone: impl Future<Output = std::io::Error>,
+) -> Result<(), CloseReason> {
+    let answer_size = body.element_count() * ELEMENT_ANSWER_SIZE;
+    let size = (body.decoded_size() + answer_size).saturating_sub(body.size());
+    if size <= UNCOUNTED_SIZE_MAX {
+        return Ok(());
+    }
+    let memory = node.memory_to_decode(header, session);
+    let capacity = memory.capacity();
+    if size > capacity {
+        let api = header.api_key;
+        return Err(CloseReason::TooLarge {
+            api,
+            size,
+            capacity,
+        });
+    }
+    let admitted = async { Ok(node.admit(memory, size).await) };
+    let permit = match header.api_key {
+        Api::Produce => admitted.await,
+        _ => future::or(admitted, async { Err(CloseReason::Io(gone.await)) }).await,
+    };
+    charge.add(permit?);
+    Ok(())
+}
+
+fn start_clock(node: &Node, key: Api, arrival: Arrival) -> SharedClock {
+    let metrics = node.shard.metrics();
+    let mut clock = StageClock::start(key.code(), arrival.began);
+    clock.unread = arrival.unread;
+    clock.end_stage(metrics, RequestStage::Admit, arrival.admitted);
+    clock.end_stage(metrics, RequestStage::ReadFrame, arrival.complete);
+    Rc::new(Cell::new(clock))
+}
+
+/// An answer that is known already.
+pub(super) fn ready(answer: impl Into<Answer>) -> ReplyFuture {
+    Box::pin(std::future::ready(Ok(answer.into())))
+}

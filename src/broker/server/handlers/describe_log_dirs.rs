@@ -1,0 +1,155 @@
+//! DescribeLogDirs (35), versions 1-5: lists the partitions in each log directory (KIP-113), from
+//! v4 its total and usable space (KIP-827), and from v5 whether it is cordoned (KIP-1066).
+//!
+//! A request without a topic list describes all partitions. Requested partitions that are not on
+//! this broker are omitted, as in Kafka. An offline directory returns only KAFKA_STORAGE_ERROR. A
+//! partition's size counts its records, excluding indexes and preallocated space.
+//!
+//! The copy of a replica that is moving between directories is listed too, with `is_future_key` and
+//! its lag behind the current log.
+//!
+//! From v2, each partition of a tiered topic has its remote size in a tagged field that Kafka lacks
+//! (`src/base/protocol/remote_log.rs`). The partition's size counts only the local segments.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use crate::protocol::latest::describe_log_dirs_request::DescribableLogDirTopic;
+use crate::protocol::latest::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use crate::protocol::latest::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use crate::protocol::messages::TopicName;
+use crate::protocol::{CheckedBody, StrBytes};
+use crate::server::authorization::{AclOperation, Resource};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::shard::{DescribedLogDir, LogSize, MoveProgress, RemoteLogs};
+use crate::types::{KafkaErrorCode, TopicIdPartition};
+
+/// A size that is not known.
+const UNKNOWN_BYTES: i64 = -1;
+
+pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+    let request: DescribeLogDirsRequest = call.decode(body)?;
+    if !call.is_authorized(AclOperation::Describe, Resource::Cluster) {
+        let error = KafkaErrorCode::CLUSTER_AUTHORIZATION_FAILED;
+        call.count_error(error);
+        return call.reply_now(&DescribeLogDirsResponse::default().with_error_code(error.code()));
+    }
+    Ok(Box::pin(async move {
+        let asked = request.topics.as_deref().map(|topics| asked(&call, topics));
+        let mut moves = call.node.shard.moves().await.ok_or(CloseReason::Stopping)?;
+        moves.retain(|(of, _)| asked.as_ref().is_none_or(|asked| asked.contains(of)));
+        let described = call.node.shard.describe_local_and_remote_logs(asked).await;
+        let (mut described, remote_logs) = described.ok_or(CloseReason::Stopping)?;
+        let moves = moves.into_iter().map(|(_, progress)| progress).collect();
+        let futures = add_moves(&mut described, moves);
+        let settings = call.node.shard.broker_settings();
+        let results = described
+            .into_iter()
+            .zip(futures)
+            .map(|(described, futures)| {
+                let is_cordoned = settings.is_cordoned(&described.state.path);
+                let result = result(described, futures, &remote_logs).with_is_cordoned(is_cordoned);
+                call.count_error(KafkaErrorCode::from_code(result.error_code));
+                result
+            });
+        call.finish(&DescribeLogDirsResponse::default().with_results(results.collect()))
+    }))
+}
+
+/// Those that there are: never more than the broker has, whatever a request repeats.
+fn asked(call: &Call, topics: &[DescribableLogDirTopic]) -> BTreeSet<TopicIdPartition> {
+    let mut asked = BTreeSet::new();
+    for topic in topics {
+        let Some(view) = call.node.shard.topic_by_name(&topic.topic) else {
+            continue;
+        };
+        let known = topic.partitions.iter().copied();
+        let known = known.filter(|&partition| view.has_partition(partition));
+        asked.extend(known.map(|partition| TopicIdPartition {
+            topic_id: view.topic_id,
+            partition,
+        }));
+    }
+    asked
+}
+
+/// Returns the future replicas of each directory. `moves` were listed before `described`, which
+/// lacks the replicas that are closed for their switch; their sources are added to it.
+fn add_moves(described: &mut [DescribedLogDir], moves: Vec<MoveProgress>) -> Vec<Vec<LogSize>> {
+    let mut futures = vec![Vec::new(); described.len()];
+    let logs = described.iter().flat_map(|it| &it.logs);
+    let logs = logs.filter(|_| !moves.is_empty());
+    let open: BTreeMap<_, _> = logs
+        .map(|it| (it.partition.clone(), it.directory))
+        .collect();
+    for MoveProgress { source, future, .. } in moves {
+        match open.get(&source.partition) {
+            Some(&directory) if directory == future.directory => continue,
+            Some(_) => {}
+            None => described[source.directory].logs.push(source),
+        }
+        futures[future.directory].push(future);
+    }
+    futures
+}
+
+fn result(
+    described: DescribedLogDir,
+    futures: Vec<LogSize>,
+    remote_logs: &RemoteLogs,
+) -> DescribeLogDirsResult {
+    let state = described.state;
+    let result = DescribeLogDirsResult::default().with_log_dir(absolute(&state.path));
+    if state.offline.is_some() {
+        return result
+            .with_error_code(KafkaErrorCode::KAFKA_STORAGE_ERROR.code())
+            .with_total_bytes(UNKNOWN_BYTES)
+            .with_usable_bytes(UNKNOWN_BYTES);
+    }
+    let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    result
+        .with_topics(topics(described.logs, futures, remote_logs))
+        .with_total_bytes(bytes(state.total_bytes))
+        .with_usable_bytes(bytes(state.free_bytes))
+}
+
+/// By topic, in the order of their names and numbers.
+fn topics(
+    current: Vec<LogSize>,
+    futures: Vec<LogSize>,
+    remote_logs: &RemoteLogs,
+) -> Vec<DescribeLogDirsTopic> {
+    let mut logs: Vec<_> = current.into_iter().map(|log| (log, false)).collect();
+    logs.extend(futures.into_iter().map(|log| (log, true)));
+    logs.sort_by(|a, b| a.0.partition.cmp(&b.0.partition));
+    let mut topics: BTreeMap<_, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    for (log, is_future) in logs {
+        let mut partition = DescribeLogDirsPartition::default()
+            .with_partition_index(log.partition.partition)
+            .with_partition_size(i64::try_from(log.size).unwrap_or(i64::MAX))
+            .with_offset_lag(log.offset_lag)
+            .with_is_future_key(is_future);
+        if let Some(remote) = remote_logs.get(&log.partition).filter(|_| !is_future) {
+            partition.unknown_tagged_fields = remote.to_tags();
+        }
+        topics
+            .entry(log.partition.topic)
+            .or_default()
+            .push(partition);
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        DescribeLogDirsTopic::default()
+            .with_name(TopicName(StrBytes::from_string(name.to_string())))
+            .with_partitions(partitions)
+    });
+    topics.collect()
+}
+
+/// `log.dirs` may have it relative to where the broker was started.
+pub(super) fn absolute(path: &Path) -> StrBytes {
+    let absolute = std::path::absolute(path);
+    let path = absolute.as_deref().unwrap_or(path);
+    StrBytes::from_string(path.display().to_string())
+}

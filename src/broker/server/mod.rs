@@ -1,0 +1,48 @@
+//! The broker as its clients see it: listeners, connections, dispatch, one handler file an API.
+//!
+//! Shard 0 accepts connections and hands each to the shard with the fewest; from then on a
+//! connection lives on one shard, which reads its requests, asks the shards that own the
+//! partitions, and answers in order. [`Broker`] starts all shards on this machine;
+//! [`run_shard`] is what one shard does, on either side of [`crate::io`].
+
+mod acceptor;
+mod activity;
+mod affinity;
+mod answer;
+mod audit;
+mod authentication;
+#[doc(hidden)]
+pub mod authorization;
+mod broker;
+mod connection;
+mod connection_memory;
+mod connections;
+mod controller_listener;
+mod cpu_layout;
+mod descriptor_share;
+mod dispatch;
+mod follower_memory;
+mod frame_buffer;
+mod handlers;
+mod listeners;
+mod loggers;
+mod monitor;
+mod node;
+mod pages;
+mod produce_window;
+mod profiling;
+mod quotas;
+mod released;
+mod replication_stream;
+mod request_memory;
+mod security;
+mod session;
+mod shard_body;
+mod share_page;
+mod telemetry;
+mod zero_copy;
+
+pub use broker::{Broker, BrokerInfo, StartError};
+pub use cpu_layout::{CpuLayout, HostCpus, cpu_list_text};
+pub use loggers::Loggers;
+pub use shard_body::{BrokerPlan, run_shard};

@@ -1,0 +1,244 @@
+//! The contents of `/metrics` and `/status`, and snapshots for programs that embed the broker.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::listeners;
+use super::profiling::Profiling;
+use crate::config::{BrokerConfig, HostPort, MetricsListener};
+use crate::http::{Request, Response, Status};
+use crate::io::{Listener, Mailbox, Reactor, SocketBuffers};
+use crate::metadata::Endpoint;
+use crate::metrics::{
+    Broker, Buckets, CONTENT_TYPE, LogDirSpace, ShardCounter, ShardGauge, Snapshot,
+    log_dir_space_text, prometheus_text_with,
+};
+use crate::profile::{Filter, Profile, ProfileError, WindowId};
+use crate::protocol::Api;
+use crate::shard::{LogDirState, Shard, ShardError};
+use crate::types::Monotonic;
+
+/// Calls from a program that embeds the broker; dropped when the broker stops.
+pub(super) type SnapshotRequests = Mailbox<EmbeddedCall>;
+
+pub(super) enum EmbeddedCall {
+    Snapshot(mpsc::Sender<Vec<Snapshot>>),
+    BeginProfile(Duration, mpsc::Sender<Result<WindowId, ProfileError>>),
+    EndProfile(WindowId, mpsc::Sender<Result<Profile, ProfileError>>),
+}
+
+/// What the pages are made from. Lives on shard 0.
+pub(super) struct Monitor {
+    pub(super) reactor: Reactor,
+    pub(super) shard: Shard,
+    pub(super) config: Arc<BrokerConfig>,
+    pub(super) cluster_id: Arc<str>,
+    /// What each listener is bound to.
+    pub(super) bound: Vec<SocketAddr>,
+    pub(super) endpoints: Arc<[Option<Endpoint>]>,
+    pub(super) started: Monotonic,
+    pub(super) profiling: Profiling,
+}
+
+/// Binds `metrics.listener`. One that was not asked for and cannot be had is gone without.
+pub(super) async fn listen(
+    reactor: &Reactor,
+    wanted: Option<&MetricsListener>,
+) -> Result<Option<Listener>, ShardError> {
+    let Some(wanted) = wanted else {
+        return Ok(None);
+    };
+    let (host, port) = (&wanted.address.host, wanted.address.port);
+    let wait_max = match wanted.is_required {
+        true => listeners::PORT_WAIT_MAX,
+        false => Duration::ZERO,
+    };
+    let buffers = SocketBuffers::default();
+    match listeners::bind(reactor, (host, port), buffers, wait_max).await {
+        Ok(listener) => Ok(Some(listener)),
+        Err(reason) if wanted.is_required => Err(ShardError::Listen {
+            listener: format!("metrics.listener={}", wanted.address),
+            reason,
+        }),
+        Err(reason) => {
+            logging::warn!(
+                "/metrics and /status are disabled: cannot listen on the default \
+                 metrics.listener={}: {reason}",
+                wanted.address
+            );
+            Ok(None)
+        }
+    }
+}
+
+impl Monitor {
+    /// Answers other threads until dropped.
+    pub(super) async fn answer(self: Rc<Self>, requests: &SnapshotRequests) {
+        loop {
+            // A send fails only if the caller has stopped waiting.
+            match self.reactor.next_mail(requests).await {
+                EmbeddedCall::Snapshot(caller) => {
+                    if let Some(snapshots) = self.shard.metrics_by_shard().await {
+                        let _ = caller.send(snapshots);
+                    }
+                }
+                EmbeddedCall::BeginProfile(time_max, caller) => {
+                    let begun = self.begin_profile(time_max, None, Filter::default());
+                    let _ = caller.send(begun.await);
+                }
+                EmbeddedCall::EndProfile(id, caller) => {
+                    let _ = caller.send(self.end_profile(id, |profile| profile).await);
+                }
+            }
+        }
+    }
+
+    /// Returns `/metrics` or `/status`.
+    pub(super) async fn page(&self, request: &Request, query: &str) -> Response {
+        let Some(shards) = self.shard.metrics_by_shard().await else {
+            return Response::refused(Status::Unavailable, "the broker is shutting down");
+        };
+        let log_dirs = self.shard.log_dirs().await;
+        match request.path.as_str() {
+            "/metrics" => {
+                let groups = self.shard.scrape_groups().await;
+                let replication = self.shard.scrape_replication().await;
+                let replication = replication.map(|it| it.text()).unwrap_or_default();
+                let shares = self.shard.scrape_shares(None).await.text();
+                let mirrors = self.shard.scrape_mirrors().await;
+                let is_fine = query.split('&').any(|it| it == "buckets=fine");
+                let buckets = if is_fine {
+                    Buckets::Fine
+                } else {
+                    Buckets::Fixed
+                };
+                let text = self.metrics(&shards, &log_dirs, buckets) + &replication + &mirrors;
+                Response::ok(CONTENT_TYPE, text + &shares + &groups.text())
+            }
+            _ => Response::ok("application/json", self.status(&shards, &log_dirs)),
+        }
+    }
+
+    fn metrics(&self, shards: &[Snapshot], log_dirs: &[LogDirState], buckets: Buckets) -> String {
+        let log_dirs = log_dirs.iter().map(|state| {
+            let free_bytes = state.offline.is_none().then_some(state.free_bytes);
+            (state.path.display().to_string(), free_bytes)
+        });
+        let broker = Broker {
+            cluster_id: &self.cluster_id,
+            node_id: self.config.node_id,
+            uptime: self.reactor.now().since(self.started),
+            log_dirs: &log_dirs.collect::<Vec<_>>(),
+            api_name: |key| Api::from_code(key).map(Api::name),
+        };
+        prometheus_text_with(&broker, shards, buckets)
+            + &log_dir_space_text(&self.shard.log_dir_spaces())
+    }
+
+    fn status(&self, shards: &[Snapshot], log_directories: &[LogDirState]) -> String {
+        let listeners = self.config.listeners.iter();
+        let listeners = listeners.zip(&self.bound).zip(self.endpoints.iter());
+        let listeners = listeners.map(|((listener, bound), endpoint)| ListenerStatus {
+            name: &listener.name,
+            bound: bound.to_string(),
+            advertised: endpoint.as_ref().map(|endpoint| {
+                let (host, port) = (endpoint.host.to_string(), endpoint.port);
+                HostPort { host, port }.to_string()
+            }),
+        });
+        let log_dirs = self.config.log_dirs.iter();
+        let spaces = self.shard.log_dir_spaces();
+        let log_directories = log_directories.iter().zip(&spaces);
+        let status = BrokerStatus {
+            version: env!("CARGO_PKG_VERSION"),
+            cluster_id: &self.cluster_id,
+            node_id: self.config.node_id,
+            uptime_s: self.reactor.now().since(self.started).as_secs(),
+            listeners: listeners.collect(),
+            log_dirs: log_dirs.map(|path| path.display().to_string()).collect(),
+            log_directories: log_directories.map(LogDirStatus::new).collect(),
+            topics: self.shard.image().topics().count(),
+            shards: shards.iter().map(ShardStatus::new).collect(),
+        };
+        serde_json::to_string_pretty(&status).expect("plain data becomes JSON")
+    }
+}
+
+/// What `/status` says. Fields are added, not changed.
+#[derive(Serialize)]
+struct BrokerStatus<'a> {
+    version: &'static str,
+    cluster_id: &'a str,
+    node_id: i32,
+    uptime_s: u64,
+    listeners: Vec<ListenerStatus<'a>>,
+    log_dirs: Vec<String>,
+    /// In the order of `log_dirs`.
+    log_directories: Vec<LogDirStatus>,
+    topics: usize,
+    /// In the order of their numbers.
+    shards: Vec<ShardStatus>,
+}
+
+#[derive(Serialize)]
+struct ListenerStatus<'a> {
+    name: &'a str,
+    bound: String,
+    /// `null`: clients that come by it are told no address.
+    advertised: Option<String>,
+}
+
+#[derive(Serialize)]
+struct LogDirStatus {
+    path: String,
+    /// `null`: it could not be read at the start.
+    directory_id: Option<String>,
+    /// Why it is offline; `null` while it works.
+    offline: Option<String>,
+    free_bytes: u64,
+    total_bytes: u64,
+    /// Whether it rejects produce requests for lack of disk space.
+    full: bool,
+    reserve_bytes: u64,
+}
+
+impl LogDirStatus {
+    fn new((state, space): (&LogDirState, &LogDirSpace)) -> LogDirStatus {
+        LogDirStatus {
+            path: state.path.display().to_string(),
+            directory_id: state.directory_id.map(|id| id.to_string()),
+            offline: state.offline.clone(),
+            free_bytes: state.free_bytes,
+            total_bytes: state.total_bytes,
+            full: space.is_full,
+            reserve_bytes: space.reserve_bytes,
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct ShardStatus {
+    connections: i64,
+    partitions: i64,
+    offline_partitions: i64,
+    log_size_bytes: i64,
+    request_memory_bytes: i64,
+    disk_errors: u64,
+}
+
+impl ShardStatus {
+    fn new(snapshot: &Snapshot) -> ShardStatus {
+        ShardStatus {
+            connections: snapshot.gauge_value(ShardGauge::Connections),
+            partitions: snapshot.gauge_value(ShardGauge::Partitions),
+            offline_partitions: snapshot.gauge_value(ShardGauge::OfflinePartitions),
+            log_size_bytes: snapshot.gauge_value(ShardGauge::LogSizeBytes),
+            request_memory_bytes: snapshot.gauge_value(ShardGauge::RequestMemoryBytes),
+            disk_errors: snapshot.counter_value(ShardCounter::DiskErrors),
+        }
+    }
+}

@@ -1,0 +1,533 @@
+//! What one shard of the broker does, from start to stop, on either side of `io`.
+
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use futures_lite::future::or;
+
+use super::acceptor::{Acceptor, IpLimits, THROTTLED_COUNT_MAX, Told};
+use super::authentication::Gate;
+use super::authorization::Authorizer;
+use super::broker::BrokerInfo;
+use super::connection::serve;
+use super::connections::{ConnectionCounts, Connections};
+use super::controller_listener;
+use super::descriptor_share::DescriptorShare;
+use super::follower_memory::FollowerMemory;
+use super::listeners;
+use super::monitor::{self, Monitor, SnapshotRequests};
+use super::node::Node;
+use super::pages::Pages;
+use super::profiling::Profiling;
+use super::request_memory::RequestMemory;
+use super::security::{BrokerSecurity, SecurityLoader};
+use super::telemetry::Telemetry;
+use super::zero_copy::ZeroCopy;
+use crate::config::BrokerConfig;
+use crate::io::{
+    Listener, OneshotSender, Reactor, Semaphore, SocketBuffers, StopSignal, Watchdog, oneshot,
+};
+use crate::log::{BrokenCleaning, BrokenJournal, Landmarks};
+use crate::metadata::Endpoint;
+use crate::metrics::ShardCounter;
+use crate::metrics::ShardGauge;
+use crate::security::listener::ListenerSecurity;
+use crate::shard::{
+    Broken, BrokenReplication, ImageLog, Incoming, Opened, RandomMoves, ServerEvent, ServerStart,
+    Shard, ShardError, ShardPlan, Sockets, StartupProgress,
+};
+use crate::types::{Monotonic, ShardId};
+
+/// How long connections may take to send their last answers at a stop.
+const DRAIN_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A broker with a blocked shard disconnects its clients after this time or its session timeout.
+const BLOCKED_TIME_MAX: Duration = Duration::from_secs(10);
+
+type Report = Arc<dyn Fn(Result<BrokerInfo, ShardError>) + Send + Sync>;
+
+/// What all shards of a broker share; made once, cloned to each.
+#[derive(Clone)]
+pub struct BrokerPlan {
+    config: Arc<BrokerConfig>,
+    shards: ShardPlan,
+    counts: ConnectionCounts,
+    stop: StopSignal,
+    report: Report,
+    snapshot_requests: SnapshotRequests,
+    /// Memory left to the page cache; `None` if unknown.
+    page_cache_bytes: Option<u64>,
+    authorizer: Option<Arc<dyn Authorizer>>,
+    /// Set by shard 0 before any shard serves connections.
+    security: Arc<OnceLock<BrokerSecurity>>,
+    /// Set like `security`.
+    metrics_address: Arc<OnceLock<Option<SocketAddr>>>,
+    /// A simulation has none.
+    watchdog: Option<Watchdog>,
+    telemetry: Option<Telemetry>,
+}
+
+impl BrokerPlan {
+    /// `report` is called once, by shard 0, when clients can connect or the start has failed.
+    pub fn new(
+        config: BrokerConfig,
+        shard_count: usize,
+        stop: StopSignal,
+        report: Report,
+    ) -> BrokerPlan {
+        let config = Arc::new(config);
+        BrokerPlan {
+            shards: ShardPlan::new(Arc::clone(&config), shard_count),
+            telemetry: config.telemetry_size_max().map(Telemetry::new),
+            config,
+            counts: ConnectionCounts::new(shard_count),
+            stop,
+            report,
+            snapshot_requests: SnapshotRequests::default(),
+            page_cache_bytes: None,
+            authorizer: None,
+            security: Arc::default(),
+            metrics_address: Arc::default(),
+            watchdog: None,
+        }
+    }
+
+    /// For simulations alone: what is done wrong, landmarks that are counted.
+    pub fn instrumented(self, broken: Broken, landmarks: Landmarks) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.instrumented(broken, landmarks),
+            ..self
+        }
+    }
+
+    /// For simulations only: breaks a rule of the journal.
+    #[doc(hidden)]
+    pub fn with_broken_journal(self, broken: Option<BrokenJournal>) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.with_broken_journal(broken),
+            ..self
+        }
+    }
+
+    /// For simulations only: breaks a rule of compaction.
+    #[doc(hidden)]
+    pub fn with_broken_cleaning(self, broken: Option<BrokenCleaning>) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.with_broken_cleaning(broken),
+            ..self
+        }
+    }
+
+    /// For simulations only: breaks a rule of replication.
+    #[doc(hidden)]
+    pub fn with_broken_replication(self, broken: Option<BrokenReplication>) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.with_broken_replication(broken),
+            ..self
+        }
+    }
+
+    /// For simulations only: moves partitions between shards at random.
+    #[doc(hidden)]
+    pub fn with_random_moves(mut self, moves: Option<RandomMoves>) -> BrokerPlan {
+        self.shards.random_moves = moves;
+        self
+    }
+
+    /// For simulations only: replaces the object store.
+    #[doc(hidden)]
+    pub fn with_store(self, store: crate::io::store::ObjectStore) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.with_store(store),
+            ..self
+        }
+    }
+
+    /// For simulations only: records every metadata image that a shard applies.
+    #[doc(hidden)]
+    pub fn with_image_log(self, log: ImageLog) -> BrokerPlan {
+        BrokerPlan {
+            shards: self.shards.with_image_log(log),
+            ..self
+        }
+    }
+
+    /// Tells `fetch.path=auto` how much memory the page cache can have.
+    pub(super) fn with_page_cache(self, bytes: u64) -> BrokerPlan {
+        BrokerPlan {
+            page_cache_bytes: Some(bytes),
+            ..self
+        }
+    }
+
+    pub(super) fn with_authorizer(self, authorizer: Option<Arc<dyn Authorizer>>) -> BrokerPlan {
+        BrokerPlan { authorizer, ..self }
+    }
+
+    pub(super) fn with_watchdog(mut self, watchdog: Watchdog) -> BrokerPlan {
+        self.watchdog = Some(watchdog);
+        self
+    }
+
+    pub(super) fn with_progress(mut self, progress: StartupProgress) -> BrokerPlan {
+        self.shards.startup = progress;
+        self
+    }
+
+    /// Where other threads ask for metrics.
+    pub(super) fn snapshot_requests(&self) -> SnapshotRequests {
+        self.snapshot_requests.clone()
+    }
+}
+
+/// Runs one shard until the plan's stop signal is set or the shard fails.
+pub async fn run_shard(reactor: Reactor, plan: BrokerPlan) -> Result<(), ShardError> {
+    let shard = Shard::join(&reactor, plan.shards.clone()).await;
+    if let Some(watchdog) = plan.watchdog.clone() {
+        reactor.spawn(watchdog.report(reactor.clone())).detach();
+    }
+    if reactor.shard() == ShardId(0) {
+        let outcome = run_first_shard(&reactor, &plan, &shard).await;
+        shard.end_all().await;
+        outcome
+    } else {
+        let node = shard.wait_for_server_start().await;
+        if let Some(start) = node {
+            serve_connections(&reactor, &plan, &shard, start);
+        }
+        shard.ended().await;
+        Ok(())
+    }
+}
+
+async fn run_first_shard(
+    reactor: &Reactor,
+    plan: &BrokerPlan,
+    shard: &Shard,
+) -> Result<(), ShardError> {
+    let failed = |error: &ShardError| (plan.report)(Err(error.clone()));
+    let started = reactor.now();
+    // First of all: two brokers on one port would share its clients.
+    let bound = listeners::bind_all(reactor, &plan.config).await;
+    let bound = bound.inspect_err(failed)?;
+    let listener = monitor::listen(reactor, plan.config.metrics_listener.as_ref()).await;
+    let listener = listener.inspect_err(failed)?;
+    let metrics_address = listener.as_ref().map(Listener::local_address);
+    plan.metrics_address.get_or_init(|| metrics_address);
+    let pages = Rc::new(Pages::new(plan.watchdog.clone()));
+    let serving = async {
+        let started = start(reactor, plan, shard, (bound, metrics_address), started).await;
+        let Started {
+            acceptors,
+            monitor,
+            info,
+        } = started.inspect_err(failed)?;
+        pages.started(Rc::clone(&monitor));
+        (plan.report)(Ok(info));
+        let stopped = async {
+            reactor.stopped(&plan.stop).await;
+            shard.shut_down_in_order().await;
+        };
+        let observed = monitor.answer(&plan.snapshot_requests);
+        let mut until_stop: Pin<Box<dyn Future<Output = ()>>> =
+            Box::pin(or(observed, or(stopped, shard.failed())));
+        for acceptor in &acceptors {
+            until_stop = Box::pin(or(Rc::clone(acceptor).run(), until_stop));
+        }
+        until_stop.await;
+        Ok::<_, ShardError>(acceptors)
+    };
+    let showing = async {
+        if let Some(listener) = listener {
+            Rc::clone(&pages).serve(reactor.clone(), listener).await;
+        }
+        std::future::pending().await
+    };
+    let acceptors = or(showing, serving).await?;
+    for acceptor in &acceptors {
+        acceptor.drain().await;
+    }
+    // In a cluster, the closed listeners also tell the controller that this broker is gone.
+    drop(acceptors);
+    shard.drain_connections().await;
+    shard.close().await
+}
+
+/// What shard 0 has started.
+struct Started {
+    /// One for each listener.
+    acceptors: Vec<Rc<Acceptor>>,
+    monitor: Rc<Monitor>,
+    info: BrokerInfo,
+}
+
+/// Opens the logs, in a cluster after joining it. Also describes the controller listener.
+async fn open(
+    reactor: &Reactor,
+    plan: &BrokerPlan,
+    shard: &Shard,
+    endpoints: Vec<Endpoint>,
+    must_listen: OneshotSender<()>,
+) -> Result<(Opened, Option<(SocketAddr, ListenerSecurity)>), ShardError> {
+    let loader = SecurityLoader::open(reactor, &plan.config, shard).await;
+    let loaded = loader.broker().await?;
+    let security = plan.security.get_or_init(|| loaded);
+    let claimed = shard.claim(&plan.shards).await?;
+    let (inter_broker, quorum) = match claimed.is_cluster() {
+        true => loader.cluster(&security.audit).await?,
+        false => Default::default(),
+    };
+    let wanted = plan.config.cluster().controller_listener;
+    let mut controller_listener = None;
+    if let Some(wanted) = wanted.filter(|_| claimed.is_cluster()) {
+        let (address, buffers) = (
+            (wanted.host.as_str(), wanted.port),
+            SocketBuffers::default(),
+        );
+        let bound = listeners::bind(reactor, address, buffers, listeners::PORT_WAIT_MAX).await;
+        controller_listener = Some(bound.map_err(|reason| ShardError::Listen {
+            listener: wanted.to_string(),
+            reason,
+        })?);
+    }
+    let address = controller_listener.as_ref().map(Listener::local_address);
+    let controller = address.map(|address| (address, quorum.listener.clone()));
+    let sockets = Sockets {
+        endpoints,
+        controller_listener,
+        inter_broker,
+        quorum,
+        stop: plan.stop.clone(),
+        must_listen,
+    };
+    let opened = shard.open(claimed, sockets).await?;
+    loader.follow_metadata().await;
+    Ok((opened, controller))
+}
+
+/// Everything up to the moment when clients can be served.
+async fn start(
+    reactor: &Reactor,
+    plan: &BrokerPlan,
+    shard: &Shard,
+    (bound, metrics_address): (Vec<Listener>, Option<SocketAddr>),
+    started: Monotonic,
+) -> Result<Started, ShardError> {
+    let overrides = listeners::ip_overrides(reactor, &plan.config).await?;
+    let addresses: Vec<SocketAddr> = bound.iter().map(Listener::local_address).collect();
+    let endpoints = listeners::endpoints(reactor, &plan.config, &addresses);
+    let advertised = endpoints.iter().flatten().cloned().collect();
+    let (must_listen, told) = oneshot();
+    let opening = open(reactor, plan, shard, advertised, must_listen);
+    let listening = listeners::listen_early(reactor, &plan.config, &bound, told);
+    let (opened, controller) = or(opening, listening).await?;
+    listeners::listen_on_all(&plan.config, &bound)?;
+    let (controller_address, controller_security) = controller.unzip();
+    let address = addresses.first().copied().or(controller_address);
+    let start = ServerStart {
+        cluster_id: Arc::clone(&opened.cluster_id),
+        endpoints: Arc::clone(&endpoints),
+    };
+    shard.start_servers(&start).await;
+    let node = serve_connections(reactor, plan, shard, start);
+    if let Some(security) = controller_security {
+        controller_listener::serve_clients(&node, plan.counts.clone(), security);
+    }
+    let names = plan.config.listeners.iter().map(|l| l.name.clone());
+    let info = BrokerInfo {
+        address: address.expect("a node is a broker or a controller"),
+        listeners: names.zip(addresses.iter().copied()).collect(),
+        cluster_id: opened.cluster_id.to_string(),
+        shard_count: reactor.shard_count(),
+        partition_count: opened.partition_count,
+        log_dirs: opened.log_dirs,
+        disk: opened.disk,
+        metrics_address,
+    };
+    let monitor = Monitor {
+        reactor: reactor.clone(),
+        shard: shard.clone(),
+        config: Arc::clone(&plan.config),
+        cluster_id: opened.cluster_id,
+        bound: addresses,
+        endpoints,
+        started,
+        profiling: Profiling::new(plan.watchdog.clone(), plan.telemetry.clone()),
+    };
+    Ok(Started {
+        acceptors: acceptors(reactor, plan, shard, bound, overrides),
+        monitor: Rc::new(monitor),
+        info,
+    })
+}
+
+fn acceptors(
+    reactor: &Reactor,
+    plan: &BrokerPlan,
+    shard: &Shard,
+    bound: Vec<Listener>,
+    overrides: IpLimits,
+) -> Vec<Rc<Acceptor>> {
+    // The clients of a single node have nowhere else to go, and their retries could be duplicates.
+    let watchdog = plan.watchdog.clone().filter(|_| shard.is_cluster());
+    if let Some(watchdog) = &watchdog {
+        let patience = plan.config.cluster().session_timeout.min(BLOCKED_TIME_MAX);
+        watchdog.disconnect_after(patience, &bound);
+    }
+    let security = plan.security.get().expect("loaded before the logs open");
+    let ip_limits = Rc::new(overrides);
+    let descriptors = Rc::new(DescriptorShare::default());
+    let acceptors = bound.into_iter().enumerate().map(|(index, listener)| {
+        Rc::new(Acceptor {
+            reactor: reactor.clone(),
+            listener,
+            index,
+            is_for_brokers: shard.is_cluster() && is_for_brokers(&plan.config, index),
+            shard: shard.clone(),
+            counts: plan.counts.clone(),
+            ip_limits: Rc::clone(&ip_limits),
+            descriptors: Rc::clone(&descriptors),
+            quotas: Arc::clone(&security.quotas),
+            throttled: Semaphore::new(THROTTLED_COUNT_MAX),
+            watchdog: watchdog.clone(),
+            told: Told::default(),
+        })
+    });
+    acceptors.collect()
+}
+
+fn is_for_brokers(config: &BrokerConfig, index: usize) -> bool {
+    let name = config.cluster().inter_broker_listener;
+    config.listeners.len() > 1 && config.listeners[index].name.eq_ignore_ascii_case(&name)
+}
+
+/// From now on this shard serves the connections that are handed to it.
+///
+/// The task that reaps them owns the node: what the shard calls only points at it, since the node
+/// owns the shard.
+fn serve_connections(
+    reactor: &Reactor,
+    plan: &BrokerPlan,
+    shard: &Shard,
+    start: ServerStart,
+) -> Rc<Node> {
+    let security = plan.security.get().expect("loaded before the logs open");
+    shard.recorder().begin_serving();
+    let node = Rc::new(Node {
+        reactor: reactor.clone(),
+        config: Arc::clone(&plan.config),
+        shard: shard.clone(),
+        cluster_id: start.cluster_id,
+        metrics_address: plan.metrics_address.get().copied().flatten(),
+        request_memory: request_memory(&plan.config, reactor.shard_count()),
+        decoded_memory: RequestMemory::new(plan.config.shard_request_memory_bytes, 0),
+        follower_memory: shard.is_cluster().then(FollowerMemory::default),
+        response_memory: Semaphore::new(plan.config.shard_response_memory_bytes),
+        unpacking: Semaphore::new(1),
+        zero_copy: ZeroCopy::new(
+            plan.config.fetch_path(),
+            plan.page_cache_bytes,
+            shard.metrics().clone(),
+        ),
+        connections: Connections::new(),
+        telemetry: plan.telemetry.clone(),
+        gate: Gate::new(&plan.config, &security.listeners),
+        stores: security.stores.clone(),
+        acl_authorizer: security.authorizer.clone(),
+        authorizer: plan.authorizer.clone(),
+        audit: security.audit.clone(),
+        quotas: Arc::clone(&security.quotas),
+    });
+    let probed = Rc::downgrade(&node);
+    shard.on_snapshot(Rc::new(move |metrics| {
+        let Some(probed) = probed.upgrade() else {
+            return;
+        };
+        let memory = &probed.request_memory;
+        let answers = &probed.response_memory;
+        for (gauge, value) in [
+            (ShardGauge::RequestMemoryBytes, memory.used()),
+            (
+                ShardGauge::ResponseMemoryBytes,
+                answers.capacity() - answers.available(),
+            ),
+            (ShardGauge::RequestMemoryLimitBytes, memory.capacity()),
+            (
+                ShardGauge::RequestMemoryWaiters,
+                probed.waiting_for_memory(),
+            ),
+        ] {
+            metrics.set_gauge(gauge, i64::try_from(value).unwrap_or(i64::MAX));
+        }
+    }));
+    let (sampled, shard_index) = (node.connections.clone(), reactor.shard().index());
+    shard.on_activity_sample(Box::new(move || sampled.sample(shard_index)));
+    let reaped = Rc::clone(&node);
+    let reaping = async move { reaped.connections.reap(&reaped).await };
+    reactor.spawn(reaping).detach();
+    let (told, counts) = (Rc::downgrade(&node), plan.counts.clone());
+    shard.on_server_event(Rc::new(move |event| {
+        if let Some(node) = told.upgrade() {
+            handle(&node, &counts, event);
+        }
+    }));
+    node
+}
+
+fn handle(node: &Rc<Node>, counts: &ConnectionCounts, event: ServerEvent) {
+    match event {
+        ServerEvent::Connection(incoming) => {
+            let serving = serve_incoming(Rc::clone(node), counts.clone(), incoming);
+            node.reactor.spawn(serving).detach();
+        }
+        ServerEvent::Drain(done) => {
+            let node = Rc::clone(node);
+            let reactor = node.reactor.clone();
+            let draining = async move {
+                node.connections.drain(&node.reactor, DRAIN_TIME_MAX).await;
+                done.send(());
+            };
+            reactor.spawn(draining).detach();
+        }
+    }
+}
+
+async fn serve_incoming(node: Rc<Node>, counts: ConnectionCounts, incoming: Incoming) {
+    let metrics = node.shard.metrics();
+    if !incoming.accepted.has_moved() {
+        metrics.count_one(ShardCounter::ConnectionsAccepted);
+    }
+    let moved = match node.reactor.adopt(incoming.accepted) {
+        Ok(stream) => serve(Rc::clone(&node), &counts, stream, incoming.listener).await,
+        Err(error) => {
+            logging::warn!(%error, "failed to serve a connection");
+            None
+        }
+    };
+    if let Some((to, accepted)) = moved {
+        node.shard.hand_over(
+            to,
+            Incoming {
+                accepted,
+                ..incoming
+            },
+        );
+    } else {
+        metrics.count_one(ShardCounter::ConnectionsClosed);
+        counts.remove(incoming.ip, node.reactor.shard().index());
+    }
+}
+
+/// One shard's budget for requests.
+fn request_memory(config: &BrokerConfig, shard_count: usize) -> RequestMemory {
+    let own = config.shard_request_memory_bytes;
+    let queued = config.queued_max_request_bytes;
+    let capacity = queued.map_or(own, |all| own.min((all / shard_count).max(1)));
+    // A derived budget can be smaller than the largest request, which then passes alone. Small
+    // requests keep their reserved parts.
+    let size_max = config.socket_request_max_bytes;
+    RequestMemory::new(capacity, if own < size_max { own / 2 } else { size_max })
+}

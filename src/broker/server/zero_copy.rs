@@ -1,0 +1,65 @@
+//! One shard's application of `fetch.path`.
+
+use std::io::Result;
+
+use bytes::Bytes;
+
+use crate::config::FetchPath;
+use crate::io::{FileSlice, Semaphore, SendCall, Writer};
+use crate::metrics::{ShardCounter, ShardMetrics};
+use crate::shard::DiskPath;
+
+/// Loads of evicted pages that a shard's connections run at a time. A disk that hangs can therefore
+/// not occupy all of the shard's threads for blocking calls.
+const RELOADS_MAX: usize = 2;
+
+/// Chooses how fetches read from disk, and sends the file slices that they return.
+pub(super) struct ZeroCopy {
+    path: FetchPath,
+    page_cache_bytes: Option<u64>,
+    reloads: Semaphore,
+    metrics: ShardMetrics,
+}
+
+impl ZeroCopy {
+    pub(super) fn new(
+        path: FetchPath,
+        page_cache_bytes: Option<u64>,
+        metrics: ShardMetrics,
+    ) -> ZeroCopy {
+        ZeroCopy {
+            path,
+            page_cache_bytes,
+            reloads: Semaphore::new(RELOADS_MAX),
+            metrics,
+        }
+    }
+
+    /// Returns the path for each of the `owner_count` shards that serve one fetch.
+    pub(super) fn disk_path(&self, owner_count: usize) -> DiskPath {
+        let backlog_size_max = match self.path {
+            FetchPath::Direct => return DiskPath::Direct,
+            FetchPath::Sendfile | FetchPath::Splice => None,
+            _ => self
+                .page_cache_bytes
+                .map(|bytes| bytes / owner_count as u64),
+        };
+        DiskPath::PageCache { backlog_size_max }
+    }
+
+    /// Sends `before`, then `slice`.
+    pub(super) async fn send(
+        &self,
+        writer: &mut Writer,
+        before: &[Bytes],
+        slice: &FileSlice,
+    ) -> Result<()> {
+        let (call, counter) = match self.path {
+            FetchPath::Splice => (SendCall::Splice, ShardCounter::FetchedBytesSplice),
+            _ => (SendCall::Sendfile, ShardCounter::FetchedBytesSendfile),
+        };
+        writer.send_file(before, slice, call, &self.reloads).await?;
+        self.metrics.count(counter, slice.size() as u64);
+        Ok(())
+    }
+}

@@ -1,0 +1,221 @@
+//! Finds out whether a running node can do its work. Heartbeats carry the result to the controller.
+//!
+//! A node is *impaired* if a log directory is full, or the probe of a disk or shard has stalled.
+//!
+//! A broker is *isolated* if it has lost both the controller and its followers, or if it is fenced
+//! and cannot apply the metadata that says so. It then sends clients elsewhere. It keeps its roles,
+//! because only the controller may end a leader epoch. A broker that has lost only the controller
+//! keeps serving, so that an outage of the quorum does not stop the cluster.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future;
+
+use super::node::ClusterNode;
+use super::pace::Pace;
+use crate::controller::BrokerHealth;
+use crate::io::Notify;
+use crate::log::{DiskProbe, LogDirectory};
+use crate::shard::core::Core;
+use crate::shard::message::{Command, Reply, Request};
+use crate::shard::replication::condition::{NodeCondition, ShardReport};
+use crate::types::{DirectoryId, NodeId, ShardId};
+
+const CHECKS_PER_SESSION: u32 = 9;
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// Less than a stall takes, so that a slowdown of all disks is known before any counts as stalled.
+const PERIODS_BETWEEN_DISK_PROBES: u32 = 2;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Part {
+    Shard(ShardId),
+    Disk(DirectoryId),
+}
+
+#[derive(Default)]
+pub(super) struct Health {
+    paces: RefCell<BTreeMap<Part, Pace>>,
+    reports: RefCell<BTreeMap<ShardId, ShardReport>>,
+    /// Brokers that have fallen silent, and whether a new connection has failed too.
+    suspects: RefCell<BTreeMap<NodeId, bool>>,
+    /// The shards' roles are outdated until they serve by this entry.
+    pub(super) required_index: Cell<u64>,
+    pub(super) condition: RefCell<NodeCondition>,
+    condition_changed: Notify,
+    /// What the next heartbeat reports.
+    pub(super) reported: RefCell<BrokerHealth>,
+}
+
+fn period(core: &Core) -> Duration {
+    core.replication.config.session_timeout / CHECKS_PER_SESSION
+}
+
+fn check_interval(core: &Core) -> Duration {
+    period(core).min(CHECK_INTERVAL_MAX)
+}
+
+/// Starts the checks, which run until the node stops.
+pub(super) fn start(core: &Rc<Core>, node: &Rc<ClusterNode>) {
+    for (id, directory) in core.online_directories() {
+        let checking = check_disk(Rc::clone(core), Rc::clone(node), id, directory);
+        core.reactor.spawn(checking).detach();
+    }
+    for shard in core.shard_ids() {
+        let checking = check_shard(Rc::clone(core), Rc::clone(node), shard);
+        core.reactor.spawn(checking).detach();
+    }
+}
+
+/// Waits for a probe, and updates the pace of its part meanwhile. `name` is for the log.
+async fn timed<T>(
+    core: &Core,
+    node: &ClusterNode,
+    part: Part,
+    name: &str,
+    probe: impl Future<Output = T>,
+) -> T {
+    let update = |change: fn(&mut Pace)| {
+        let mut paces = node.health.paces.borrow_mut();
+        let pace = paces.entry(part).or_default();
+        let was_stalled = pace.is_stalled();
+        change(pace);
+        match (was_stalled, pace.is_stalled()) {
+            (false, true) => logging::error!(
+                "{name} has stalled; its partitions move to other brokers if those are healthy"
+            ),
+            (true, false) => logging::info!("{name} responds in time again"),
+            _ => {}
+        }
+    };
+    let mut probe = std::pin::pin!(probe);
+    loop {
+        if let Some(result) = core.reactor.timeout(period(core), &mut probe).await {
+            update(Pace::probe_ended);
+            return result;
+        }
+        update(Pace::period_passed);
+        review(core, node);
+    }
+}
+
+async fn check_disk(
+    core: Rc<Core>,
+    node: Rc<ClusterNode>,
+    id: DirectoryId,
+    directory: LogDirectory,
+) {
+    let name = format!("the disk of {}", directory.path().display());
+    let mut probe = DiskProbe::new(directory);
+    while !node.is_stopped() {
+        timed(&core, &node, Part::Disk(id), &name, probe.run()).await;
+        core.reactor
+            .sleep(period(&core) * PERIODS_BETWEEN_DISK_PROBES)
+            .await;
+    }
+}
+
+async fn check_shard(core: Rc<Core>, node: Rc<ClusterNode>, shard: ShardId) {
+    let (health, name) = (&node.health, format!("shard {}", shard.0));
+    while !node.is_stopped() {
+        let changed = health.condition_changed.notified();
+        let command = Command::CheckHealth(health.condition.borrow().clone());
+        let asked = core.ask(shard, Request::Command(command));
+        let asked = timed(&core, &node, Part::Shard(shard), &name, asked);
+        let Some(Reply::Health(report)) = asked.await else {
+            return;
+        };
+        for suspect in report.silent_brokers.iter().filter(|it| it.is_suspect) {
+            let id = suspect.node_id;
+            if core.image().is_active(id) && !health.suspects.borrow().contains_key(&id) {
+                health.suspects.borrow_mut().insert(id, false);
+                let checking = check_suspect(Rc::clone(&core), Rc::clone(&node), id);
+                core.reactor.spawn(checking).detach();
+            }
+        }
+        health.reports.borrow_mut().insert(shard, report);
+        review(&core, &node);
+        core.reactor.timeout(check_interval(&core), changed).await;
+    }
+}
+
+/// Dials a broker until it responds on a new connection or on those of all shards, or is fenced.
+/// Leadership does not return to it meanwhile.
+async fn check_suspect(core: Rc<Core>, node: Rc<ClusterNode>, id: NodeId) {
+    let Health {
+        suspects, reports, ..
+    } = &node.health;
+    let is_silent = |report: &ShardReport| report.silent_brokers.iter().any(|it| it.node_id == id);
+    while !node.is_stopped() && core.image().is_active(id) {
+        // The silence may have been a pause of this node, so the shards report again first.
+        let next_reports = core.reactor.sleep(2 * check_interval(&core));
+        let (Err(reason), ()) = future::zip(core.connect_to_broker(id), next_reports).await else {
+            break;
+        };
+        if !reports.borrow().values().any(is_silent) {
+            break;
+        }
+        if suspects.borrow_mut().insert(id, true) == Some(false) {
+            logging::warn!(%reason, "cannot connect to broker {id}, which has stopped responding");
+            review(&core, &node);
+        }
+    }
+    suspects.borrow_mut().remove(&id);
+}
+
+/// Updates the node's condition and what its heartbeats report.
+pub(super) fn review(core: &Core, node: &ClusterNode) {
+    let health = &node.health;
+    let (reports, suspects) = (health.reports.borrow(), health.suspects.borrow());
+    let (paces, directories) = (health.paces.borrow(), core.online_directories());
+    let is_stalled = |part| paces.get(&part).is_some_and(|it| it.is_stalled());
+    let first_disk = directories.first().map(|(id, _)| Part::Disk(*id));
+    let impaired = directories
+        .iter()
+        .filter(|(id, it)| it.is_at_reserve() || is_stalled(Part::Disk(*id)));
+    let mut failed = core
+        .image()
+        .broker_directories(core.config.node_id)
+        .to_vec();
+    failed.retain(|id| is_stalled(Part::Disk(*id)) || directories.iter().all(|it| it.0 != *id));
+    let reported = BrokerHealth {
+        is_slow: paces.values().any(|it| it.is_slow()),
+        is_stalled: core
+            .shard_ids()
+            .map(Part::Shard)
+            .chain(first_disk)
+            .any(is_stalled),
+        impaired: impaired.map(|(id, _)| *id).collect(),
+        failed,
+        connected: Some(core.replication.brokers.connected(core)),
+        unreachable: suspects.iter().filter(|it| *it.1).map(|it| *it.0).collect(),
+        is_verified: reports.values().filter(|it| it.is_verified).count()
+            == core.reactor.shard_count(),
+    };
+    let can_commit = reports.values().filter_map(|it| it.can_commit).max();
+    let is_outdated = node.published_index.get() < health.required_index.get()
+        && core.published_image().is_active(core.config.node_id);
+    let condition = NodeCondition {
+        impaired: reported.impaired.clone(),
+        unreachable: reported.unreachable.clone(),
+        is_isolated: is_outdated || (node.has_lost_controller(core) && can_commit == Some(false)),
+    };
+    let before = health.condition.replace(condition.clone());
+    match (before.is_isolated, condition.is_isolated) {
+        (false, true) => logging::warn!(
+            "this broker is cut off from the cluster's metadata and may have been replaced; it \
+             sends the clients of replicated partitions to other brokers"
+        ),
+        (true, false) => logging::info!("this broker is no longer cut off"),
+        _ => {}
+    }
+    if before != condition {
+        health.condition_changed.notify_all();
+    }
+    if health.reported.replace(reported.clone()) != reported {
+        node.changed.notify_all();
+    }
+}

@@ -1,0 +1,189 @@
+//! The share coordinators of a shard: loading, pruning, and the routing of requests to their shard.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::host::{Caller, Host};
+use super::load::{LoadOptions, load};
+use super::share_calls::ShareCalls;
+use crate::config::{BrokerConfig, ShareGroupSettings, ShareSettings};
+use crate::coordinator::MemoryBudget;
+use crate::coordinator::share::{
+    ShareCoordinator, ShareLoader, SharePartitionKey, ShareStateRequest, ShareStateResponse,
+    StateOutcome,
+};
+use crate::metadata::{MetadataDelta, SHARE_GROUP_STATE_TOPIC};
+use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::message::{DeleteRecordsItem, Reply, Request};
+use crate::shard::replicas::delete_records::DEFAULT_TIMEOUT;
+use crate::types::{KafkaErrorCode, TopicIdPartition};
+
+type ShareHost = Host<ShareCoordinator>;
+
+pub(in crate::shard) struct ShareStates {
+    hosts: RefCell<BTreeMap<TopicIdPartition, Rc<ShareHost>>>,
+    settings: Arc<ShareSettings>,
+    memory: MemoryBudget,
+    load_options: LoadOptions,
+    pub(super) calls: ShareCalls,
+}
+
+impl ShareStates {
+    pub(in crate::shard) fn new(config: &BrokerConfig, memory: MemoryBudget) -> ShareStates {
+        let settings = Arc::new(config.share_settings());
+        ShareStates {
+            hosts: RefCell::default(),
+            memory,
+            load_options: LoadOptions::new(settings.load_buffer_size, settings.write_timeout),
+            calls: ShareCalls::new(),
+            settings,
+        }
+    }
+
+    fn hosts(&self) -> Vec<Rc<ShareHost>> {
+        self.hosts.borrow().values().cloned().collect()
+    }
+
+    pub(super) fn on_metadata(&self, core: &Core, delta: &MetadataDelta) {
+        self.hosts()
+            .iter()
+            .for_each(|host| host.on_metadata(core, delta));
+    }
+
+    /// Unloads the coordinator of a partition, if it has one.
+    pub(super) fn unload(&self, core: &Core, partition: &TopicIdPartition) {
+        let host = self.hosts.borrow_mut().remove(partition);
+        if let Some(host) = host {
+            host.unload(core);
+        }
+    }
+
+    /// Ends the coordinators and the connections to other brokers.
+    pub(super) fn stop(&self, core: &Core) {
+        self.hosts().iter().for_each(|host| host.unload(core));
+        self.calls.stop();
+        core.shares.stop();
+    }
+}
+
+impl Core {
+    pub(in crate::shard) fn share_group_settings(&self, group_id: &str) -> ShareGroupSettings {
+        let settings = &self.share_states.settings;
+        settings.of_group(self.image().group_config(group_id))
+    }
+
+    /// Loads a coordinator for each partition of `__share_group_state` that this shard has begun to
+    /// lead.
+    pub(super) fn load_share_coordinators(self: &Rc<Core>) {
+        let states = &self.share_states;
+        for replica in self.newly_led(SHARE_GROUP_STATE_TOPIC, &states.hosts) {
+            let partition = replica.partition();
+            let host = Rc::new(Host::new(replica, |outcome| {
+                Reply::ShareState(Box::new(outcome))
+            }));
+            states
+                .hosts
+                .borrow_mut()
+                .insert(partition, Rc::clone(&host));
+            let core = Rc::clone(self);
+            self.reactor.spawn(run(Shard { core }, host)).detach();
+        }
+    }
+}
+
+/// Loads a coordinator, then prunes its log until it is unloaded.
+async fn run(shard: Shard, host: Rc<ShareHost>) {
+    let (core, log) = (&shard.core, host.replica.log());
+    let states = &core.share_states;
+    let (settings, end) = (Arc::clone(&states.settings), log.state().log_end_offset);
+    let loader = ShareLoader::new(settings, states.memory.clone(), end);
+    load(
+        Rc::clone(core),
+        Rc::clone(&host),
+        loader,
+        states.load_options.clone(),
+    )
+    .await;
+    while let Some(ShareStateResponse::Prune(before_offset)) = host.next_effect(core).await {
+        if before_offset <= log.state().log_start_offset {
+            continue;
+        }
+        let partition = host.replica.partition();
+        let item = DeleteRecordsItem {
+            partition,
+            before_offset,
+        };
+        let pruning = shard.delete_records_within(vec![item], DEFAULT_TIMEOUT);
+        let pruned = pruning.await.unwrap_or_default();
+        if let Some(Err(error)) = pruned.first()
+            && !host.is_unloaded()
+        {
+            logging::warn!(partition = %log.partition(), %error,
+                "failed to prune the share coordinator's log; it needs cleanup.policy=delete and \
+                 responsive followers");
+        }
+    }
+}
+
+/// Starts a request on the shard that owns `partition`.
+pub(in crate::shard) fn start(
+    core: &Core,
+    to: ReplyTo,
+    partition: TopicIdPartition,
+    request: ShareStateRequest,
+) {
+    let host = core.share_states.hosts.borrow().get(&partition).cloned();
+    let Some(host) = host else {
+        return core.answer(
+            to,
+            Reply::ShareState(Box::new(Err(KafkaErrorCode::NOT_COORDINATOR.into()))),
+        );
+    };
+    let caller = Caller {
+        to,
+        waits_for_clients: false,
+    };
+    host.handle(core, caller, request);
+}
+
+impl Shard {
+    /// Returns the effective settings of a share group.
+    pub(crate) fn share_group_settings(&self, group_id: &str) -> ShareGroupSettings {
+        self.core.share_group_settings(group_id)
+    }
+
+    /// Returns the partition whose leader coordinates a share partition.
+    pub(crate) fn share_state_partition(
+        &self,
+        key: &SharePartitionKey,
+    ) -> Option<TopicIdPartition> {
+        self.partition_of_key(SHARE_GROUP_STATE_TOPIC, &key.to_string())
+    }
+
+    /// Sends a request to the coordinator of a partition on this node. It is on its way, in order,
+    /// when this returns. Without a partition, and at shutdown, it fails with NOT_COORDINATOR.
+    pub(crate) fn ask_share_coordinator(
+        &self,
+        partition: Option<TopicIdPartition>,
+        request: ShareStateRequest,
+    ) -> impl Future<Output = StateOutcome> + use<> {
+        let asked = partition.map(|partition| {
+            let request = Request::ShareState(partition, Box::new(request));
+            self.core.ask(self.core.owner(partition), request)
+        });
+        async move {
+            let Some(Reply::ShareState(outcome)) =
+                asked.ok_or(KafkaErrorCode::NOT_COORDINATOR)?.await
+            else {
+                return Err(KafkaErrorCode::NOT_COORDINATOR.into());
+            };
+            match (*outcome)? {
+                ShareStateResponse::State(state) => Ok(state),
+                ShareStateResponse::Prune(_) => unreachable!("an effect is not a response"),
+            }
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! A lane lasts only as long as the fetch that led to it would still be authorized.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crate::security::acl::{Acls, StandardAuthorizer};
+use crate::types::Monotonic;
+
+/// The identity of a follower's connection.
+pub struct FollowerAccess {
+    pub authorizer: Option<Arc<StandardAuthorizer>>,
+    pub principal: String,
+    pub ip: IpAddr,
+    /// The end of its SASL session.
+    pub expires_at: Option<Monotonic>,
+}
+
+impl FollowerAccess {
+    pub(super) fn has_expired(&self, now: Monotonic) -> bool {
+        self.expires_at.is_some_and(|at| now > at)
+    }
+
+    pub(super) fn is_denied(&self, acls: &Acls) -> bool {
+        let authorizer = self.authorizer.as_ref();
+        authorizer.is_some_and(|it| !it.allows_cluster_action(acls, &self.principal, self.ip))
+    }
+}
+
+/// A node has only one authorizer.
+impl PartialEq for FollowerAccess {
+    fn eq(&self, other: &FollowerAccess) -> bool {
+        (&self.principal, self.ip, self.expires_at)
+            == (&other.principal, other.ip, other.expires_at)
+    }
+}
+
+impl fmt::Debug for FollowerAccess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at {}", self.principal, self.ip)
+    }
+}

@@ -1,0 +1,116 @@
+//! Collects the metrics of share partitions.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::message::{ShareReply, ShareRequest};
+use super::persist;
+use super::registry::{Hosted, lead};
+use crate::metrics::{ShardCounter, ShardGauge, SharePartitionMetrics, ShareScrape};
+use crate::shard::core::{Core, Shard};
+use crate::shard::gauges::gauge;
+use crate::shard::message::{Reply, Request};
+
+/// A scrape rereads the stored state of a share partition that has been neither fetched nor read
+/// for this long. Later scrapes then show an offset reset or the deletion of an empty group.
+pub(super) const REFRESH_AGE: Duration = Duration::from_secs(10);
+
+impl Shard {
+    /// Returns the share partitions of one group or of all; none from shards that have stopped.
+    pub(crate) async fn scrape_shares(&self, group_id: Option<Arc<str>>) -> ShareScrape {
+        let request = || Request::Share(ShareRequest::Scrape(group_id.clone()));
+        let mut scrape = ShareScrape::default();
+        for shard in self.core.shard_ids() {
+            let reply = self.core.ask(shard, request()).await;
+            if let Some(Reply::Share(ShareReply::Scraped(of_shard))) = reply {
+                scrape.merge(of_shard);
+            }
+        }
+        scrape
+    }
+}
+
+pub(super) fn scrape(core: &Rc<Core>, group_id: Option<&str>) -> ShareScrape {
+    let (image, now) = (core.image(), core.reactor.now());
+    let mut scrape = ShareScrape::default();
+    for hosted in core.shares.all() {
+        let key = &hosted.key;
+        if group_id.is_some_and(|it| it != key.group_id.as_str()) {
+            continue;
+        }
+        let topic = image.topic(key.partition.topic_id);
+        if let (Some(topic), Some(figures)) = (topic, figures(core, &hosted)) {
+            let mut metrics = figures;
+            metrics.group = key.group_id.as_str().to_owned();
+            metrics.topic = topic.name.to_string();
+            scrape.push(metrics);
+        }
+        hosted.with(|state| {
+            let age = now.since(state.read_at.max(state.fetched_at));
+            state.wants_read |= age > REFRESH_AGE && state.waiting_count() == 0;
+        });
+        persist::resume(core, &hosted);
+    }
+    scrape
+}
+
+/// Returns a share partition's metrics without its names, or `None` while it is loading.
+fn figures(core: &Core, hosted: &Hosted) -> Option<SharePartitionMetrics> {
+    let (replica, _) = lead(core, hosted.key.partition).ok()?;
+    let high_watermark = replica.high_watermark();
+    let log_start_offset = replica.known_start();
+    hosted.with(|state| {
+        let machine = state.machine.as_ref()?;
+        let dead = machine.dead_ranges().map(|it| it.offsets);
+        let mut metrics = SharePartitionMetrics::default();
+        metrics.partition = hosted.key.partition.partition;
+        metrics.start_offset = machine.start_offset().max(log_start_offset);
+        metrics.high_watermark = high_watermark;
+        metrics.backlog = machine.backlog(log_start_offset..high_watermark);
+        metrics.in_flight = machine.in_flight_count();
+        metrics.dead_letters_pending = dead.map(|it| it.end.abs_diff(it.start)).sum();
+        metrics.waiting_fetches = state.waiting_count() as u64;
+        metrics.counts = machine.counts;
+        Some(metrics)
+    })
+}
+
+impl Core {
+    pub(in crate::shard) fn set_share_gauges(&self) {
+        let all = self.shares.all();
+        let (mut counts, mut backlog, mut in_flight) = (self.shares.unloaded_counts.get(), 0, 0);
+        let mut pending = 0;
+        for figures in all.iter().filter_map(|hosted| figures(self, hosted)) {
+            counts += figures.counts;
+            backlog += figures.backlog;
+            in_flight += figures.in_flight;
+            pending += figures.dead_letters_pending;
+        }
+        let metrics = &self.metrics;
+        metrics.set_gauge(ShardGauge::SharePartitions, gauge(all.len()));
+        metrics.set_gauge(ShardGauge::ShareBacklog, gauge(backlog));
+        metrics.set_gauge(ShardGauge::ShareInFlight, gauge(in_flight));
+        metrics.set_gauge(ShardGauge::ShareDeadLettersPending, gauge(pending));
+        if self.reactor.shard().index() == 0 {
+            let session_count = self.shares.sessions.count();
+            metrics.set_gauge(ShardGauge::ShareSessions, gauge(session_count));
+        }
+        for (counter, total) in [
+            (ShardCounter::ShareDelivered, counts.delivered),
+            (ShardCounter::ShareRedelivered, counts.redelivered),
+            (ShardCounter::ShareAccepted, counts.accepted),
+            (ShardCounter::ShareReleased, counts.released),
+            (ShardCounter::ShareRejected, counts.rejected),
+            (ShardCounter::ShareGaps, counts.gaps),
+            (ShardCounter::ShareDeadLettered, counts.dead_lettered),
+            (ShardCounter::ShareLockExpired, counts.lock_expired),
+            (
+                ShardCounter::ShareLimitReached,
+                counts.delivery_limit_reached,
+            ),
+        ] {
+            metrics.raise(counter, total);
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! Logs, at startup, the stored ACLs that may not do what an operator expects.
+
+use crate::config::BrokerConfig;
+use crate::security::acl::{Acls, AddressRange};
+
+pub(super) fn log(config: &BrokerConfig, acls: &Acls) {
+    if acls.count() > 0 && config.authorizer().is_none() {
+        logging::warn!(
+            acls = acls.count(),
+            "the metadata has ACLs, but this node allows every request because \
+             authorizer.class.name is not set"
+        );
+        return;
+    }
+    let with_range = |is_valid: bool| {
+        let mut found = acls.iter().filter(move |acl| {
+            AddressRange::parse(acl.host).is_some_and(|range| range.is_ok() == is_valid)
+        });
+        let first = found.next()?.owned();
+        Some((first, 1 + found.count()))
+    };
+    if let Some((first, count)) = with_range(true) {
+        logging::info!(acls = count, %first,
+            "this node enforces ACLs with an address range, which release 0.2.0 ignores");
+    }
+    if let Some((first, count)) = with_range(false) {
+        logging::warn!(acls = count, %first,
+            "ACLs with a malformed address range match no client, even if they deny; replace them");
+    }
+}

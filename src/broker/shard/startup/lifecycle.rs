@@ -1,0 +1,609 @@
+//! Start and stop: shard 0 leads, the others follow its requests.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::acl_notices;
+use super::bootstrap;
+use super::identity::KnownTopics;
+use super::journals;
+use super::prepare::{self, Prepared};
+use crate::controller::{
+    Controller, ControllerRequest, ControllerResponse, RECORDS_PER_REQUEST_MAX,
+};
+use crate::io::{StopSignal, oneshot};
+use crate::metadata::{Endpoint, MetadataImage, RegisterBroker};
+use crate::metrics::Snapshot;
+use crate::shard::cluster::{self, start::Sockets};
+use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::directories::{LogDirState, storage};
+use crate::shard::error::ShardError;
+use crate::shard::message::{Command, EntriesByDirectory, Message, Reply, Request, ServerEvent};
+use crate::shard::metadata::controller_log::ControllerDriver;
+use crate::shard::metadata::descriptors;
+use crate::shard::metadata::image::OpenedLogs;
+use crate::shard::metadata::latest_epoch;
+use crate::shard::metadata::metadata_log::MetadataLog;
+use crate::shard::mirror::{restore, supervisor};
+use crate::shard::plan::ShardPlan;
+use crate::shard::replicas::high_watermark_file;
+use crate::shard::replicas::retention;
+use crate::shard::replicas::verification;
+use crate::types::{Release, TopicId, TopicIdPartition};
+
+const NOT_FINALIZED: &str =
+    "so newer features are off; when every node runs this release, run `ringlog cluster finalize`";
+
+/// How often the checkpoint files of the directories are written (Kafka's
+/// `log.flush.offset.checkpoint.interval.ms` is 60 s; ours also hold less per log).
+const CHECKPOINT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
+
+/// What shard 0 opened.
+pub struct Opened {
+    pub cluster_id: Arc<str>,
+    pub partition_count: usize,
+    pub log_dirs: Vec<LogDirState>,
+    /// What an operator should know of the disks, a line each.
+    pub disk: Vec<String>,
+}
+
+/// Log directories that are checked and locked, and not yet opened.
+pub struct Claimed(Prepared);
+
+impl Claimed {
+    pub fn is_cluster(&self) -> bool {
+        self.0.is_cluster
+    }
+}
+
+/// What was formatted.
+pub struct Formatted {
+    pub cluster_id: String,
+    /// In the order of `log.dirs`, and whether each had been formatted before.
+    pub directories: Vec<(PathBuf, bool)>,
+}
+
+/// What a shard needs to serve clients.
+#[derive(Clone)]
+pub struct ServerStart {
+    pub cluster_id: Arc<str>,
+    /// What clients are told, for each listener; `None` for one that is not advertised.
+    pub endpoints: Arc<[Option<Endpoint>]>,
+}
+
+impl Shard {
+    /// On shard 0: prepares the log directories, replays the metadata, lets every shard open and
+    /// recover its partitions, and starts the controller. `endpoints` are the advertised addresses,
+    /// and `plan` is the one that this shard has joined with. It opens no controller listener, so
+    /// a voter of a cluster, or a node with TLS or SASL, must be started as a `Broker`.
+    pub async fn open_all(
+        &self,
+        endpoints: Vec<Endpoint>,
+        plan: &ShardPlan,
+    ) -> Result<Opened, ShardError> {
+        let (config, cluster) = (&self.core.config, self.core.config.cluster());
+        for listener in [
+            cluster.inter_broker_listener,
+            cluster.controller_listener_name,
+        ] {
+            let protocol = config.security_protocol(&listener);
+            if protocol.has_tls() || protocol.has_sasl() {
+                let reason = "Shard::open_all supports only PLAINTEXT; use Broker".to_owned();
+                return Err(ShardError::Listen { listener, reason });
+            }
+        }
+        let sockets = Sockets {
+            inter_broker: Default::default(),
+            quorum: Default::default(),
+            endpoints,
+            controller_listener: None,
+            stop: StopSignal::new(),
+            must_listen: crate::io::oneshot().0,
+        };
+        self.open(self.claim(plan).await?, sockets).await
+    }
+
+    /// On shard 0: checks and locks the log directories, which decide the node's mode.
+    pub(crate) async fn claim(&self, plan: &ShardPlan) -> Result<Claimed, ShardError> {
+        let prepared = prepare::prepare(&self.core.reactor, &self.core.config, &plan.locks);
+        prepared.await.map(Claimed)
+    }
+
+    /// On shard 0: the rest of [`Shard::open_all`].
+    #[doc(hidden)]
+    pub async fn open(&self, claimed: Claimed, sockets: Sockets) -> Result<Opened, ShardError> {
+        let opened = self.try_open(claimed.0, sockets).await;
+        if opened.is_err() {
+            self.core.failures_noted().await;
+        }
+        opened
+    }
+
+    async fn try_open(&self, prepared: Prepared, sockets: Sockets) -> Result<Opened, ShardError> {
+        let core = &self.core;
+        let cluster_id: Arc<str> = Arc::from(prepared.cluster_id.as_str());
+        core.set_lease_cluster(&prepared.cluster_id);
+        let mut disk = Vec::new();
+        let directories = prepared.directories.iter();
+        for (directory, &was_formatted) in directories.zip(&prepared.were_formatted) {
+            disk.extend(prepare::describe(directory, prepared.directories.len() > 1));
+            let is_used = was_formatted && directory.refused.is_none();
+            if is_used && !directory.was_stopped_cleanly {
+                logging::info!(
+                    directory = %directory.path.display(),
+                    "no clean shutdown marker; recovering logs from their checkpoints"
+                );
+            }
+        }
+        let directories = core.open_prepared(&prepared.directories).await?;
+        journals::load_on_all_shards(core, directories).await?;
+        let partition_count = match prepared.is_cluster {
+            true => cluster::start::start(core, &prepared, sockets).await?,
+            false => start_single_node(core, prepared.first_release, sockets.endpoints).await?,
+        };
+        let release = core.published_image().finalized_release();
+        if release < Release::CURRENT {
+            logging::info!("the metadata is still readable by release {release}, {NOT_FINALIZED}");
+        }
+        acl_notices::log(&core.config, core.published_image().acls());
+        for (index, directory) in core.opened_directories() {
+            directory.start_space_monitor().await;
+            let writing = high_watermark_file::run(Rc::clone(core), index);
+            core.reactor.spawn(writing).detach();
+            let writing = write_checkpoints(Rc::clone(core), index);
+            core.reactor.spawn(writing).detach();
+            let retaining = retention::run(Rc::clone(core), index);
+            core.reactor.spawn(retaining).detach();
+        }
+        core.lifecycle.is_open.set(true);
+        core.start_balancing();
+        let supervising = supervisor::run(self.clone(), Arc::clone(&cluster_id));
+        core.reactor.spawn(supervising).detach();
+        Ok(Opened {
+            cluster_id,
+            partition_count,
+            log_dirs: self.log_dirs().await,
+            disk,
+        })
+    }
+
+    /// On shard 0: lets the other shards serve connections, and waits until they do.
+    pub async fn start_servers(&self, start: &ServerStart) {
+        let here = self.core.reactor.shard();
+        let others = self.core.shard_ids().filter(|&shard| shard != here);
+        let asked = others.map(|shard| {
+            self.core
+                .ask(shard, Request::Command(Command::StartServer(start.clone())))
+        });
+        for started in asked.collect::<Vec<_>>() {
+            let _ = started.await;
+        }
+    }
+
+    /// On the other shards: what to serve with; `None` when the broker ends before it serves.
+    pub async fn wait_for_server_start(&self) -> Option<ServerStart> {
+        loop {
+            let changed = self.core.lifecycle.changed.notified();
+            if let Some(start) = self.core.lifecycle.server_start.borrow().clone() {
+                return Some(start);
+            }
+            if self.core.lifecycle.has_ended.get() {
+                return None;
+            }
+            changed.await;
+        }
+    }
+
+    /// Completes when something failed that ends the broker.
+    pub async fn failed(&self) {
+        self.core.failure().await;
+    }
+
+    /// Completes when shard 0 has told this shard to end.
+    pub async fn ended(&self) {
+        loop {
+            let changed = self.core.lifecycle.changed.notified();
+            if self.core.lifecycle.has_ended.get() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// On shard 0: every connection answers what it has read, and ends.
+    pub async fn drain_connections(&self) {
+        for reply in self.core.ask_all(|| Command::DrainConnections) {
+            let _ = reply.await;
+        }
+    }
+
+    /// On shard 0: a clean stop of all logs; the markers if nothing had failed. One of several
+    /// directories that has failed goes without.
+    pub async fn close(&self) -> Result<(), ShardError> {
+        let core = &self.core;
+        core.stop_supervising().await;
+        core.leave_cluster().await;
+        let mut entries = EntriesByDirectory::new();
+        let mut failure = core.lifecycle.failure.borrow().clone();
+        for reply in core.ask_all(|| Command::StopLogs) {
+            match reply.await {
+                Some(Reply::Stopped(Ok(of_shard))) => merge(&mut entries, of_shard),
+                Some(Reply::Stopped(Err(error))) => failure = failure.or(Some(error)),
+                _ => failure = failure.or(Some(ShardError::Stopped)),
+            }
+        }
+        if let Some(error) = failure {
+            return Err(error);
+        }
+        if !core.lifecycle.is_open.take() {
+            return Ok(());
+        }
+        for (index, directory) in core.opened_directories() {
+            if directory.has_failed() && core.has_several_directories() {
+                let path = directory.path().display();
+                logging::warn!(%path, "the log directory has failed and was not shut down cleanly");
+                continue;
+            }
+            directory.close_journals().await.map_err(storage)?;
+            let entries = entries.remove(&index).unwrap_or_default();
+            let written = directory.write_checkpoints(&entries).await;
+            written.map_err(storage)?;
+            high_watermark_file::write(core, index, || true).await;
+            prepare::write_marker(directory.disk(), directory.path()).await?;
+        }
+        cluster::shutdown_record::write(self).await;
+        Ok(())
+    }
+
+    /// On shard 0: the last message to every shard.
+    pub async fn end_all(&self) {
+        for shard in self.core.shard_ids() {
+            self.core.peers.tell(shard, Message::End);
+        }
+        self.ended().await;
+    }
+
+    /// The metrics of each shard, in their order. `None` when the broker stops.
+    pub async fn metrics_by_shard(&self) -> Option<Vec<Snapshot>> {
+        let asked = self.core.ask_all(|| Command::Metrics);
+        let mut shards = Vec::with_capacity(asked.len());
+        for reply in asked {
+            match reply.await {
+                Some(Reply::Metrics(snapshot)) => shards.push(*snapshot),
+                _ => return None,
+            }
+        }
+        Some(shards)
+    }
+}
+
+impl Core {
+    /// Waits until every shard has told the controller which of its replicas are faulty.
+    pub(in crate::shard) async fn all_faults_reported(self: &Rc<Core>) {
+        for reply in self.ask_all(|| Command::AwaitFaultReports) {
+            let _ = reply.await;
+        }
+    }
+
+    /// Writes a directory's checkpoint files from what all shards say; `false` when the broker
+    /// stops.
+    pub(in crate::shard) async fn write_checkpoint_files(self: &Rc<Core>, index: usize) -> bool {
+        let mut entries = Vec::new();
+        for reply in self.ask_all(|| Command::CheckpointEntries { directory: index }) {
+            if let Some(Reply::CheckpointEntries(of_shard)) = reply.await {
+                entries.extend(of_shard);
+            }
+        }
+        if !self.lifecycle.is_open.get() {
+            return false;
+        }
+        let directory = self.directory_at(index);
+        let Some(directory) = directory.filter(|directory| !directory.has_failed()) else {
+            return true;
+        };
+        match directory.write_checkpoints(&entries).await {
+            // The directory is gone, while what is open in it could be written for ever.
+            Err(error) if error.is_not_found() => directory.fail(&error),
+            Err(error) => logging::error!(%error, "failed to write the checkpoint files"),
+            Ok(()) => {}
+        }
+        true
+    }
+}
+
+fn merge(all: &mut EntriesByDirectory, of_shard: EntriesByDirectory) {
+    for (index, entries) in of_shard {
+        all.entry(index).or_default().extend(entries);
+    }
+}
+
+/// Replays the local metadata log, opens the partitions and starts the controller. Returns the
+/// number of partitions.
+async fn start_single_node(
+    core: &Rc<Core>,
+    first_release: Release,
+    endpoints: Vec<Endpoint>,
+) -> Result<usize, ShardError> {
+    let log = MetadataLog::open(&core.metadata_directory()).await?;
+    let mut controller = Controller::new(Arc::clone(&core.config));
+    let deleted = log.replay_into(&mut controller).await?;
+    descriptors::check_start(core, controller.image())?;
+    let mut driver = ControllerDriver::new(Rc::clone(core), controller, log);
+    let image = driver.controller().image();
+    if image.configured_groups().len() > 0
+        || !image.security().is_empty()
+        || image.mirrors().len() > 0
+    {
+        // After an import, or a restore of the metadata log. The next start retries a failure.
+        let _ = driver.raise_format_version().await;
+    }
+    register(core, &mut driver, first_release, endpoints).await?;
+    let missing = place(core, &mut driver, &deleted).await?;
+    let image = Arc::new(driver.controller().image().clone());
+    let opened = open_on_all_shards(core, Arc::clone(&image), missing, None).await?;
+    core.publish(image);
+    if opened.has_outdated_mirror {
+        driver.pause_outdated_mirrors().await?;
+    }
+    driver.catch_up(opened.ahead).await?;
+    if let Some(epoch) = driver.controller().latest_epoch() {
+        latest_epoch::note(core, epoch).await;
+    }
+    core.reactor.spawn(driver.run()).detach();
+    Ok(opened.partition_count)
+}
+
+/// This process's registration: it bumps the leader epochs, so that what an earlier process
+/// appended is told from what this one will.
+async fn register(
+    core: &Rc<Core>,
+    driver: &mut ControllerDriver,
+    first_release: Release,
+    endpoints: Vec<Endpoint>,
+) -> Result<(), ShardError> {
+    if driver.end_offset() == 0 {
+        core.check_is_first_start().await?;
+        let directory = core.metadata_directory();
+        let mut credentials = bootstrap::read(&core.reactor.disk(), directory.path()).await?;
+        credentials.extend(bootstrap::from_variables(core).await);
+        driver.bootstrap(first_release, credentials).await?;
+    }
+    let noted = latest_epoch::noted(core).await;
+    let is_outdated = noted > driver.controller().latest_epoch();
+    if restore::must_pause(core, driver.controller().image(), is_outdated).await {
+        let records = driver.controller().pause_restored_mirrors();
+        driver.commit_any(&records).await?;
+    }
+    let is_behind = noted.is_some_and(|epoch| driver.recall_epoch(epoch));
+    let mut incarnation_id = [0; 16];
+    incarnation_id[..8].copy_from_slice(&core.reactor.random().to_be_bytes());
+    incarnation_id[8..].copy_from_slice(&core.reactor.random().to_be_bytes());
+    let request = ControllerRequest::RegisterBroker(RegisterBroker {
+        node_id: core.config.node_id,
+        incarnation_id,
+        broker_epoch: driver.end_offset(),
+        endpoints,
+        rack: None,
+    });
+    let now = core.reactor.now();
+    let outcome = driver.controller().evaluate(now, &[], request);
+    if outcome.reply != ControllerResponse::RegisterBroker(Ok(())) {
+        return Err(ShardError::Metadata(
+            "the controller rejected the broker's registration".to_owned(),
+        ));
+    }
+    driver.commit(&outcome.records).await?;
+    match is_behind {
+        true => driver.lead_all_in_latest_epoch().await,
+        false => Ok(()),
+    }
+}
+
+/// Finds out where the partitions are and records what the metadata has elsewhere; gives those that
+/// were not found and must stay offline.
+async fn place(
+    core: &Rc<Core>,
+    driver: &mut ControllerDriver,
+    deleted: &BTreeSet<TopicId>,
+) -> Result<Arc<BTreeSet<TopicIdPartition>>, ShardError> {
+    let image = driver.controller().image().clone();
+    let node_id = core.config.node_id;
+    let known = KnownTopics {
+        image: &image,
+        deleted,
+    };
+    let survey = core.survey_directories(&known).await?;
+    let online = core.online_directories();
+    let Some((first, _)) = online.first() else {
+        return Err(ShardError::Stopped);
+    };
+    let moved = survey.moved(&image, node_id, *first);
+    for some in moved.chunks(RECORDS_PER_REQUEST_MAX) {
+        let request = ControllerRequest::AssignDirectories(some.to_vec());
+        let now = core.reactor.now();
+        let outcome = driver.controller().evaluate(now, &[], request);
+        driver.commit(&outcome.records).await?;
+        logging::info!(
+            partitions = some.len(),
+            "recorded the log directory assignments of partitions"
+        );
+    }
+    Ok(Arc::new(core.find_absent(&survey, &image).await))
+}
+
+pub(in crate::shard) async fn open_on_all_shards(
+    core: &Rc<Core>,
+    image: Arc<MetadataImage>,
+    missing: Arc<BTreeSet<TopicIdPartition>>,
+    broker_epoch: Option<i64>,
+) -> Result<OpenedLogs, ShardError> {
+    journals::allow(core).await?;
+    let mut all = OpenedLogs::default();
+    for reply in core.ask_all(|| Command::OpenLogs {
+        image: Arc::clone(&image),
+        missing: Arc::clone(&missing),
+        broker_epoch,
+    }) {
+        match reply.await {
+            Some(Reply::Opened(opened)) => all.merge(opened?),
+            _ => return Err(ShardError::Stopped),
+        }
+    }
+    core.persist_sole_replicas().await;
+    journals::start_on_all_shards(core).await?;
+    Ok(all)
+}
+
+/// Shard 0 writes a directory's checkpoint files from what all shards say. Each has a task of its
+/// own: a disk that hangs holds up only its own.
+async fn write_checkpoints(core: Rc<Core>, index: usize) {
+    loop {
+        core.reactor.sleep(CHECKPOINT_INTERVAL).await;
+        if !core.write_checkpoint_files(index).await {
+            return;
+        }
+        if core.lifecycle.is_open.get() {
+            core.persist_sole_replicas().await;
+        }
+    }
+}
+
+/// Starts a command on the shard that it was sent to.
+pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
+    let (serving, delay) = (Rc::clone(core), core.balance.begin_command(&command));
+    let serve = async move {
+        let reply = match command {
+            Command::OpenDirectories(plans) => journals::load(&serving, &plans).await,
+            Command::StartJournals => journals::start(&serving).await,
+            Command::OpenLogs {
+                image,
+                missing,
+                broker_epoch,
+            } => Reply::Opened(open_logs(&serving, image, missing, broker_epoch).await),
+            Command::AwaitFaultReports => {
+                serving.faults_reported().await;
+                Reply::FaultsReported
+            }
+            Command::FinishProduces => serving.finish_produces().await,
+            Command::ReplicaStates => Reply::ReplicaStates(serving.replica_states()),
+            Command::ReplicaLoads => Reply::ReplicaLoads(serving.replica_loads().await),
+            Command::MirrorReport => Reply::MirrorReport(serving.mirror_report()),
+            Command::CheckHealth(condition) => Reply::Health(serving.check_health(condition)),
+            Command::DeleteTopics(delta) => {
+                serving.delete_topics_first(&delta).await;
+                Reply::Settled
+            }
+            Command::ApplyImage { image, delta } => {
+                Reply::Applied(serving.apply_image(image, &delta).await)
+            }
+            Command::SettleImage { image, delta } => {
+                serving.settle_image(&image, &delta).await;
+                Reply::Settled
+            }
+            Command::StartServer(start) => {
+                start_server(&serving, start).await;
+                Reply::ServerStarted
+            }
+            Command::DrainConnections => drain(&serving).await,
+            Command::CheckpointEntries { directory } => {
+                let directory = serving.directory_at(directory);
+                let entries = directory.map(|directory| directory.checkpoint_entries());
+                Reply::CheckpointEntries(entries.unwrap_or_default())
+            }
+            Command::ReplicationOffsets { directory } => {
+                let directory = serving.directory_at(directory);
+                let offsets = directory.map(|it| it.high_watermarks());
+                Reply::ReplicationOffsets(offsets.unwrap_or_default())
+            }
+            Command::ApplyRetention { directory } => {
+                Reply::RetentionApplied(retention::apply(&serving, directory).await)
+            }
+            Command::DropOldSegments { directory } => {
+                retention::drop_old_segments(&serving, directory).await;
+                Reply::OldSegmentsDropped
+            }
+            Command::Activity => Reply::Activity(serving.sample_activity().await),
+            Command::ShardLoad { has_partitions } => serving.measure_load(has_partitions),
+            Command::StopLogs => Reply::Stopped(stop_logs(&serving).await),
+            Command::HighWatermarks => Reply::HighWatermarks(serving.high_watermarks()),
+            Command::ScrapeGroups(ends) => Reply::Groups(serving.scrape_groups(&ends).await),
+            Command::Profile(command) => Reply::Profile(serving.profile(command)),
+            Command::Metrics => {
+                serving.set_gauges();
+                Reply::Metrics(Box::new(serving.metrics.snapshot()))
+            }
+        };
+        drop(delay);
+        serving.answer(to, reply);
+    };
+    core.reactor.spawn(serve).detach();
+}
+
+/// Opens this shard's logs, and starts its background work.
+async fn open_logs(
+    core: &Rc<Core>,
+    image: Arc<MetadataImage>,
+    missing: Arc<BTreeSet<TopicIdPartition>>,
+    broker_epoch: Option<i64>,
+) -> Result<OpenedLogs, ShardError> {
+    core.set_missing(missing);
+    if let Some(broker_epoch) = broker_epoch {
+        core.join_cluster(broker_epoch);
+    }
+    let opened = core.open_logs(image).await;
+    core.reactor
+        .spawn(verification::run(Rc::clone(core)))
+        .detach();
+    crate::shard::replicas::cleaner::start(core);
+    if core.is_cluster() {
+        core.start_replication();
+    }
+    opened
+}
+
+/// Lets this shard's server part start, and waits until it takes connections.
+async fn start_server(core: &Core, start: ServerStart) {
+    *core.lifecycle.server_start.borrow_mut() = Some(start);
+    core.lifecycle.changed.notify_all();
+    loop {
+        let changed = core.lifecycle.changed.notified();
+        if core.lifecycle.server.borrow().is_some() || core.lifecycle.has_ended.get() {
+            return;
+        }
+        changed.await;
+    }
+}
+
+async fn drain(core: &Core) -> Reply {
+    core.tiering.begin_draining();
+    core.drain_coordinators();
+    let server = core.lifecycle.server.borrow().clone();
+    if let Some(server) = server {
+        let (done, drained) = oneshot();
+        server(ServerEvent::Drain(done));
+        let _ = drained.await;
+    }
+    Reply::Drained
+}
+
+/// One of several directories that has failed has nothing to say any more.
+async fn stop_logs(core: &Core) -> Result<EntriesByDirectory, ShardError> {
+    core.stop_coordinators();
+    if core.is_cluster() {
+        core.stop_replication().await;
+    }
+    let mut entries = EntriesByDirectory::new();
+    let mut failure = None;
+    for (index, directory) in core.opened_directories() {
+        match directory.stop().await {
+            Ok(()) => {
+                entries.insert(index, directory.checkpoint_entries());
+            }
+            Err(_) if directory.has_failed() && core.can_do_without(&directory) => {}
+            Err(error) => failure = failure.or(Some(storage(error))),
+        }
+    }
+    failure.map_or(Ok(entries), Err)
+}

@@ -1,0 +1,624 @@
+//! The log directories before anything is opened in them: are they ours, are they free, do they
+//! belong together?
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};
+pub(in crate::shard) use super::membership::raise_to_cluster_format;
+use super::membership::{self, Membership};
+use super::room;
+use super::takeover::{self, TakeOverError};
+use crate::config::BrokerConfig;
+use crate::io::{Disk, DiskFacts, FileLock, FileSystem, Reactor, WriteCache};
+use crate::log::is_foreign_entry;
+use crate::log_state::{FirstQuorum, MetaProperties};
+use crate::shard::directories::METADATA_DIRECTORY;
+use crate::shard::error::ShardError;
+use crate::types::{DirectoryId, Release, TopicId};
+
+const LOCK_FILE: &str = ".lock";
+
+/// Written as the last thing of a clean stop, removed as the first of a start (Kafka's name).
+const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
+
+/// How long a start waits for a lock that somebody holds, and how often it looks.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(2);
+const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// The name of the metadata log's directory.
+const METADATA_LOG: &str = "__cluster_metadata-0";
+
+const NOT_DURABLE: &str = "the log directory is in memory (tmpfs), so nothing is durable: a reboot \
+    or unmount loses all records. To keep them, set log.dirs to a directory on a disk";
+
+/// The locks of the log directories. All shards hold them until they have ended with all that they
+/// have begun: a rename that the disk holds back must not happen to the next broker's files.
+#[derive(Clone, Default)]
+pub(in crate::shard) struct DirectoryLocks(Arc<Mutex<Vec<FileLock>>>);
+
+impl DirectoryLocks {
+    fn hold(&self, lock: FileLock) {
+        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.push(lock);
+    }
+}
+
+/// A log directory that is this process's.
+pub(in crate::shard) struct PreparedDirectory {
+    pub(in crate::shard) path: PathBuf,
+    /// `None` while it is unformatted, and when it cannot be read.
+    pub(in crate::shard) directory_id: Option<DirectoryId>,
+    pub(in crate::shard) facts: Option<DiskFacts>,
+    /// Why it cannot be used; never the metadata's.
+    pub(in crate::shard) refused: Option<String>,
+    pub(in crate::shard) was_stopped_cleanly: bool,
+}
+
+/// All of `log.dirs`, in their order.
+pub(in crate::shard) struct Prepared {
+    pub(in crate::shard) cluster_id: String,
+    pub(in crate::shard) directories: Vec<PreparedDirectory>,
+    /// Which of them had been formatted before.
+    pub(in crate::shard) were_formatted: Vec<bool>,
+    /// Whether the node runs in cluster mode.
+    pub(in crate::shard) is_cluster: bool,
+    /// Whether the first directory is already a cluster member's. If not, a node in cluster mode
+    /// has a single node's directory to convert.
+    pub(in crate::shard) has_cluster_format: bool,
+    pub(in crate::shard) first_quorum: FirstQuorum,
+    /// The release that the node was formatted for. Only new metadata starts with its levels.
+    pub(in crate::shard) first_release: Release,
+}
+
+/// Why a directory cannot be used.
+pub(super) enum Trouble {
+    /// Its disk: the others can do without it, unless it has the metadata.
+    Disk(ShardError),
+    /// Somebody has to correct something first.
+    Mistake(ShardError),
+}
+
+impl Trouble {
+    /// What is left of a directory that the broker can do without.
+    fn survived(self, index: usize) -> Result<String, ShardError> {
+        match self {
+            Trouble::Disk(error) if index != METADATA_DIRECTORY => Ok(error.to_string()),
+            Trouble::Disk(error) | Trouble::Mistake(error) => Err(error),
+        }
+    }
+}
+
+/// What the directories are claimed for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::shard) enum Purpose<'a> {
+    /// One of Kafka's is taken over.
+    Start,
+    Format,
+    /// Formats a new node as a cluster member, even if its configuration names no other node.
+    FormatMember(&'a FirstQuorum),
+}
+
+/// Checks, locks and if need be formats the broker's log directories.
+pub(in crate::shard) async fn prepare(
+    reactor: &Reactor,
+    config: &BrokerConfig,
+    locks: &DirectoryLocks,
+) -> Result<Prepared, ShardError> {
+    let mut prepared = claim(reactor, config, Purpose::Start, locks).await?;
+    let disk = reactor.disk();
+    for (index, directory) in prepared.directories.iter_mut().enumerate() {
+        if directory.refused.is_some() {
+            continue;
+        }
+        match take_marker(&disk, &directory.path).await {
+            Ok(was_there) => directory.was_stopped_cleanly = was_there,
+            Err(error) => directory.refused = Some(Trouble::Disk(error).survived(index)?),
+        }
+    }
+    Ok(prepared)
+}
+
+/// Makes the directories this process's, and this broker's if they are nobody's. What can be read
+/// must belong together, as in Kafka's `MetaPropertiesEnsemble`. A start formats the directories of
+/// a new broker only, all or none: an empty one of a broker that has run may be that of a disk
+/// which is not mounted, and what is written there is gone when it is.
+pub(in crate::shard) async fn claim(
+    reactor: &Reactor,
+    config: &BrokerConfig,
+    purpose: Purpose<'_>,
+    locks: &DirectoryLocks,
+) -> Result<Prepared, ShardError> {
+    let disk = reactor.disk();
+    membership::check_bootstrap_server(reactor, config, purpose).await?;
+    membership::check_before_claim(&disk, config, purpose).await?;
+    let mut directories = examine_all(&disk, config).await?;
+    check_names(&directories)?;
+    let identities = take_all(reactor, config, purpose, &mut directories, locks).await?;
+    let cluster_id = check_identities(config, &directories, &identities)?;
+    let has_run = has_metadata(&disk, &directories[METADATA_DIRECTORY].path).await?;
+    let membership = membership::decide(&disk, config, purpose, &identities).await?;
+    // A cluster's node is formatted beforehand, and only a voter has a metadata directory.
+    let is_established = has_run || membership.is_cluster;
+    if is_established && purpose == Purpose::Start {
+        check_formatted(&directories, &identities)?;
+    }
+    let cluster_id = cluster_id.or_else(|| config.cluster_id.clone());
+    let cluster_id = cluster_id.unwrap_or_else(|| TopicId(random_id(reactor)).to_string());
+    for (index, directory) in directories.iter_mut().enumerate() {
+        if directory.refused.is_some() {
+            continue;
+        }
+        let makes_room = purpose == Purpose::Start && identities[index].is_some();
+        if let Err(trouble) = check_place(&disk, config, index, directory, makes_room).await {
+            directory.refused = Some(trouble.survived(index)?);
+            continue;
+        }
+        directory.directory_id = match &identities[index] {
+            Some(identity) => Some(identity.directory_id),
+            None => {
+                let listed = membership.first_quorum.listed_voter(config.node_id);
+                let listed = listed.filter(|_| index == METADATA_DIRECTORY);
+                let random = || DirectoryId(random_id(reactor));
+                let properties = MetaProperties {
+                    cluster_id: cluster_id.clone(),
+                    node_id: config.node_id,
+                    directory_id: listed.map_or_else(random, |voter| voter.directory_id),
+                };
+                match format_directory(&disk, &directory.path, &properties, &membership).await {
+                    Ok(()) => Some(properties.directory_id),
+                    Err(trouble) => {
+                        directory.refused = Some(trouble.survived(index)?);
+                        None
+                    }
+                }
+            }
+        };
+    }
+    if let Some(reason) = directories.iter().find_map(|of| of.refused.as_ref())
+        && !is_established
+    {
+        // Nobody is served yet who could do without it, and the next start would refuse it.
+        return Err(ShardError::Directory(reason.clone()));
+    }
+    Ok(Prepared {
+        cluster_id,
+        directories,
+        were_formatted: identities.iter().map(Option::is_some).collect(),
+        is_cluster: membership.is_cluster,
+        has_cluster_format: membership.has_cluster_format,
+        first_quorum: membership.first_quorum,
+        first_release: membership.first_release,
+    })
+}
+
+async fn examine_all(
+    disk: &Disk,
+    config: &BrokerConfig,
+) -> Result<Vec<PreparedDirectory>, ShardError> {
+    let mut directories = Vec::new();
+    for (index, path) in config.log_dirs.iter().enumerate() {
+        let (facts, refused) = match examine(disk, path).await {
+            Ok(facts) => (Some(facts), None),
+            Err(trouble) => (None, Some(trouble.survived(index)?)),
+        };
+        directories.push(PreparedDirectory {
+            path: path.clone(),
+            directory_id: None,
+            facts,
+            refused,
+            was_stopped_cleanly: false,
+        });
+    }
+    Ok(directories)
+}
+
+/// Creates the directory if it is missing, and inspects its disk.
+async fn examine(disk: &Disk, path: &Path) -> Result<DiskFacts, Trouble> {
+    let fail = |what: String| Trouble::Disk(ShardError::directory(path, what));
+    disk.create_dir_all(path).await.map_err(|error| {
+        fail(format!(
+            "cannot be created: {error}; check its parent directory, or change log.dirs"
+        ))
+    })?;
+    let facts = disk
+        .facts(path)
+        .await
+        .map_err(|error| fail(format!("cannot inspect its file system: {error}")))?;
+    if facts.file_system == FileSystem::Tmpfs {
+        logging::warn!(directory = %path.display(), "{NOT_DURABLE}");
+    }
+    if facts.hides_flush_errors() {
+        logging::warn!(directory = %path.display(),
+            "XFS before Linux 6.0 can report a failed flush as a success, so a failing disk can \
+             lose acknowledged records. Upgrade the kernel or use ext4, unless your kernel has \
+             Linux commit 7d839e325af2 as a backport");
+    }
+    Ok(facts)
+}
+
+/// One directory under two names would be two to everybody.
+fn check_names(directories: &[PreparedDirectory]) -> Result<(), ShardError> {
+    for (index, directory) in directories.iter().enumerate() {
+        let same = |other: &&PreparedDirectory| {
+            let number = |of: &PreparedDirectory| of.facts.as_ref().map(|facts| facts.directory);
+            other.path == directory.path
+                || (number(directory).is_some() && number(other) == number(directory))
+        };
+        if let Some(other) = directories[..index].iter().find(same) {
+            let what = format!(
+                "is the same directory as {} in log.dirs; list each directory once",
+                other.path.display()
+            );
+            return Err(ShardError::directory(&directory.path, what));
+        }
+    }
+    Ok(())
+}
+
+/// Locks the usable directories and returns their identities.
+async fn take_all(
+    reactor: &Reactor,
+    config: &BrokerConfig,
+    purpose: Purpose<'_>,
+    directories: &mut [PreparedDirectory],
+    locks: &DirectoryLocks,
+) -> Result<Vec<Option<MetaProperties>>, ShardError> {
+    let mut identities = Vec::new();
+    for (index, directory) in directories.iter_mut().enumerate() {
+        let mut identity = None;
+        if directory.refused.is_none() {
+            match take(reactor, config, purpose, &directory.path, locks).await {
+                Ok(found) => identity = found,
+                Err(trouble) => directory.refused = Some(trouble.survived(index)?),
+            }
+        }
+        identities.push(identity);
+    }
+    Ok(identities)
+}
+
+/// Locks a directory and reads whose it is.
+async fn take(
+    reactor: &Reactor,
+    config: &BrokerConfig,
+    purpose: Purpose<'_>,
+    path: &Path,
+    locks: &DirectoryLocks,
+) -> Result<Option<MetaProperties>, Trouble> {
+    let disk = &reactor.disk();
+    let fail = |what: String| ShardError::directory(path, what);
+    let lock = lock(reactor, disk, &path.join(LOCK_FILE)).await;
+    let lock = lock.map_err(|error| match error.kind() {
+        ErrorKind::WouldBlock => Trouble::Mistake(fail(
+            "is in use by another process; stop that process, or change log.dirs".to_owned(),
+        )),
+        _ => Trouble::Disk(fail(format!("cannot be locked: {error}"))),
+    })?;
+    locks.hold(lock);
+    let origin = directory_format::origin(disk, path).await;
+    let origin =
+        origin.map_err(|error| Trouble::Disk(fail(format!("{META_PROPERTIES}: {error}"))))?;
+    let taken_over = match (origin, purpose) {
+        (Origin::Ours, _) => Ok(()),
+        (Origin::Refused(refusal), _) => return Err(Trouble::Mistake(refusal)),
+        (Origin::Kafkas(file), Purpose::Format | Purpose::FormatMember(_)) => {
+            let what = format!(
+                "was written by Apache Kafka (it contains {file}); run `ringlog start` to import \
+                 it, or change log.dirs"
+            );
+            return Err(Trouble::Mistake(fail(what)));
+        }
+        (Origin::Kafkas(_), Purpose::Start) => {
+            let room = room::find(disk, path, false).await;
+            room.map_err(Trouble::Disk)?;
+            takeover::take_over(reactor, config, path).await
+        }
+        (Origin::TakeOverUnderWay, _) => takeover::finish(reactor, path).await,
+    };
+    match taken_over {
+        Ok(()) => read_identity(disk, path).await,
+        Err(TakeOverError::Refused(what)) => Err(Trouble::Mistake(takeover::refusal(path, &what))),
+        Err(TakeOverError::Disk(what) | TakeOverError::Flush(what)) => {
+            let what = format!("cannot be imported from Kafka: {what}");
+            Err(Trouble::Disk(fail(what)))
+        }
+    }
+}
+
+/// Takes the directory's lock. That of a process that was killed may go a little later than the
+/// process: whoever restarts it at once need not try again.
+async fn lock(reactor: &Reactor, disk: &Disk, path: &Path) -> std::io::Result<FileLock> {
+    let deadline = reactor.now() + LOCK_WAIT_MAX;
+    loop {
+        match disk.lock_file(path).await {
+            Err(error) if error.kind() == ErrorKind::WouldBlock && reactor.now() < deadline => {
+                reactor.sleep(LOCK_RETRY_PAUSE).await;
+            }
+            taken => return taken,
+        }
+    }
+}
+
+pub(super) async fn read_identity(
+    disk: &Disk,
+    path: &Path,
+) -> Result<Option<MetaProperties>, Trouble> {
+    let fail = |what: String| ShardError::directory(path, what);
+    match read_meta_properties(disk, path).await {
+        Ok(text) => {
+            let properties = MetaProperties::decode(&text);
+            let properties =
+                properties.map_err(|error| fail(format!("{META_PROPERTIES}: {error}")));
+            properties.map(Some).map_err(Trouble::Mistake)
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Trouble::Disk(fail(format!("{META_PROPERTIES}: {error}")))),
+    }
+}
+
+/// Checks that a directory has the configured cluster ID and node ID.
+pub(super) fn check_owner(
+    config: &BrokerConfig,
+    path: &Path,
+    properties: &MetaProperties,
+) -> Result<(), ShardError> {
+    let fail = |what: String| Err(ShardError::directory(path, what));
+    if let Some(wanted) = &config.cluster_id
+        && *wanted != properties.cluster_id
+    {
+        return fail(format!(
+            "belongs to cluster {}, but cluster.id is {wanted}; correct cluster.id or \
+             log.dirs",
+            properties.cluster_id
+        ));
+    }
+    if properties.node_id != config.node_id {
+        return fail(format!(
+            "belongs to node {}, but node.id is {}; correct node.id or log.dirs",
+            properties.node_id, config.node_id
+        ));
+    }
+    Ok(())
+}
+
+/// Whether the directories belong to this broker and to each other; the cluster that they are of.
+fn check_identities(
+    config: &BrokerConfig,
+    directories: &[PreparedDirectory],
+    identities: &[Option<MetaProperties>],
+) -> Result<Option<String>, ShardError> {
+    let known = directories.iter().zip(identities);
+    let known = known.filter_map(|(directory, found)| Some((&directory.path, found.as_ref()?)));
+    let known: Vec<(&PathBuf, &MetaProperties)> = known.collect();
+    for (index, (path, properties)) in known.iter().enumerate() {
+        let fail = |what: String| Err(ShardError::directory(path, what));
+        check_owner(config, path, properties)?;
+        for (other_path, other) in &known[..index] {
+            if other.cluster_id != properties.cluster_id {
+                return fail(format!(
+                    "belongs to cluster {}, but {} belongs to cluster {}; list only directories \
+                     of one cluster in log.dirs",
+                    properties.cluster_id,
+                    other_path.display(),
+                    other.cluster_id
+                ));
+            }
+            if other.directory_id == properties.directory_id {
+                return fail(format!(
+                    "has the same directory.id ({}) as {}, so one is a copy of the other; remove \
+                     one from log.dirs",
+                    properties.directory_id,
+                    other_path.display()
+                ));
+            }
+        }
+    }
+    if let (None, Some((formatted, _))) = (&identities[METADATA_DIRECTORY], known.first()) {
+        let what = format!(
+            "has no {META_PROPERTIES}, but {} is formatted; is its disk mounted? The first entry \
+             of log.dirs must be the directory that contains {METADATA_LOG}",
+            formatted.display()
+        );
+        return Err(ShardError::directory(
+            &directories[METADATA_DIRECTORY].path,
+            what,
+        ));
+    }
+    Ok(known.first().map(|(_, first)| first.cluster_id.clone()))
+}
+
+/// Whether a directory has the metadata log. It is made once all directories are formatted, so a
+/// broker without it has no partition anywhere: a first start that was interrupted goes on.
+pub(super) async fn has_metadata(disk: &Disk, path: &Path) -> Result<bool, ShardError> {
+    match disk.list_dir(&path.join(METADATA_LOG)).await {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(ShardError::directory(path, error)),
+    }
+}
+
+/// Refuses an unformatted directory of a broker that has run.
+fn check_formatted(
+    directories: &[PreparedDirectory],
+    identities: &[Option<MetaProperties>],
+) -> Result<(), ShardError> {
+    let mut both = directories.iter().zip(identities);
+    let unformatted = both.find(|(of, identity)| of.refused.is_none() && identity.is_none());
+    let Some((directory, _)) = unformatted else {
+        return Ok(());
+    };
+    let what = format!(
+        "has no {META_PROPERTIES}, but {} is formatted; is its disk mounted? To add a new, empty \
+         directory, first run `ringlog format` with the same configuration",
+        directories[METADATA_DIRECTORY].path.display()
+    );
+    Err(ShardError::directory(&directory.path, what))
+}
+
+/// A start needs room. And only the first directory may hold the metadata: a broker that began with
+/// another one would know of no topic.
+async fn check_place(
+    disk: &Disk,
+    config: &BrokerConfig,
+    index: usize,
+    directory: &mut PreparedDirectory,
+    makes_room: bool,
+) -> Result<(), Trouble> {
+    let path = &directory.path;
+    let facts = room::find(disk, path, makes_room).await;
+    directory.facts = Some(facts.map_err(Trouble::Disk)?);
+    if index == METADATA_DIRECTORY {
+        return Ok(());
+    }
+    match has_metadata(disk, path).await.map_err(Trouble::Disk)? {
+        false => Ok(()),
+        true => {
+            let what = format!(
+                "contains the metadata log ({METADATA_LOG}), but log.dirs starts with {}; list \
+                 the directory with the metadata log first",
+                config.log_dirs[METADATA_DIRECTORY].display()
+            );
+            Err(Trouble::Mistake(ShardError::directory(path, what)))
+        }
+    }
+}
+
+fn random_id(reactor: &Reactor) -> [u8; 16] {
+    let mut bytes = [0; 16];
+    bytes[..8].copy_from_slice(&reactor.random().to_be_bytes());
+    bytes[8..].copy_from_slice(&reactor.random().to_be_bytes());
+    bytes
+}
+
+/// Makes an empty directory the broker's.
+async fn format_directory(
+    disk: &Disk,
+    path: &Path,
+    properties: &MetaProperties,
+    membership: &Membership,
+) -> Result<(), Trouble> {
+    let fail = |what: String| Trouble::Disk(ShardError::directory(path, what));
+    let entries = disk.list_dir(path).await;
+    let entries = entries.map_err(|error| fail(error.to_string()))?;
+    // An interrupted format leaves the lock file and `meta.*`. The marker is hidden, but shows that
+    // a broker has used the directory.
+    let is_ignored = |name: &str| {
+        let is_foreign = is_foreign_entry(name) && name != CLEAN_SHUTDOWN_MARKER;
+        is_foreign || name == LOCK_FILE || name.starts_with("meta.")
+    };
+    if let Some(other) = entries.iter().find(|entry| !is_ignored(&entry.name)) {
+        let what = format!(
+            "has no {META_PROPERTIES} and is not empty (it contains {}); set log.dirs to an empty \
+             directory",
+            other.name
+        );
+        return Err(Trouble::Mistake(ShardError::directory(path, what)));
+    }
+    sync_ancestors(disk, path).await.map_err(Trouble::Disk)?;
+    let text = match membership.has_cluster_format {
+        true => properties.encode_for_cluster(&membership.first_quorum),
+        false => properties.encode(),
+    };
+    let written = (disk.write_file(&path.join(META_PROPERTIES), text.into_bytes())).await;
+    written.map_err(|error| fail(format!("cannot write {META_PROPERTIES}: {error}")))?;
+    let (directory, cluster_id) = (path.display(), &properties.cluster_id);
+    logging::info!(%directory, cluster_id, "formatted an empty log directory");
+    Ok(())
+}
+
+/// Makes the directory's own name durable, and those of the directories above it: any of them may
+/// just have been made. A power cut would take the directory with all that is in it.
+async fn sync_ancestors(disk: &Disk, path: &Path) -> Result<(), ShardError> {
+    for ancestor in path.ancestors().skip(1) {
+        // A relative path ends with an empty one.
+        let ancestor = match ancestor.as_os_str().is_empty() {
+            true => Path::new("."),
+            false => ancestor,
+        };
+        match disk.sync_dir(ancestor).await {
+            Ok(()) => {}
+            // Not ours, and so not made just now.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {}
+            Err(error) => {
+                let ancestor = ancestor.display();
+                let cause = format!("cannot sync its parent directory {ancestor}: {error}");
+                return Err(ShardError::directory(path, cause));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether there was a marker; it is durably gone before the first append.
+async fn take_marker(disk: &Disk, path: &Path) -> Result<bool, ShardError> {
+    let fail = |error: std::io::Error| ShardError::directory(path, error);
+    match disk.remove_file(&path.join(CLEAN_SHUTDOWN_MARKER)).await {
+        Ok(()) => {
+            disk.sync_dir(path).await.map_err(fail)?;
+            Ok(true)
+        }
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(fail(error)),
+    }
+}
+
+/// The last thing of a clean stop.
+pub(in crate::shard) async fn write_marker(disk: &Disk, path: &Path) -> Result<(), ShardError> {
+    let text = b"{\"version\":0,\"brokerEpoch\":-1}".to_vec();
+    disk.write_file(&path.join(CLEAN_SHUTDOWN_MARKER), text)
+        .await
+        .map_err(|error| ShardError::directory(path, error))
+}
+
+/// What an operator should know of a directory's disk, a line each; one of several is named.
+pub(in crate::shard) fn describe(directory: &PreparedDirectory, is_named: bool) -> Vec<String> {
+    let Some(facts) = &directory.facts else {
+        return Vec::new();
+    };
+    let journal = match facts.journal {
+        Some(true) => "with a journal",
+        Some(false) => "without a journal",
+        None => "journal unknown",
+    };
+    let cache = match facts.write_cache {
+        WriteCache::WriteBack => "write back (flushed by the broker)",
+        WriteCache::WriteThrough => "write through",
+        WriteCache::Unknown => "unknown",
+    };
+    let mut lines = vec![format!(
+        "file system {:?} {journal}, write cache {cache}, {:.1} of {:.1} GB free",
+        facts.file_system,
+        facts.free_bytes as f64 / 1e9,
+        facts.total_bytes as f64 / 1e9
+    )];
+    if facts.barriers_off {
+        lines.push(
+            "write barriers are off, so a power loss can lose acknowledged records".to_owned(),
+        );
+    }
+    if facts.file_system == FileSystem::Tmpfs {
+        lines.push(NOT_DURABLE.to_owned());
+    } else if facts.journal == Some(false) {
+        let what = "without a journal, a power loss can lose acknowledged records; unmount the \
+             file system and run `tune2fs -O has_journal`";
+        lines.push(what.to_owned());
+    }
+    if !facts.is_direct {
+        let what = "the file system journals or encrypts data, so each file is synced separately, \
+             which is slower";
+        lines.push(what.to_owned());
+    }
+    match is_named {
+        true => lines
+            .into_iter()
+            .map(|line| format!("{}: {line}", directory.path.display()))
+            .collect(),
+        false => lines,
+    }
+}
+
+#[cfg(test)]
+mod tests;

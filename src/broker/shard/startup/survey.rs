@@ -1,0 +1,661 @@
+//! What lies in the log directories at a start: which partition is where, what is left of
+//! deletions, and what the metadata does not know.
+//!
+//! A partition is where its directory is found, wherever the metadata has it: whoever stops the
+//! broker may move one to another log directory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use super::identity::{Identity, KnownTopics};
+use super::interrupted_moves::MovedSource;
+use super::offline::continue_without;
+use crate::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
+use crate::log::{
+    FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension, is_deleted_name,
+    is_foreign_entry, is_future_name, move_by_entry, parse_moved_name, parse_segment_name,
+};
+use crate::log_state::journal::ABSENT_FILE;
+use crate::log_state::{decode_partition_metadata, encode_partition_metadata};
+use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
+use crate::shard::core::Core;
+use crate::shard::directories::storage;
+use crate::shard::error::ShardError;
+use crate::types::{
+    DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition, TopicPartition,
+};
+
+/// What the name of a directory ends with that belongs to no partition (Kafka's name for it). It is
+/// kept: whoever is sure may remove it.
+const STRAY_SUFFIX: &str = "-stray";
+
+const PARTITION_METADATA: &str = "partition.metadata";
+const PARTITION_METADATA_SIZE_MAX: usize = 4096;
+
+/// Where the partitions of this node are.
+#[derive(Default)]
+pub(in crate::shard) struct Survey {
+    found: BTreeMap<TopicIdPartition, (DirectoryId, PathBuf)>,
+    /// Directories with the name of a partition that say something else, which is wrong.
+    unclear: Vec<(TopicIdPartition, (DirectoryId, PathBuf))>,
+    /// Directories with records of partitions that the metadata does not know.
+    unknown: Vec<PathBuf>,
+    moved_sources: Vec<MovedSource>,
+    /// The copies of interrupted moves, by log directory and name.
+    futures: Vec<(LogDirectory, String)>,
+    /// A log directory has an [`ABSENT_FILE`].
+    pub(super) had_absent: bool,
+}
+
+/// What ends the survey of a directory.
+enum Trouble {
+    /// Its disk.
+    Disk(LogError),
+    /// Somebody has to correct something first.
+    Mistake(ShardError),
+}
+
+impl Survey {
+    /// The partitions that are in another directory than the metadata has them, or that it has
+    /// nowhere; what is nowhere at all is made in `first`.
+    pub(in crate::shard) fn moved(
+        &self,
+        image: &MetadataImage,
+        node_id: i32,
+        first: DirectoryId,
+    ) -> Vec<(TopicIdPartition, DirectoryId)> {
+        let mut moved = Vec::new();
+        for (partition, recorded) in own_partitions(image, node_id) {
+            let place = match self.found.get(&partition) {
+                Some((found, _)) => *found,
+                None if recorded == DirectoryId::UNASSIGNED => first,
+                None => continue,
+            };
+            if place != recorded {
+                moved.push((partition, place));
+            }
+        }
+        moved
+    }
+
+    /// Every partition that was found, and its directory.
+    pub(in crate::shard) fn places(&self) -> impl Iterator<Item = (TopicIdPartition, DirectoryId)> {
+        self.found
+            .iter()
+            .map(|(partition, (id, _))| (*partition, *id))
+    }
+
+    /// The node's replicas that were found in another directory than the metadata's.
+    pub(in crate::shard) fn relocated(
+        &self,
+        image: &MetadataImage,
+        node_id: i32,
+    ) -> Vec<(TopicIdPartition, DirectoryId)> {
+        let relocated = own_partitions(image, node_id).filter_map(|(partition, recorded)| {
+            let (found, _) = self.found.get(&partition)?;
+            (*found != recorded).then_some((partition, *found))
+        });
+        relocated.collect()
+    }
+
+    /// The partitions that were found, but are now assigned to other brokers only.
+    pub(in crate::shard) fn unassigned(
+        &self,
+        image: &MetadataImage,
+        node_id: i32,
+    ) -> impl Iterator<Item = (TopicIdPartition, DirectoryId)> {
+        self.places().filter(move |(partition, _)| {
+            let state = image.partition(*partition);
+            state.is_some_and(|it| !it.replicas.contains(&node_id))
+        })
+    }
+
+    pub(in crate::shard) fn forget(&mut self, partition: &TopicIdPartition) {
+        self.found.remove(partition);
+    }
+
+    /// Forgets the partitions in the directories that have failed since their scan.
+    pub(in crate::shard) fn forget_offline(&mut self, core: &Core) {
+        self.found
+            .retain(|_, (id, _)| core.log_directory(*id).is_some());
+    }
+
+    /// The partitions that were not found.
+    pub(in crate::shard) fn missing(
+        &self,
+        image: &MetadataImage,
+        node_id: i32,
+    ) -> BTreeSet<TopicIdPartition> {
+        own_partitions(image, node_id)
+            .map(|(partition, _)| partition)
+            .filter(|partition| !self.found.contains_key(partition))
+            .collect()
+    }
+}
+
+/// Returns whether another broker is known to have all committed records of a copy whose latest
+/// leader epoch is `epoch`. The copy may be newer than restored metadata.
+fn is_complete_elsewhere(
+    image: &MetadataImage,
+    of: TopicIdPartition,
+    epoch: Option<LeaderEpoch>,
+    node_id: i32,
+) -> bool {
+    let extra = image.partition_extra(of);
+    let has_other = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
+    let is_in_sync = image.partition(of).is_some_and(|it| has_other(&it.isr));
+    image.has_records_of(of, epoch) && (is_in_sync || has_other(&extra.elr))
+}
+
+async fn delete_replica(
+    directory: &LogDirectory,
+    (topic, index): (&str, PartitionIndex),
+) -> Result<(), Trouble> {
+    let partition = TopicPartition::new(topic, index);
+    logging::info!(%partition, "deleting a replica of a deleted topic");
+    let deleted = directory.delete_unopened(&partition).await;
+    deleted.map_err(Trouble::Disk)
+}
+
+/// The partitions of which a node has a replica, and where the metadata has that.
+fn own_partitions(
+    image: &MetadataImage,
+    node_id: i32,
+) -> impl Iterator<Item = (TopicIdPartition, DirectoryId)> {
+    image.topics().flat_map(move |topic| {
+        let partitions = topic.partitions.iter().zip(0..);
+        let own = partitions.filter(move |(partition, _)| partition.replicas.contains(&node_id));
+        own.map(move |(partition, index)| {
+            let of = TopicIdPartition {
+                topic_id: topic.topic_id,
+                partition: index,
+            };
+            (of, partition.directory_of(node_id))
+        })
+    })
+}
+
+impl Core {
+    /// On shard 0, before any log is opened: removes what deletions have put aside, puts aside what
+    /// the metadata does not know, so that a new topic of the same name finds its place free, and
+    /// says where the other partitions are. A directory that cannot be looked through is offline.
+    pub(in crate::shard) async fn survey_directories(
+        self: &Rc<Core>,
+        known: &KnownTopics<'_>,
+    ) -> Result<Survey, ShardError> {
+        let mut survey = Survey::default();
+        let metadata_path = self.metadata_directory().path().to_owned();
+        for (directory_id, directory) in self.online_directories() {
+            let surveyed = self
+                .survey_directory(directory_id, &directory, known, &mut survey)
+                .await;
+            match surveyed {
+                Ok(()) => {}
+                Err(Trouble::Mistake(error)) => return Err(error),
+                Err(Trouble::Disk(error)) => {
+                    directory.fail(&error);
+                    if directory.path() == metadata_path {
+                        return Err(storage(error));
+                    }
+                    survey.found.retain(|_, (found, _)| *found != directory_id);
+                    survey
+                        .moved_sources
+                        .retain(|it| it.directory_id != directory_id);
+                    survey.unclear.retain(|(_, (at, _))| *at != directory_id);
+                    let path = directory.path();
+                    survey.unknown.retain(|below| !below.starts_with(path));
+                }
+            }
+        }
+        if let [first, others @ ..] = &survey.unknown[..] {
+            return Err(is_unknown(first, others.len()));
+        }
+        // What has the name of a partition that is nowhere else is that partition: its log says
+        // what is wrong, and nothing is made in its place.
+        for (partition, place) in std::mem::take(&mut survey.unclear) {
+            survey.found.entry(partition).or_insert(place);
+        }
+        for source in std::mem::take(&mut survey.moved_sources) {
+            let found_in = survey.found.get(&source.partition).map(|(id, _)| *id);
+            let settled = source.settle(self, known, found_in).await;
+            let fail = |error| continue_without(self, &source.directory, error).map(|()| None);
+            if let Some(name) = settled.or_else(fail)? {
+                let path = source.directory.path().join(name.to_string());
+                survey
+                    .found
+                    .insert(source.partition, (source.directory_id, path));
+            }
+        }
+        for (directory, name) in &survey.futures {
+            self.settle_future(directory, name, known, &survey).await;
+        }
+        survey.forget_offline(self);
+        for (partition, _) in survey.relocated(known.image, self.config.node_id) {
+            self.journals.relocated(partition);
+        }
+        Ok(survey)
+    }
+
+    /// Deletes the copy of an interrupted move, unless it may be the only one with some records.
+    async fn settle_future(
+        &self,
+        directory: &LogDirectory,
+        name: &str,
+        known: &KnownTopics<'_>,
+        survey: &Survey,
+    ) {
+        if self.misses_directories() {
+            return;
+        }
+        let path = directory.path().join(name);
+        let source = name.rsplit_once('.').map_or(name, |(source, _)| source);
+        let partition = self.identify(&path, source).await.unwrap_or_default();
+        let (image, node_id) = (known.image, self.config.node_id);
+        let epoch = directory.peek_latest_epoch(&path).await;
+        let is_elsewhere = |of| is_complete_elsewhere(image, of, epoch, node_id);
+        let is_unassigned = |of| {
+            let state = image.partition(of);
+            state.is_some_and(|it| !it.replicas.contains(&node_id))
+        };
+        let is_obsolete = match partition.map(|of| (of, survey.found.get(&of))) {
+            Some((of, Some((_, source)))) => {
+                is_elsewhere(of) || matches!(directory.is_redundant(&path, source).await, Ok(true))
+            }
+            Some((of, None)) => {
+                known.deleted.contains(&of.topic_id) || (is_unassigned(of) && is_elsewhere(of))
+            }
+            None => false,
+        };
+        if is_obsolete || matches!(self.has_records(&path).await, Ok(false)) {
+            // The rename spares later scans the comparison. A full disk may reject it.
+            if directory.discard(name).await.is_err() {
+                directory.remove_leftover(path);
+            }
+            return;
+        }
+        match directory.mark_stray(name).await {
+            Ok(path) => logging::warn!(path = %path.display(),
+                "keeping the copy of an interrupted move, because its source is missing, older or \
+                 corrupt; compare the two with `ringlog log verify`"),
+            // An earlier scan of this startup is already removing it.
+            Err(error) if error.is_not_found() => {}
+            Err(error) => directory.fail(&error),
+        }
+    }
+
+    async fn survey_directory(
+        self: &Rc<Core>,
+        directory_id: DirectoryId,
+        directory: &LogDirectory,
+        known: &KnownTopics<'_>,
+        survey: &mut Survey,
+    ) -> Result<(), Trouble> {
+        let path = directory.path();
+        let fail = |error: std::io::Error| failed(path, error);
+        let (disk, mut renamed) = (directory.disk(), false);
+        let is_deleted = |it: &TopicIdPartition| known.deleted.contains(&it.topic_id);
+        directory.release_batches_where(is_deleted).await;
+        let released = directory.release_quarantines_where(is_deleted).await;
+        released.map_err(Trouble::Disk)?;
+        for entry in disk.list_dir(path).await.map_err(fail)? {
+            let below = path.join(&entry.name);
+            survey.had_absent |= entry.name == ABSENT_FILE;
+            if is_old_note(&entry, directory) {
+                disk.remove_file(&below).await.map_err(fail)?;
+            }
+            if !entry.is_dir || self.is_unused((directory_id, directory), &entry.name, survey) {
+                continue;
+            }
+            let Some(name) = parse_partition(&entry.name) else {
+                continue;
+            };
+            let text = match self.read_metadata(&below).await {
+                Ok(Some(text)) => text,
+                Ok(None) => continue,
+                Err(error) if is_unreadable_foreign(&entry, &error) => continue,
+                Err(error) => return Err(fail(error)),
+            };
+            let topic_id = match known.identify(name, &text) {
+                None => continue,
+                Some(Identity::Unclear(partition)) => {
+                    survey.unclear.push((partition, (directory_id, below)));
+                    continue;
+                }
+                Some(Identity::Known(partition)) => {
+                    self.add_found(survey, known, partition, (directory_id, below))
+                        .await?;
+                    continue;
+                }
+                Some(Identity::Flipped(partition)) => {
+                    self.mend_metadata(directory, &entry.name, partition.topic_id)
+                        .await?;
+                    self.add_found(survey, known, partition, (directory_id, below))
+                        .await?;
+                    continue;
+                }
+                Some(Identity::Unknown(id)) if self.is_in_use(&below, id, name.1).await? => {
+                    survey.unknown.push(below);
+                    continue;
+                }
+                Some(Identity::Stray(topic_id)) if self.missed_deletion(known, topic_id, &text) => {
+                    delete_replica(directory, name).await?;
+                    continue;
+                }
+                Some(Identity::Stray(topic_id) | Identity::Unknown(topic_id)) => topic_id,
+            };
+            let set_aside = self.put_aside(directory, &entry.name, topic_id, known.image);
+            renamed |= set_aside.await?;
+        }
+        if renamed {
+            let synced = disk.sync_dir(path).await.map_err(Rc::new);
+            let path = path.to_owned();
+            synced.map_err(|error| Trouble::Disk(LogError::Flush { path, error }))?;
+        }
+        Ok(())
+    }
+
+    /// Records where a partition is. A broker in a cluster has a second copy if the replica was
+    /// reassigned away and back while its directory was stalled or offline; that becomes a stray.
+    async fn add_found(
+        &self,
+        survey: &mut Survey,
+        known: &KnownTopics<'_>,
+        partition: TopicIdPartition,
+        mut place: (DirectoryId, PathBuf),
+    ) -> Result<(), Trouble> {
+        let Some(kept) = survey.found.get_mut(&partition) else {
+            survey.found.insert(partition, place);
+            return Ok(());
+        };
+        let twice = Trouble::Mistake(is_twice(&place.1, &kept.1));
+        let state = known
+            .image
+            .partition(partition)
+            .filter(|_| self.cluster_node().is_some());
+        match state.map(|it| it.directory_of(self.config.node_id)) {
+            Some(assigned) if assigned == place.0 => std::mem::swap(kept, &mut place),
+            Some(assigned) if assigned == kept.0 || assigned == DirectoryId::UNASSIGNED => {}
+            _ => return Err(twice),
+        }
+        let (Some(directory), Some(name)) = (self.log_directory(place.0), place.1.file_name())
+        else {
+            // The outdated copy's directory has failed.
+            return Ok(());
+        };
+        let aside = directory.path_aside(&name.to_string_lossy(), STRAY_SUFFIX);
+        logging::warn!(kept = %kept.1.display(), aside = %aside.display(),
+            "marking an outdated second copy of a replica as stray; delete it to free its space");
+        let renamed = self.reactor.disk().rename(&place.1, &aside).await;
+        renamed.map_err(Rc::new).or_else(|error| {
+            let error = LogError::Io {
+                path: place.1,
+                error,
+            };
+            continue_without(self, &directory, error).map_err(Trouble::Mistake)
+        })
+    }
+
+    /// Returns whether `text` names exactly a deleted topic, on a broker in a cluster. Such a
+    /// broker misses every deletion while it is down.
+    fn missed_deletion(&self, known: &KnownTopics<'_>, topic_id: TopicId, text: &[u8]) -> bool {
+        self.cluster_node().is_some()
+            && known.deleted.contains(&topic_id)
+            && text == encode_partition_metadata(topic_id).as_bytes()
+    }
+
+    /// Returns whether a directory's name marks it as out of use, and removes it if it is obsolete.
+    fn is_unused(
+        &self,
+        (directory_id, directory): (DirectoryId, &LogDirectory),
+        name: &str,
+        survey: &mut Survey,
+    ) -> bool {
+        if is_deleted_name(name) {
+            self.landmarks.reached(Landmark::DeletionFinishedAtStart);
+            directory.remove_leftover(directory.path().join(name));
+        } else if is_future_name(name) {
+            logging::warn!(
+                directory = name,
+                "a restart interrupted this move between log directories; request it again"
+            );
+            survey.futures.push((directory.clone(), name.to_owned()));
+        } else if let Some(partition) = parse_moved_name(name) {
+            survey.moved_sources.push(MovedSource {
+                partition,
+                directory_id,
+                directory: directory.clone(),
+                name: name.to_owned(),
+            });
+        } else {
+            return name.ends_with(STRAY_SUFFIX);
+        }
+        true
+    }
+
+    /// Renames a directory that does not hold the partition it is named after. Returns whether the
+    /// name is free now.
+    async fn put_aside(
+        &self,
+        directory: &LogDirectory,
+        name: &str,
+        topic_id: TopicId,
+        image: &MetadataImage,
+    ) -> Result<bool, Trouble> {
+        let aside = directory.path_aside(name, STRAY_SUFFIX);
+        match image.topic(topic_id) {
+            Some(topic) => logging::warn!(
+                directory = %name, aside = %aside.display(), topic = %topic.name,
+                "marking this directory as stray: it was copied or renamed, and holds a partition \
+                 of a different topic than its name says. If that topic is missing records, stop \
+                 the broker and replace the partition's directory with this one"
+            ),
+            None => logging::warn!(
+                directory = %name, aside = %aside.display(), %topic_id,
+                "marking this directory as stray: its partition is not in the metadata log"
+            ),
+        }
+        self.landmarks.reached(Landmark::StrayDirectory);
+        let below = directory.path().join(name);
+        let disk = directory.disk();
+        match disk.rename(&below, &aside).await {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+                let moved = move_by_entry(disk, &below, &aside).await;
+                moved.map(|()| true).map_err(Trouble::Disk)
+            }
+            // A mount point. Nothing is created in it, because it is on another file system.
+            Err(error) if error.kind() == ErrorKind::ResourceBusy => {
+                let path = below.display();
+                logging::warn!(%path, "this mount point no longer holds a partition; unmount it");
+                Ok(false)
+            }
+            Err(error) => Err(failed(&below, error)),
+        }
+    }
+
+    async fn segments(&self, directory: &Path) -> std::io::Result<Vec<PathBuf>> {
+        let entries = self.reactor.disk().list_dir(directory).await?;
+        let names = entries.into_iter().map(|entry| entry.name);
+        let segments =
+            names.filter(|name| matches!(parse_segment_name(name), Some((_, extension::LOG))));
+        Ok(segments.map(|name| directory.join(name)).collect())
+    }
+
+    /// On shard 0, of a metadata log that has nothing: that is how a broker begins, and there are
+    /// no partitions then. Otherwise all of them would be put aside.
+    pub(in crate::shard) async fn check_is_first_start(&self) -> Result<(), ShardError> {
+        for (_, directory) in self.online_directories() {
+            let path = directory.path();
+            let entries = self.reactor.disk().list_dir(path).await;
+            let entries = entries.map_err(|error| ShardError::directory(path, error))?;
+            for entry in entries.iter().filter(|entry| entry.is_dir) {
+                let below = path.join(&entry.name);
+                if parse_partition(&entry.name).is_none()
+                    || !matches!(self.read_metadata(&below).await, Ok(Some(_)))
+                {
+                    continue;
+                }
+                let metadata = self.metadata_directory();
+                return Err(ShardError::directory(
+                    metadata.path(),
+                    format!(
+                        "the metadata log {CLUSTER_METADATA_TOPIC}-0 is missing or empty, but \
+                         partitions exist ({}); restore it from a backup, or move all partitions \
+                         away to start without topics",
+                        below.display()
+                    ),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a partition's directory is not there, or says that it holds another one.
+    pub(in crate::shard) async fn is_of_another(
+        &self,
+        path: &Path,
+        partition: TopicIdPartition,
+    ) -> bool {
+        let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
+            return true;
+        };
+        if self.reactor.disk().list_dir(path).await.is_err() {
+            return true;
+        }
+        // What cannot be read says nothing.
+        let found = self.identify(path, name).await.unwrap_or_default();
+        found.is_some_and(|found| found != partition)
+    }
+
+    /// The partition that a directory says it holds; `None` when it says none.
+    async fn identify(
+        &self,
+        directory: &Path,
+        name: &str,
+    ) -> std::io::Result<Option<TopicIdPartition>> {
+        let Some((_, partition)) = parse_partition(name) else {
+            return Ok(None);
+        };
+        let text = self.read_metadata(directory).await?.unwrap_or_default();
+        let topic_id: Option<TopicId> =
+            decode_partition_metadata(&String::from_utf8_lossy(&text)).ok();
+        Ok(topic_id.map(|topic_id| TopicIdPartition {
+            topic_id,
+            partition,
+        }))
+    }
+
+    /// The text in which a directory says which topic it is of; `None` when there is none: a dead
+    /// process may not have come to it, and then there is nothing in the log.
+    async fn read_metadata(&self, directory: &Path) -> std::io::Result<Option<Vec<u8>>> {
+        let path = directory.join(PARTITION_METADATA);
+        let read = self.reactor.disk();
+        match read.read_file(&path, PARTITION_METADATA_SIZE_MAX).await {
+            Ok(text) => Ok(Some(text)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns whether the partition in `below` has records, in its segments or in a journal.
+    async fn is_in_use(
+        &self,
+        below: &Path,
+        topic_id: TopicId,
+        partition: PartitionIndex,
+    ) -> Result<bool, Trouble> {
+        let directory = below.parent().unwrap_or(below);
+        let is_journaled = self.journals.has_frames(
+            directory,
+            TopicIdPartition {
+                topic_id,
+                partition,
+            },
+        );
+        let has_records = self.has_records(below).await;
+        Ok(has_records.map_err(|error| failed(directory, error))? || is_journaled)
+    }
+
+    /// Whether a segment does not begin with zeros.
+    async fn has_records(&self, directory: &Path) -> std::io::Result<bool> {
+        let disk = self.reactor.disk();
+        for segment in self.segments(directory).await? {
+            let file = disk.open(&segment, OpenOptions::default()).await?;
+            let head = file.read_at(0, WRITE_UNIT, IoClass::Background).await?;
+            if head.iter().any(|&byte| byte != 0) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Writes anew what some flipped bits have made wrong.
+    async fn mend_metadata(
+        &self,
+        directory: &LogDirectory,
+        partition: &str,
+        topic_id: TopicId,
+    ) -> Result<(), Trouble> {
+        let name = format!("{partition}/{PARTITION_METADATA}");
+        logging::warn!(path = %directory.path().join(&name).display(), %topic_id,
+            "rewriting this file to correct flipped bits");
+        self.landmarks.reached(Landmark::TopicIdMended);
+        let text = encode_partition_metadata(topic_id);
+        let written = directory.replace_file(&name, text).await;
+        written.map_err(Trouble::Disk)
+    }
+}
+
+/// Topic and number of the partition that a directory is named after; not the metadata's own.
+pub(in crate::shard) fn parse_partition(name: &str) -> Option<(&str, PartitionIndex)> {
+    let (topic, partition) = name.rsplit_once('-')?;
+    let partition = partition.parse().ok()?;
+    (topic != CLUSTER_METADATA_TOPIC).then_some((topic, partition))
+}
+
+fn failed(path: &Path, error: std::io::Error) -> Trouble {
+    Trouble::Disk(LogError::Io {
+        path: path.to_owned(),
+        error: Rc::new(error),
+    })
+}
+
+/// Returns whether `error` comes from another user's directory that only looks like a partition,
+/// such as `.Trash-1000`.
+fn is_unreadable_foreign(entry: &DirEntry, error: &std::io::Error) -> bool {
+    error.kind() == ErrorKind::PermissionDenied && is_foreign_entry(&entry.name)
+}
+
+/// Whether this is word of a failed flush of an earlier start of the machine: the directory was
+/// opened all the same, so it has no meaning any more.
+fn is_old_note(entry: &DirEntry, directory: &LogDirectory) -> bool {
+    let boot_id = entry.name.strip_prefix(FLUSH_FAILED_PREFIX);
+    // A topic may be called so, too; its partitions are directories.
+    !entry.is_dir && boot_id.is_some_and(|boot_id| boot_id != directory.facts().boot_id)
+}
+
+/// Put aside, its topic would be made anew by the next who uses it, without the records.
+fn is_unknown(directory: &Path, other_count: usize) -> ShardError {
+    let others = match other_count {
+        0 => String::new(),
+        count => format!(" (and {count} more)"),
+    };
+    let directory = directory.display();
+    ShardError::Directory(format!(
+        "{directory}{others} has records of a partition that is not in \
+         {CLUSTER_METADATA_TOPIC}-0; if the metadata log is corrupt or an old copy, restore a \
+         newer one. To start without the partition, rename it to {directory}{STRAY_SUFFIX}; \
+         docs/operations.md explains how to recover its records"
+    ))
+}
+
+/// Nobody but the operator knows which of the two is the newer one (Kafka refuses it, too).
+fn is_twice(one: &Path, other: &Path) -> ShardError {
+    ShardError::Directory(format!(
+        "{} and {} hold the same partition; move the outdated copy out of the log directories",
+        other.display(),
+        one.display()
+    ))
+}

@@ -1,0 +1,65 @@
+//! The producer state with which a replica starts at its leader's local start offset. Without it,
+//! the replica would store a retry of an earlier batch twice when it becomes the leader.
+
+use super::state::Activity;
+use crate::log_state::ProducerState;
+use crate::metrics::ShardCounter;
+use crate::remote::{PartitionKeys, RemoteError, Store, read_newest, read_producers};
+use crate::shard::core::Core;
+use crate::shard::replicas::replica::Replica;
+use crate::types::Offset;
+
+/// Why the producer state is unavailable.
+#[derive(Debug, thiserror::Error)]
+pub(in crate::shard) enum SeedError {
+    #[error("this broker has no store")]
+    NoStore,
+    #[error(transparent)]
+    Read(RemoteError),
+}
+
+/// Returns the producers at `offset`. There are none unless a remote segment ends there: otherwise
+/// the earlier records have been deleted, or are another cluster's.
+pub(in crate::shard) async fn producers_at(
+    core: &Core,
+    replica: &Replica,
+    offset: Offset,
+) -> Result<ProducerState, SeedError> {
+    let (store, policy) = (core.tiering.store.as_ref(), replica.tier.policy());
+    let (store, policy) = store.zip(policy).ok_or(SeedError::NoStore)?;
+    let descriptor = replica.descriptor(&policy);
+    let keys = PartitionKeys::new(&descriptor.directory, replica.partition().partition);
+    let read = read(store, &keys, descriptor.generation, offset).await;
+    read.map_err(|error| {
+        core.metrics.count(ShardCounter::RemoteErrors, 1);
+        if core.tiering.may_log(Activity::Read, core.reactor.now()) {
+            logging::warn!(partition = %replica.log().partition(), %error,
+                "the replica cannot start until it has read its producer state from the store");
+        }
+        SeedError::Read(error)
+    })
+}
+
+async fn read(
+    store: &Store,
+    keys: &PartitionKeys,
+    generation: u64,
+    offset: Offset,
+) -> Result<ProducerState, RemoteError> {
+    let newest = read_newest(store, keys).await?;
+    let segment = newest.and_then(|(_, manifest)| manifest.segment_of(offset - 1).copied());
+    let Some(segment) =
+        segment.filter(|it| it.end_offset == offset && it.id.term.generation == generation)
+    else {
+        return Ok(ProducerState::default());
+    };
+    match read_producers(store, keys, &segment).await {
+        // Waiting would keep an idle partition under-replicated for ever.
+        Err(error) if error.is_bad_object() => {
+            logging::error!(%error, "the replica starts without its producer state; as the \
+                leader it will not recognize retries of batches before offset {offset}");
+            Ok(ProducerState::default())
+        }
+        producers => producers,
+    }
+}

@@ -1,5 +1,0 @@
-//! How commands reach brokers.
-
-pub(super) mod nodes;
-pub(super) mod properties;
-pub(super) mod session;

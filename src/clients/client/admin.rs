@@ -1,0 +1,660 @@
+//! Short calls about topics, offsets and the cluster, repeated while that may help.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::cluster_view::{BrokerAddress, ClusterView};
+use super::connection::Connection;
+use super::error::CallError;
+use super::fetcher::Isolation;
+use super::released::{ClientError, TopicView};
+use super::routing::Client;
+use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use crate::protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use crate::protocol::messages::delete_topics_request::DeleteTopicState;
+use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use crate::protocol::messages::metadata_request::MetadataRequestTopic;
+use crate::protocol::messages::{
+    CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeClusterRequest,
+    ListOffsetsRequest, MetadataRequest, TopicName,
+};
+use crate::protocol::{Api, StrBytes, from_uuid};
+use crate::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
+
+/// The offset of a DeleteRecords request that means all that may be read.
+const HIGH_WATERMARK: Offset = -1;
+
+/// First version of DeleteTopics that names topics in structs.
+pub(super) const DELETE_TOPICS_STATES_FROM: i16 = 6;
+
+/// Administrative calls. Reads are retried after any retriable error, up to `api_timeout`. Changes
+/// are retried only if they certainly had no effect: the broker rejected them or could not be
+/// reached. If the connection breaks after a change was sent, its outcome is unknown.
+#[derive(Clone)]
+pub struct Admin {
+    pub(super) client: Client,
+}
+
+/// A topic to be created.
+#[derive(Clone, Debug, Default)]
+pub struct NewTopic {
+    pub name: String,
+    /// `None`: `num.partitions` of the broker.
+    pub partition_count: Option<i32>,
+    /// `None`: `default.replication.factor` of the broker.
+    pub replication_factor: Option<i16>,
+    /// Overrides, by Kafka's keys.
+    pub configs: BTreeMap<String, String>,
+}
+
+/// What became of one topic of a call.
+#[derive(Clone, Debug)]
+pub struct TopicResult {
+    pub name: String,
+    /// The topic's id, where the broker says it.
+    pub result: Result<TopicId, ClientError>,
+}
+
+/// Which offset of a partition is asked for (ListOffsets).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetSpec {
+    /// The log start offset.
+    Earliest,
+    /// The high watermark.
+    Latest,
+    /// Where the first open transaction begins; the high watermark if none is open.
+    LastStable,
+    /// Of the first record with this timestamp (ms) or a later one.
+    Timestamp(Timestamp),
+    /// Of the record with the largest timestamp (KIP-734).
+    MaxTimestamp,
+}
+
+impl OffsetSpec {
+    fn on_wire(self) -> i64 {
+        match self {
+            OffsetSpec::Latest | OffsetSpec::LastStable => -1,
+            OffsetSpec::Earliest => -2,
+            OffsetSpec::MaxTimestamp => -3,
+            OffsetSpec::Timestamp(timestamp) => timestamp,
+        }
+    }
+
+    /// With which a request asks for it.
+    fn isolation(self) -> Isolation {
+        match self {
+            OffsetSpec::LastStable => Isolation::ReadCommitted,
+            _ => Isolation::ReadUncommitted,
+        }
+    }
+}
+
+/// What ListOffsets looks up: an [`OffsetSpec`], or a bound of a tiered log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OffsetLookup {
+    Spec(OffsetSpec),
+    /// The log start offset, or none while the leader has not read it from the remote store.
+    EarliestIfKnown,
+    /// The first offset on the leader's disk (KIP-405).
+    EarliestLocal,
+}
+
+impl OffsetLookup {
+    fn on_wire(self) -> i64 {
+        match self {
+            OffsetLookup::Spec(spec) => spec.on_wire(),
+            OffsetLookup::EarliestIfKnown => OffsetSpec::Earliest.on_wire(),
+            OffsetLookup::EarliestLocal => -4,
+        }
+    }
+
+    fn isolation(self) -> Isolation {
+        match self {
+            OffsetLookup::Spec(spec) => spec.isolation(),
+            _ => Isolation::ReadUncommitted,
+        }
+    }
+}
+
+impl Admin {
+    pub fn new(client: &Client) -> Admin {
+        Admin {
+            client: client.clone(),
+        }
+    }
+
+    /// Creates topics; one result each, in the order of the arguments.
+    pub async fn create_topics(
+        &self,
+        topics: &[NewTopic],
+        validate_only: bool,
+    ) -> Result<Vec<TopicResult>, ClientError> {
+        let call = async |topics: &[NewTopic]| self.send_create_topics(topics, validate_only).await;
+        self.retry_throttled(topics, call).await
+    }
+
+    async fn send_create_topics(
+        &self,
+        topics: &[NewTopic],
+        validate_only: bool,
+    ) -> Result<Vec<TopicResult>, CallError> {
+        let wanted = topics.iter().map(creatable_topic).collect();
+        let request = CreateTopicsRequest::default()
+            .with_topics(wanted)
+            .with_timeout_ms(millis(self.client.options().request_timeout))
+            .with_validate_only(validate_only);
+        let request = &request;
+        let response = self
+            .change(|| async move {
+                let connection = self.controller().await?;
+                let version = connection.negotiate(Api::CreateTopics, i16::MAX)?;
+                let response = connection.request(version, request).await?;
+                let codes = response.topics.iter().map(|topic| topic.error_code);
+                check_controller("CreateTopics request", codes)?;
+                Ok(response)
+            })
+            .await?;
+        let answers = response.topics.into_iter().map(|topic| {
+            let name = topic.name.0.to_string();
+            let message = topic.error_message.as_deref();
+            let topic_id = from_uuid(topic.topic_id);
+            (
+                name.clone(),
+                TopicResult::of(name, topic.error_code, message, topic_id),
+            )
+        });
+        Ok(in_order(
+            topics.iter().map(|topic| topic.name.as_str()),
+            answers.collect(),
+        ))
+    }
+
+    /// Deletes topics by name; one result each, in the order of the arguments.
+    pub async fn delete_topics(&self, names: &[&str]) -> Result<Vec<TopicResult>, ClientError> {
+        self.retry_throttled(names, async |names| self.send_delete_topics(names).await)
+            .await
+    }
+
+    async fn send_delete_topics(&self, names: &[&str]) -> Result<Vec<TopicResult>, CallError> {
+        let response = self
+            .change(|| async move {
+                let connection = self.controller().await?;
+                let version = connection.negotiate(Api::DeleteTopics, i16::MAX)?;
+                let mut request = DeleteTopicsRequest::default()
+                    .with_timeout_ms(millis(self.client.options().request_timeout));
+                let wanted = names.iter().map(|name| topic_name(name));
+                if version >= DELETE_TOPICS_STATES_FROM {
+                    let states =
+                        wanted.map(|name| DeleteTopicState::default().with_name(Some(name)));
+                    request.topics = states.collect();
+                } else {
+                    request.topic_names = wanted.collect();
+                }
+                let response = connection.request(version, &request).await?;
+                let codes = response.responses.iter().map(|topic| topic.error_code);
+                check_controller("DeleteTopics request", codes)?;
+                Ok(response)
+            })
+            .await?;
+        let answers = response.responses.into_iter().filter_map(|topic| {
+            let name = topic.name?.0.to_string();
+            let message = topic.error_message.as_deref();
+            let topic_id = from_uuid(topic.topic_id);
+            Some((
+                name.clone(),
+                TopicResult::of(name, topic.error_code, message, topic_id),
+            ))
+        });
+        Ok(in_order(names.iter().copied(), answers.collect()))
+    }
+
+    /// All topics of the cluster (`None`), or these; topics that do not exist carry an error.
+    /// Creates nothing.
+    pub async fn describe_topics(
+        &self,
+        names: Option<&[&str]>,
+    ) -> Result<Vec<TopicView>, ClientError> {
+        Ok(self.topic_views(names).await?)
+    }
+
+    /// As [`Admin::describe_topics`], for use inside the client.
+    pub(super) async fn topic_views(
+        &self,
+        names: Option<&[&str]>,
+    ) -> Result<Vec<TopicView>, CallError> {
+        let view = self.metadata(names).await?;
+        Ok(view.topics.into_values().collect())
+    }
+
+    /// The brokers, the controller and the cluster's id.
+    pub async fn describe_cluster(&self) -> Result<ClusterView, ClientError> {
+        self.read(|| async move {
+            let connection = self.client.any_connection().await?;
+            let Ok(version) = connection.negotiate(Api::DescribeCluster, i16::MAX) else {
+                return self.metadata(Some(&[])).await;
+            };
+            let request = DescribeClusterRequest::default();
+            let response = connection.request(version, &request).await?;
+            let message = response.error_message.as_deref();
+            CallError::check(
+                response.error_code,
+                || "DescribeCluster request".into(),
+                message,
+            )?;
+            let brokers = response.brokers.iter().filter_map(|broker| {
+                let port = u16::try_from(broker.port).ok()?;
+                let host = broker.host.to_string();
+                Some((broker.broker_id.0, BrokerAddress { host, port }))
+            });
+            Ok(ClusterView {
+                cluster_id: Some(response.cluster_id.to_string()),
+                controller_id: (response.controller_id.0 >= 0).then_some(response.controller_id.0),
+                brokers: brokers.collect(),
+                topics: BTreeMap::new(),
+            })
+        })
+        .await
+        .map_err(ClientError::from)
+    }
+
+    /// One offset of each of these partitions of a topic, in their order. `None`: no such record
+    /// (no timestamp that late, or an empty partition).
+    pub async fn list_offsets(
+        &self,
+        topic: &str,
+        specs: &[(PartitionIndex, OffsetSpec)],
+    ) -> Result<Vec<Option<Offset>>, ClientError> {
+        Ok(self.offsets_of(topic, specs).await?)
+    }
+
+    /// As [`Admin::list_offsets`], for use inside the client.
+    pub(super) async fn offsets_of(
+        &self,
+        topic: &str,
+        specs: &[(PartitionIndex, OffsetSpec)],
+    ) -> Result<Vec<Option<Offset>>, CallError> {
+        let lookups = specs
+            .iter()
+            .map(|&(index, spec)| (index, OffsetLookup::Spec(spec)));
+        self.find_offsets(topic, &Vec::from_iter(lookups)).await
+    }
+
+    /// As [`Admin::list_offsets`], for any [`OffsetLookup`].
+    #[doc(hidden)]
+    pub async fn look_up_offsets(
+        &self,
+        topic: &str,
+        specs: &[(PartitionIndex, OffsetLookup)],
+    ) -> Result<Vec<Option<Offset>>, ClientError> {
+        Ok(self.find_offsets(topic, specs).await?)
+    }
+
+    /// As [`Admin::look_up_offsets`], for use inside the client.
+    pub(super) async fn find_offsets(
+        &self,
+        topic: &str,
+        specs: &[(PartitionIndex, OffsetLookup)],
+    ) -> Result<Vec<Option<Offset>>, CallError> {
+        let last = specs.iter().map(|(partition, _)| *partition).max();
+        // Outside the repetitions: it has its own, and ends them when there is no hope.
+        self.client.topic_with(topic, last.unwrap_or(0)).await?;
+        let found = self
+            .read(|| async move {
+                let mut found = BTreeMap::new();
+                let mut requests: BTreeMap<_, Vec<_>> = BTreeMap::new();
+                let view = self.client.view();
+                for &(partition, spec) in specs {
+                    let leader = leader_of(&view, topic, partition)?;
+                    let request = requests.entry((leader, spec.isolation())).or_default();
+                    request.push((partition, spec));
+                }
+                for ((leader, isolation), specs) in requests {
+                    self.list_offsets_at(leader, isolation, topic, &specs, &mut found)
+                        .await?;
+                }
+                Ok(found)
+            })
+            .await?;
+        let offsets = specs
+            .iter()
+            .map(|(partition, _)| found.get(partition).copied());
+        Ok(offsets.collect())
+    }
+
+    async fn list_offsets_at(
+        &self,
+        leader: NodeId,
+        isolation: Isolation,
+        topic: &str,
+        specs: &[(PartitionIndex, OffsetLookup)],
+        found: &mut BTreeMap<PartitionIndex, Offset>,
+    ) -> Result<(), CallError> {
+        let connection = self.client.connection(leader).await?;
+        let version = connection.negotiate(Api::ListOffsets, i16::MAX)?;
+        let partitions = specs.iter().map(|(partition, spec)| {
+            ListOffsetsPartition::default()
+                .with_partition_index(*partition)
+                .with_timestamp(spec.on_wire())
+        });
+        let wanted = ListOffsetsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(partitions.collect());
+        let mut request = ListOffsetsRequest::default()
+            .with_replica_id((-1).into())
+            .with_topics(vec![wanted]);
+        // Brokers from before know no transactions.
+        if version >= 2 {
+            request.isolation_level = isolation.code();
+        }
+        if version >= 10 {
+            request.timeout_ms = millis(self.client.options().request_timeout);
+        }
+        let response = connection.request(version, &request).await?;
+        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            let index = partition.partition_index;
+            if partition.error_code == KafkaErrorCode::OFFSET_NOT_AVAILABLE.code()
+                && specs.contains(&(index, OffsetLookup::EarliestIfKnown))
+            {
+                continue;
+            }
+            CallError::check(partition.error_code, || format!("{topic}-{index}"), None)?;
+            if partition.offset >= 0 {
+                found.insert(index, partition.offset);
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes what lies before an offset of each of these partitions of a topic (`None`: all that
+    /// may be read). Gives for each, in their order, where it starts now.
+    pub async fn delete_records(
+        &self,
+        topic: &str,
+        before: &[(PartitionIndex, Option<Offset>)],
+    ) -> Result<Vec<Result<Offset, ClientError>>, ClientError> {
+        self.client.topic(topic).await?;
+        let mut deleted = self
+            .change(|| async move {
+                let mut by_leader: BTreeMap<NodeId, Vec<(PartitionIndex, Option<Offset>)>> =
+                    BTreeMap::new();
+                let view = self.client.view();
+                for &(partition, offset) in before {
+                    let leader = leader_of(&view, topic, partition)?;
+                    let of_leader = by_leader.entry(leader).or_default();
+                    of_leader.push((partition, offset));
+                }
+                let mut deleted = BTreeMap::new();
+                for (leader, before) in by_leader {
+                    deleted.extend(self.delete_records_at(leader, topic, &before).await?);
+                }
+                Ok(deleted)
+            })
+            .await?;
+        let missing = || CallError::Broker {
+            subject: format!("topic `{topic}`").into(),
+            code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
+            message: Some("the broker's response omits a requested partition".into()),
+        };
+        let starts = before
+            .iter()
+            .map(|(partition, _)| deleted.remove(partition).unwrap_or_else(|| Err(missing())));
+        Ok(starts.map(|it| it.map_err(ClientError::from)).collect())
+    }
+
+    async fn delete_records_at(
+        &self,
+        leader: NodeId,
+        topic: &str,
+        before: &[(PartitionIndex, Option<Offset>)],
+    ) -> Result<BTreeMap<PartitionIndex, Result<Offset, CallError>>, CallError> {
+        let connection = self.client.connection(leader).await?;
+        let version = connection.negotiate(Api::DeleteRecords, i16::MAX)?;
+        let partitions = before.iter().map(|&(partition, offset)| {
+            DeleteRecordsPartition::default()
+                .with_partition_index(partition)
+                .with_offset(offset.unwrap_or(HIGH_WATERMARK))
+        });
+        let wanted = DeleteRecordsTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(partitions.collect());
+        let request = DeleteRecordsRequest::default()
+            .with_topics(vec![wanted])
+            .with_timeout_ms(millis(self.client.options().request_timeout));
+        let response = connection.request(version, &request).await?;
+        let mut deleted = BTreeMap::new();
+        for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
+            let index = partition.partition_index;
+            let subject = || format!("{topic}-{index}");
+            let start = match CallError::check(partition.error_code, subject, None) {
+                Ok(()) => Ok(partition.low_watermark),
+                // What was deleted stays so: all of it may be asked for again.
+                Err(error) if error.is_retriable() => return Err(error),
+                Err(error) => Err(error),
+            };
+            deleted.insert(index, start);
+        }
+        Ok(deleted)
+    }
+
+    async fn metadata(&self, names: Option<&[&str]>) -> Result<ClusterView, CallError> {
+        self.read(|| async move {
+            let connection = self.client.any_connection().await?;
+            let version = connection.negotiate(Api::Metadata, i16::MAX)?;
+            // In version 0 an empty list means all topics, and there is no null.
+            let topics = match names {
+                None => (version == 0).then(Vec::new),
+                Some(names) => Some(names.iter().map(|name| metadata_topic(name)).collect()),
+            };
+            let request = MetadataRequest::default()
+                .with_topics(topics)
+                .with_allow_auto_topic_creation(version < 4);
+            let response = connection.request(version, &request).await?;
+            CallError::check(response.error_code, || "Metadata request".into(), None)?;
+            Ok(ClusterView::default().updated(&response))
+        })
+        .await
+    }
+
+    /// The controller, or where it is not known any broker, which forwards (KIP-590).
+    pub(super) async fn controller(&self) -> Result<Connection, CallError> {
+        let view = self.client.view();
+        match view
+            .controller_id
+            .filter(|id| view.brokers.contains_key(id))
+        {
+            Some(node) => self.client.connection(node).await,
+            None => self.client.any_connection().await,
+        }
+    }
+
+    /// Makes a call that is safe to repeat, and repeats it while that may help. An unknown broker
+    /// ID ends it, because a user may have mistyped the ID.
+    pub(super) async fn read<T, F: Future<Output = Result<T, CallError>>>(
+        &self,
+        call: impl Fn() -> F,
+    ) -> Result<T, CallError> {
+        let may_repeat = |error: &CallError| !matches!(error, CallError::UnknownBroker(_));
+        self.retry(call, may_repeat).await
+    }
+
+    /// Makes a call that changes something, and repeats it while a broker refuses it with a
+    /// retriable code, or none can be reached.
+    pub(super) async fn change<T, F: Future<Output = Result<T, CallError>>>(
+        &self,
+        call: impl Fn() -> F,
+    ) -> Result<T, CallError> {
+        let has_no_effect = |error: &CallError| {
+            matches!(
+                error,
+                CallError::Broker { .. } | CallError::Unreachable { .. }
+            )
+        };
+        self.retry(call, has_no_effect).await
+    }
+
+    /// Makes a change to several topics, and retries it up to `api_timeout` for those that the
+    /// controller's mutation quota rejected (KIP-599). The connection waits out the throttle time.
+    pub(super) async fn retry_throttled<T: Clone>(
+        &self,
+        topics: &[T],
+        call: impl AsyncFn(&[T]) -> Result<Vec<TopicResult>, CallError>,
+    ) -> Result<Vec<TopicResult>, ClientError> {
+        let reactor = self.client.reactor();
+        let deadline = reactor.now() + self.client.options().api_timeout;
+        let mut backoff = self.client.retry_backoff();
+        let mut results = call(topics).await?;
+        loop {
+            let is_throttled = |&index: &usize| {
+                let Err(ClientError::Broker { code, .. }) = results[index].result else {
+                    return false;
+                };
+                KafkaErrorCode::from(code) == KafkaErrorCode::THROTTLING_QUOTA_EXCEEDED
+            };
+            let indexes: Vec<usize> = (0..results.len()).filter(is_throttled).collect();
+            if indexes.is_empty() || reactor.now() >= deadline {
+                return Ok(results);
+            }
+            reactor.sleep(backoff.next(reactor)).await;
+            let throttled: Vec<T> = indexes.iter().map(|&index| topics[index].clone()).collect();
+            let retried = call(&throttled).await;
+            for (position, index) in indexes.into_iter().enumerate() {
+                match &retried {
+                    Ok(retried) => results[index] = retried[position].clone(),
+                    Err(error) => results[index].result = Err(error.clone().into()),
+                }
+            }
+        }
+    }
+
+    /// Repeats `call` after retriable errors that `may_repeat` allows, up to `api_timeout`,
+    /// refreshing the metadata in between.
+    async fn retry<T, F: Future<Output = Result<T, CallError>>>(
+        &self,
+        call: impl Fn() -> F,
+        may_repeat: impl Fn(&CallError) -> bool,
+    ) -> Result<T, CallError> {
+        let reactor = self.client.reactor();
+        let deadline = reactor.now() + self.client.options().api_timeout;
+        let mut backoff = self.client.retry_backoff();
+        loop {
+            let error = match call().await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            let pause = backoff.next(reactor);
+            let is_late = reactor.now() + pause > deadline;
+            if is_late || !error.is_retriable() || !may_repeat(&error) {
+                return Err(error);
+            }
+            reactor.sleep(pause).await;
+            // If it fails, the next attempt says why.
+            let _ = self.client.refresh().await;
+        }
+    }
+}
+
+pub(super) fn leader_of(
+    view: &Rc<ClusterView>,
+    topic: &str,
+    partition: PartitionIndex,
+) -> Result<NodeId, CallError> {
+    let known = view.topics.get(topic);
+    let error = known.map_or(
+        KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        TopicView::kafka_code,
+    );
+    CallError::check(error.code(), || format!("topic `{topic}`"), None)?;
+    let count = known.map_or(0, |topic| topic.partitions.len());
+    if usize::try_from(partition).map_or(true, |index| index >= count) {
+        return Err(CallError::UnknownPartition {
+            topic: topic.into(),
+            partition,
+            count,
+        });
+    }
+    view.leader(topic, partition)
+        // Metadata can still name a leader that has left the cluster.
+        .filter(|leader| view.brokers.contains_key(leader))
+        .ok_or_else(|| CallError::Broker {
+            subject: format!("{topic}-{partition}").into(),
+            code: KafkaErrorCode::LEADER_NOT_AVAILABLE,
+            message: None,
+        })
+}
+
+fn creatable_topic(topic: &NewTopic) -> CreatableTopic {
+    let configs = topic.configs.iter().map(|(key, value)| {
+        CreatableTopicConfig::default()
+            .with_name(StrBytes::from_string(key.clone()))
+            .with_value(Some(StrBytes::from_string(value.clone())))
+    });
+    CreatableTopic::default()
+        .with_name(topic_name(&topic.name))
+        .with_num_partitions(topic.partition_count.unwrap_or(-1))
+        .with_replication_factor(topic.replication_factor.unwrap_or(-1))
+        .with_configs(configs.collect())
+}
+
+fn metadata_topic(name: &str) -> MetadataRequestTopic {
+    MetadataRequestTopic::default().with_name(Some(topic_name(name)))
+}
+
+pub(super) fn topic_name(name: &str) -> TopicName {
+    TopicName(StrBytes::from_string(name.to_owned()))
+}
+
+pub(super) fn millis(duration: Duration) -> i32 {
+    i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
+}
+
+impl TopicResult {
+    /// What a broker says of one topic, with its id if all is well.
+    pub(super) fn of(
+        name: String,
+        error_code: i16,
+        message: Option<&str>,
+        topic_id: TopicId,
+    ) -> TopicResult {
+        let checked = CallError::check(error_code, || format!("topic `{name}`"), message);
+        TopicResult {
+            result: checked.map(|()| topic_id).map_err(ClientError::from),
+            name,
+        }
+    }
+}
+
+/// An error if the broker that answered is not the controller any more: then another one is asked.
+pub(super) fn check_controller(
+    what: &'static str,
+    mut codes: impl Iterator<Item = i16>,
+) -> Result<(), CallError> {
+    let moved = KafkaErrorCode::NOT_CONTROLLER.code();
+    match codes.any(|code| code == moved) {
+        true => CallError::check(moved, || what.into(), None),
+        false => Ok(()),
+    }
+}
+
+/// The answers in the order in which was asked; one that is missing is an error of its own.
+pub(super) fn in_order<'a>(
+    names: impl Iterator<Item = &'a str>,
+    mut answers: BTreeMap<String, TopicResult>,
+) -> Vec<TopicResult> {
+    names
+        .map(|name| {
+            answers.remove(name).unwrap_or_else(|| TopicResult {
+                name: name.to_owned(),
+                result: Err(CallError::Broker {
+                    subject: format!("topic `{name}`").into(),
+                    code: KafkaErrorCode::UNKNOWN_SERVER_ERROR,
+                    message: Some("the broker's response omits this topic".into()),
+                }
+                .into()),
+            })
+        })
+        .collect()
+}

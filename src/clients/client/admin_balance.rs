@@ -1,0 +1,87 @@
+//! The balancer of a Ringlog cluster: its plan, drains, maintenance and pins. The copy hold is
+//! lifted through the same tagged field.
+
+use serde::de::DeserializeOwned;
+
+use super::admin::{Admin, millis};
+use super::admin_cluster::text;
+use super::error::CallError;
+use super::released::ClientError;
+use crate::protocol::balance::{BalanceChange, BalanceView, WithdrawalChange, from_tags, to_tags};
+use crate::protocol::messages::{
+    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
+};
+use crate::types::NodeId;
+
+impl Admin {
+    /// Returns the brokers' load and the controller's plan. It is `None` for a single node, for
+    /// Apache Kafka, and if the broker or the controller runs a release before 0.4.0.
+    pub async fn describe_balance(&self) -> Result<Option<BalanceView>, ClientError> {
+        let request = &ListPartitionReassignmentsRequest::default()
+            .with_topics(Some(Vec::new()))
+            .with_timeout_ms(millis(self.client.options().request_timeout))
+            .with_unknown_tagged_fields(to_tags(&()));
+        let view = self.read(|| async move {
+            let response = self.call_controller(request).await?;
+            let subject = || "the cluster's balance".into();
+            CallError::check(response.error_code, subject, text(&response.error_message))?;
+            Ok(from_tags(&response.unknown_tagged_fields).and_then(Result::ok))
+        });
+        Ok(view.await?)
+    }
+
+    /// Starts or ends a drain or maintenance. Returns false if the broker does not support that.
+    #[doc(hidden)]
+    pub async fn withdraw(&self, change: WithdrawalChange) -> Result<bool, ClientError> {
+        let subject = format!("broker {}", change.node_id);
+        let result = self.change_balance::<()>(BalanceChange::Withdrawal(change), &subject);
+        Ok(result.await?.is_some())
+    }
+
+    /// Unpins some partitions and returns their number; `None` if the broker has no balancer.
+    #[doc(hidden)]
+    pub async fn unpin(&self, topic: Option<String>) -> Result<Option<usize>, ClientError> {
+        let subject = topic
+            .as_ref()
+            .map_or("all topics".to_owned(), |it| format!("topic {it}"));
+        self.change_balance(BalanceChange::Unpin { topic }, &subject)
+            .await
+    }
+
+    /// Has a broker that reports a copy hold remove it from the store. It is not retried, because a
+    /// later hold needs its own confirmation.
+    #[doc(hidden)]
+    pub async fn lift_copy_hold(&self, broker: NodeId) -> Result<(), ClientError> {
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_unknown_tagged_fields(to_tags(&BalanceChange::LiftCopyHold));
+        let response = self
+            .client
+            .connection(broker)
+            .await?
+            .request(0, &request)
+            .await?;
+        let subject = || format!("broker {broker}");
+        Ok(CallError::check(
+            response.error_code,
+            subject,
+            text(&response.error_message),
+        )?)
+    }
+
+    async fn change_balance<T: DeserializeOwned>(
+        &self,
+        change: BalanceChange,
+        subject: &str,
+    ) -> Result<Option<T>, ClientError> {
+        let request = &AlterPartitionReassignmentsRequest::default()
+            .with_timeout_ms(millis(self.client.options().request_timeout))
+            .with_unknown_tagged_fields(to_tags(&change));
+        let result = self.read(|| async move {
+            let response = self.call_controller(request).await?;
+            let subject = || subject.to_owned();
+            CallError::check(response.error_code, subject, text(&response.error_message))?;
+            Ok(from_tags(&response.unknown_tagged_fields).and_then(Result::ok))
+        });
+        Ok(result.await?)
+    }
+}

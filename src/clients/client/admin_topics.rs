@@ -1,0 +1,226 @@
+//! Partitions added, topics deleted by id, log directories described.
+
+use std::collections::BTreeMap;
+
+use super::admin::{
+    Admin, DELETE_TOPICS_STATES_FROM, TopicResult, check_controller, in_order, millis, topic_name,
+};
+use super::error::CallError;
+use super::released::{ClientError, LogDirView};
+use crate::protocol::latest::DescribeLogDirsRequest;
+use crate::protocol::latest::describe_log_dirs_response::DescribeLogDirsResult;
+use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use crate::protocol::messages::delete_topics_request::DeleteTopicState;
+use crate::protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
+use crate::protocol::{Api, RemoteLog, from_uuid, to_uuid};
+use crate::types::{KafkaErrorCode, NodeId, Offset, TopicId, TopicPartition};
+
+/// A partition's log in a log directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicaView {
+    /// Of its records, bytes.
+    pub size: u64,
+    /// How far it is behind.
+    pub offset_lag: Offset,
+    /// It is on its way into this directory, and not yet the partition's.
+    pub is_future: bool,
+}
+
+impl Admin {
+    /// Gives each of these topics so many partitions, those that it has included; one result each,
+    /// in the order of the arguments. The brokers choose where the new ones are.
+    pub async fn create_partitions(
+        &self,
+        topics: &[(&str, i32)],
+        validate_only: bool,
+    ) -> Result<Vec<TopicResult>, ClientError> {
+        self.retry_throttled(topics, async |topics| {
+            self.send_create_partitions(topics, validate_only).await
+        })
+        .await
+    }
+
+    async fn send_create_partitions(
+        &self,
+        topics: &[(&str, i32)],
+        validate_only: bool,
+    ) -> Result<Vec<TopicResult>, CallError> {
+        let wanted = topics.iter().map(|(name, count)| {
+            CreatePartitionsTopic::default()
+                .with_name(topic_name(name))
+                .with_count(*count)
+                .with_assignments(None)
+        });
+        let request = CreatePartitionsRequest::default()
+            .with_topics(wanted.collect())
+            .with_timeout_ms(millis(self.client.options().request_timeout))
+            .with_validate_only(validate_only);
+        let request = &request;
+        let response = self
+            .change(|| async move {
+                let connection = self.controller().await?;
+                let version = connection.negotiate(Api::CreatePartitions, i16::MAX)?;
+                let response = connection.request(version, request).await?;
+                let codes = response.results.iter().map(|topic| topic.error_code);
+                check_controller("CreatePartitions request", codes)?;
+                Ok(response)
+            })
+            .await?;
+        let answers = response.results.into_iter().map(|topic| {
+            let name = topic.name.0.to_string();
+            let message = topic.error_message.as_deref();
+            // The answer does not say the id.
+            let topic_id = TopicId::ZERO;
+            (
+                name.clone(),
+                TopicResult::of(name, topic.error_code, message, topic_id),
+            )
+        });
+        Ok(in_order(
+            topics.iter().map(|(name, _)| *name),
+            answers.collect(),
+        ))
+    }
+
+    /// Deletes topics by their ids; one result each, in the order of the arguments, by name where
+    /// the broker says it and by id where not.
+    pub async fn delete_topics_by_id(
+        &self,
+        topic_ids: &[TopicId],
+    ) -> Result<Vec<TopicResult>, ClientError> {
+        self.retry_throttled(topic_ids, async |ids| {
+            self.send_delete_topics_by_id(ids).await
+        })
+        .await
+    }
+
+    async fn send_delete_topics_by_id(
+        &self,
+        topic_ids: &[TopicId],
+    ) -> Result<Vec<TopicResult>, CallError> {
+        let states = topic_ids.iter().map(|&topic_id| {
+            DeleteTopicState::default()
+                .with_name(None)
+                .with_topic_id(to_uuid(topic_id))
+        });
+        let request = DeleteTopicsRequest::default()
+            .with_topics(states.collect())
+            .with_timeout_ms(millis(self.client.options().request_timeout));
+        let request = &request;
+        let response = self
+            .change(|| async move {
+                let connection = self.controller().await?;
+                let version = connection.negotiate(Api::DeleteTopics, i16::MAX)?;
+                if version < DELETE_TOPICS_STATES_FROM {
+                    return Err(connection.lacks(Api::DeleteTopics));
+                }
+                let response = connection.request(version, request).await?;
+                let codes = response.responses.iter().map(|topic| topic.error_code);
+                check_controller("DeleteTopics request", codes)?;
+                Ok(response)
+            })
+            .await?;
+        let answers = response.responses.into_iter().map(|topic| {
+            let topic_id = from_uuid(topic.topic_id);
+            let name = topic.name.map(|name| name.0.to_string());
+            let checked = CallError::check(
+                topic.error_code,
+                || format!("topic ID {topic_id}"),
+                topic.error_message.as_deref(),
+            );
+            let result = TopicResult {
+                name: name.unwrap_or_else(|| topic_id.to_string()),
+                result: checked.map(|()| topic_id).map_err(ClientError::from),
+            };
+            (topic_id.to_string(), result)
+        });
+        let answers = answers.collect();
+        let asked: Vec<String> = topic_ids.iter().map(TopicId::to_string).collect();
+        Ok(in_order(asked.iter().map(String::as_str), answers))
+    }
+
+    /// The log directories of a broker with everything in them.
+    pub async fn describe_log_dirs(&self, broker: NodeId) -> Result<Vec<LogDirView>, ClientError> {
+        let results = self.log_dirs(broker, true).await?;
+        Ok(results.iter().map(log_dir_view).collect())
+    }
+
+    /// As [`Admin::describe_log_dirs`]. Also returns the broker's partitions of tiered topics.
+    #[doc(hidden)]
+    pub async fn describe_local_and_remote_logs(
+        &self,
+        broker: NodeId,
+    ) -> Result<(Vec<LogDirView>, BTreeMap<TopicPartition, RemoteLog>), ClientError> {
+        let results = self.log_dirs(broker, true).await?;
+        let mut remote_logs = BTreeMap::new();
+        for topic in results.iter().flat_map(|it| &it.topics) {
+            remote_logs.extend(topic.partitions.iter().filter_map(|it| {
+                let log = RemoteLog::from_tags(&it.unknown_tagged_fields)?;
+                let name = topic.name.0.to_string();
+                Some((TopicPartition::new(name, it.partition_index), log))
+            }));
+        }
+        Ok((results.iter().map(log_dir_view).collect(), remote_logs))
+    }
+
+    /// Returns whether all online log directories of a broker are cordoned.
+    #[doc(hidden)]
+    pub async fn is_cordoned(&self, broker: NodeId) -> Result<bool, ClientError> {
+        let results = self.log_dirs(broker, false).await?;
+        Ok(results
+            .iter()
+            .all(|it| it.is_cordoned || it.error_code != 0))
+    }
+
+    /// Returns the paths of a broker's offline log directories.
+    #[doc(hidden)]
+    pub async fn offline_log_dirs(&self, broker: NodeId) -> Result<Vec<String>, ClientError> {
+        let results = self.log_dirs(broker, false).await?;
+        let offline = results.iter().filter(|it| it.error_code != 0);
+        Ok(offline.map(|it| it.log_dir.to_string()).collect())
+    }
+
+    async fn log_dirs(
+        &self,
+        broker: NodeId,
+        with_replicas: bool,
+    ) -> Result<Vec<DescribeLogDirsResult>, CallError> {
+        let request =
+            DescribeLogDirsRequest::default().with_topics((!with_replicas).then(Vec::new));
+        let request = &request;
+        let response = self
+            .read(|| async move {
+                let connection = self.client.connection(broker).await?;
+                let version = connection.negotiate_for::<DescribeLogDirsRequest>(i16::MAX)?;
+                let response = connection.request(version, request).await?;
+                let subject = || format!("log directories of broker {broker}");
+                CallError::check(response.error_code, subject, None)?;
+                Ok(response)
+            })
+            .await?;
+        Ok(response.results)
+    }
+}
+
+fn log_dir_view(result: &DescribeLogDirsResult) -> LogDirView {
+    let mut replicas = BTreeMap::new();
+    for topic in &result.topics {
+        for partition in &topic.partitions {
+            let name = topic.name.0.to_string();
+            let of = TopicPartition::new(name, partition.partition_index);
+            let replica = ReplicaView {
+                size: u64::try_from(partition.partition_size).unwrap_or(0),
+                offset_lag: partition.offset_lag,
+                is_future: partition.is_future_key,
+            };
+            replicas.insert(of, replica);
+        }
+    }
+    LogDirView {
+        path: result.log_dir.to_string(),
+        error: KafkaErrorCode::from_code(result.error_code).into(),
+        total_bytes: u64::try_from(result.total_bytes).ok(),
+        usable_bytes: u64::try_from(result.usable_bytes).ok(),
+        replicas,
+    }
+}

@@ -1,0 +1,113 @@
+//! Our own Kafka client, on [`crate::io`]: bench, the command line and other brokers use it.
+//!
+//! Everything lives on one shard: handles are cheap clones around an `Rc`, and a connection has a
+//! reading and a writing task there. Dropping the last handle of a thing ends its tasks.
+//!
+//! | type | what it is |
+//! |---|---|
+//! | [`Connection`] | pipelined requests over one socket, answered in order, with a deadline each |
+//! | [`Client`] | which broker leads what: metadata cache, refresh, connections |
+//! | [`Producer`], [`TopicProducer`] | batches records; idempotent by default; transactions |
+//! | [`Fetcher`] | batches of assigned partitions, by long poll |
+//! | [`Consumer`] | records of assigned or subscribed partitions; groups and commits |
+//! | [`ShareConsumer`] | records of a share group, acknowledged one by one |
+//! | [`Serializer`], [`Deserializer`] | typed keys and values, with [`TypedProducer`] |
+//! | [`Admin`] | topics, settings, offsets, groups, transactions, brokers, quorum, reassignments |
+//! | [`ClientProperties`] | options from Kafka's client properties |
+//! | [`ClientSecurity`] | TLS and SASL settings |
+//!
+//! # Non-obvious
+//! - **Invariant: a response goes to the oldest request in flight**, and its correlation id must be
+//!   that request's; anything else ends the connection, since nothing behind it can be trusted.
+//! - A request that misses its deadline ends its connection too: the answers behind it could not be
+//!   told apart from it otherwise.
+//! - Long polls and produce requests must not share a connection (answers come in order), so each
+//!   [`Producer`] and each [`Fetcher`] opens its own, one a broker.
+
+mod admin;
+mod admin_balance;
+mod admin_cluster;
+mod admin_features;
+mod admin_metrics;
+mod admin_mirror;
+mod admin_producers;
+mod admin_replicas;
+mod admin_security;
+mod admin_topics;
+mod backoff;
+mod cluster_view;
+mod configs;
+mod connection;
+mod consumer;
+mod coordinator;
+mod error;
+mod fetch_session;
+mod fetcher;
+mod group_admin;
+mod options;
+mod producer;
+mod properties;
+mod released;
+pub mod replica_session;
+mod routing;
+#[cfg(any(test, feature = "scripted-broker"))]
+pub mod scripted;
+mod security;
+mod serialization;
+#[cfg(test)]
+mod tests;
+mod throttle;
+mod transaction_admin;
+
+pub use admin::OffsetLookup;
+pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
+pub use admin_cluster::{BrokerFlags, COPY_HOLD_TAG, IMPAIRED_TAG, OWNER_SHARD_TAG};
+pub use admin_cluster::{BrokerView, QuorumMember, QuorumView};
+pub use admin_features::FeatureView;
+pub use admin_metrics::BOUND_METRICS_LISTENER;
+pub use admin_mirror::MirrorPromotion;
+pub use admin_producers::ProducerView;
+pub use admin_replicas::{Election, PartitionChanges, Reassignment};
+pub use admin_security::*;
+pub use admin_topics::ReplicaView;
+pub use backoff::Backoff;
+pub use cluster_view::{BrokerAddress, ClusterView};
+pub use configs::AnyTarget;
+pub use configs::{ConfigEdit, ConfigEntry, ConfigSynonym, ConfigTarget};
+pub use connection::Connection;
+pub use consumer::{
+    AcknowledgeType, AcknowledgementMode, AcquireMode, ShareConsumer, ShareConsumerOptions,
+    ShareRecord,
+};
+pub use consumer::{
+    Assignor, AutoOffsetReset, CommittedOffset, Consumer, ConsumerError, ConsumerOptions,
+    ConsumerRecord, GroupMetadata, GroupProtocol, ListenerResult, Offsets, PendingCommit,
+    RebalanceListener,
+};
+pub use fetch_session::FetchSession;
+pub use fetcher::{FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset, StartOffset};
+pub use group_admin::{
+    GroupDescription, GroupError, GroupListing, GroupMember, GroupOffset, PartitionLag,
+    PartitionResults, ShareProgress,
+};
+pub use options::ClientOptions;
+pub use producer::{
+    Acks, BatchReport, Delivery, OnBatch, Producer, ProducerOptions, ProducerRecord,
+    RecordMetadata, TopicProducer, murmur2, partition_for_key,
+};
+pub use producer::{
+    Partitioner, PendingHeader, PendingRecord, ProducerBuilder, ProducerInterceptor,
+    RoundRobinPartitioner, TransactionError, TransactionErrorKind,
+};
+pub use properties::{ClientProperties, ClientRole};
+pub use released::{ClientError, LogDirView, PartitionView, TopicView};
+pub use routing::Client;
+pub use security::ClientSecurity;
+pub use serialization::{
+    BytesSerde, Deserializer, IntegerSerde, JsonSerde, LongSerde, SerdeError, Serializer,
+    StringSerde, TypedProducer,
+};
+pub use transaction_admin::{
+    FencedProducer, OpenTransaction, TransactionAdminError, TransactionDescription,
+    TransactionFilter, TransactionListing,
+};

@@ -1,0 +1,122 @@
+//! A client on a reactor of its own, for one command.
+
+use std::future::Future;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use clap::Args;
+use signal_hook::consts::{SIGINT, SIGTERM};
+
+use super::properties::{PropertyArgs, PropertyOption};
+use crate::cli::terminal::signals::FirstSignal;
+use crate::client::{Client, ClientOptions, ClientProperties, ClientRole};
+use crate::io::{Reactor, ReactorOptions, StopSignal, preflight_client, start};
+
+const DEFAULT_SERVER: &str = "127.0.0.1:9092";
+
+/// How long a command waits for a topic or a broker before it gives up.
+const API_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long no broker may answer before a command that goes on says so.
+const OUTAGE_TOLD_AFTER: Duration = Duration::from_secs(5);
+
+const FAREWELL: &str = "ringlog: exiting immediately after a second signal\n";
+
+// Not a doc comment, because clap would use it as the description of the command.
+#[derive(Args, Clone, Debug)]
+pub(in crate::cli) struct ServerArgs {
+    /// Brokers to connect to first, separated by commas; a missing port is 9092
+    /// [default: 127.0.0.1:9092]
+    #[arg(short, long, value_name = "HOST:PORT", global = true)]
+    bootstrap_server: Option<String>,
+    #[command(flatten)]
+    properties: PropertyArgs,
+}
+
+impl ServerArgs {
+    /// Loads the client properties. `of_action` are the arguments after a subcommand's name.
+    pub(in crate::cli) fn load(
+        &self,
+        of_action: &PropertyArgs,
+        options: &[PropertyOption],
+    ) -> Result<ClientProperties> {
+        let servers = self.bootstrap_server.as_ref();
+        let servers = PropertyOption::new("--bootstrap-server", "bootstrap.servers", servers);
+        let options = [options, &[servers]].concat();
+        let arguments = self.properties.followed_by(of_action);
+        arguments.with_default_file().load(&options)
+    }
+}
+
+/// What a command works with.
+#[derive(Clone)]
+pub(in crate::cli) struct Session {
+    pub(in crate::cli) reactor: Reactor,
+    pub(in crate::cli) client: Client,
+    /// Set by SIGINT and SIGTERM; a second one ends the process at once.
+    pub(in crate::cli) stop: StopSignal,
+    pub(in crate::cli) signal: FirstSignal,
+}
+
+impl Session {
+    /// Says when no broker answers any more, and when one does again, once each. Never ends.
+    pub(in crate::cli) async fn tell_of_outages<T>(&self) -> T {
+        let servers = self.client.options().bootstrap_servers.join(",");
+        loop {
+            self.client.lost(OUTAGE_TOLD_AFTER).await;
+            logging::warn!("cannot reach a broker at {servers}; retrying");
+            self.client.found().await;
+            logging::warn!("reconnected to the cluster");
+        }
+    }
+}
+
+/// Returns the options of a command's only shard.
+pub(in crate::cli) fn reactor_options() -> ReactorOptions {
+    ReactorOptions {
+        name: "client".to_owned(),
+        spin_before_park: Duration::ZERO,
+        ..ReactorOptions::default()
+    }
+}
+
+/// Runs `body` on one shard with a client that has reached the cluster.
+pub(in crate::cli) fn run<F, Fut>(
+    properties: &ClientProperties,
+    role: ClientRole,
+    body: F,
+) -> Result<()>
+where
+    F: Fn(Session) -> Fut + Clone + Send + 'static,
+    Fut: Future<Output = Result<()>> + 'static,
+{
+    let stop = StopSignal::new();
+    let signal = FirstSignal::register(&[SIGINT, SIGTERM], &stop, FAREWELL)?;
+    preflight_client()?;
+    let defaults = ClientOptions {
+        api_timeout: API_TIMEOUT,
+        allow_auto_create_topics: role == ClientRole::Producer,
+        ..ClientOptions::new(DEFAULT_SERVER)
+    };
+    let (client_options, security) = properties.connection_options(role, defaults)?;
+    let shards = start(reactor_options(), move |reactor| {
+        let (stop, signal) = (stop.clone(), signal.clone());
+        let (options, body) = (client_options.clone(), body.clone());
+        let security = security.clone();
+        async move {
+            let client = Client::with_security(&reactor, options, security).await?;
+            body(Session {
+                reactor,
+                client,
+                stop,
+                signal,
+            })
+            .await
+        }
+    })?;
+    let results = shards.join();
+    results
+        .into_iter()
+        .next()
+        .context("the client thread returned no result")??
+}

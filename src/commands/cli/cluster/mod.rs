@@ -1,0 +1,24 @@
+//! `ringlog cluster`: runs and administers a cluster.
+
+mod balance;
+mod command;
+mod confirm;
+mod copy_hold;
+mod decommission;
+mod features;
+mod layout;
+mod local;
+mod maintenance;
+mod mover;
+mod rebalance;
+mod recover;
+mod status;
+mod throttles;
+mod time_plan;
+
+pub(super) use command::{ClusterArgs, run};
+pub(super) use confirm::{counted, size_text};
+pub(super) use copy_hold::explain_hold;
+pub(super) use mover::tell;
+use ringlog_launcher::cli::cluster::{local_files, local_nodes, local_security};
+pub(super) use throttles::parse_rate;

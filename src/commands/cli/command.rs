@@ -1,0 +1,159 @@
+//! The subcommands, and how the process ends.
+
+use std::process::ExitCode;
+
+use anyhow::Result;
+use clap::{CommandFactory, Parser, Subcommand};
+
+use super::cluster::{self, ClusterArgs};
+use super::completions::{self, CompletionsArgs};
+use super::config::{self, ConfigCommand};
+use super::consume::{self, ConsumeArgs};
+use super::format::{self, FormatArgs};
+use super::group::{self, GroupArgs};
+use super::log::{self, LogArgs};
+use super::man::ManArgs;
+use super::mirror::{self, MirrorArgs};
+use super::monitor::{self, MonitorArgs};
+use super::process::{self, log_to_stderr, parse_arguments};
+use super::produce::{self, ProduceArgs};
+use super::profile::{self, ProfileArgs};
+use super::security::acl::{self, AclArgs};
+use super::security::quota::{self, QuotaArgs};
+use super::security::user::{self, UserArgs};
+use super::sim::{self, SimArgs};
+use super::start::{self, ConfigArgs};
+use super::top::{self, TopArgs};
+use super::topic::{self, TopicArgs};
+use super::transaction::{self, TransactionArgs};
+use super::tune::{self, TuneArgs};
+
+#[derive(Parser)]
+#[command(name = "ringlog", version, about = "A Kafka-compatible event log")]
+#[command(max_term_width = 100)]
+struct Arguments {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Format empty log directories for a single node or a cluster member
+    Format(FormatArgs),
+    /// Run the broker until SIGTERM or Ctrl-C
+    Start(ConfigArgs),
+    /// Run a local cluster, or inspect and change a running cluster
+    Cluster(ClusterArgs),
+    /// Create, list, describe, alter and delete topics
+    Topic(TopicArgs),
+    /// List, describe and delete consumer groups, and reset their offsets
+    Group(GroupArgs),
+    /// List, describe and abort transactions
+    Transaction(TransactionArgs),
+    /// Copy topics from Kafka or another Ringlog cluster with the same offsets, and switch over
+    Mirror(MirrorArgs),
+    /// Describe and alter topic and broker configurations
+    Config(ConfigCommand),
+    /// List, set and delete the SCRAM credentials of users
+    User(UserArgs),
+    /// List, add and delete ACLs
+    Acl(AclArgs),
+    /// List, set and delete client quotas
+    Quota(QuotaArgs),
+    /// Send records from standard input, one per line
+    Produce(ProduceArgs),
+    /// Consume records and print them to standard output
+    Consume(ConsumeArgs),
+    /// Run the web monitor
+    Monitor(MonitorArgs),
+    /// Explain the slowest requests of a broker or cluster, and draw a CPU flame graph
+    Profile(ProfileArgs),
+    /// Show the busiest cores, partitions and connections of a broker or cluster
+    Top(TopArgs),
+    /// Check and tune the host for the broker, and measure its disks
+    Tune(TuneArgs),
+    /// Inspect and verify Ringlog or Kafka log files on disk
+    Log(LogArgs),
+    /// Run the broker in a deterministic simulation with injected faults
+    Sim(SimArgs),
+    /// Print a shell completion script
+    Completions(CompletionsArgs),
+    /// Write the man pages to a directory
+    Man(ManArgs),
+}
+
+impl Command {
+    /// What is logged unless `RINGLOG_LOG` says otherwise.
+    fn log_level(&self) -> &'static str {
+        match self {
+            Command::Format(_) | Command::Start(_) => "info",
+            // The simulated brokers have every reason to complain.
+            Command::Sim(_) => "off",
+            _ => "warn",
+        }
+    }
+
+    /// Returns whether an error can be a list with one item per line.
+    fn has_multiline_errors(&self) -> bool {
+        !matches!(
+            self,
+            Command::Topic(_)
+                | Command::Group(_)
+                | Command::Transaction(_)
+                | Command::Mirror(_)
+                | Command::Config(_)
+                | Command::User(_)
+                | Command::Acl(_)
+                | Command::Quota(_)
+                | Command::Top(_)
+                | Command::Produce(_)
+                | Command::Consume(_)
+                | Command::Profile(_)
+        )
+    }
+}
+
+/// Runs the process. What fails is one sentence on stderr and exit code 1, or what a shell makes of
+/// the signal that came too early.
+pub fn main() -> ExitCode {
+    let command = parse_arguments::<Arguments>().command;
+    log_to_stderr(command.log_level());
+    let has_multiline_errors = command.has_multiline_errors();
+    process::exit_code(run(command), has_multiline_errors)
+}
+
+fn run(command: Command) -> Result<()> {
+    match command {
+        Command::Format(args) => format::run(&args),
+        Command::Start(args) => start::run(&args),
+        Command::Cluster(args) => cluster::run(&args),
+        Command::Topic(args) => topic::run(&args),
+        Command::Group(args) => group::run(&args),
+        Command::Transaction(args) => transaction::run(&args),
+        Command::Mirror(args) => mirror::run(&args),
+        Command::Config(args) => config::run(&args),
+        Command::User(args) => user::run(&args),
+        Command::Acl(args) => acl::run(&args),
+        Command::Quota(args) => quota::run(&args),
+        Command::Produce(args) => produce::run(&args),
+        Command::Consume(args) => consume::run(&args),
+        Command::Monitor(args) => monitor::run(&args),
+        Command::Profile(args) => profile::run(&args),
+        Command::Top(args) => top::run(&args),
+        Command::Tune(args) => tune::run(&args),
+        Command::Log(args) => log::run(&args),
+        Command::Sim(args) => sim::run(&args),
+        Command::Completions(args) => completions::run(&args, Arguments::command()),
+        Command::Man(args) => args.write_pages(Arguments::command()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn argument_definitions_are_consistent() {
+        Arguments::command().debug_assert();
+    }
+}

@@ -1,0 +1,12 @@
+//! `ringlog profile`: explains the slowest requests of a broker or cluster, and samples its CPUs.
+
+mod collect;
+mod command;
+mod files;
+mod findings;
+mod pprof;
+mod text;
+mod timeline;
+
+pub(super) use command::{ProfileArgs, run};
+use ringlog_launcher::cli::profile::{flame_graph, frames, sampling};

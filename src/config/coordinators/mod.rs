@@ -1,8 +1,0 @@
-//! The settings of groups, transactions and their coordinators.
-
-pub(super) mod assignors;
-pub(crate) mod group_overrides;
-pub(super) mod groups;
-pub(super) mod share;
-pub(super) mod streams;
-pub(super) mod transactions;

@@ -1,0 +1,294 @@
+//! Requests to the active controller and their responses. They travel between nodes as JSON, and
+//! unknown fields are ignored: a field that is added later needs `#[serde(default)]`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::controller::{
+    AlterConfigs, ControllerRequest, ControllerResponse, DirectoryMove, DirectorySpace, LoadReport,
+    MirrorRequest, SecurityRequest, SecurityResult,
+};
+use crate::metadata::{AnyRecord, RegisterBroker};
+use crate::protocol::balance::{BalanceView, WithdrawalChange};
+use crate::types::{
+    DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Release,
+    TopicIdPartition,
+};
+
+/// Any request can also get [`ClusterReply::Rejected`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ClusterRequest {
+    /// Topics, partitions, settings and producer IDs. The requests of a single node's startup are
+    /// rejected.
+    Base(ControllerRequest),
+    /// Sent at activation and every 250 ms. Finalizes features, fences brokers whose sessions have
+    /// expired, and runs automatic elections and the balancer.
+    Tick,
+    /// A repetition with the same incarnation ID returns the same broker epoch.
+    Register(Registration),
+    Heartbeat(Heartbeat),
+    /// The broker refuses connections, so it is fenced at once.
+    Unreachable {
+        node_id: NodeId,
+        broker_epoch: i64,
+        /// It has refused them since the controller started, so all nodes may have crashed.
+        #[serde(default)]
+        may_be_starting: bool,
+    },
+    /// The leader learns the outcome from the metadata: a proposal with the current epochs always
+    /// raises the partition epoch, even if it is invalid.
+    AlterIsr {
+        node_id: NodeId,
+        broker_epoch: i64,
+        changes: Vec<IsrChange>,
+    },
+    ReplicasFailed {
+        node_id: NodeId,
+        broker_epoch: i64,
+        replicas: Vec<(TopicIdPartition, ReplicaFault)>,
+    },
+    AssignDirectories {
+        node_id: NodeId,
+        replicas: Vec<(TopicIdPartition, DirectoryId)>,
+    },
+    /// Without `partitions`, it covers all partitions that need an election.
+    ElectLeaders {
+        is_unclean: bool,
+        partitions: Option<Vec<(String, Vec<PartitionIndex>)>>,
+    },
+    /// A partition without target replicas has its reassignment cancelled.
+    AlterReassignments {
+        allows_factor_change: bool,
+        partitions: Vec<(String, PartitionIndex, Option<Vec<NodeId>>)>,
+    },
+    UnregisterBroker {
+        node_id: NodeId,
+    },
+    Security(SecurityRequest),
+    /// Finalizes release 0.3.0. Its controllers know only this form.
+    FinalizeUpgrade {
+        validate_only: bool,
+    },
+    /// A controller that does not know `release` cannot decode the request.
+    FinalizeRelease {
+        release: Release,
+        validate_only: bool,
+    },
+    /// Like `Base`, but it may set the store keys of the broker that sends it and has validated
+    /// them. An older broker would ignore such keys, and write their passwords to its audit log.
+    AlterListenerStores {
+        node_id: NodeId,
+        request: AlterConfigs,
+    },
+    DescribeBalance,
+    Withdraw(WithdrawalChange),
+    Mirror(MirrorRequest),
+    /// Sent by a node that starts from a copy of its metadata.
+    PauseRestoredMirrors,
+    /// Without a topic, it covers all. Repeat it until its reply lists no partition.
+    Unpin {
+        topic: Option<String>,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Registration {
+    /// The controller sets `broker_epoch`.
+    pub broker: RegisterBroker,
+    /// The broker's static value.
+    pub min_insync_replicas: u32,
+    /// The online log directories; the first holds the metadata.
+    pub directories: Vec<DirectoryId>,
+    pub has_offline_directories: bool,
+    /// The replicas that are not where the metadata says.
+    pub found: Vec<(TopicIdPartition, DirectoryId)>,
+    pub faults: Vec<(TopicIdPartition, ReplicaFault)>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Heartbeat {
+    pub node_id: NodeId,
+    pub broker_epoch: i64,
+    pub applied_index: u64,
+    pub wants_fence: bool,
+    pub wants_shutdown: bool,
+    /// This is the last heartbeat of the process, so the broker is fenced at once.
+    pub is_stopping: bool,
+    /// The directories that take new partitions.
+    pub directories: Vec<DirectorySpace>,
+    /// The directories in `cordoned.log.dirs`.
+    #[serde(default)]
+    pub cordoned: Vec<DirectoryId>,
+    /// Reports add to those of earlier heartbeats.
+    pub leaderless: Vec<LogEndReport>,
+    #[serde(default)]
+    pub health: BrokerHealth,
+    /// Set once after a response has asked for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load: Option<Box<LoadReport>>,
+}
+
+/// What keeps a running broker from replicating. The default stands for a release that reports
+/// nothing.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BrokerHealth {
+    /// Leaders, or former leaders, to which it cannot connect.
+    pub unreachable: Vec<NodeId>,
+    /// Each of its replicas in an ELR has been in the ISR since the broker started.
+    pub is_verified: bool,
+    /// A disk or shard is slow, so the broker is no better than a stalled one.
+    pub is_slow: bool,
+    /// Its first log directory or a shard has stalled, so it may not be able to apply metadata.
+    pub is_stalled: bool,
+    /// The log directories that are full or have stalled.
+    pub impaired: Vec<DirectoryId>,
+    /// The registered log directories that have gone offline or have stalled.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failed: Vec<DirectoryId>,
+    /// The brokers that respond on a connection that it has opened.
+    pub connected: Option<Vec<NodeId>>,
+}
+
+impl BrokerHealth {
+    /// Returns whether it has a connection to a broker. For release 0.4.0 and earlier, that is
+    /// assumed until it reports a failure.
+    pub(crate) fn reaches(&self, id: NodeId) -> bool {
+        !self.unreachable.contains(&id) && self.connected.as_ref().is_none_or(|it| it.contains(&id))
+    }
+
+    pub fn is_impaired(&self) -> bool {
+        self.is_stalled || !self.impaired.is_empty()
+    }
+}
+
+/// The end of a replica's log while its partition has no leader.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct LogEndReport {
+    pub partition: TopicIdPartition,
+    /// The partition's leader epoch in the sender's image.
+    pub leader_epoch: LeaderEpoch,
+    /// The epoch of the last record (-1 without records) and the log end offset. `None` if the
+    /// replica is offline.
+    pub end: Option<(LeaderEpoch, Offset)>,
+    #[serde(default)]
+    pub evidence: LogEvidence,
+}
+
+/// What a replica knows about its log. The default stands for a release that reports nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LogEvidence {
+    /// The log may be an older copy: it has not been in the ISR since its broker started, and no
+    /// clean shutdown accounts for its end.
+    pub is_unverified: bool,
+    /// Records below the log's end are missing or corrupt.
+    pub has_gaps: bool,
+    pub high_watermark: Offset,
+    pub log_start_offset: Offset,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct IsrChange {
+    pub partition: TopicIdPartition,
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: i32,
+    pub isr: Vec<NodeId>,
+    /// Each new member with the broker epoch of its fetch.
+    pub added: Vec<(NodeId, i64)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ReplicaFault {
+    /// A kill-safe log after an unclean stop, or a log on a failed disk.
+    MayLackTail,
+    /// The log is missing or unusable.
+    Lost,
+    /// Part of the log is still readable, so it is released only if another copy is in sync.
+    Corrupt,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum ClusterReply {
+    Base(ControllerResponse),
+    Done,
+    Registered {
+        broker_epoch: i64,
+    },
+    Heartbeat {
+        is_fenced: bool,
+        should_shut_down: bool,
+        /// Asks for a [`LoadReport`] that repeats this number.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        load_request: Option<u64>,
+        /// The bytes per second written to the partitions that the broker copies for the balancer.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        inflow: Option<u64>,
+        /// The broker starts these before it measures, so that the report includes them.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        directory_moves: Vec<DirectoryMove>,
+        /// Unless it is set, the broker cancels the balancer's moves between its directories.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_auto: bool,
+    },
+    /// The replicas whose faults were accepted.
+    Released(Vec<TopicIdPartition>),
+    Partitions(Vec<PartitionResult>),
+    Security(Vec<SecurityResult>),
+    Balance(Box<BalanceView>),
+    Rejected {
+        code: i16,
+        message: String,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PartitionResult {
+    pub topic: String,
+    pub partition: PartitionIndex,
+    pub code: i16,
+    pub message: Option<String>,
+}
+
+impl PartitionResult {
+    pub(super) fn new(
+        topic: &str,
+        partition: PartitionIndex,
+        outcome: Result<(), Rejection>,
+    ) -> PartitionResult {
+        let rejection = outcome.err();
+        PartitionResult {
+            topic: topic.to_owned(),
+            partition,
+            code: rejection.as_ref().map_or(0, |rejection| rejection.0.code()),
+            message: rejection.map(|rejection| rejection.1),
+        }
+    }
+}
+
+/// The records of one atomic entry, and the response to send after it is committed.
+#[derive(Debug)]
+pub struct ClusterDecision {
+    pub records: Vec<AnyRecord>,
+    pub reply: ClusterReply,
+    /// Logged as warnings after the commit.
+    pub notices: Vec<String>,
+}
+
+/// Kafka's error code and a message.
+#[derive(Debug)]
+pub(super) struct Rejection(pub(super) KafkaErrorCode, pub(super) String);
+
+impl Rejection {
+    pub(super) fn of(code: KafkaErrorCode, message: impl Into<String>) -> Rejection {
+        Rejection(code, message.into())
+    }
+
+    pub(super) fn invalid(message: impl Into<String>) -> Rejection {
+        Rejection::of(KafkaErrorCode::INVALID_REQUEST, message)
+    }
+
+    pub(super) fn not_registered(node_id: NodeId) -> Rejection {
+        let message = format!("Broker ID {node_id} is not currently registered");
+        Rejection(KafkaErrorCode::BROKER_ID_NOT_REGISTERED, message)
+    }
+}

@@ -1,0 +1,203 @@
+//! The controller's state.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::cluster::{ClusterSettings, SoftState};
+use super::directories::{DirectoryPlacer, DirectorySpace};
+use super::request::{BaseDecision, ControllerRequest, ControllerResponse, Decision};
+use crate::config::{BrokerConfig, DynamicBrokerConfig};
+use crate::metadata::{
+    AnyRecord, ApplyError, ClusterRecord, ConfigResourceType, MetadataDelta, MetadataImage,
+    MetadataRecord, SecurityState, collision_key,
+};
+use crate::types::{LeaderEpoch, Monotonic};
+
+/// Turns requests into metadata records. Lives on shard 0.
+///
+/// **Invariant:** `colliding` has, under its [`collision_key`], every topic of the image that has
+/// one, and nothing else.
+#[derive(Debug)]
+pub struct Controller {
+    pub(super) config: Arc<BrokerConfig>,
+    pub(super) image: MetadataImage,
+    /// The broker's settings with what the image says of them. Made when they are needed: a start
+    /// replays every change that there ever was.
+    dynamic: OnceCell<DynamicBrokerConfig>,
+    pub(super) colliding: BTreeMap<String, BTreeSet<Arc<str>>>,
+    /// No partition has ever had a later one, those of deleted topics neither; `None` before the
+    /// first partition.
+    pub(super) latest_epoch: Option<LeaderEpoch>,
+    /// `None` on a single node.
+    pub(super) cluster: Option<ClusterSettings>,
+    pub(super) soft: SoftState,
+    /// What this node adds to the first metadata of a new cluster.
+    pub(super) bootstrap: SecurityState,
+}
+
+impl Controller {
+    /// A controller before the first record of the log is replayed.
+    pub fn new(config: Arc<BrokerConfig>) -> Controller {
+        Controller {
+            dynamic: OnceCell::new(),
+            config,
+            image: MetadataImage::default(),
+            colliding: BTreeMap::new(),
+            latest_epoch: None,
+            cluster: None,
+            soft: SoftState::default(),
+            bootstrap: SecurityState::default(),
+        }
+    }
+
+    /// The broker's settings as of the last replayed record.
+    pub(super) fn dynamic(&self) -> &DynamicBrokerConfig {
+        self.dynamic.get_or_init(|| {
+            let (cluster, node) = self.image.broker_configs(self.config.node_id);
+            let started = DynamicBrokerConfig::new(Arc::clone(&self.config));
+            // What does not count any more is told by the shards, which see the image as a whole.
+            started.with(cluster, node).0
+        })
+    }
+
+    /// The metadata as of the last replayed record: what the shards are given, cheap to clone.
+    pub fn image(&self) -> &MetadataImage {
+        &self.image
+    }
+
+    /// Answers a request. Changes nothing: the records do, when they are replayed. `directories`
+    /// are those of this node that take new partitions. The time is part of every machine's
+    /// signature; nothing that one node is asked depends on it yet.
+    ///
+    /// A [`BaseDecision`] cannot hold the settings of groups, so changes to them are rejected here.
+    #[doc(hidden)]
+    pub fn evaluate(
+        &self,
+        _now: Monotonic,
+        directories: &[DirectorySpace],
+        request: ControllerRequest,
+    ) -> BaseDecision {
+        let placer = || self.directory_placer(directories);
+        match request {
+            ControllerRequest::CreateTopics(request) => self.create_topics(request, placer()),
+            ControllerRequest::AutoCreateTopics(topics) => {
+                self.auto_create_topics(topics, placer())
+            }
+            ControllerRequest::DeleteTopics(request) => self.delete_topics(request),
+            ControllerRequest::CreatePartitions(request) => {
+                self.create_partitions(request, placer())
+            }
+            ControllerRequest::AlterConfigs(request) => {
+                let Decision { records, reply } = self.alter_configs(request, false, None);
+                let records = records.iter().filter_map(AnyRecord::as_base);
+                let records = records.cloned().collect();
+                BaseDecision { records, reply }
+            }
+            ControllerRequest::AllocateProducerIds(now) => self.allocate_producer_ids(now),
+            ControllerRequest::RegisterBroker(request) => self.register_broker(request),
+            ControllerRequest::AssignDirectories(found) => self.assign_directories(&found),
+            ControllerRequest::CatchUp(ahead) => self.catch_up(&ahead),
+        }
+    }
+
+    pub(super) fn directory_placer(&self, directories: &[DirectorySpace]) -> DirectoryPlacer {
+        match self.cluster {
+            Some(_) => self.cluster_directory_placer(),
+            None => DirectoryPlacer::new(directories, &self.image, self.config.node_id),
+        }
+    }
+
+    /// Like [`Controller::evaluate`], for every record type. The broker uses this one.
+    #[doc(hidden)]
+    pub fn decide(
+        &self,
+        now: Monotonic,
+        directories: &[DirectorySpace],
+        request: ControllerRequest,
+    ) -> Decision {
+        match request {
+            ControllerRequest::AlterConfigs(request) => {
+                // The handler of a single node has validated its store keys.
+                let validated = self.cluster.is_none().then_some(self.config.node_id);
+                self.alter_configs(request, true, validated)
+            }
+            request => {
+                let BaseDecision { records, reply } = self.evaluate(now, directories, request);
+                let records = AnyRecord::from_base(records);
+                Decision { records, reply }
+            }
+        }
+    }
+
+    /// Like [`Controller::replay`], for every record type.
+    #[doc(hidden)]
+    pub fn replay_any(
+        &mut self,
+        record: &AnyRecord,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ApplyError> {
+        match record {
+            AnyRecord::Base(record) => self.replay(record, delta),
+            AnyRecord::Cluster(ClusterRecord::LatestEpoch(epoch)) => {
+                self.latest_epoch = self.latest_epoch.max(Some(*epoch));
+                Ok(())
+            }
+            AnyRecord::GroupConfig(_)
+            | AnyRecord::ClientMetrics(_)
+            | AnyRecord::Cluster(_)
+            | AnyRecord::Security(_)
+            | AnyRecord::Mirror(_) => self.image.apply_any(record, delta),
+        }
+    }
+
+    /// Takes in one record of the metadata log and notes in `delta` what it changed.
+    ///
+    /// An error means that the log is corrupt: stop.
+    pub fn replay(
+        &mut self,
+        record: &MetadataRecord,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ApplyError> {
+        let removed = match record {
+            MetadataRecord::RemoveTopic(record) => self.image.topic(record.topic_id).cloned(),
+            _ => None,
+        };
+        self.image.apply(record, delta)?;
+        self.latest_epoch = match record {
+            MetadataRecord::Partition(record) => self.latest_epoch.max(Some(record.leader_epoch)),
+            // It bumps those of the partitions that the broker leads.
+            MetadataRecord::RegisterBroker(_) => self.latest_epoch.map(|e| e.saturating_add(1)),
+            _ => self.latest_epoch,
+        };
+        if let MetadataRecord::Config(record) = record
+            && record.resource.resource_type == ConfigResourceType::Broker
+        {
+            self.dynamic.take();
+        }
+        if let MetadataRecord::Topic(record) = record
+            && let Some(key) = collision_key(&record.name)
+        {
+            let names = self.colliding.entry(key).or_default();
+            names.insert(record.name.clone());
+        }
+        if let Some(topic) = removed
+            && let Some(key) = collision_key(&topic.name)
+            && let Some(names) = self.colliding.get_mut(&key)
+        {
+            names.remove(&topic.name);
+            if names.is_empty() {
+                self.colliding.remove(&key);
+            }
+        }
+        Ok(())
+    }
+
+    /// An outcome that changes nothing.
+    pub(super) fn answer(reply: ControllerResponse) -> BaseDecision {
+        BaseDecision {
+            records: Vec::new(),
+            reply,
+        }
+    }
+}

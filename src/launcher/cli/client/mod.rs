@@ -1,0 +1,3 @@
+//! How programs reach brokers.
+
+pub mod properties;

@@ -1,0 +1,34 @@
+//! The part of the command line that `bench` needs too. `ringlog-commands` has the rest.
+
+#![allow(
+    clippy::disallowed_methods,
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "the command line talks to the terminal and reads files"
+)]
+
+pub mod client;
+pub mod cluster;
+pub mod disk_probe;
+pub mod format;
+pub mod man;
+mod node;
+pub mod ownership;
+pub mod process;
+pub mod profile;
+pub mod start;
+pub mod systemd;
+pub mod terminal;
+pub mod time_options;
+pub mod tune;
+
+pub use client::properties::{PropertyArgs, PropertyOption};
+pub use cluster::local_files::LocalOptions;
+pub use cluster::local_nodes::LocalCluster;
+pub use man::ManArgs;
+pub use node::node_main;
+pub use process::parse_arguments;
+pub use profile::flame_graph::draw as draw_flame_graph;
+pub use profile::sampling::{prepare_sampling, wait_for_stacks};
+pub use terminal::escapes::escape_control;
+pub use time_options::{convert_durations, parse_milliseconds, parse_seconds};

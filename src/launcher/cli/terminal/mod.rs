@@ -1,0 +1,9 @@
+//! Standard streams, prompts and signals.
+
+pub mod escapes;
+pub mod log_output;
+pub mod output;
+pub mod password;
+pub mod prompt;
+pub mod signals;
+pub mod text;

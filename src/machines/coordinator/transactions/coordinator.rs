@@ -1,0 +1,469 @@
+//! Applies requests and timeouts to the transactional IDs of one partition.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::record::record;
+use super::request::{
+    Decision, Partitions, Producer, Summary, TransactionCall, TransactionRequest,
+    TransactionResponse,
+};
+use super::transaction::{EPOCH_MAX, Refusal, State, Transaction};
+use crate::config::TransactionSettings;
+use crate::coordinator::machine::{Now, Output, StateMachine, Token};
+use crate::coordinator::memory::MemoryShare;
+use crate::coordinator::wire::own;
+use crate::metadata::{MetadataDelta, MetadataImage};
+use crate::protocol::StrBytes;
+use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState};
+use crate::types::{KafkaErrorCode, Monotonic, PartitionIndex, ProducerId};
+
+/// For this long after a decision, requests wait for its markers instead of being rejected.
+pub(super) const HOLD_TIME: Duration = Duration::from_secs(1);
+
+/// The estimated memory of a transactional ID, a topic and a partition, without the names.
+const ID_SIZE: usize = 384;
+const TOPIC_SIZE: usize = 128;
+const PARTITION_SIZE: usize = 8;
+
+/// The estimated memory of one transaction. Its record is at most as large, so followers and
+/// loaders can read it in one piece.
+pub(super) const TRANSACTION_SIZE_MAX: usize = 1_000_000;
+
+/// New IDs leave this fraction of the memory to the transactions of existing IDs.
+const RESERVE_DIVISOR: usize = 8;
+
+/// One pass expires at most this many IDs; the next follows after the pause.
+const EXPIRED_PER_PASS_MAX: usize = 10_000;
+const EXPIRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The longest time from a load to its first pass.
+const FIRST_EXPIRY_MAX: Duration = Duration::from_secs(60);
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+type Out = Output<TransactionResponse>;
+
+struct Entry {
+    transaction: Transaction,
+    /// While Ongoing, when it times out. In a Prepare state, until when requests are held.
+    deadline: Monotonic,
+    /// What it has taken from the memory budget.
+    size: usize,
+}
+
+pub struct TransactionCoordinator {
+    settings: Arc<TransactionSettings>,
+    memory: MemoryShare,
+    entries: BTreeMap<StrBytes, Entry>,
+    /// The requests that wait for markers, in order, by their entry's deadline and ID. Bounded by
+    /// the requests that connections have admitted.
+    held: BTreeMap<(Monotonic, StrBytes), Vec<(Token, TransactionRequest)>>,
+    abort_check_at: Monotonic,
+    expiry_check_at: Monotonic,
+    next_warning_at: Monotonic,
+}
+
+fn size_of_partitions(partitions: &Partitions) -> usize {
+    let topics = partitions.iter();
+    let sizes = topics.map(|(name, it)| TOPIC_SIZE + name.len() + it.len() * PARTITION_SIZE);
+    sizes.sum()
+}
+
+fn millis(ms: i64) -> Duration {
+    Duration::from_millis(ms.max(0).unsigned_abs())
+}
+
+impl TransactionCoordinator {
+    pub(super) fn new(now: Now, settings: Arc<TransactionSettings>, memory: MemoryShare) -> Self {
+        TransactionCoordinator {
+            memory,
+            entries: BTreeMap::new(),
+            held: BTreeMap::new(),
+            // Leadership may move more often than the intervals pass.
+            abort_check_at: now.monotonic,
+            expiry_check_at: now.monotonic + settings.expiry_check_interval.min(FIRST_EXPIRY_MAX),
+            next_warning_at: now.monotonic,
+            settings,
+        }
+    }
+
+    /// Takes over a loaded transactional ID.
+    pub(super) fn resume(&mut self, now: Now, id: StrBytes, it: Transaction, output: &mut Out) {
+        let timeout_ms = i64::from(it.timeout_ms);
+        let elapsed_ms = now.wall.saturating_sub(it.started_at).max(0);
+        let entry = Entry {
+            transaction: it,
+            deadline: now.monotonic + millis(timeout_ms.saturating_sub(elapsed_ms)),
+            size: 0,
+        };
+        self.entries.insert(id.clone(), entry);
+        self.settle(now, &id, output);
+    }
+
+    /// The shard has written the markers of a [`Decision`].
+    pub fn markers_written(&mut self, now: Now, id: &StrBytes, output: &mut Out) {
+        let entry = self.entry(id).expect("a prepared ID does not expire");
+        entry.transaction.complete(now.wall);
+        let key = (entry.deadline, id.clone());
+        self.store(now, id, output);
+        for (token, request) in self.held.remove(&key).unwrap_or_default() {
+            self.handle(now, token, request, output);
+        }
+    }
+
+    fn entry(&mut self, id: &StrBytes) -> Result<&mut Entry, KafkaErrorCode> {
+        self.entries
+            .get_mut(id)
+            .ok_or(KafkaErrorCode::INVALID_PRODUCER_ID_MAPPING)
+    }
+
+    /// Writes the record of an ID whose state has changed.
+    fn store(&mut self, now: Now, id: &StrBytes, output: &mut Out) {
+        output.write(record(id, Some(&self.entries[id].transaction)));
+        output.allow_split();
+        self.settle(now, id, output);
+    }
+
+    /// Accounts for an ID's memory, and starts its markers if it is in a Prepare state.
+    fn settle(&mut self, now: Now, id: &StrBytes, output: &mut Out) {
+        let entry = self.entries.get_mut(id).expect("the ID exists");
+        let transaction = &entry.transaction;
+        let size = ID_SIZE + id.len() + size_of_partitions(&transaction.partitions);
+        self.memory.resize(entry.size, size);
+        entry.size = size;
+        if let State::Prepare { is_commit } = transaction.state {
+            entry.deadline = now.monotonic + HOLD_TIME;
+            output.after_commit(TransactionResponse::WriteMarkers(Decision {
+                transactional_id: own(id),
+                producer: transaction.producer,
+                is_commit,
+                is_epoch_bumped: transaction.is_version_2,
+                partitions: transaction.partitions.clone(),
+            }));
+        }
+    }
+
+    fn warn(&mut self, now: Now, id: &str, reason: &str) {
+        if now.monotonic >= self.next_warning_at {
+            self.next_warning_at = now.monotonic + WARNING_INTERVAL;
+            logging::warn!(transactional_id = ?id, "rejected a request: {reason}");
+        }
+    }
+
+    fn reserve(&mut self, now: Now, id: &str, size: usize) -> Result<(), KafkaErrorCode> {
+        if self.memory.has_room(size) {
+            return Ok(());
+        }
+        let reason = "the transaction coordinators are out of memory; raise \
+            transaction.coordinator.memory.bytes or lower transactional.id.expiration.ms";
+        self.warn(now, id, reason);
+        Err(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE)
+    }
+
+    /// Returns the key under which a request waits for markers, if it should.
+    fn hold_key(&self, now: Now, request: &TransactionRequest) -> Option<(Monotonic, StrBytes)> {
+        use TransactionCall::{Add, End, Init};
+        let (id, entry) = self.entries.get_key_value(&request.transactional_id)?;
+        let waits = matches!(request.call, Init { .. } | Add { .. } | End { .. })
+            && matches!(entry.transaction.state, State::Prepare { .. })
+            && now.monotonic < entry.deadline;
+        waits.then(|| (entry.deadline, id.clone()))
+    }
+
+    fn init(
+        &mut self,
+        now: Now,
+        (id, spare_id): (&StrBytes, Option<ProducerId>),
+        timeout_ms: i32,
+        current: Option<Producer>,
+        output: &mut Out,
+    ) -> Result<Producer, Refusal> {
+        if timeout_ms <= 0 || millis(timeout_ms.into()) > self.settings.timeout_max {
+            return Err(KafkaErrorCode::INVALID_TRANSACTION_TIMEOUT.into());
+        }
+        if let Ok(Entry { transaction, .. }) = self.entry(id) {
+            transaction.init(now.wall, timeout_ms, current, spare_id)?;
+        } else {
+            let reserve = self.settings.memory_bytes / RESERVE_DIVISOR;
+            self.reserve(now, id, ID_SIZE + id.len() + reserve)?;
+            let producer_id = spare_id.ok_or(Refusal::NeedsProducerId)?;
+            let entry = Entry {
+                transaction: Transaction::new(producer_id, timeout_ms, now.wall),
+                deadline: Monotonic::MAX,
+                size: 0,
+            };
+            self.entries.insert(own(id), entry);
+        }
+        self.store(now, id, output);
+        let transaction = &self.entries[id].transaction;
+        match transaction.state {
+            State::Empty => Ok(transaction.producer),
+            _ => Err(KafkaErrorCode::CONCURRENT_TRANSACTIONS.into()),
+        }
+    }
+
+    fn add(
+        &mut self,
+        now: Now,
+        (id, producer): (&StrBytes, Producer),
+        partitions: Partitions,
+        is_implicit: bool,
+        output: &mut Out,
+    ) -> Result<(), KafkaErrorCode> {
+        let entry = self.entry(id)?;
+        entry.transaction.check(producer)?;
+        if producer.epoch > EPOCH_MAX {
+            return Err(KafkaErrorCode::PRODUCER_FENCED);
+        }
+        let is_open = entry.transaction.state == State::Ongoing;
+        let missing = entry.transaction.missing(partitions);
+        if is_open && missing.is_empty() {
+            return Ok(());
+        }
+        let size = size_of_partitions(&missing);
+        if entry.size + size > TRANSACTION_SIZE_MAX {
+            self.warn(now, id, "the transaction has too many partitions");
+            return Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR);
+        }
+        self.reserve(now, id, size)?;
+        let entry = self.entry(id)?;
+        if !is_open {
+            entry.deadline = now.monotonic + millis(entry.transaction.timeout_ms.into());
+        }
+        entry.transaction.add(now.wall, missing, is_implicit);
+        self.store(now, id, output);
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        now: Now,
+        request: &mut TransactionRequest,
+        output: &mut Out,
+    ) -> Result<TransactionResponse, Refusal> {
+        let (id, spare_id) = (&request.transactional_id, request.spare_producer_id);
+        Ok(match request.call {
+            TransactionCall::Init {
+                timeout_ms,
+                current,
+            } => {
+                let producer = self.init(now, (id, spare_id), timeout_ms, current, output)?;
+                TransactionResponse::Producer(producer)
+            }
+            TransactionCall::Add {
+                producer,
+                ref mut partitions,
+                is_implicit,
+            } => {
+                let partitions = std::mem::take(partitions);
+                self.add(now, (id, producer), partitions, is_implicit, output)?;
+                TransactionResponse::Producer(producer)
+            }
+            TransactionCall::Verify {
+                producer,
+                ref mut partitions,
+            } => {
+                let transaction = &self.entry(id)?.transaction;
+                transaction.check(producer)?;
+                TransactionResponse::Missing(transaction.missing(std::mem::take(partitions)))
+            }
+            TransactionCall::End {
+                producer,
+                is_commit,
+                bumps_epoch,
+            } => {
+                let transaction = &mut self.entry(id)?.transaction;
+                let has_changed = match bumps_epoch {
+                    true => transaction.end_with_bump(now.wall, producer, is_commit, spare_id)?,
+                    false => transaction.end_in_epoch(now.wall, producer, is_commit)?,
+                };
+                let successor = transaction.successor();
+                if has_changed {
+                    self.store(now, id, output);
+                }
+                TransactionResponse::Producer(successor)
+            }
+            TransactionCall::Describe => {
+                let entry = self
+                    .entries
+                    .get(id)
+                    .ok_or(KafkaErrorCode::TRANSACTIONAL_ID_NOT_FOUND)?;
+                TransactionResponse::Described(Box::new(describe(&entry.transaction)))
+            }
+            TransactionCall::AbortWriters(ref topic, index) => {
+                TransactionResponse::Listed(self.abort_writers(now, topic, index, output))
+            }
+            TransactionCall::List => {
+                TransactionResponse::Listed(self.entries.iter().map(summarize).collect())
+            }
+        })
+    }
+
+    fn ids_where(&self, is_wanted: impl Fn(&Entry) -> bool) -> impl Iterator<Item = StrBytes> {
+        let wanted = self.entries.iter().filter(move |(_, it)| is_wanted(it));
+        wanted.map(|(id, _)| id.clone())
+    }
+
+    fn abort_writers(
+        &mut self,
+        now: Now,
+        topic: &StrBytes,
+        index: PartitionIndex,
+        output: &mut Out,
+    ) -> Vec<Summary> {
+        let is_writer = |Entry { transaction, .. }: &Entry, state| {
+            let indexes = transaction.partitions.get(topic);
+            transaction.state == state && indexes.is_some_and(|it| it.contains(&index))
+        };
+        for id in self
+            .ids_where(|it| is_writer(it, State::Ongoing))
+            .collect::<Vec<_>>()
+        {
+            logging::info!(transactional_id = ?&*id, "aborting a transaction for a promotion");
+            let entry = self.entry(&id).expect("the ID exists");
+            entry.transaction.fence(now.wall);
+            self.store(now, &id, output);
+        }
+        let committing = State::Prepare { is_commit: true };
+        self.entries
+            .iter()
+            .filter(|(_, it)| is_writer(it, committing))
+            .map(summarize)
+            .collect()
+    }
+
+    fn abort_timed_out(&mut self, now: Now, output: &mut Out) {
+        self.abort_check_at = now.monotonic + self.settings.abort_check_interval;
+        let is_due =
+            |it: &Entry| it.transaction.state == State::Ongoing && it.deadline <= now.monotonic;
+        for id in self.ids_where(is_due).collect::<Vec<_>>() {
+            let transaction = &mut self.entry(&id).expect("the ID exists").transaction;
+            let timeout_ms = transaction.timeout_ms;
+            logging::info!(transactional_id = ?&*id, timeout_ms,
+                "aborting a timed-out transaction");
+            transaction.fence(now.wall);
+            self.store(now, &id, output);
+        }
+    }
+
+    fn expire_ids(&mut self, now: Now, output: &mut Out) {
+        let is_due = |Entry { transaction, .. }: &Entry| {
+            let idle = millis(now.wall.saturating_sub(transaction.updated_at));
+            matches!(transaction.state, State::Empty | State::Complete { .. })
+                && idle >= self.settings.id_expiration
+        };
+        let expired: Vec<_> = self.ids_where(is_due).take(EXPIRED_PER_PASS_MAX).collect();
+        self.expiry_check_at = match expired.len() {
+            EXPIRED_PER_PASS_MAX => now.monotonic + EXPIRY_PAUSE,
+            _ => now.monotonic + self.settings.expiry_check_interval,
+        };
+        for id in expired {
+            let entry = self.entries.remove(&id).expect("the ID exists");
+            self.memory.resize(entry.size, 0);
+            output.write(record(&id, None));
+            output.allow_split();
+        }
+    }
+}
+
+fn describe(transaction: &Transaction) -> TransactionState {
+    let topics = transaction.partitions.iter().map(|(topic, indexes)| {
+        TopicData::default()
+            .with_topic(topic.clone().into())
+            .with_partitions(indexes.iter().copied().collect())
+    });
+    TransactionState::default()
+        .with_transaction_state(StrBytes::from_static_str(transaction.state.name()))
+        .with_transaction_timeout_ms(transaction.timeout_ms)
+        .with_transaction_start_time_ms(transaction.started_at)
+        .with_producer_id(transaction.producer.id.into())
+        .with_producer_epoch(transaction.producer.epoch)
+        .with_topics(topics.collect())
+}
+
+fn summarize((id, entry): (&StrBytes, &Entry)) -> Summary {
+    Summary {
+        transactional_id: id.clone(),
+        producer_id: entry.transaction.producer.id,
+        state: entry.transaction.state.name(),
+        started_at: entry.transaction.started_at,
+    }
+}
+
+impl StateMachine for TransactionCoordinator {
+    type Request = TransactionRequest;
+    type Response = TransactionResponse;
+
+    fn handle(&mut self, now: Now, token: Token, mut request: Self::Request, output: &mut Out) {
+        if let Some(key) = self.hold_key(now, &request) {
+            return self.held.entry(key).or_default().push((token, request));
+        }
+        let response = match self.apply(now, &mut request, output) {
+            Ok(response) => Ok(response),
+            Err(Refusal::Error(error)) => Err(error.into()),
+            Err(Refusal::NeedsProducerId) => {
+                Ok(TransactionResponse::NeedsProducerId(Box::new(request)))
+            }
+        };
+        output.respond(token, response);
+    }
+
+    /// The shard skips the markers of deleted topics, so the state needs no metadata.
+    fn on_metadata(&mut self, _: Now, _: Arc<MetadataImage>, _: &MetadataDelta, _: &mut Out) {}
+
+    fn on_timer(&mut self, now: Now, output: &mut Out) {
+        while let Some(held) = self.held.first_entry()
+            && held.key().0 <= now.monotonic
+        {
+            for (token, request) in held.remove() {
+                self.handle(now, token, request, output);
+            }
+        }
+        if self.abort_check_at <= now.monotonic {
+            self.abort_timed_out(now, output);
+        }
+        if self.expiry_check_at <= now.monotonic {
+            self.expire_ids(now, output);
+        }
+    }
+
+    fn check_invariants(&self) {
+        let mut total = 0;
+        for Entry {
+            transaction, size, ..
+        } in self.entries.values()
+        {
+            let is_prepared = matches!(transaction.state, State::Prepare { .. });
+            let is_open = transaction.state == State::Ongoing;
+            assert!(
+                is_open || is_prepared || transaction.partitions.is_empty(),
+                "{transaction:?}"
+            );
+            assert!(
+                is_prepared || transaction.next_producer_id.is_none(),
+                "{transaction:?}"
+            );
+            assert!(
+                !is_open || transaction.producer.epoch <= EPOCH_MAX,
+                "{transaction:?}"
+            );
+            total += size;
+        }
+        assert_eq!(total, self.memory.size());
+        for (deadline, id) in self.held.keys() {
+            let entry = &self.entries[id];
+            let is_prepared = matches!(entry.transaction.state, State::Prepare { .. });
+            assert!(
+                is_prepared && entry.deadline == *deadline,
+                "{id:?} holds requests in vain"
+            );
+        }
+    }
+
+    fn next_deadline(&self) -> Monotonic {
+        let held = self.held.keys().next().map_or(Monotonic::MAX, |key| key.0);
+        held.min(self.abort_check_at).min(self.expiry_check_at)
+    }
+}

@@ -1,0 +1,14 @@
+//! State machines of partitions, coordinators and metadata.
+//!
+//! This crate is internal. Programs use `ringlog` or `ringlog-client`, whose paths are stable.
+
+pub mod coordinator;
+pub mod fetch_session;
+pub mod metadata;
+pub mod partition;
+pub mod purgatory;
+pub mod share_partition;
+
+use ringlog_base::{assignor, batch, metrics, protocol, types};
+use ringlog_settings::{config, security};
+use ringlog_storage::log_state;

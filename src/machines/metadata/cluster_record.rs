@@ -1,0 +1,86 @@
+//! The metadata records that only a cluster writes.
+
+use super::record::RegisterBroker;
+use crate::types::{
+    DirectoryId, LeaderEpoch, MoveReason, NodeId, TopicId, TopicIdPartition, Withdrawal,
+};
+
+/// The feature that enables [`ClusterRecord`]s. It is internal: ApiVersions does not list it.
+pub const CLUSTER_FEATURE: &str = "ringlog.cluster.version";
+
+/// The highest level of [`CLUSTER_FEATURE`] that this release supports.
+pub const CLUSTER_FEATURE_LEVEL: i16 = 1;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ClusterRecord {
+    /// Replaces a broker's registration. Unlike a single node's, it changes no partition.
+    Register(RegisterBroker, BrokerStatus),
+    BrokerState {
+        node_id: NodeId,
+        broker_epoch: i64,
+        state: BrokerState,
+    },
+    Unregister(NodeId),
+    /// Replaces the list of a broker's log directories that get no new partitions.
+    Cordon(NodeId, Vec<DirectoryId>),
+    /// Starts a broker's drain or maintenance, or ends it. Needs release 0.4.0 to be finalized.
+    Withdrawal(NodeId, Option<Withdrawal>),
+    /// Replaces a partition's [`PartitionExtra`].
+    PartitionExtra(TopicIdPartition, PartitionExtra),
+    /// In snapshots only: a topic that was deleted. The oldest comes first.
+    DeletedTopic(TopicId),
+    /// In snapshots only: the highest leader epoch of any partition, including deleted ones.
+    LatestEpoch(LeaderEpoch),
+}
+
+/// The numbers are stored in the metadata log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BrokerState {
+    Fenced = 0,
+    Active = 1,
+    /// In controlled shutdown: visible to clients, but in no ISR.
+    ShuttingDown = 2,
+}
+
+/// What a cluster records about a broker in addition to its [`RegisterBroker`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BrokerStatus {
+    pub state: BrokerState,
+    /// The index of the entry with the registration.
+    pub registered_at: u64,
+    /// The broker's static `min.insync.replicas`.
+    pub min_insync_replicas: u32,
+    /// The online log directories; the first holds the metadata. Empty for the registration that a
+    /// converted single node left behind.
+    pub directories: Vec<DirectoryId>,
+}
+
+/// The state of a partition that the public `PartitionImage` has no fields for.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct PartitionExtra {
+    /// Eligible leader replicas (KIP-966): outside the ISR, but with every committed record. The
+    /// leader must not advance the high watermark while there are any.
+    pub elr: Vec<NodeId>,
+    /// Former ISR or ELR members that may have lost the end of their log.
+    pub last_known_elr: Vec<NodeId>,
+    /// The replicas that a reassignment in progress adds.
+    pub adding: Vec<NodeId>,
+    /// The replicas that a reassignment in progress removes.
+    pub removing: Vec<NodeId>,
+    /// Set from an election that may have lost records until every replica is in sync.
+    pub has_unclean_history: bool,
+    /// The leader epoch of the latest such election, once release 0.4.0 is finalized. It stays,
+    /// because a former replica may return at any time.
+    pub unclean_epoch: Option<LeaderEpoch>,
+    /// Set while the reassignment in progress is the balancer's.
+    pub move_reason: Option<MoveReason>,
+    /// An operator has chosen the replicas, so the balancer does not move them for load or racks.
+    /// Needs release 0.4.0 to be finalized.
+    pub is_pinned: bool,
+}
+
+impl PartitionExtra {
+    pub fn is_reassigning(&self) -> bool {
+        !self.adding.is_empty() || !self.removing.is_empty()
+    }
+}

@@ -1,0 +1,331 @@
+//! The part of the image that only a cluster fills: broker states, ELRs and reassignments.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::{ApplyError, MetadataImage, only_forward};
+use crate::metadata::{
+    AnyRecord, BrokerState, BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, ClusterRecord,
+    ConfigResource, MetadataDelta, MetadataRecord, PartitionExtra, RegisterBroker,
+};
+use crate::types::{
+    DirectoryId, LeaderEpoch, NodeId, PartitionIndex, Release, TopicId, TopicIdPartition,
+    Withdrawal,
+};
+
+/// The number of deleted topics whose IDs are kept.
+const DELETED_TOPICS_MAX: usize = 100_000;
+
+static NO_EXTRA: PartitionExtra = PartitionExtra {
+    elr: Vec::new(),
+    last_known_elr: Vec::new(),
+    adding: Vec::new(),
+    removing: Vec::new(),
+    has_unclean_history: false,
+    unclean_epoch: None,
+    move_reason: None,
+    is_pinned: false,
+};
+
+/// The partitions of one topic whose [`PartitionExtra`] is not the default.
+pub(super) type TopicExtras = BTreeMap<PartitionIndex, PartitionExtra>;
+
+/// The IDs of the most recently deleted topics, oldest first. Comparisons of images ignore them,
+/// because the public [`MetadataImage::snapshot`] cannot express them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DeletedTopics(Arc<VecDeque<TopicId>>);
+
+impl PartialEq for DeletedTopics {
+    fn eq(&self, _: &DeletedTopics) -> bool {
+        true
+    }
+}
+
+impl Eq for DeletedTopics {}
+
+impl DeletedTopics {
+    pub(super) fn push(&mut self, topic_id: TopicId) {
+        let ids = Arc::make_mut(&mut self.0);
+        if ids.len() == DELETED_TOPICS_MAX {
+            ids.pop_front();
+        }
+        ids.push_back(topic_id);
+    }
+}
+
+impl MetadataImage {
+    /// Returns the default for a partition that has none or does not exist.
+    #[doc(hidden)]
+    pub fn partition_extra(&self, of: TopicIdPartition) -> &PartitionExtra {
+        let extras = self.extras.get(&of.topic_id);
+        let extra = extras.and_then(|extras| extras.get(&of.partition));
+        extra.unwrap_or(&NO_EXTRA)
+    }
+
+    /// Returns whether a partition's replicas are known to have all committed records of a log that
+    /// last agreed with the leader of `epoch`. `None` is an unknown epoch.
+    #[doc(hidden)]
+    pub fn has_records_of(&self, of: TopicIdPartition, epoch: Option<LeaderEpoch>) -> bool {
+        let (Some(state), extra) = (self.partition(of), self.partition_extra(of)) else {
+            return false;
+        };
+        let epoch = epoch.unwrap_or(-1);
+        let is_clean = match extra.unclean_epoch {
+            Some(unclean) => epoch >= unclean,
+            None if extra.has_unclean_history => false,
+            // Removing a replica takes one epoch. Any other may be an unrecorded election.
+            None => self.finalized_release() >= Release::V0_4 || epoch >= state.leader_epoch - 1,
+        };
+        let candidate_count = state.isr.len() + extra.elr.len() + extra.last_known_elr.len();
+        is_clean && candidate_count > 0 && epoch <= state.leader_epoch
+    }
+
+    /// Returns the partitions whose [`PartitionExtra`] is not the default.
+    #[doc(hidden)]
+    pub fn partition_extras(&self) -> impl Iterator<Item = (TopicIdPartition, &PartitionExtra)> {
+        self.extras.iter().flat_map(|(&topic_id, extras)| {
+            extras.iter().map(move |(&partition, extra)| {
+                let of = TopicIdPartition {
+                    topic_id,
+                    partition,
+                };
+                (of, extra)
+            })
+        })
+    }
+
+    /// Returns `None` for an unknown broker and for a single node's registration.
+    #[doc(hidden)]
+    pub fn broker_status(&self, id: NodeId) -> Option<&BrokerStatus> {
+        self.statuses.get(&id)
+    }
+
+    /// An unknown broker is fenced, and a single node's registration is active.
+    #[doc(hidden)]
+    pub fn broker_state(&self, id: NodeId) -> BrokerState {
+        match self.statuses.get(&id) {
+            Some(status) => status.state,
+            None if self.brokers.contains_key(&id) => BrokerState::Active,
+            None => BrokerState::Fenced,
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn is_unfenced(&self, id: NodeId) -> bool {
+        self.broker_state(id) != BrokerState::Fenced
+    }
+
+    /// Returns whether the broker is unfenced and not in controlled shutdown.
+    #[doc(hidden)]
+    pub fn is_active(&self, id: NodeId) -> bool {
+        self.broker_state(id) == BrokerState::Active
+    }
+
+    /// Returns the directories of a registration with a cluster, and none for any other.
+    #[doc(hidden)]
+    pub fn broker_directories(&self, id: NodeId) -> &[DirectoryId] {
+        self.statuses.get(&id).map_or(&[], |s| &s.directories)
+    }
+
+    /// Returns the log directories that a broker last reported as cordoned.
+    #[doc(hidden)]
+    pub fn cordoned_directories(&self, id: NodeId) -> &[DirectoryId] {
+        self.cordoned.get(&id).map_or(&[], Vec::as_slice)
+    }
+
+    #[doc(hidden)]
+    pub fn withdrawal(&self, id: NodeId) -> Option<Withdrawal> {
+        self.withdrawals.get(&id).copied()
+    }
+
+    #[doc(hidden)]
+    pub fn is_in_maintenance(&self, id: NodeId) -> bool {
+        self.withdrawal(id) == Some(Withdrawal::Maintenance)
+    }
+
+    /// Returns whether the broker registered without this directory.
+    #[doc(hidden)]
+    pub fn is_directory_offline(&self, id: NodeId, directory: DirectoryId) -> bool {
+        let online = self.broker_directories(id);
+        directory != DirectoryId::UNASSIGNED && !online.is_empty() && !online.contains(&directory)
+    }
+
+    /// Returns the replicas on fenced or unknown brokers, or in offline directories.
+    #[doc(hidden)]
+    pub fn offline_replicas(&self, of: TopicIdPartition) -> Vec<NodeId> {
+        let Some(partition) = self.partition(of) else {
+            return Vec::new();
+        };
+        let replicas = partition.replicas.iter().zip(&partition.directories);
+        replicas
+            .filter(|&(&id, &dir)| !self.is_unfenced(id) || self.is_directory_offline(id, dir))
+            .map(|(&id, _)| id)
+            .collect()
+    }
+
+    /// Returns the IDs of the latest 100,000 deleted topics.
+    #[doc(hidden)]
+    pub fn deleted_topics(&self) -> BTreeSet<TopicId> {
+        let ids = self.deleted_in_order();
+        ids.filter(|id| !self.topics.contains_key(id)).collect()
+    }
+
+    #[doc(hidden)]
+    pub fn deleted_in_order(&self) -> impl DoubleEndedIterator<Item = TopicId> {
+        self.deleted.0.iter().copied()
+    }
+
+    /// Returns the topic's `min.insync.replicas`. Without an override, that is the smallest value
+    /// in effect on any of `replicas`. The result is not capped at the number of replicas.
+    #[doc(hidden)]
+    pub fn configured_min_isr(&self, topic_id: TopicId, replicas: &[NodeId]) -> usize {
+        let set = |resource: ConfigResource| -> Option<u32> {
+            let text = self.config(&resource)?.get("min.insync.replicas")?;
+            text.trim().parse().ok()
+        };
+        let of_broker = |&id: &NodeId| {
+            set(ConfigResource::broker(id))
+                .or_else(|| set(ConfigResource::cluster()))
+                .or_else(|| Some(self.broker_status(id)?.min_insync_replicas))
+        };
+        let value = self
+            .topic(topic_id)
+            .and_then(|topic| set(ConfigResource::topic(Arc::clone(&topic.name))))
+            .or_else(|| replicas.iter().filter_map(of_broker).min());
+        value.unwrap_or(1).max(1) as usize
+    }
+
+    /// Checks what [`ApplyError`] has no variants for: feature levels and broker epochs.
+    #[doc(hidden)]
+    pub fn check_cluster_rules(&self, record: &AnyRecord) -> Result<(), String> {
+        use ClusterRecord::{DeletedTopic, LatestEpoch};
+        match record {
+            AnyRecord::Base(MetadataRecord::Feature(feature))
+                if &*feature.name == CLUSTER_FEATURE
+                    && !(1..=CLUSTER_FEATURE_LEVEL).contains(&feature.level) =>
+            {
+                Err(format!(
+                    "the cluster uses {CLUSTER_FEATURE} {}, but this release supports only levels \
+                     1 to {CLUSTER_FEATURE_LEVEL}; upgrade this node",
+                    feature.level
+                ))
+            }
+            // The snapshot that converts a single node precedes the feature.
+            AnyRecord::Cluster(DeletedTopic(_) | LatestEpoch(_)) => Ok(()),
+            AnyRecord::Cluster(_) if !self.features.contains_key(CLUSTER_FEATURE) => Err(format!(
+                "a cluster metadata record precedes the feature {CLUSTER_FEATURE}"
+            )),
+            AnyRecord::Cluster(ClusterRecord::BrokerState {
+                node_id,
+                broker_epoch,
+                ..
+            }) if self.broker(*node_id).map(|b| b.broker_epoch) != Some(*broker_epoch) => {
+                Err(format!(
+                    "metadata record refers to broker {node_id} with epoch {broker_epoch}, which \
+                     is not registered"
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn apply_cluster(
+        &mut self,
+        record: &ClusterRecord,
+        delta: &mut MetadataDelta,
+    ) -> Result<(), ApplyError> {
+        match record {
+            ClusterRecord::Register(broker, status) => {
+                let node_id = broker.node_id;
+                if let Some(known) = self.brokers.get(&node_id) {
+                    only_forward("a broker epoch", known.broker_epoch, broker.broker_epoch)?;
+                }
+                Arc::make_mut(&mut self.brokers).insert(node_id, Arc::new(broker.clone()));
+                Arc::make_mut(&mut self.statuses).insert(node_id, status.clone());
+                delta.brokers_changed.insert(node_id);
+            }
+            ClusterRecord::BrokerState { node_id, state, .. } => {
+                let converted = BrokerStatus {
+                    state: *state,
+                    registered_at: 0,
+                    min_insync_replicas: 1,
+                    directories: Vec::new(),
+                };
+                let statuses = Arc::make_mut(&mut self.statuses);
+                statuses.entry(*node_id).or_insert(converted).state = *state;
+                delta.brokers_changed.insert(*node_id);
+            }
+            ClusterRecord::Unregister(node_id) => {
+                Arc::make_mut(&mut self.brokers).remove(node_id);
+                Arc::make_mut(&mut self.statuses).remove(node_id);
+                Arc::make_mut(&mut self.cordoned).remove(node_id);
+                Arc::make_mut(&mut self.withdrawals).remove(node_id);
+                delta.brokers_changed.insert(*node_id);
+            }
+            ClusterRecord::Cordon(node_id, directories) => {
+                let cordoned = Arc::make_mut(&mut self.cordoned);
+                cordoned.insert(*node_id, directories.clone());
+                cordoned.retain(|_, directories| !directories.is_empty());
+            }
+            ClusterRecord::Withdrawal(node_id, withdrawal) => {
+                let withdrawals = Arc::make_mut(&mut self.withdrawals);
+                withdrawals.remove(node_id);
+                withdrawals.extend(withdrawal.map(|it| (*node_id, it)));
+            }
+            ClusterRecord::PartitionExtra(of, extra) => {
+                self.set_extra(*of, extra)?;
+                delta.partitions_changed.insert(*of);
+            }
+            ClusterRecord::DeletedTopic(topic_id) => self.deleted.push(*topic_id),
+            // Only the controller keeps it.
+            ClusterRecord::LatestEpoch(_) => {}
+        }
+        Ok(())
+    }
+
+    fn set_extra(
+        &mut self,
+        of: TopicIdPartition,
+        extra: &PartitionExtra,
+    ) -> Result<(), ApplyError> {
+        self.partition(of).ok_or(ApplyError::PartitionOrder {
+            topic_id: of.topic_id,
+            partition: of.partition,
+        })?;
+        let topics = Arc::make_mut(&mut self.extras);
+        let extras = Arc::make_mut(topics.entry(of.topic_id).or_default());
+        match *extra == NO_EXTRA {
+            true => extras.remove(&of.partition),
+            false => extras.insert(of.partition, extra.clone()),
+        };
+        if extras.is_empty() {
+            topics.remove(&of.topic_id);
+        }
+        Ok(())
+    }
+
+    /// Adds the cluster's records to the rest of a snapshot.
+    pub(super) fn complete_snapshot(&self, records: &mut Vec<AnyRecord>) {
+        records.retain(|record| match record.as_base() {
+            Some(MetadataRecord::RegisterBroker(b)) => !self.statuses.contains_key(&b.node_id),
+            _ => true,
+        });
+        records.extend(self.brokers().filter_map(|broker| {
+            let status = self.statuses.get(&broker.node_id)?.clone();
+            let record = ClusterRecord::Register(RegisterBroker::clone(broker), status);
+            Some(AnyRecord::Cluster(record))
+        }));
+        for (&node_id, directories) in self.cordoned.iter() {
+            let record = ClusterRecord::Cordon(node_id, directories.clone());
+            records.push(AnyRecord::Cluster(record));
+        }
+        for (&node_id, &withdrawal) in self.withdrawals.iter() {
+            let record = ClusterRecord::Withdrawal(node_id, Some(withdrawal));
+            records.push(AnyRecord::Cluster(record));
+        }
+        for (of, extra) in self.partition_extras() {
+            let record = ClusterRecord::PartitionExtra(of, extra.clone());
+            records.push(AnyRecord::Cluster(record));
+        }
+    }
+}

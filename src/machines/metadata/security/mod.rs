@@ -1,0 +1,14 @@
+//! ACLs, SCRAM credentials and client quotas in the metadata.
+
+mod quotas;
+mod record;
+mod state;
+#[cfg(test)]
+mod tests;
+
+pub use quotas::{
+    CLIENT_ID_ENTITY, ClientQuotas, EntityName, IP_ENTITY, QuotaEntity, QuotaKind, QuotaLimit,
+    ResolvedQuota, USER_ENTITY, canonical_address,
+};
+pub use record::SecurityRecord;
+pub use state::SecurityState;

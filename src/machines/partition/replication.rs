@@ -1,0 +1,140 @@
+//! The leader's side of replication: promotion, follower fetches and ISR changes.
+
+use std::time::Duration;
+
+use super::event::{LeaderEffect, LeaderPolicy, Progress};
+use super::isr::{Assignment, FollowerFetch, FollowerProgress, IsrProposal, LeaderOffsets};
+use super::leader::Leader;
+use crate::log_state::LogState;
+use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset};
+
+impl Leader {
+    /// Like [`Leader::new`], for a follower that knows `high_watermark` to be committed.
+    #[doc(hidden)]
+    pub fn promoted(
+        node_id: NodeId,
+        policy: LeaderPolicy,
+        progress: Progress,
+        high_watermark: Offset,
+        log: &LogState,
+    ) -> Leader {
+        assert!(
+            high_watermark <= log.log_end_offset,
+            "high watermark {high_watermark} is above log end offset {}",
+            log.log_end_offset
+        );
+        let mut leader = Leader::new(node_id, policy, progress, log);
+        leader.high_watermark = leader.high_watermark.max(high_watermark);
+        leader
+    }
+
+    /// Takes the metadata's state of a partition that this node leads.
+    #[doc(hidden)]
+    pub fn assign(
+        &mut self,
+        now: Monotonic,
+        leader_epoch: LeaderEpoch,
+        assignment: Assignment<'_>,
+        log: &mut LogState,
+        effects: &mut Vec<LeaderEffect>,
+    ) {
+        if leader_epoch == self.leader_epoch() {
+            self.isr.update(now, assignment);
+            self.advance_high_watermark(log, effects);
+        } else {
+            self.become_leader(now, leader_epoch, assignment, log, effects);
+        }
+    }
+
+    /// Counts a follower's progress.
+    #[doc(hidden)]
+    pub fn follower_fetched(
+        &mut self,
+        now: Monotonic,
+        fetch: FollowerFetch,
+        log: &LogState,
+        effects: &mut Vec<LeaderEffect>,
+    ) {
+        assert!(
+            fetch.offset <= log.log_end_offset,
+            "a follower at offset {} has diverged from a log that ends at {}",
+            fetch.offset,
+            log.log_end_offset
+        );
+        let offsets = LeaderOffsets {
+            log_start: log.log_start_offset,
+            // An earlier leader may have committed more than this one knows (KAFKA-7128).
+            committed_end: self.high_watermark.max(self.leader_epoch_start_offset),
+            readable_end: self.progress.written_end,
+        };
+        self.isr.fetched(now, fetch, offsets);
+        let before = self.high_watermark;
+        self.advance_high_watermark(log, effects);
+        if self.high_watermark > before {
+            self.replicated_at = Some(now);
+        }
+    }
+
+    /// Looks for followers that lag by more than `lag_max`. The driver calls it periodically.
+    #[doc(hidden)]
+    pub fn check_followers(
+        &mut self,
+        now: Monotonic,
+        lag_max: Duration,
+        log: &LogState,
+        effects: &mut Vec<LeaderEffect>,
+    ) {
+        self.isr.check_lag(now, lag_max, self.progress.written_end);
+        self.advance_high_watermark(log, effects);
+    }
+
+    /// The ISR change to send to the controller, again and again until the metadata changes.
+    #[doc(hidden)]
+    pub fn isr_proposal(&self) -> Option<&IsrProposal> {
+        self.isr
+            .proposal()
+            .filter(|_| self.check_leadership(-1).is_ok())
+    }
+
+    #[doc(hidden)]
+    pub fn followers(&self) -> &[FollowerProgress] {
+        self.isr.followers()
+    }
+
+    #[doc(hidden)]
+    pub fn isr_count(&self) -> usize {
+        self.isr.count()
+    }
+
+    #[doc(hidden)]
+    pub fn is_under_min_isr(&self) -> bool {
+        self.isr.count() < self.isr.required(self.policy.min_insync_replicas)
+    }
+
+    /// Returns whether every follower that can become leader has deleted the records below
+    /// `offset`. Below the minimum ISR, that includes eligible replicas that are out of reach.
+    #[doc(hidden)]
+    pub fn have_followers_deleted(&self, offset: Offset) -> bool {
+        !self.is_under_min_isr() && self.isr.maximal().all(|it| it.log_start_offset >= offset)
+    }
+
+    /// Returns whether every replica that can become leader ends at `end`, as this one does. The
+    /// high watermark does not show that a follower has truncated an earlier leader's records.
+    #[doc(hidden)]
+    pub fn do_all_end_at(&self, end: Offset) -> bool {
+        self.high_watermark == end
+            && self.isr.committed_end(end, self.policy.min_insync_replicas) == Some(end)
+    }
+
+    /// Returns whether the high watermark is new to a follower, which is then taken to know it.
+    #[doc(hidden)]
+    pub fn tell_high_watermark(&mut self, node_id: NodeId) -> bool {
+        self.isr.tell(node_id, self.high_watermark)
+    }
+
+    /// For simulations only: acknowledges without waiting for followers.
+    #[doc(hidden)]
+    pub fn ignore_followers(&mut self) {
+        self.ignores_followers = true;
+    }
+}

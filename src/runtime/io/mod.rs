@@ -1,0 +1,72 @@
+//! The only door to the outside: disk, network, messages between shards, clocks, tasks, randomness.
+//!
+//! There are two sides behind it, and nothing outside this module may ask which one it is on:
+//! [`uring`] drives the real machine with io_uring, [`sim`] is a seeded world in memory (disk,
+//! network, clock and executor) in which every interleaving can be replayed from its seed.
+//! One conformance suite runs unchanged on both.
+//!
+//! Everything here is per shard: a [`Reactor`] and what it hands out stay on their thread. What may
+//! cross shards is `Send`: [`Accepted`], [`MeshBuilder`], [`StopSignal`] and messages.
+//!
+//! # Non-obvious
+//! - **A disk operation, once called, runs to its end** whether or not its future is polled or
+//!   dropped: it is a task of its own ([`Task`]). A dropped future's write may still reach the
+//!   disk, so pretending that it was cancelled loses data.
+//! - A file is written in whole units of [`WRITE_UNIT`] bytes, and two writes that cover the same
+//!   unit must never be in flight together: the device would rewrite acknowledged neighbours.
+//! - Long work on the CPU calls [`Reactor::yield_now`], which lets completions in.
+
+mod buffer;
+mod cpu_share;
+mod disk;
+mod exchange;
+mod line_writer;
+mod mesh;
+mod net;
+mod options;
+mod reactor;
+mod shared_semaphore;
+pub mod sim;
+#[cfg(feature = "broker")]
+pub mod store;
+mod sync;
+mod task;
+mod thread_clock;
+mod tls;
+pub mod uring;
+
+pub use buffer::{BufferFiller, WriteBuffer};
+pub use cpu_share::{CpuShare, timed};
+pub use disk::{
+    CachedFile, DetachedCachedFile, DetachedFile, DeviceSyncs, Devices, FileSlice, FileStamp,
+    MappedFile, Origin, Urgency, may_be_of_flush,
+};
+pub use disk::{
+    DeviceFlush, DirEntry, Disk, DiskFacts, DiskSpace, File, FileLock, FileSystem, IoClass,
+    OpenOptions, WRITE_UNIT, WriteCache,
+};
+pub(crate) use exchange::exchange;
+pub use line_writer::LineWriter;
+pub use mesh::{Mesh, MeshBuilder};
+pub use net::SendCall;
+pub use net::{Accepted, Closer, Listener, Reader, SentBytes, SocketBuffers, Stream, Writer};
+pub use options::{Descriptors, Mailbox, ReactorOptions, StopSignal};
+pub use reactor::{Reactor, ReactorLoad};
+pub use shared_semaphore::{SharedPermit, SharedSemaphore};
+pub use sync::{
+    Acquire, Notified, Notify, OneshotReceiver, OneshotSender, Permit, Semaphore, oneshot,
+};
+pub use task::Task;
+pub use thread_clock::{ThreadClock, ThreadTimes};
+pub use tls::{TlsRole, explain_tls_error};
+#[cfg(feature = "broker")]
+pub use uring::CpuProfile;
+pub use uring::{HostTick, locked_memory_wanted, memory_limit, uses_huge_pages_of};
+pub use uring::{
+    Shards, StartError, available_cpus, preflight, preflight_client, preflight_threads, start,
+};
+pub use uring::{ThreadDemand, Watchdog, device_name, xfs_hides_flush_errors};
+pub use uring::{
+    allowed_cpus, pinnable_cpus, set_worker_limit, start_with_io_uring, use_huge_pages_for_code,
+    warn_of_slow_paths,
+};

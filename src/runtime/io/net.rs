@@ -1,0 +1,389 @@
+//! Connections.
+
+use std::cell::Cell;
+use std::io::{Error, ErrorKind, Result};
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use bytes::{Bytes, BytesMut};
+
+use super::tls::{Established, TlsCloser, TlsReader, TlsWriter};
+use super::{FileSlice, Semaphore, sim, uring};
+
+/// A listening socket; lives on the shard that made it.
+pub struct Listener {
+    pub(in crate::io) side: ListenerSide,
+}
+
+pub(in crate::io) enum ListenerSide {
+    Uring(uring::UringListener),
+    Sim(sim::SimListener),
+}
+
+impl Listener {
+    /// Stops refusing connections after [`Reactor::bind`](super::Reactor::bind). May be repeated.
+    #[doc(hidden)]
+    pub fn listen(&self) -> Result<()> {
+        match &self.side {
+            ListenerSide::Uring(listener) => listener.listen()?,
+            ListenerSide::Sim(listener) => listener.listen(),
+        }
+        Ok(())
+    }
+
+    /// The next connection. Errors (EMFILE, ECONNABORTED, ...) are the caller's to survive.
+    pub async fn accept(&self) -> Result<Accepted> {
+        match &self.side {
+            ListenerSide::Uring(listener) => Ok(Accepted::Uring(listener.accept().await?)),
+            ListenerSide::Sim(listener) => Ok(Accepted::Sim(listener.accept().await?)),
+        }
+    }
+
+    /// The address with the port that was really bound.
+    pub fn local_address(&self) -> SocketAddr {
+        match &self.side {
+            ListenerSide::Uring(listener) => listener.local_address(),
+            ListenerSide::Sim(listener) => listener.local_address(),
+        }
+    }
+}
+
+/// An accepted connection that belongs to no shard yet. `Send`: it may go to any shard, which
+/// makes it its own with [`Reactor::adopt`](super::Reactor::adopt). Dropping it closes it.
+pub enum Accepted {
+    Uring(uring::UringSocket),
+    Sim(sim::SimSocket),
+}
+
+impl Accepted {
+    /// Who has connected; `None` when the connection has gone already.
+    pub fn peer_address(&self) -> Option<SocketAddr> {
+        match self {
+            Accepted::Uring(socket) => Some(socket.peer_address()),
+            Accepted::Sim(socket) => socket.peer_address(),
+        }
+    }
+
+    /// Whether it comes from [`Reader::detach`] instead of a listener.
+    #[doc(hidden)]
+    pub fn has_moved(&self) -> bool {
+        matches!(self, Accepted::Uring(socket) if socket.has_moved)
+    }
+}
+
+/// Sizes of a connection's buffers in the kernel, bytes; `None` leaves them to the kernel, which
+/// adapts them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SocketBuffers {
+    /// SO_SNDBUF.
+    pub send_size: Option<usize>,
+    /// SO_RCVBUF.
+    pub receive_size: Option<usize>,
+}
+
+/// A connection of this shard.
+pub struct Stream {
+    pub(in crate::io) side: StreamSide,
+}
+
+pub(in crate::io) enum StreamSide {
+    Uring(uring::UringStream),
+    Sim(sim::SimStream),
+    Tls(Box<Established>),
+}
+
+impl Stream {
+    pub fn peer_address(&self) -> SocketAddr {
+        match &self.side {
+            StreamSide::Uring(stream) => stream.peer_address(),
+            StreamSide::Sim(stream) => stream.peer_address(),
+            StreamSide::Tls(established) => established.peer,
+        }
+    }
+
+    /// Reading, writing and closing, each for a task of its own. The connection is closed when the
+    /// reader and the writer are both gone.
+    pub fn split(self) -> Result<(Reader, Writer, Closer)> {
+        let (reader, writer, closer) = match self.side {
+            StreamSide::Uring(stream) => {
+                let (reader, writer, closer) = stream.split()?;
+                (
+                    ReaderSide::Uring(reader),
+                    WriterSide::Uring(writer),
+                    CloserSide::Uring(closer),
+                )
+            }
+            StreamSide::Sim(stream) => {
+                let (reader, writer, closer) = stream.split();
+                (
+                    ReaderSide::Sim(reader),
+                    WriterSide::Sim(writer),
+                    CloserSide::Sim(closer),
+                )
+            }
+            StreamSide::Tls(established) => return Ok(established.halves),
+        };
+        let reader = Reader {
+            side: reader,
+            tls: None,
+        };
+        let writer = Writer {
+            side: writer,
+            tls: None,
+        };
+        Ok((
+            reader,
+            writer,
+            Closer {
+                side: closer,
+                tls: None,
+            },
+        ))
+    }
+}
+
+/// The reading half of a connection.
+pub struct Reader {
+    pub(in crate::io) side: ReaderSide,
+    pub(in crate::io) tls: Option<TlsReader>,
+}
+
+pub(in crate::io) enum ReaderSide {
+    Uring(uring::UringReader),
+    Sim(sim::SimReader),
+}
+
+impl ReaderSide {
+    pub(in crate::io) async fn read(
+        &mut self,
+        into: &mut BytesMut,
+        size_max: usize,
+    ) -> Result<usize> {
+        match self {
+            ReaderSide::Uring(reader) => reader.read(into, size_max).await,
+            ReaderSide::Sim(reader) => reader.read(into, size_max).await,
+        }
+    }
+}
+
+impl Reader {
+    /// Appends what has arrived to `into`, waiting for at least one byte, taking at most
+    /// `size_max` (which must not be 0). Returns how many bytes; 0 is the end of the stream.
+    /// Dropping the future loses no bytes.
+    pub async fn read(&mut self, into: &mut BytesMut, size_max: usize) -> Result<usize> {
+        assert!(
+            size_max > 0,
+            "a read of no bytes cannot be told from the end of the stream"
+        );
+        match (&self.tls, &mut self.side) {
+            (Some(tls), socket) => tls.read(socket, into, size_max).await,
+            (None, ReaderSide::Uring(reader)) => reader.read(into, size_max).await,
+            (None, ReaderSide::Sim(reader)) => reader.read(into, size_max).await,
+        }
+    }
+
+    /// Enables [`Reader::arrived_at`]. Reads then take no additional system call.
+    #[doc(hidden)]
+    pub fn track_arrivals(&self) {
+        if let ReaderSide::Uring(reader) = &self.side {
+            reader.track_arrivals();
+        }
+    }
+
+    /// Returns when the last byte that was read had reached this host; `None` in a simulation.
+    #[doc(hidden)]
+    pub fn arrived_at(&self) -> Option<crate::types::Monotonic> {
+        match &self.side {
+            ReaderSide::Uring(reader) => reader.arrived_at(),
+            ReaderSide::Sim(_) => None,
+        }
+    }
+
+    /// Waits until a read would not, without reading. Returns whether [`Reader::detach`] may
+    /// follow; a simulated or TLS connection returns `false` at once.
+    #[doc(hidden)]
+    pub async fn can_detach(&mut self) -> bool {
+        match &mut self.side {
+            ReaderSide::Uring(reader) if self.tls.is_none() => reader.can_detach().await,
+            _ => false,
+        }
+    }
+
+    /// Returns the connection for another shard to adopt. Its halves and closer here then no longer
+    /// end it, and must not be used. `None`, without any change, if no descriptor is free.
+    #[doc(hidden)]
+    pub fn detach(&mut self, peer: SocketAddr) -> Option<Accepted> {
+        match &mut self.side {
+            ReaderSide::Uring(reader) if self.tls.is_none() => {
+                reader.detach(peer).map(Accepted::Uring)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// How many bytes of a connection its socket has taken: whether a peer reads at all.
+#[derive(Clone, Default)]
+pub struct SentBytes(Rc<Cell<u64>>);
+
+impl SentBytes {
+    pub fn get(&self) -> u64 {
+        self.0.get()
+    }
+
+    pub(in crate::io) fn add(&self, size: usize) {
+        self.0.set(self.0.get() + size as u64);
+    }
+}
+
+/// The system call that moves file pages to a socket.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum SendCall {
+    Sendfile,
+    Splice,
+}
+
+/// The writing half of a connection.
+pub struct Writer {
+    pub(in crate::io) side: WriterSide,
+    pub(in crate::io) tls: Option<TlsWriter>,
+}
+
+pub(in crate::io) enum WriterSide {
+    Uring(uring::UringWriter),
+    Sim(sim::SimWriter),
+}
+
+impl WriterSide {
+    pub(in crate::io) async fn send(&mut self, pieces: &[Bytes]) -> Result<()> {
+        match self {
+            WriterSide::Uring(writer) => writer.send(pieces).await,
+            WriterSide::Sim(writer) => writer.send(pieces).await,
+        }
+    }
+
+    /// Sends what a real socket takes without waiting, and ignores errors.
+    pub(in crate::io) fn try_send(&mut self, bytes: &[u8]) {
+        if let WriterSide::Uring(writer) = self {
+            writer.try_send(bytes);
+        }
+    }
+
+    /// Lets other tasks and completions run.
+    pub(in crate::io) async fn yield_now(&self) {
+        match self {
+            WriterSide::Uring(writer) => writer.yield_now().await,
+            WriterSide::Sim(_) => futures_lite::future::yield_now().await,
+        }
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        if let Some(tls) = &self.tls {
+            tls.close(&mut self.side);
+        }
+    }
+}
+
+impl Writer {
+    /// Sends all pieces in order, as few large vectored writes. Waits for room as long as the peer
+    /// lets it; after an error nothing more can be sent.
+    pub async fn send(&mut self, pieces: &[Bytes]) -> Result<()> {
+        match (&self.tls, &mut self.side) {
+            (Some(tls), socket) => tls.send(socket, pieces).await,
+            (None, WriterSide::Uring(writer)) => writer.send(pieces).await,
+            (None, WriterSide::Sim(writer)) => writer.send(pieces).await,
+        }
+    }
+
+    /// Sends `before`, then `slice` without copying it. If pages have left the cache since the
+    /// slice was made, loads them off the reactor while holding one permit of `loads`. Fails if the
+    /// slice is revoked or the connection uses TLS; nothing more may be sent after an error.
+    #[doc(hidden)]
+    pub async fn send_file(
+        &mut self,
+        before: &[Bytes],
+        slice: &FileSlice,
+        call: SendCall,
+        loads: &Semaphore,
+    ) -> Result<()> {
+        if self.tls.is_some() {
+            let message = "file pages cannot be sent directly on a TLS connection";
+            return Err(Error::new(ErrorKind::Unsupported, message));
+        }
+        match (&mut self.side, slice) {
+            (WriterSide::Uring(writer), FileSlice::Uring(slice)) => {
+                writer.send_file(before, slice, call, loads).await
+            }
+            (WriterSide::Sim(writer), FileSlice::Sim(slice)) => {
+                writer.send(before).await?;
+                writer.send(&[slice.bytes()?]).await
+            }
+            _ => panic!("a slice of the other I/O backend"),
+        }
+    }
+
+    /// Counts what the socket has taken, also while a send waits for room.
+    pub fn sent_bytes(&self) -> SentBytes {
+        match &self.side {
+            WriterSide::Uring(writer) => writer.sent_bytes(),
+            WriterSide::Sim(writer) => writer.sent_bytes(),
+        }
+    }
+
+    /// Tells the peer that nothing more will come.
+    pub fn finish(&mut self) -> Result<()> {
+        if let Some(tls) = &self.tls {
+            tls.close(&mut self.side);
+        }
+        match &mut self.side {
+            WriterSide::Uring(writer) => writer.finish(),
+            WriterSide::Sim(writer) => writer.finish(),
+        }
+    }
+}
+
+/// Ends a connection from outside its reader and writer, which then see the end or an error.
+#[derive(Clone)]
+pub struct Closer {
+    side: CloserSide,
+    pub(in crate::io) tls: Option<TlsCloser>,
+}
+
+#[derive(Clone)]
+enum CloserSide {
+    Uring(uring::UringCloser),
+    Sim(sim::SimCloser),
+}
+
+impl Closer {
+    /// Estimates the network's delay for a byte that is sent now, with one system call. Returns
+    /// `None` after the connection has ended, and in a simulation.
+    #[doc(hidden)]
+    pub fn delivery_time(&self) -> Option<std::time::Duration> {
+        match &self.side {
+            CloserSide::Uring(closer) => closer.delivery_time(),
+            CloserSide::Sim(_) => None,
+        }
+    }
+
+    pub fn close(&self) {
+        if let (Some(tls), CloserSide::Uring(closer)) = (&self.tls, &self.side) {
+            closer.try_send(&tls.last_records());
+        }
+        match &self.side {
+            CloserSide::Uring(closer) => closer.close(),
+            CloserSide::Sim(closer) => closer.close(),
+        }
+    }
+
+    /// As [`Closer::close`], and takes back what the peer has not received, which would otherwise
+    /// still be delivered whenever the network lets it. The peer sees a reset.
+    pub fn abort(&self) {
+        match &self.side {
+            CloserSide::Uring(closer) => closer.abort(),
+            CloserSide::Sim(closer) => closer.abort(),
+        }
+    }
+}

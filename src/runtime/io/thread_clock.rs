@@ -1,0 +1,54 @@
+//! How a shard's thread has been scheduled.
+
+use super::reactor::Side;
+use super::{Reactor, sim, uring};
+
+/// Reads the scheduling times of the shard that created it.
+pub enum ThreadClock {
+    Uring(uring::SchedulerClock, uring::Handle),
+    Sim(sim::Handle),
+}
+
+/// Nanoseconds since a thread started; `None` where the system does not report them.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ThreadTimes {
+    pub on_cpu_ns: Option<u64>,
+    /// The part of that time in which it polled and found no work.
+    pub spin_ns: u64,
+    /// Runnable, but waiting for a CPU. In a simulation, the time that its process was paused.
+    pub descheduled_ns: Option<u64>,
+}
+
+impl ThreadClock {
+    pub fn new(reactor: &Reactor) -> ThreadClock {
+        match &reactor.side {
+            Side::Uring(handle) => {
+                ThreadClock::Uring(uring::SchedulerClock::of_this_thread(), handle.clone())
+            }
+            Side::Sim(handle) => ThreadClock::Sim(handle.clone()),
+        }
+    }
+
+    /// Costs two system calls that never block.
+    pub fn read(&self) -> ThreadTimes {
+        match self {
+            ThreadClock::Uring(clock, handle) => ThreadTimes {
+                spin_ns: handle.spin_time().as_nanos() as u64,
+                ..clock.read()
+            },
+            ThreadClock::Sim(handle) => ThreadTimes {
+                on_cpu_ns: None,
+                spin_ns: 0,
+                descheduled_ns: Some(handle.paused_ns()),
+            },
+        }
+    }
+
+    /// The kernel's ID of the thread; `None` in a simulation.
+    pub fn thread_id(&self) -> Option<i32> {
+        match self {
+            ThreadClock::Uring(clock, _) => Some(clock.thread_id),
+            ThreadClock::Sim(_) => None,
+        }
+    }
+}

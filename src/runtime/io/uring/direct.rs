@@ -1,0 +1,192 @@
+//! Direct reads, writes, syncs and allocations as operations of the ring.
+
+use std::fs::File;
+use std::io::{Error, ErrorKind, Result};
+use std::os::fd::AsRawFd;
+use std::rc::Rc;
+use std::time::Duration;
+
+use io_uring::opcode;
+use io_uring::types::{Fd, FsyncFlags};
+use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::sys::statfs::{EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, fstatfs};
+
+use super::handle::Handle;
+use super::memory::DmaMemory;
+
+/// How often a read or write is submitted again that the kernel has not taken, and after which
+/// pause: in 10 s any queue has moved.
+const REFUSALS_MAX: usize = 10_000;
+const REFUSAL_PAUSE: Duration = Duration::from_millis(1);
+
+/// Bytes of one operation; the kernel would shorten a larger one.
+const TRANSFER_SIZE_MAX: usize = 1 << 30;
+
+const NO_WORKER: &str = "the kernel could not start an io_uring worker thread (ECANCELED); raise \
+                         the thread limit, which other processes may share, with `ulimit -u`, \
+                         TasksMax= or `docker run --pids-limit`";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Transfer {
+    Read,
+    Write,
+    /// With `RWF_DSYNC`.
+    DurableWrite,
+}
+
+/// Sets O_DIRECT where the file system supports it. May block.
+///
+/// Other file systems (ramfs, tmpfs before Linux 6.6) use the page cache, which is safe because
+/// each of their files is synced separately. On ext4 and XFS one device flush covers many files, so
+/// direct I/O is required there.
+pub(super) fn bypass_page_cache(file: &File) -> Result<()> {
+    let flags = OFlag::from_bits_retain(fcntl(file, FcntlArg::F_GETFL)?);
+    match fcntl(file, FcntlArg::F_SETFL(flags | OFlag::O_DIRECT)) {
+        Ok(_) => Ok(()),
+        Err(Errno::EINVAL) => match fstatfs(file)?.filesystem_type() {
+            EXT4_SUPER_MAGIC | XFS_SUPER_MAGIC => Err(Errno::EINVAL.into()),
+            _ => {
+                static WARNED: std::sync::Once = std::sync::Once::new();
+                WARNED.call_once(|| {
+                    logging::warn!(
+                        "a log directory's file system lacks direct I/O, so its writes are copied \
+                         to the page cache; use XFS or ext4"
+                    );
+                });
+                Ok(())
+            }
+        },
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+impl Handle {
+    /// Reads or writes `memory` from its byte `from` on, and returns the bytes transferred. The
+    /// start of `memory` corresponds to `position`. No reference to its bytes may exist in a read.
+    pub(super) async fn transfer(
+        &self,
+        kind: Transfer,
+        file: &Rc<File>,
+        position: u64,
+        memory: &Rc<DmaMemory>,
+        from: usize,
+    ) -> Result<usize> {
+        assert!(from < memory.size());
+        let _in_flight = self.in_flight();
+        let (target, position) = (Fd(file.as_raw_fd()), position + from as u64);
+        let address = memory.address.as_ptr().wrapping_add(from);
+        let size = (memory.size() - from).min(TRANSFER_SIZE_MAX) as u32;
+        let entry = match kind {
+            Transfer::Read => opcode::Read::new(target, address, size)
+                .offset(position)
+                .build(),
+            Transfer::Write => opcode::Write::new(target, address, size)
+                .offset(position)
+                .build(),
+            Transfer::DurableWrite => opcode::Write::new(target, address, size)
+                .offset(position)
+                .rw_flags(nix::libc::RWF_DSYNC)
+                .build(),
+        };
+        let submit = || async {
+            let resources = (Rc::clone(file), Rc::clone(memory));
+            // SAFETY: the operation shares the file and the memory, and stays inside the latter.
+            unsafe { self.ring().start(entry.clone(), resources) }
+                .await
+                .0
+        };
+        until_taken(self, submit).await.map_err(explain)
+    }
+
+    pub(super) async fn sync_data(&self, file: &Rc<File>) -> Result<()> {
+        let _in_flight = self.in_flight();
+        let sync = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC);
+        // SAFETY: the operation shares the file.
+        let (synced, _) = unsafe { self.ring().start(sync.build(), Rc::clone(file)) }.await;
+        // The error keeps its number, by which callers recognise a failed flush.
+        if synced.as_ref().is_err_and(lacks_worker) {
+            logging::error!("a sync failed: {NO_WORKER}");
+        }
+        synced.map(drop)
+    }
+
+    pub(super) async fn allocate_range(&self, file: &Rc<File>, from: u64, size: u64) -> Result<()> {
+        let _in_flight = self.in_flight();
+        let entry = opcode::Fallocate::new(Fd(file.as_raw_fd()), size).offset(from);
+        // SAFETY: the operation shares the file.
+        let (allocated, _) = unsafe { self.ring().start(entry.build(), Rc::clone(file)) }.await;
+        allocated.map(drop).map_err(explain)
+    }
+}
+
+/// Submits a read or write, and the same again as long as the kernel only says that it could not
+/// have it now (EAGAIN) or that a signal came (EINTR): io_uring leaves that to us where it has
+/// parted a large one. Nothing has failed then. Not for a flush, which may have lost something.
+async fn until_taken<T, F>(handle: &Handle, submit: impl Fn() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    let mut refusals = 0;
+    loop {
+        match submit().await {
+            Err(error) if is_refusal(&error) && refusals < REFUSALS_MAX => refusals += 1,
+            ended => return ended,
+        }
+        handle.sleep(REFUSAL_PAUSE).await;
+    }
+}
+
+/// Only the kernel cancels disk operations.
+fn lacks_worker(error: &Error) -> bool {
+    error.raw_os_error() == Some(Errno::ECANCELED as i32)
+}
+
+fn explain(error: Error) -> Error {
+    if lacks_worker(&error) {
+        Error::other(NO_WORKER)
+    } else {
+        error
+    }
+}
+
+fn is_refusal(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use nix::libc;
+
+    use super::*;
+    use crate::io::reactor::Side;
+    use crate::io::{ReactorOptions, start};
+
+    /// How often it was submitted, and the number of the error that it ended with.
+    fn submitted(answers: &'static [i32]) -> (usize, Option<i32>) {
+        let started = start(ReactorOptions::default(), move |reactor| async move {
+            let Side::Uring(handle) = &reactor.side else {
+                panic!("the real machine");
+            };
+            let count = Cell::new(0);
+            let ended = until_taken(handle, || {
+                let answer = answers.get(count.get()).copied();
+                count.set(count.get() + 1);
+                let answer = answer.map_or(Ok(()), |code| Err(Error::from_raw_os_error(code)));
+                std::future::ready(answer)
+            });
+            let code = ended.await.err().and_then(|error| error.raw_os_error());
+            (count.get(), code)
+        });
+        started.unwrap().join().remove(0).unwrap()
+    }
+
+    #[test]
+    fn what_the_kernel_has_not_taken_is_submitted_again() {
+        assert_eq!(submitted(&[libc::EAGAIN, libc::EINTR]), (3, None));
+        assert_eq!(submitted(&[libc::EAGAIN, libc::EIO]), (2, Some(libc::EIO)));
+        assert_eq!(submitted(&[libc::ENOSPC]), (1, Some(libc::ENOSPC)));
+    }
+}

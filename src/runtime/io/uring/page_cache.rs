@@ -1,0 +1,245 @@
+//! The page cache of the real machine: loading pages, asking which are resident, dropping them.
+
+use std::fs::File;
+use std::io::{Error, ErrorKind, Result};
+use std::num::NonZeroUsize;
+use std::ops::Range;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use nix::libc;
+use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
+use nix::unistd::{SysconfVar, sysconf};
+
+use super::handle::Handle;
+use crate::io::{FileStamp, WRITE_UNIT};
+
+/// File times advance once per kernel tick, which is at most 10 ms.
+const STAMP_AGE_MIN: Duration = Duration::from_millis(20);
+
+/// How often a revocation checks whether the last system call on the file has returned.
+const REVOKE_POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// A file opened for buffered reads by one shard.
+pub(crate) struct UringCachedFile {
+    handle: Handle,
+    shared: Arc<SharedFile>,
+}
+
+/// The descriptor, shared with the slices on all shards. `None` after revocation, so that a client
+/// that does not read pins neither a descriptor nor the blocks of a deleted file.
+struct SharedFile(Mutex<Option<Arc<File>>>);
+
+impl SharedFile {
+    fn locked(&self) -> MutexGuard<'_, Option<Arc<File>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn get(&self) -> Result<Arc<File>> {
+        let file = self.locked().clone();
+        file.ok_or_else(|| Error::new(ErrorKind::NotFound, "the segment was deleted or truncated"))
+    }
+}
+
+/// Bytes of a cached file.
+pub struct UringSlice {
+    shared: Arc<SharedFile>,
+    pub(super) range: Range<u64>,
+    /// When all of `range` was resident.
+    pub(super) resident_at: Instant,
+}
+
+impl UringSlice {
+    pub(in crate::io) fn size(&self) -> usize {
+        (self.range.end - self.range.start) as usize
+    }
+
+    /// Returns the open file. The caller must not keep it while it waits for a client.
+    pub(super) fn file(&self) -> Result<Arc<File>> {
+        self.shared.get()
+    }
+}
+
+impl Handle {
+    pub(in crate::io) async fn open_cached(&self, path: PathBuf) -> Result<UringCachedFile> {
+        let opening = self.blocking(move || {
+            let file = File::open(path)?;
+            posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_RANDOM)?;
+            Ok(file)
+        });
+        let file = Arc::new(opening.await?);
+        Ok(UringCachedFile {
+            handle: self.clone(),
+            shared: Arc::new(SharedFile(Mutex::new(Some(file)))),
+        })
+    }
+}
+
+impl UringCachedFile {
+    pub(in crate::io) fn page_size(&self) -> u64 {
+        page_size()
+    }
+
+    pub(in crate::io) async fn load<T: Send + 'static>(
+        &self,
+        range: Range<u64>,
+        inspect: impl FnOnce(Vec<u8>) -> T + Send + 'static,
+    ) -> Result<T> {
+        let file = self.shared.get()?;
+        let loading = self
+            .handle
+            .blocking(move || read(&file, range).map(inspect));
+        loading.await
+    }
+
+    pub(in crate::io) fn resident_slice(&self, range: Range<u64>) -> Option<UringSlice> {
+        let file = self.shared.get().ok()?;
+        is_resident(&file, range.clone()).then(|| UringSlice {
+            shared: Arc::clone(&self.shared),
+            range,
+            resident_at: Instant::now(),
+        })
+    }
+
+    pub(in crate::io) fn stamp(&self) -> Option<FileStamp> {
+        let metadata = self.shared.get().ok()?.metadata().ok()?;
+        let changed_at_ns =
+            i128::from(metadata.ctime()) * 1_000_000_000 + i128::from(metadata.ctime_nsec());
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
+        let age_ns = changed_at_ns.abs_diff(now.as_nanos() as i128);
+        (age_ns >= STAMP_AGE_MIN.as_nanos()).then_some(FileStamp {
+            size: metadata.len(),
+            changed_at_ns,
+        })
+    }
+
+    pub(in crate::io) fn has_slices(&self) -> bool {
+        Arc::strong_count(&self.shared) > 1
+    }
+
+    pub(in crate::io) async fn revoke(&self) {
+        let file = self.shared.locked().take();
+        while file
+            .as_ref()
+            .is_some_and(|file| Arc::strong_count(file) > 1)
+        {
+            self.handle.sleep(REVOKE_POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// A [`UringCachedFile`] between two shards. Its slices stay valid.
+pub(in crate::io) struct DetachedCachedFile(Arc<SharedFile>);
+
+impl UringCachedFile {
+    pub(in crate::io) fn detach(mut self) -> DetachedCachedFile {
+        let empty = Arc::new(SharedFile(Mutex::new(None)));
+        DetachedCachedFile(std::mem::replace(&mut self.shared, empty))
+    }
+}
+
+impl DetachedCachedFile {
+    pub(in crate::io) fn attach(self, handle: &Handle) -> UringCachedFile {
+        UringCachedFile {
+            handle: handle.clone(),
+            shared: self.0,
+        }
+    }
+}
+
+impl Drop for UringCachedFile {
+    fn drop(&mut self) {
+        self.shared.locked().take();
+    }
+}
+
+fn page_size() -> u64 {
+    let size = sysconf(SysconfVar::PAGE_SIZE).ok().flatten();
+    size.map_or(0, |size| size as u64).max(WRITE_UNIT as u64)
+}
+
+/// Reads `range`, or its part before the end of the file. Blocks on pages that are not resident.
+pub(super) fn read(file: &File, range: Range<u64>) -> Result<Vec<u8>> {
+    let size = (range.end - range.start) as usize;
+    let mut bytes = Vec::with_capacity(size);
+    while bytes.len() < size {
+        let position = range.start + bytes.len() as u64;
+        if append_some(file, position, size - bytes.len(), &mut bytes)? == 0 {
+            break;
+        }
+    }
+    Ok(bytes)
+}
+
+/// Reads up to `size` bytes at `position` into the spare capacity of `bytes`, which is not zeroed
+/// first. Returns how many; 0 at the end of the file.
+pub(super) fn append_some(
+    file: &File,
+    position: u64,
+    size: usize,
+    bytes: &mut Vec<u8>,
+) -> Result<usize> {
+    let target = bytes.spare_capacity_mut()[..size].as_mut_ptr().cast();
+    loop {
+        // SAFETY: `target` has room for `size` bytes.
+        let count = unsafe { libc::pread(file.as_raw_fd(), target, size, position as libc::off_t) };
+        match usize::try_from(count).map_err(|_| Error::last_os_error()) {
+            Ok(count) => {
+                // SAFETY: the kernel has initialised `count` more bytes.
+                unsafe { bytes.set_len(bytes.len() + count) };
+                return Ok(count);
+            }
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Returns whether reading `range` needs no disk access.
+pub(super) fn is_resident(file: &File, range: Range<u64>) -> bool {
+    residency(file, range).is_ok_and(|pages| pages.iter().all(|page| page & 1 == 1))
+}
+
+/// Drops cached pages from `position` on, and returns whether none remains. The kernel keeps the
+/// pages that a socket or a pipe refers to. Blocks.
+pub(super) fn release(file: &File, position: u64) -> Result<bool> {
+    let range = position - position % page_size()..file.metadata()?.len();
+    let is_released = || -> Result<bool> {
+        let pages = residency(file, range.clone())?;
+        Ok(pages.iter().all(|page| page & 1 == 0))
+    };
+    if is_released()? {
+        return Ok(true);
+    }
+    // The whole file: the kernel keeps a large folio that a range covers only in part.
+    posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
+    is_released()
+}
+
+/// Returns one byte per page of `range`, as mincore(2) fills them in. The mapping is never
+/// accessed, so an I/O error or a truncated file cannot raise SIGBUS.
+fn residency(file: &File, range: Range<u64>) -> Result<Vec<u8>> {
+    let page_size = page_size();
+    let start = range.start - range.start % page_size;
+    let Some(size) = NonZeroUsize::new(range.end.saturating_sub(start) as usize) else {
+        return Ok(Vec::new());
+    };
+    let mut pages = vec![0; size.get().div_ceil(page_size as usize)];
+    let (protection, flags) = (ProtFlags::PROT_NONE, MapFlags::MAP_SHARED);
+    // SAFETY: the kernel chooses a free address, and `pages` has one byte per page of the mapping,
+    // which only these three calls use.
+    unsafe {
+        let mapping = mmap(None, size, protection, flags, file, start as libc::off_t)?;
+        let result = libc::mincore(mapping.as_ptr(), size.get(), pages.as_mut_ptr());
+        let error = Error::last_os_error();
+        munmap(mapping, size.get())?;
+        if result != 0 {
+            return Err(error);
+        }
+    }
+    Ok(pages)
+}

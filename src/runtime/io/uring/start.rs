@@ -1,0 +1,325 @@
+//! The threads of the shards: how they start, where they run, how they end.
+
+use std::any::Any;
+use std::cell::Cell;
+use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+use std::sync::mpsc;
+use std::thread::{Builder, JoinHandle};
+use std::time::{Duration, Instant};
+
+use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
+use nix::sched::{CpuSet, sched_setaffinity};
+use nix::unistd::Pid;
+
+use super::driver::Driver;
+use super::handle::{BLOCKING_CALLS_MAX, Handle};
+use super::locked_memory;
+use super::memory::bound_kept_memory;
+use super::plain_executor::PlainExecutor;
+use super::preflight::check_io_uring;
+use super::ring::Ring;
+use super::tasks::{GlommioTasks, Tasks};
+use super::threads::Threads;
+use super::workers::{WORKERS_MAX, set_worker_limit};
+use crate::io::reactor::Side;
+use crate::io::{Reactor, ReactorOptions};
+use crate::types::ShardId;
+
+/// The size of glommio's buffer pool for small reads; the smallest that it accepts.
+const READ_POOL_SIZE: usize = 64 << 10;
+/// glommio enters its own reactor after this time, which no process reaches.
+const PREEMPTION_TIME: Duration = Duration::from_hours(100 * 365 * 24);
+/// How long the other shards get to end by themselves after one has panicked.
+const PANIC_GRACE: Duration = Duration::from_secs(5);
+
+/// Why the shards were not started.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("cannot start the thread of shard {shard}: {source}")]
+    Thread {
+        shard: ShardId,
+        source: std::io::Error,
+    },
+    #[error("cannot start the reactor of shard {shard}: {source}")]
+    Reactor {
+        shard: ShardId,
+        source: std::io::Error,
+    },
+}
+
+/// How a shard ended otherwise than with its result.
+#[derive(Debug, thiserror::Error)]
+pub enum ShardError {
+    #[error("shard {shard} panicked: {message}")]
+    Panicked { shard: ShardId, message: String },
+    #[error(
+        "shard {shard} was still running {} s after another shard panicked",
+        PANIC_GRACE.as_secs()
+    )]
+    LeftRunning { shard: ShardId },
+}
+
+/// Shards that were started together.
+#[must_use = "join it: the process must not end under its shards"]
+pub struct Shards<T> {
+    threads: Vec<JoinHandle<()>>,
+    outcomes: mpsc::Receiver<(ShardId, Result<T, ShardError>)>,
+}
+
+/// What a shard's thread is told when all reactors are there.
+struct Go;
+
+#[derive(Clone, Copy)]
+enum Backend {
+    IoUring { ring_depth: usize, workers_max: u32 },
+    Poll,
+}
+
+enum Executor {
+    Glommio(Box<LocalExecutor>),
+    Plain(Rc<PlainExecutor>),
+}
+
+/// Starts `options.shard_count` threads with a reactor each, and runs `body` on every one. When one
+/// reactor cannot start, no body runs. A shard ends when its body has returned and its last disk
+/// operations are over; other tasks end with it.
+///
+/// Where io_uring is unavailable, this logs the cause and the reactors wait with ppoll(2). Clients
+/// work on them, but a [`File`](crate::io::File) fails with [`std::io::ErrorKind::Unsupported`].
+pub fn start<F, Fut, T>(options: ReactorOptions, body: F) -> Result<Shards<T>, StartError>
+where
+    F: Fn(Reactor) -> Fut + Clone + Send + 'static,
+    Fut: Future<Output = T> + 'static,
+    T: Send + 'static,
+{
+    let Err(cause) = check_io_uring() else {
+        return start_with_io_uring(options, WORKERS_MAX, body);
+    };
+    logging::info!("using ppoll, which is slower with many connections, because {cause}");
+    start_on(options, Backend::Poll, body)
+}
+
+/// Like [`start`], but never uses ppoll instead. `workers_max` limits each shard's kernel workers.
+pub fn start_with_io_uring<F, Fut, T>(
+    options: ReactorOptions,
+    workers_max: u32,
+    body: F,
+) -> Result<Shards<T>, StartError>
+where
+    F: Fn(Reactor) -> Fut + Clone + Send + 'static,
+    Fut: Future<Output = T> + 'static,
+    T: Send + 'static,
+{
+    let ring_depth = locked_memory::ring_depth(options.shard_count);
+    start_on(
+        options,
+        Backend::IoUring {
+            ring_depth,
+            workers_max,
+        },
+        body,
+    )
+}
+
+fn start_on<F, Fut, T>(
+    options: ReactorOptions,
+    backend: Backend,
+    body: F,
+) -> Result<Shards<T>, StartError>
+where
+    F: Fn(Reactor) -> Fut + Clone + Send + 'static,
+    Fut: Future<Output = T> + 'static,
+    T: Send + 'static,
+{
+    bound_kept_memory();
+    let epoch = Instant::now();
+    let (outcome_sender, outcomes) = mpsc::channel();
+    let mut threads = Vec::with_capacity(options.shard_count);
+    let mut starters = Vec::with_capacity(options.shard_count);
+    for index in 0..options.shard_count {
+        let shard = ShardId(u16::try_from(index).expect("shards are numbered by 16 bits"));
+        let (go_sender, go) = mpsc::channel::<Go>();
+        let (options, body) = (options.clone(), body.clone());
+        let (made_sender, made) = mpsc::channel();
+        let outcome_sender = outcome_sender.clone();
+        let thread = Builder::new()
+            .name(format!("{}-{index}", options.name))
+            .spawn(move || {
+                let made = make_shard(&options, shard, backend, epoch);
+                let (executor, made) = match made {
+                    Ok(executor) => (Some(executor), Ok(())),
+                    Err(error) => (None, Err(error)),
+                };
+                // `go` is dropped instead of signalled if any shard fails to start.
+                let _ = made_sender.send(made);
+                let (Some((executor, handle)), Ok(Go)) = (executor, go.recv()) else {
+                    return;
+                };
+                if let Backend::IoUring { workers_max, .. } = backend {
+                    set_worker_limit(workers_max);
+                }
+                let outcome = run(executor, handle, options.spin_before_park, body);
+                let _ = outcome_sender.send((shard, outcome));
+            })
+            .map_err(|source| StartError::Thread { shard, source })?;
+        threads.push(thread);
+        starters.push(go_sender);
+        // One at a time: until its buffers are unregistered, a shard locks much more memory.
+        let made = made.recv().expect("every thread reports once");
+        made.map_err(|source| StartError::Reactor { shard, source })?;
+    }
+    for starter in starters {
+        let _ = starter.send(Go);
+    }
+    Ok(Shards { threads, outcomes })
+}
+
+/// Threads of a shard for blocking calls: fsync, names, small files. Those of every log directory
+/// may hang, and what belongs to none has some left.
+pub(super) fn blocking_thread_count(directory_count: usize) -> usize {
+    (directory_count + 1) * BLOCKING_CALLS_MAX
+}
+
+fn make_shard(
+    options: &ReactorOptions,
+    shard: ShardId,
+    backend: Backend,
+    epoch: Instant,
+) -> std::io::Result<(Executor, Handle)> {
+    // Before the executor pins this thread, so that they are not pinned.
+    let threads = Threads::start(blocking_thread_count(options.directory_count))?;
+    let cpu = options.cpus.get(shard.index() % options.cpus.len().max(1));
+    let Backend::IoUring { ring_depth, .. } = backend else {
+        if let Some(&cpu) = cpu {
+            let mut cpus = CpuSet::new();
+            cpus.set(cpu)?;
+            sched_setaffinity(Pid::from_raw(0), &cpus)?;
+        }
+        let executor = Rc::<PlainExecutor>::default();
+        let tasks = Tasks::Plain(Rc::clone(&executor));
+        let driver = Driver::new(Ring::without_io_uring(), epoch)?;
+        let handle = Handle::new(shard, options, driver, threads, tasks);
+        return Ok((Executor::Plain(executor), handle));
+    };
+    let explain = |error| locked_memory::explain(error, options.shard_count, ring_depth);
+    let executor = locked_memory::create_executor(|| {
+        LocalExecutorBuilder::new(cpu.map_or(Placement::Unbound, |&cpu| Placement::Fixed(cpu)))
+            .preempt_timer(PREEMPTION_TIME)
+            .io_memory(READ_POOL_SIZE)
+            .ring_depth(locked_memory::EXECUTOR_RING_DEPTH)
+            .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
+            .make()
+            .map_err(os_error)
+    });
+    let executor = executor.map_err(explain)?;
+    let ring = locked_memory::with_retries(|| Ring::new(ring_depth)).map_err(explain)?;
+    let driver = Driver::new(ring, epoch)?;
+    let tasks = Tasks::Glommio(GlommioTasks::default());
+    let handle = Handle::new(shard, options, driver, threads, tasks);
+    Ok((Executor::Glommio(Box::new(executor)), handle))
+}
+
+/// Returns the error of the system call with its number, which glommio's own conversion loses.
+fn os_error(error: GlommioError<()>) -> std::io::Error {
+    match error {
+        GlommioError::IoError(source) | GlommioError::EnhancedIoError { source, .. } => source,
+        other => other.into(),
+    }
+}
+
+fn run<F, Fut, T>(
+    executor: Executor,
+    handle: Handle,
+    spin: Duration,
+    body: F,
+) -> Result<T, ShardError>
+where
+    F: Fn(Reactor) -> Fut,
+    Fut: Future<Output = T> + 'static,
+    T: 'static,
+{
+    let shard = handle.shard();
+    let has_ended = Rc::new(Cell::new(false));
+    let main = |handle: &Handle, end: Rc<Cell<bool>>| {
+        let side = Side::Uring(handle.clone());
+        let (body, ending) = (Box::pin(body(Reactor { side })), handle.clone());
+        handle.driver().wakes.watch(Box::pin(async move {
+            let result = body.await;
+            ending.wind_up().await;
+            ending.let_go();
+            end.set(true);
+            result
+        }))
+    };
+    let ended = catch_unwind(AssertUnwindSafe(|| match &executor {
+        Executor::Glommio(executor) => executor.run(async move {
+            let main = glommio::spawn_local(main(&handle, Rc::clone(&has_ended)));
+            handle.driver().run(spin, &has_ended).await;
+            main.await
+        }),
+        Executor::Plain(executor) => {
+            let main = main(&handle, Rc::clone(&has_ended));
+            let driver = handle.driver().run(spin, &has_ended);
+            executor.run(futures_lite::future::zip(main, driver)).0
+        }
+    }));
+    ended.map_err(|panic| {
+        // What the panic has left of the executor is not touched again.
+        std::mem::forget(executor);
+        ShardError::Panicked {
+            shard,
+            message: message_of(panic.as_ref()),
+        }
+    })
+}
+
+fn message_of(panic: &(dyn Any + Send)) -> String {
+    if let Some(text) = panic.downcast_ref::<&str>() {
+        (*text).to_owned()
+    } else if let Some(text) = panic.downcast_ref::<String>() {
+        text.clone()
+    } else {
+        "(no message)".to_owned()
+    }
+}
+
+impl<T> Shards<T> {
+    /// Waits for all shards; the results in their order. When one has panicked (the release profile
+    /// aborts instead), the others are waited for only for a short time.
+    pub fn join(self) -> Vec<Result<T, ShardError>> {
+        let mut results: Vec<Option<Result<T, ShardError>>> = Vec::new();
+        results.resize_with(self.threads.len(), || None);
+        let mut deadline: Option<Instant> = None;
+        for _ in 0..self.threads.len() {
+            let outcome = match deadline {
+                None => self.outcomes.recv().ok(),
+                Some(deadline) => {
+                    let left = deadline.saturating_duration_since(Instant::now());
+                    self.outcomes.recv_timeout(left).ok()
+                }
+            };
+            let Some((shard, outcome)) = outcome else {
+                break;
+            };
+            if outcome.is_err() && deadline.is_none() {
+                deadline = Some(Instant::now() + PANIC_GRACE);
+            }
+            results[shard.index()] = Some(outcome);
+        }
+        let ended = results.into_iter().zip(self.threads).enumerate();
+        ended
+            .map(|(index, (result, thread))| match result {
+                Some(result) => {
+                    // It only drops its executor by now. Its own panic is in the result.
+                    let _ = thread.join();
+                    result
+                }
+                None => Err(ShardError::LeftRunning {
+                    shard: ShardId(index as u16),
+                }),
+            })
+            .collect()
+    }
+}

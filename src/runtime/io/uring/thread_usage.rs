@@ -1,0 +1,27 @@
+//! The kernel's accounting of a shard's thread.
+
+use std::time::Duration;
+
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+
+/// What a thread has used since it started.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ThreadUsage {
+    /// User and system time.
+    pub cpu_time: Duration,
+    /// Voluntary context switches: how often the thread slept and was woken.
+    pub wakeups: u64,
+}
+
+impl ThreadUsage {
+    /// Reads the usage of the calling thread with one system call.
+    pub(in crate::io) fn read() -> Option<ThreadUsage> {
+        let usage = getrusage(UsageWho::RUSAGE_THREAD).ok()?;
+        let cpu_time = usage.user_time() + usage.system_time();
+        Some(ThreadUsage {
+            cpu_time: Duration::from_micros(cpu_time.num_microseconds().try_into().ok()?),
+            wakeups: usage.voluntary_context_switches().try_into().ok()?,
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! The results of a step in a SASL exchange.
+
+use ring::hmac;
+
+use super::mechanism::Mechanism;
+use crate::security::SecurityError;
+
+/// The most characters of a peer's text that reach a log or an error.
+const EXCERPT_LENGTH_MAX: usize = 200;
+
+/// The broker's response to a message that it accepts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The exchange continues.
+    Challenge(Vec<u8>),
+    /// The client is authenticated.
+    Done {
+        response: Vec<u8>,
+        /// The principal's name, without `User:`.
+        user: String,
+        /// When the credential expires, in milliseconds since the epoch.
+        expires_at_ms: Option<i64>,
+    },
+}
+
+/// A failed authentication.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    /// Kafka's error message, for the client.
+    pub message: String,
+    /// The precise cause, for the broker's log only.
+    pub reason: String,
+    /// The user that the client claimed to be.
+    pub user: Option<String>,
+}
+
+impl Rejection {
+    pub(super) fn new(message: impl Into<String>, reason: impl Into<String>) -> Rejection {
+        Rejection {
+            message: message.into(),
+            reason: reason.into(),
+            user: None,
+        }
+    }
+
+    /// Returns Kafka's general rejection, which does not reveal `reason`.
+    pub(super) fn invalid_credentials(mechanism: Mechanism, reason: &str) -> Rejection {
+        let message = format!(
+            "Authentication failed during authentication due to invalid credentials with SASL \
+             mechanism {}",
+            mechanism.name()
+        );
+        Rejection::new(message, reason)
+    }
+
+    /// Rejects a request to act as another user.
+    pub(super) fn other_authorization_id(user: &str) -> Rejection {
+        let message = "Authentication failed: Client requested an authorization id that is \
+                       different from username";
+        Rejection::new(message, "the authorization ID differs from the user name").of(user)
+    }
+
+    pub(super) fn of(mut self, user: &str) -> Rejection {
+        self.user = Some(excerpt(user));
+        self
+    }
+}
+
+/// The client could not obtain its credentials.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct LoginError {
+    pub(super) message: String,
+    /// The identity provider was unavailable, as opposed to rejecting the request.
+    pub is_retriable: bool,
+}
+
+impl From<LoginError> for SecurityError {
+    fn from(error: LoginError) -> SecurityError {
+        SecurityError::new(error.message)
+    }
+}
+
+/// Shortens a peer's text and replaces its control characters, so that it is safe to log.
+pub(super) fn excerpt(text: &str) -> String {
+    let characters = text.chars().take(EXCERPT_LENGTH_MAX);
+    let printable = characters.map(|c| if c.is_control() { '\u{fffd}' } else { c });
+    printable.collect()
+}
+
+/// Compares two secrets in a time that depends only on their lengths.
+pub(super) fn secrets_match(left: &[u8], right: &[u8]) -> bool {
+    // `ring` offers its constant-time comparison only as part of a verification.
+    let key = hmac::Key::new(hmac::HMAC_SHA256, &[]);
+    hmac::verify(&key, left, hmac::sign(&key, right).as_ref()).is_ok()
+}

@@ -1,0 +1,140 @@
+//! The broker's side: the mechanisms of a listener and the exchange with one client.
+
+use std::sync::Arc;
+
+use super::mechanism::{Mechanism, SUPPORTED, Settings};
+use super::oauth::TokenValidator;
+use super::outcome::{Rejection, Step};
+use super::plain::PlainUsers;
+use super::scram_exchange::{Challenged, random_nonce};
+use crate::config::SecurityProperties;
+use crate::security::SecurityError;
+use crate::security::scram::{ScramCredential, ScramMechanism};
+
+const MECHANISMS_KEY: &str = "sasl.enabled.mechanisms";
+
+/// The SASL settings of one listener.
+pub struct SaslServer {
+    enabled: Vec<(Mechanism, Verifier)>,
+}
+
+#[derive(Clone)]
+enum Verifier {
+    Plain(Arc<PlainUsers>),
+    Scram(ScramMechanism),
+    OAuthBearer(Arc<TokenValidator>),
+}
+
+impl SaslServer {
+    /// Validates a listener's settings. Blocks while it fetches the key set for OAUTHBEARER.
+    pub fn load(properties: &SecurityProperties) -> Result<SaslServer, SecurityError> {
+        let invalid = |reason: String| {
+            SecurityError::new(format!(
+                "{}: {reason}",
+                properties.full_name(MECHANISMS_KEY)
+            ))
+        };
+        let names = properties.get(MECHANISMS_KEY).unwrap_or_default();
+        let names = names.split(',').map(str::trim).filter(|it| !it.is_empty());
+        let mechanisms: Result<Vec<_>, _> = names.map(Mechanism::parse).collect();
+        let mut enabled: Vec<(Mechanism, Verifier)> = Vec::new();
+        for mechanism in mechanisms.map_err(|error| invalid(error.to_string()))? {
+            if enabled.iter().any(|(known, _)| *known == mechanism) {
+                continue;
+            }
+            let settings = Settings {
+                properties,
+                mechanism,
+            };
+            // Every mechanism rejects a login module whose checks Ringlog would skip.
+            super::jaas::options(&settings)?;
+            let verifier = match mechanism {
+                Mechanism::Plain => Verifier::Plain(Arc::new(PlainUsers::load(&settings)?)),
+                Mechanism::Scram(mechanism) => Verifier::Scram(mechanism),
+                Mechanism::OAuthBearer => {
+                    Verifier::OAuthBearer(Arc::new(TokenValidator::load(&settings)?))
+                }
+            };
+            enabled.push((mechanism, verifier));
+        }
+        if enabled.is_empty() {
+            return Err(invalid(format!(
+                "no mechanism is enabled; list {SUPPORTED}"
+            )));
+        }
+        Ok(SaslServer { enabled })
+    }
+
+    /// Returns the names of the enabled mechanisms, in the configured order.
+    pub fn mechanisms(&self) -> Vec<&'static str> {
+        self.enabled.iter().map(|(it, _)| it.name()).collect()
+    }
+
+    /// Starts an exchange, or returns `None` if `mechanism` is not enabled.
+    pub fn start(&self, mechanism: &str) -> Option<ServerExchange> {
+        let (mechanism, verifier) = self.enabled.iter().find(|(it, _)| it.name() == mechanism)?;
+        Some(ServerExchange {
+            mechanism: *mechanism,
+            state: State::Started(verifier.clone()),
+            deferred: None,
+        })
+    }
+
+    /// Refreshes the OAUTHBEARER key set if that is due. It blocks, so call it about once a second
+    /// from a thread that serves no requests.
+    pub fn maintain(&self, now_ms: i64) -> Result<(), SecurityError> {
+        for (_, verifier) in &self.enabled {
+            if let Verifier::OAuthBearer(validator) = verifier {
+                validator.jwks.maintain(now_ms)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// One attempt to authenticate. It takes at most two messages.
+pub struct ServerExchange {
+    mechanism: Mechanism,
+    state: State,
+    /// The response to the client's acknowledgement of an OAUTHBEARER error challenge.
+    deferred: Option<Rejection>,
+}
+
+enum State {
+    Started(Verifier),
+    Challenged(Box<Challenged>),
+    Ended,
+}
+
+impl ServerExchange {
+    /// Handles the client's next message. `scram` looks up a user's stored credential.
+    pub fn step(
+        &mut self,
+        message: &[u8],
+        now_ms: i64,
+        scram: &dyn Fn(ScramMechanism, &str) -> Option<ScramCredential>,
+    ) -> Result<Step, Rejection> {
+        match std::mem::replace(&mut self.state, State::Ended) {
+            State::Started(Verifier::Plain(users)) => users.authenticate(message),
+            State::Started(Verifier::Scram(mechanism)) => {
+                let (state, challenge) =
+                    Challenged::new(mechanism, message, &random_nonce(), scram)?;
+                self.state = State::Challenged(Box::new(state));
+                Ok(Step::Challenge(challenge))
+            }
+            State::Started(Verifier::OAuthBearer(validator)) => {
+                validator.authenticate(message, now_ms, &mut self.deferred)
+            }
+            State::Challenged(state) => state.finish(message),
+            State::Ended => Err(self.deferred.take().unwrap_or_else(|| {
+                Rejection::invalid_credentials(self.mechanism, "the exchange has already ended")
+            })),
+        }
+    }
+
+    /// Returns the rejection that the next step will return. A client that disconnects after an
+    /// OAUTHBEARER error challenge never takes that step, but its failure belongs in the audit log.
+    pub fn pending_rejection(&self) -> Option<&Rejection> {
+        self.deferred.as_ref()
+    }
+}

@@ -1,0 +1,128 @@
+//! What every client has, and all of them together.
+
+use std::future::Future;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::{admin, groups, interrupter, lane, producer, reader};
+use crate::client::{Client, ClientOptions};
+use crate::io::Reactor;
+use crate::sim::compaction;
+use crate::sim::ledger::Ledger;
+
+/// Short, so that a seed sees many timeouts.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(2);
+const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
+const API_TIME_MAX: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(5);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(200);
+
+/// Longest pause between two attempts to reach a broker, ms.
+const RECONNECT_PAUSE_MS_MAX: u64 = 50;
+
+/// What a client of the simulation works with.
+#[derive(Clone)]
+pub(in crate::sim) struct Cast {
+    pub(in crate::sim) reactor: Reactor,
+    pub(in crate::sim) ledger: Rc<Ledger>,
+}
+
+impl Cast {
+    pub(in crate::sim) fn new(reactor: Reactor, ledger: Rc<Ledger>) -> Cast {
+        Cast { reactor, ledger }
+    }
+
+    pub(in crate::sim) fn is_over(&self) -> bool {
+        self.ledger.is_over.get()
+    }
+
+    /// For whoever looks into a seed: `RINGLOG_LOG=ringlog::sim=debug`.
+    pub(in crate::sim) fn note(&self, what: impl FnOnce() -> String) {
+        if logging::enabled!(tracing::Level::DEBUG) {
+            logging::debug!("{} ns: {}", self.reactor.now().0, what());
+        }
+    }
+
+    /// Lets up to so many milliseconds pass. While no broker serves it lasts until one does, or
+    /// half as long again as there has been none: most of what clients do would be to knock
+    /// otherwise.
+    pub(in crate::sim) async fn pause(&self, ms_max: u64) {
+        let pause = self.ledger.pause(ms_max);
+        self.reactor.sleep(pause).await;
+        if let Some(since) = self.ledger.away_since.get() {
+            let away = self.reactor.now().since(since);
+            let served = self.ledger.served.notified();
+            self.reactor.timeout(away / 2, served).await;
+        }
+    }
+
+    /// A client that has reached a broker, however long that takes.
+    pub(in crate::sim) async fn connect(&self, options: ClientOptions) -> Client {
+        loop {
+            match Client::connect(&self.reactor, options.clone()).await {
+                Ok(client) => return client,
+                Err(_) => self.pause(RECONNECT_PAUSE_MS_MAX).await,
+            }
+        }
+    }
+
+    /// Options with this many requests in flight.
+    pub(in crate::sim) fn options(&self, in_flight_max: usize) -> ClientOptions {
+        ClientOptions {
+            request_timeout: REQUEST_TIME_MAX,
+            connect_timeout: CONNECT_TIME_MAX,
+            api_timeout: API_TIME_MAX,
+            retry_backoff: RETRY_BACKOFF,
+            retry_backoff_max: RETRY_BACKOFF_MAX,
+            reconnect_backoff: RETRY_BACKOFF,
+            reconnect_backoff_max: RETRY_BACKOFF_MAX,
+            allow_auto_create_topics: false,
+            in_flight_max,
+            ..ClientOptions::new(&self.ledger.scenario.address.to_string())
+        }
+    }
+}
+
+/// Runs all clients of the scenario until it is over.
+pub(in crate::sim) async fn run_clients(cast: Cast) {
+    let scenario = &cast.ledger.scenario;
+    let mut tasks = vec![
+        started(&cast, "administrator", admin::run(cast.clone())),
+        started(&cast, "interrupter", interrupter::run(cast.clone())),
+    ];
+    for _ in 0..scenario.producer_count {
+        tasks.push(started(&cast, "producer", producer::run(cast.clone())));
+    }
+    for _ in 0..scenario.lane_count {
+        tasks.push(started(&cast, "lane", lane::run(cast.clone())));
+    }
+    for _ in 0..scenario.reader_count {
+        tasks.push(started(&cast, "reader", reader::run(cast.clone())));
+    }
+    if scenario.groups.has_groups() {
+        tasks.push(started(&cast, "groups", groups::run(cast.clone())));
+    }
+    if scenario.has_compaction {
+        tasks.push(started(
+            &cast,
+            "compaction",
+            compaction::run_client(cast.clone()),
+        ));
+    }
+    for task in tasks {
+        task.await;
+    }
+}
+
+fn started(
+    cast: &Cast,
+    what: &'static str,
+    client: impl Future<Output = ()> + 'static,
+) -> crate::io::Task<()> {
+    let ledger = Rc::clone(&cast.ledger);
+    ledger.client_begins(what);
+    cast.reactor.spawn(async move {
+        client.await;
+        ledger.client_ends(what);
+    })
+}

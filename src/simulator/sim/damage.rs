@@ -1,0 +1,390 @@
+//! A disk that damages what it holds: bits rot, writes that had succeeded are lost or have gone
+//! somewhere else. Only in segments, and only where a batch is: for the rest see `small_files`.
+//!
+//! # Non-obvious
+//! - A write that went astray stays in its own file. In the file of another partition it could be a
+//!   batch that fits there in every respect: no reader could tell (docs/testing.md).
+//! - Behind the end of a recycled segment lie old batches. Recovery believes only whole new ones
+//!   there, so nothing else shows that there was more.
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use super::checker::{Damage, Lifecycle};
+use super::ledger::Ledger;
+use super::swarm::Fault;
+use super::tally::State;
+use crate::batch::{BatchIter, CrcCheck};
+use crate::io::WRITE_UNIT;
+use crate::io::sim::{MachineId, Random, Simulation};
+use crate::log::{end_of_nonzero, mark_place, written_at_most};
+use crate::log_state::decode_partition_metadata;
+use crate::types::{Offset, PartitionIndex, TopicId};
+
+const UNIT: u64 = WRITE_UNIT as u64;
+
+const SEGMENT_SUFFIX: &str = ".log";
+pub(super) const PARTITION_METADATA: &str = "partition.metadata";
+
+/// One whole batch of a segment.
+struct Placed {
+    bytes: Range<u64>,
+    offsets: Range<Offset>,
+}
+
+/// A segment of a partition that clients know of.
+struct Found {
+    topic_id: TopicId,
+    partition: PartitionIndex,
+    /// The directory of the log.
+    log: PathBuf,
+    file: PathBuf,
+    contents: Vec<u8>,
+    batches: Vec<Placed>,
+    /// Old batches may lie behind these.
+    is_recycled: bool,
+    /// Where the next segment with a batch begins. One without says nothing: it is made when the
+    /// batches before it are appended, which may never come to the disk.
+    next_segment: Option<Offset>,
+}
+
+/// Damages something that a drawn partition has on disk; not always, since it may have nothing.
+pub(super) fn strike(
+    (sim, machine): (&Simulation, MachineId),
+    ledger: &Ledger,
+    random: &mut Random,
+    fault: Fault,
+) {
+    let Some(found) = find(sim, machine, ledger, random) else {
+        return;
+    };
+    // The newest batches as often as all others.
+    let count = found.batches.len() as u64;
+    let index = match random.coin() {
+        true => count - 1 - random.below(count.min(3)),
+        false => random.below(count),
+    };
+    let batch = &found.batches[index as usize];
+    let hit = match fault {
+        Fault::BitRot => {
+            let position = random.between(batch.bytes.start, batch.bytes.end - 1);
+            let is_done = sim.corrupt(machine, &found.file, position);
+            is_done.then_some(position..position + 1)
+        }
+        Fault::LostWrite => found.lose(sim, machine, batch, random),
+        _ => found.misdirect(sim, machine, batch, random),
+    };
+    if let Some(hit) = hit {
+        found.tell((sim, machine), ledger, fault, &hit);
+    }
+}
+
+impl Found {
+    /// What a unit held before it was written: zeros, or old batches. One unit of these is as good
+    /// as another.
+    fn before(&self, random: &mut Random) -> Cow<'_, [u8]> {
+        let end = self.batches.last().map_or(0, |last| last.bytes.end);
+        let old_units = end.div_ceil(UNIT)..(self.contents.len() as u64 / UNIT).saturating_sub(1);
+        if !self.is_recycled || old_units.is_empty() {
+            return Cow::Owned(vec![0; WRITE_UNIT]);
+        }
+        let start = random.between(old_units.start, old_units.end - 1) * UNIT;
+        Cow::Borrowed(&self.contents[start as usize..][..WRITE_UNIT])
+    }
+
+    /// The unit that a batch begins in or one behind it, and how many of its bytes an earlier write
+    /// had brought: up to a border of batches.
+    fn draw_unit(&self, batch: &Placed, random: &mut Random) -> (u64, usize) {
+        let (first, last) = (batch.bytes.start / UNIT, (batch.bytes.end - 1) / UNIT);
+        let unit = random.between(first, last);
+        let is_border = unit == first && random.coin();
+        let kept_size = if is_border {
+            batch.bytes.start % UNIT
+        } else {
+            0
+        };
+        (unit, kept_size as usize)
+    }
+
+    fn lose(
+        &self,
+        sim: &Simulation,
+        machine: MachineId,
+        batch: &Placed,
+        random: &mut Random,
+    ) -> Option<Range<u64>> {
+        let (unit, kept_size) = self.draw_unit(batch, random);
+        let before = self.before(random);
+        let is_done = sim.lose_write(machine, &self.file, unit, kept_size, &before);
+        is_done.then_some(unit * UNIT + kept_size as u64..(unit + 1) * UNIT)
+    }
+
+    fn misdirect(
+        &self,
+        sim: &Simulation,
+        machine: MachineId,
+        batch: &Placed,
+        random: &mut Random,
+    ) -> Option<Range<u64>> {
+        let unit_count = (self.contents.len() as u64).div_ceil(UNIT);
+        let (from, kept_size) = self.draw_unit(batch, random);
+        let to = random.below(unit_count);
+        let (units, before) = ((from, to), self.before(random));
+        let is_done =
+            to != from && sim.misdirect_write(machine, &self.file, units, kept_size, &before);
+        let start = (from * UNIT + kept_size as u64).min(to * UNIT);
+        is_done.then_some(start..(from.max(to) + 1) * UNIT)
+    }
+
+    /// Lets the checker know what was hit.
+    fn tell(
+        &self,
+        (sim, machine): (&Simulation, MachineId),
+        ledger: &Ledger,
+        fault: Fault,
+        hit: &Range<u64>,
+    ) {
+        let mut touched = self.batches.iter().filter(|b| b.bytes.end > hit.start);
+        let Some(first) = touched.next().filter(|b| b.bytes.start < hit.end) else {
+            return;
+        };
+        let after = sim.file_contents(machine, &self.file).unwrap_or_default();
+        let silent_from = self.silent_from(&after);
+        let is_newest = self.next_segment.is_none();
+        let damage = Damage {
+            unreadable: first.offsets.start..self.next_segment.unwrap_or(Offset::MAX),
+            silent_from,
+            is_newest,
+        };
+        logging::debug!(?fault, file = %self.file.display(), ?hit, ?damage, "damaged");
+        ledger.damaged(&self.log, (self.topic_id, self.partition), damage);
+        if self.is_recycled {
+            ledger.reached(State::DamageAmongOld);
+        }
+        ledger.reached(match (fault, is_newest) {
+            (Fault::BitRot, false) => State::RotInSealed,
+            (Fault::BitRot, true) => State::RotInRecent,
+            (Fault::LostWrite, false) => State::LostInSealed,
+            (Fault::LostWrite, true) => State::LostInRecent,
+            (_, false) => State::MisdirectedInSealed,
+            (_, true) => State::MisdirectedInRecent,
+        });
+    }
+
+    /// The first offset from which on nothing is left in the segment, now that it has `after`.
+    fn silent_from(&self, after: &[u8]) -> Offset {
+        if self.is_recycled {
+            return self.silent_from_among_old(after);
+        }
+        let (known_end, next_offset) = self
+            .batches
+            .last()
+            .map_or((0, 0), |last| (last.bytes.end as usize, last.offsets.end));
+        // Behind its end the broker writes, zeroes and cuts: what a stray write has left there
+        // shows nothing for long.
+        let end = end_of_nonzero(&after[..after.len().min(known_end)]) as u64;
+        let mut gone = self.batches.iter().filter(|b| b.bytes.start >= end);
+        // Earlier damage may hide batches behind those that are known.
+        let rest = |contents: &[u8]| end_of_nonzero(&contents[contents.len().min(known_end)..]);
+        let is_rest_gone = rest(&self.contents) > 0 && rest(after) == 0;
+        match gone.next() {
+            Some(first) => first.offsets.start,
+            None if is_rest_gone => next_offset,
+            None => Offset::MAX,
+        }
+    }
+
+    /// As [`Found::silent_from`], where only a whole batch shows that there was more. Those that
+    /// earlier damage hides are not known: any may have been the last that did.
+    fn silent_from_among_old(&self, after: &[u8]) -> Offset {
+        let is_whole = |batch: &&Placed| {
+            let bytes = batch.bytes.start as usize..batch.bytes.end as usize;
+            after.get(bytes.clone()) == Some(&self.contents[bytes])
+        };
+        let last_whole = self.batches.iter().rfind(is_whole);
+        last_whole.map_or(self.batches[0].offsets.start, |last| last.offsets.end)
+    }
+}
+
+/// Whether the file of the segment at `base_offset` was that of another one.
+fn is_recycled(contents: &[u8], base_offset: Offset) -> bool {
+    let place = mark_place(contents.len() as u64);
+    place.is_some_and(|place| {
+        written_at_most(&contents[place as usize..], base_offset, place).is_some()
+    })
+}
+
+fn find(
+    sim: &Simulation,
+    machine: MachineId,
+    ledger: &Ledger,
+    random: &mut Random,
+) -> Option<Found> {
+    let (topic_id, partition, log) = draw_log(sim, machine, ledger, random)?;
+    let names = sim.files(machine, &log);
+    let base_offset = |name: &String| name.strip_suffix(SEGMENT_SUFFIX)?.parse::<Offset>().ok();
+    let segments: Vec<Offset> = names.iter().filter_map(base_offset).collect();
+    if segments.is_empty() {
+        return None;
+    }
+    let recycles = ledger.scenario.recycles();
+    // Only the newest segment may have old batches behind its end: a roll cuts them off.
+    let index = match recycles {
+        true => segments.len() - 1,
+        false => random.below(segments.len() as u64) as usize,
+    };
+    let path = |segment: Offset| log.join(format!("{segment:020}{SEGMENT_SUFFIX}"));
+    let contents = |segment| sim.file_contents(machine, &path(segment));
+    let has_batch =
+        |&segment: &Offset| contents(segment).is_some_and(|c| !place(&c, segment).is_empty());
+    let next_segment = segments[index + 1..].iter().copied().find(has_batch);
+    let (file, contents) = (path(segments[index]), contents(segments[index])?);
+    let batches = place(&contents, segments[index]);
+    let is_recycled = is_recycled(&contents, segments[index]);
+    if recycles && !is_recycled {
+        // Damage may close the one log that there is: not before it has used a file again.
+        return None;
+    }
+    (!batches.is_empty()).then_some(Found {
+        topic_id,
+        partition,
+        file,
+        is_recycled,
+        contents,
+        batches,
+        next_segment,
+        log,
+    })
+}
+
+/// A partition of a topic that is there, and where its log is.
+pub(super) fn draw_log(
+    sim: &Simulation,
+    machine: MachineId,
+    ledger: &Ledger,
+    random: &mut Random,
+) -> Option<(TopicId, PartitionIndex, PathBuf)> {
+    let topics = ledger.topics.borrow();
+    let alive: Vec<_> = topics
+        .iter()
+        .filter(|(_, topic)| topic.lifecycle == Lifecycle::Alive && topic.partition_count > 0)
+        .collect();
+    if alive.is_empty() {
+        return None;
+    }
+    let (topic_id, topic) = alive[random.below(alive.len() as u64) as usize];
+    let partition = random.below(topic.partition_count as u64) as PartitionIndex;
+    let name = format!("{}-{partition}", topic.name);
+    let directories = &ledger.scenario.config.log_dirs;
+    let mut logs = directories.iter().map(|directory| directory.join(&name));
+    let log = logs.find(|log| is_of(sim, machine, log, topic_id))?;
+    Some((topic_id, partition, log))
+}
+
+/// Whether a directory is that of a topic, and not of one before it.
+pub(super) fn is_of(sim: &Simulation, machine: MachineId, log: &Path, topic_id: TopicId) -> bool {
+    let metadata = sim.file_contents(machine, &log.join(PARTITION_METADATA));
+    let text = metadata.and_then(|bytes| String::from_utf8(bytes).ok());
+    text.is_some_and(|text| decode_partition_metadata(&text).is_ok_and(|id| id == topic_id))
+}
+
+/// The whole batches that the segment at `base_offset` begins with. Their offsets are counted: what
+/// they say themselves is outside of their checksum, and may have rotted. One that says to be of an
+/// earlier segment is an old one, in a recycled file.
+fn place(contents: &[u8], base_offset: Offset) -> Vec<Placed> {
+    let mut batches = BatchIter::new(contents, CrcCheck::Verify);
+    let mut placed = Vec::new();
+    let (mut position, mut offset) = (0, base_offset);
+    for batch in &mut batches {
+        if batch.last_offset() < base_offset {
+            break;
+        }
+        let end = position + batch.size_in_bytes() as u64;
+        let next_offset = offset + Offset::from(batch.last_offset_delta) + 1;
+        placed.push(Placed {
+            bytes: position..end,
+            offsets: offset..next_offset,
+        });
+        (position, offset) = (end, next_offset);
+    }
+    placed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::batch::{BatchBuilder, BatchOptions};
+
+    /// Three records.
+    fn batch(base_offset: Offset) -> Vec<u8> {
+        let options = BatchOptions {
+            base_offset,
+            ..BatchOptions::default()
+        };
+        let mut builder = BatchBuilder::new(options, 0);
+        for _ in 0..3 {
+            builder.append(0, None, Some(b"value"), &[]);
+        }
+        builder.close().to_vec()
+    }
+
+    fn segment(base_offset: Offset, contents: Vec<u8>) -> Found {
+        Found {
+            topic_id: TopicId::ZERO,
+            partition: 0,
+            log: PathBuf::new(),
+            file: PathBuf::new(),
+            batches: place(&contents, base_offset),
+            is_recycled: is_recycled(&contents, base_offset),
+            contents,
+            next_segment: None,
+        }
+    }
+
+    #[test]
+    fn a_batch_whose_offset_has_rotted_is_known_by_those_before_it() {
+        // One bit of the second batch's offset, 23, has flipped.
+        let contents = [batch(20), batch(23 ^ 64), batch(26)].concat();
+        let placed = segment(20, contents).batches;
+        let offsets: Vec<_> = placed.into_iter().map(|batch| batch.offsets).collect();
+        assert_eq!(offsets, [20..23, 23..26, 26..29]);
+    }
+
+    #[test]
+    fn among_old_batches_only_a_whole_new_one_shows_that_there_was_more() {
+        let contents = [batch(20), batch(23), batch(26), batch(3)].concat();
+        let size = contents.len() / 4;
+        let found = Found {
+            is_recycled: true,
+            ..segment(20, contents.clone())
+        };
+        assert_eq!(
+            found.batches.len(),
+            3,
+            "the last one is of an earlier segment"
+        );
+        let rotten_at = |position: usize| {
+            let mut after = contents.clone();
+            after[position] ^= 1;
+            found.silent_from(&after)
+        };
+        assert_eq!(rotten_at(2 * size - 1), 29);
+        assert_eq!(rotten_at(3 * size - 1), 26);
+    }
+
+    #[test]
+    fn what_damage_had_hidden_is_gone_without_a_word_when_zeros_are_left_of_it() {
+        let mut contents = [batch(20), batch(23), batch(26)].concat();
+        let size = contents.len() / 3;
+        contents[2 * size - 1] ^= 1;
+        let lost_from = |position: usize| {
+            let mut after = contents.clone();
+            after[position..].fill(0);
+            segment(20, contents.clone()).silent_from(&after)
+        };
+        assert_eq!(lost_from(size), 23);
+        assert_eq!(lost_from(0), 20);
+        assert_eq!(lost_from(2 * size), Offset::MAX, "the damaged one is there");
+    }
+}

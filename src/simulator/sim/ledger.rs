@@ -1,0 +1,453 @@
+//! What the clients write down and the driver reads: it outlives every broker of a seed.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{ControlFlow, Range};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::checker::{
+    Damage, GroupHistory, Guarantee, Invariant, KnownBounds, NameState, Record, RecordRegistry,
+    Seen, Topics, Violation,
+};
+use super::scenario::Scenario;
+use super::tally::{State, Tally};
+use super::tiering::{Store, TieringEvent};
+use crate::batch::Decompressor;
+use crate::client::{ClientError, FetchedPartition};
+use crate::io::Notify;
+use crate::io::sim::Random;
+use crate::log::{DamageReport, Landmarks};
+use crate::types::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
+
+/// Shared by the driver and all clients of a seed, on one thread.
+pub(super) struct Ledger {
+    pub(super) scenario: Scenario,
+    /// Set if the seed has tiered topics.
+    pub(super) store: Option<Store>,
+    pub(super) topics: RefCell<Topics>,
+    pub(super) groups: RefCell<GroupHistory>,
+    registry: RefCell<RecordRegistry>,
+    random: RefCell<Random>,
+    /// How often each state was reached.
+    states: RefCell<[u64; State::COUNT]>,
+    decompressor: RefCell<Decompressor>,
+    violation: RefCell<Option<Violation>>,
+    /// Operations that clients have begun while a broker served.
+    steps: Cell<u64>,
+    /// Clients end as soon as what they have begun is answered.
+    pub(super) is_over: Cell<bool>,
+    /// Clients that have not ended, by what they are.
+    clients: RefCell<BTreeMap<&'static str, usize>>,
+    /// Brokers started so far.
+    pub(super) life: Cell<u64>,
+    /// Since when no broker serves, or the last one is about to end, on the clients' clock.
+    pub(super) away_since: Cell<Option<Monotonic>>,
+    /// A broker serves.
+    pub(super) served: Notify,
+    pub(super) power_cut_count: Cell<u64>,
+    /// Power cuts, and starts that may have missed what the disk took: what was heard before may be
+    /// gone.
+    pub(super) loss_count: Cell<u64>,
+    /// What pauses are multiplied by: in a calm life timers of seconds come.
+    pub(super) pace: Cell<u32>,
+    /// Settings were changed by which a batch may be refused that was sound when it was made.
+    pub(super) may_refuse: Cell<bool>,
+    /// A change of settings may still be carried out that nobody waits for any more.
+    pub(super) has_stray_settings: Cell<bool>,
+    /// A disk has failed since the last power cut: what it gives may be anything.
+    pub(super) is_disk_suspect: Cell<bool>,
+    /// Of all brokers.
+    pub(super) landmarks: Landmarks,
+    /// The directories of logs that the disk has damaged.
+    damaged_logs: RefCell<BTreeMap<PathBuf, (TopicId, PartitionIndex)>>,
+}
+
+impl Ledger {
+    pub(super) fn new(scenario: Scenario, random: Random, store: Option<Store>) -> Rc<Ledger> {
+        Rc::new(Ledger {
+            scenario,
+            store,
+            topics: RefCell::default(),
+            groups: RefCell::default(),
+            registry: RefCell::default(),
+            random: RefCell::new(random),
+            states: RefCell::new([0; State::COUNT]),
+            decompressor: RefCell::new(Decompressor::new()),
+            violation: RefCell::default(),
+            steps: Cell::new(0),
+            is_over: Cell::new(false),
+            clients: RefCell::default(),
+            life: Cell::new(0),
+            away_since: Cell::new(Some(Monotonic::default())),
+            served: Notify::new(),
+            power_cut_count: Cell::new(0),
+            loss_count: Cell::new(0),
+            pace: Cell::new(1),
+            may_refuse: Cell::new(false),
+            has_stray_settings: Cell::new(false),
+            is_disk_suspect: Cell::new(false),
+            landmarks: Landmarks::counting(),
+            damaged_logs: RefCell::default(),
+        })
+    }
+
+    pub(super) fn below(&self, bound: u64) -> u64 {
+        self.random.borrow_mut().below(bound)
+    }
+
+    pub(super) fn one_in(&self, count: u64) -> bool {
+        self.below(count) == 0
+    }
+
+    /// A pause of up to so many milliseconds, mostly a short one.
+    pub(super) fn pause(&self, ms_max: u64) -> Duration {
+        let max = match self.below(4) {
+            0 => ms_max,
+            _ => ms_max / 8 + 1,
+        };
+        Duration::from_micros(self.below(max * 1_000)) * self.pace.get()
+    }
+
+    /// One operation of a client, of which it is known what it is about. Knocking where nobody
+    /// answers is none: a seed would be over before anything has happened in it.
+    pub(super) fn step(&self) {
+        let is_served = self.away_since.get().is_none();
+        self.steps.set(self.steps.get() + u64::from(is_served));
+    }
+
+    pub(super) fn steps(&self) -> u64 {
+        self.steps.get()
+    }
+
+    pub(super) fn reached(&self, state: State) {
+        self.states.borrow_mut()[state as usize] += 1;
+    }
+
+    pub(super) fn tally(&self) -> Tally {
+        let mut tally = Tally::new();
+        tally.add_states(&self.states.borrow());
+        tally
+    }
+
+    pub(super) fn client_begins(&self, what: &'static str) {
+        *self.clients.borrow_mut().entry(what).or_default() += 1;
+    }
+
+    pub(super) fn client_ends(&self, what: &'static str) {
+        let mut clients = self.clients.borrow_mut();
+        let count = clients.get_mut(what).expect("it has begun");
+        *count -= 1;
+        if *count == 0 {
+            clients.remove(what);
+        }
+    }
+
+    /// The clients that have not ended, by what they are.
+    pub(super) fn clients(&self) -> Vec<&'static str> {
+        self.clients.borrow().keys().copied().collect()
+    }
+
+    /// What is wrong, if something is: the first that was found.
+    pub(super) fn violation(&self) -> Option<Violation> {
+        let of_store = || self.store.as_ref()?.violation();
+        self.violation.borrow().clone().or_else(of_store)
+    }
+
+    pub(super) fn is_violated(&self) -> bool {
+        self.violation().is_some()
+    }
+
+    pub(super) fn violated(&self, what: Violation) {
+        self.violation.replace(self.violation().or(Some(what)));
+    }
+
+    /// Notes what is wrong, if something is.
+    pub(super) fn check<T>(&self, result: Result<T, Violation>) -> Option<T> {
+        result.map_err(|what| self.violated(what)).ok()
+    }
+
+    pub(super) fn add_producer(&self, guarantee: Guarantee) -> u32 {
+        self.registry.borrow_mut().add_producer(guarantee)
+    }
+
+    pub(super) fn next_record(&self, producer: u32) -> Record {
+        self.registry.borrow_mut().next(producer)
+    }
+
+    /// How often the topic's class was changed, as far as anybody knows.
+    pub(super) fn class_changes(&self, topic_id: TopicId) -> u64 {
+        let topics = self.topics.borrow();
+        topics.get(topic_id).map_or(0, |topic| topic.class_changes)
+    }
+
+    /// What a name stands for now.
+    pub(super) fn name_state(&self, name: &str) -> Option<NameState> {
+        self.topics.borrow().state_of(name)
+    }
+
+    /// Records that follow each other from `base_offset` on were acknowledged.
+    pub(super) fn acknowledged(
+        &self,
+        topic_id: TopicId,
+        partition: PartitionIndex,
+        base_offset: Offset,
+        records: &[Record],
+        seen: Seen,
+    ) {
+        for (offset, &record) in (base_offset..).zip(records) {
+            self.observe(topic_id, partition, offset, record, seen);
+        }
+        self.reached(match seen {
+            Seen::AcknowledgedByLeader => State::AcknowledgedByLeader,
+            Seen::AcknowledgedByAll | Seen::Read => State::AcknowledgedByAll,
+        });
+    }
+
+    fn observe(
+        &self,
+        topic_id: TopicId,
+        partition: PartitionIndex,
+        offset: Offset,
+        record: Record,
+        seen: Seen,
+    ) {
+        logging::debug!(%topic_id, partition, offset, %record, ?seen, "observed");
+        let guarantee = self.registry.borrow().seen(record);
+        let observed = guarantee.and_then(|guarantee| {
+            let mut topics = self.topics.borrow_mut();
+            topics.observe(topic_id, partition, offset, (record, guarantee), seen)
+        });
+        self.check(observed);
+    }
+
+    /// A partition was seen to have these offsets, all that is left of it; `known` are
+    /// [`Ledger::known_bounds`] from before that.
+    pub(super) fn ranges(
+        &self,
+        topic_id: TopicId,
+        partition: PartitionIndex,
+        offsets: Range<Offset>,
+        known: KnownBounds,
+    ) {
+        let mut topics = self.topics.borrow_mut();
+        let checked = topics.partition_mut(topic_id, partition);
+        let checked = checked.and_then(|checker| checker.observe_all(offsets, known));
+        self.check(checked.map_err(|fault| topics.named(topic_id, partition, fault)));
+    }
+
+    /// Where each partition that a topic may have starts at least, and its high watermark is at
+    /// least, in whatever is asked for from now on, short of a loss.
+    pub(super) fn known_bounds(&self, topic_id: TopicId) -> Vec<KnownBounds> {
+        let topics = self.topics.borrow();
+        let partitions = topics.get(topic_id).map(|topic| topic.partitions.iter());
+        let known = partitions.into_iter().flatten();
+        known.map(|checker| checker.known_bounds()).collect()
+    }
+
+    /// What a fetch says of its log; `known` are [`Ledger::known_bounds`] when it was asked for, or
+    /// what an earlier answer to the same reader said.
+    pub(super) fn bounds(&self, topic_id: TopicId, fetched: &FetchedPartition, known: KnownBounds) {
+        let (start, end) = (fetched.log_start_offset, fetched.end_offset);
+        let mut topics = self.topics.borrow_mut();
+        let survives = topics.survives(topic_id, Seen::Read);
+        let checked = topics.partition_mut(topic_id, fetched.partition);
+        let checked = checked.and_then(|checker| {
+            // A leader reports -1 until it has read a tiered partition's manifest.
+            if start != -1 || self.store.is_none() {
+                checker.observe_start(start, known)?;
+            }
+            checker.observe_end(end, known.end.min(checker.end_floor()), survives)?;
+            if fetched.next_offset <= end {
+                return Ok(());
+            }
+            let next_offset = fetched.next_offset;
+            Err(Invariant::HighWatermark.broken(format!(
+                "a consumer read up to offset {next_offset}, beyond the high watermark {end}"
+            )))
+        });
+        self.check(checked.map_err(|fault| topics.named(topic_id, fetched.partition, fault)));
+    }
+
+    /// Batches that a fetch brought: offsets without gaps, records that were sent. Gives offset and
+    /// timestamp of each.
+    pub(super) fn read(
+        &self,
+        topic_id: TopicId,
+        fetched: &FetchedPartition,
+    ) -> Vec<(Offset, Timestamp)> {
+        let partition = fetched.partition;
+        if let Some(store) = &self.store
+            && fetched.next_offset > fetched.fetch_offset
+        {
+            let read = (&*fetched.topic, partition);
+            store.count_if_remote(TieringEvent::RemoteRead, read, fetched.fetch_offset);
+        }
+        let mut expected = fetched.fetch_offset;
+        let batches = fetched.batches();
+        let types: Vec<_> = batches
+            .map(|batch| (batch.last_offset(), batch.timestamp_type()))
+            .collect();
+        let mut times = Vec::new();
+        let read = {
+            let mut decompressor = self.decompressor.borrow_mut();
+            fetched.for_each_record(&mut decompressor, |record| {
+                let batch = types.partition_point(|(last, _)| *last < record.offset);
+                let timestamp_type = types.get(batch).map(|(_, of_batch)| *of_batch);
+                times.push((record.offset, record.timestamp));
+                let result = if record.offset == expected {
+                    Record::of_read(record, timestamp_type.unwrap_or_default())
+                } else {
+                    Err(Invariant::Contiguous.broken(format!(
+                        "offset {} follows {}",
+                        record.offset,
+                        expected - 1
+                    )))
+                };
+                expected = record.offset + 1;
+                match result {
+                    Ok(sent) => {
+                        self.observe(topic_id, partition, record.offset, sent, Seen::Read);
+                        ControlFlow::Continue(())
+                    }
+                    Err(fault) => {
+                        let topics = self.topics.borrow();
+                        self.violated(topics.named(topic_id, partition, fault));
+                        ControlFlow::Break(())
+                    }
+                }
+            })
+        };
+        if let Err(error) = read {
+            self.got_damage(&error);
+        } else if expected != fetched.next_offset && !self.is_violated() {
+            let fault = format!(
+                "the records end at {expected}, but the batches end at {}",
+                fetched.next_offset
+            );
+            let fault = Invariant::Contiguous.broken(fault);
+            self.violated(self.topics.borrow().named(topic_id, partition, fault));
+        }
+        times
+    }
+
+    /// A reader has got something that is no sound batch: brokers check what they read, too.
+    pub(super) fn got_damage(&self, error: &ClientError) {
+        if !self.is_disk_suspect.get() {
+            self.violated(Invariant::Sent.broken(error.to_string()));
+        }
+    }
+
+    /// Whether the disk has damaged a partition of one of these topics.
+    pub(super) fn may_be_damaged(&self, topic_ids: impl IntoIterator<Item = TopicId>) -> bool {
+        let topics = self.topics.borrow();
+        let mut known = topic_ids.into_iter().filter_map(|id| topics.get(id));
+        known.any(|topic| topic.partitions.iter().any(|p| p.is_damaged()))
+    }
+
+    /// No broker serves any more, or not for long.
+    pub(super) fn broker_leaves(&self, now: Monotonic) {
+        self.away_since.set(self.away_since.get().or(Some(now)));
+    }
+
+    /// The machine of the broker has lost its power, and no client has an answer left from before.
+    pub(super) fn power_cut(&self) {
+        self.power_cut_count.set(self.power_cut_count.get() + 1);
+        self.loss_count.set(self.loss_count.get() + 1);
+        self.is_disk_suspect.set(false);
+        if self.scenario.groups.is_kill_safe {
+            self.groups.borrow_mut().may_roll_back();
+        }
+        let mut topics = self.topics.borrow_mut();
+        topics
+            .partitions_mut()
+            .for_each(|partition| partition.power_cut());
+    }
+
+    /// A broker serves what it has found. What is in a directory that is offline was not recovered
+    /// (`is_all_open`), nor is a log that stays closed.
+    pub(super) fn opened(&self, is_all_open: bool) {
+        self.away_since.set(None);
+        self.served.notify_all();
+        let told = self.note_reports();
+        let damaged = self.damaged_logs.borrow();
+        let mut topics = self.topics.borrow_mut();
+        for (log, (topic_id, partition)) in &*damaged {
+            let Ok(checker) = topics.partition_mut(*topic_id, *partition) else {
+                continue;
+            };
+            checker.set_offline(told.offline.contains(log));
+            if checker.judge_damage(told.cuts.get(log).copied()) {
+                self.loss_count.set(self.loss_count.get() + 1);
+            }
+        }
+        if is_all_open {
+            let partitions = topics.partitions_mut();
+            partitions.for_each(|partition| partition.opened());
+        }
+    }
+
+    /// Whether the disk has damaged anything.
+    pub(super) fn has_damage(&self) -> bool {
+        !self.damaged_logs.borrow().is_empty()
+    }
+
+    /// A file of the log in this directory was damaged.
+    pub(super) fn damaged(
+        &self,
+        log: &Path,
+        (topic_id, partition): (TopicId, PartitionIndex),
+        damage: Damage,
+    ) {
+        let mut topics = self.topics.borrow_mut();
+        if let Ok(checker) = topics.partition_mut(topic_id, partition) {
+            checker.damaged(damage);
+            let mut logs = self.damaged_logs.borrow_mut();
+            logs.insert(log.to_owned(), (topic_id, partition));
+        }
+    }
+
+    /// Takes in what brokers have told of damage.
+    pub(super) fn note_reports(&self) -> Told {
+        let mut told = Told::default();
+        for report in self.landmarks.take_reports() {
+            logging::debug!(?report, "corruption reported");
+            let (log, state) = match &report {
+                DamageReport::Cut { log, end } => {
+                    let least: &mut Offset = told.cuts.entry(log.clone()).or_insert(*end);
+                    *least = (*least).min(*end);
+                    (Some(log.as_path()), State::DamageCut)
+                }
+                DamageReport::Offline { file, .. } => {
+                    told.offline.extend(file.parent().map(Path::to_owned));
+                    (file.parent(), State::DamageOffline)
+                }
+                DamageReport::Unreadable { file, .. } => (file.parent(), State::DamageRefused),
+                DamageReport::Missing { log, .. } => (Some(log.as_path()), State::DamageCut),
+            };
+            let damaged = self.damaged_logs.borrow();
+            let Some((topic_id, partition)) = log.and_then(|log| damaged.get(log)) else {
+                if let DamageReport::Missing { log, from, to } = &report {
+                    let text = format!("{}: offsets {from}..{to} are missing", log.display());
+                    self.violated(Invariant::Kept.broken(text));
+                }
+                continue;
+            };
+            self.reached(state);
+            let mut topics = self.topics.borrow_mut();
+            if let Ok(checker) = topics.partition_mut(*topic_id, *partition) {
+                checker.damage_reported();
+            }
+        }
+        told
+    }
+}
+
+/// What brokers have told of damage since it was last asked for, by the directories of the logs.
+#[derive(Default)]
+pub(super) struct Told {
+    /// Where a log ends since a cut.
+    cuts: BTreeMap<PathBuf, Offset>,
+    offline: BTreeSet<PathBuf>,
+}

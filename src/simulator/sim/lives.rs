@@ -1,0 +1,697 @@
+//! The brokers of a seed, one after the other, and what befalls them.
+
+#[cfg(test)]
+mod tests;
+mod tiering;
+mod transactions;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use super::checker::Invariant;
+use super::clients::{Cast, inspect, run_clients};
+use super::compaction;
+use super::damage;
+use super::group_plan::GroupsPlan;
+use super::ledger::Ledger;
+use super::run::{Outcome, SeedOptions};
+use super::scenario::Scenario;
+use super::small_files;
+use super::swarm::{Fault, Swarm};
+use super::tally::{State, Tally};
+use super::tiering::{Store, is_tiered_seed};
+use super::transactions::World;
+use crate::io::StopSignal;
+use crate::io::sim::{
+    FaultCounts, FaultPlan, MachineId, ProcessId, Random, STUCK_DISK_DURATION_MAX, SimOptions,
+    Simulation,
+};
+use crate::log::{BrokenCleaning, BrokenJournal, Landmark};
+use crate::server::{BrokerPlan, run_shard};
+use crate::shard::{Broken, BrokenPromise, ShardError};
+use crate::sim::shard_moves::ShardMoves;
+
+/// Steps of the world within which whatever is waited for must come.
+const STEP_COUNT_MAX: u64 = 5_000_000;
+
+/// How long a start, a stop or the last answers may take, in virtual time.
+const WAIT_MAX: Duration = Duration::from_secs(120);
+
+/// What clients need after their connections were reset, to have acted on every answer they had.
+const CLIENTS_SETTLE: Duration = Duration::from_millis(5);
+
+/// Brokers of a seed at most, however little its clients can do.
+const LIFE_COUNT_MAX: u64 = 1_000;
+
+/// Operations of clients in one life at most, so that a seed has several.
+const STEPS_PER_LIFE_MAX: u64 = 80;
+
+/// Slices of a life, and how long each is.
+const SLICE_COUNT_MAX: u64 = 12;
+const SLICE_MS_MAX: u64 = 12;
+
+/// How much slower everything goes in a calm life, in which checkpoints of seconds come.
+const CALM_PACE: u32 = 200;
+
+/// One seed of so many has a second log directory.
+const SECOND_DIRECTORY_EVERY: u64 = 3;
+
+/// Each seed runs with one of these values of `fetch.path`.
+const FETCH_PATHS: [&str; 4] = ["auto", "sendfile", "splice", "direct"];
+
+/// One life of so many has a disk that fails where names are looked up or changed.
+const NAME_ERRORS_EVERY: u64 = 4;
+
+/// Steps of the world of a life that ends before its broker serves.
+const EARLY_STEPS_MAX: u64 = 800;
+
+/// Bytes of the disk when it is made full: less than is on it.
+const FULL_DISK_SIZE: u64 = 64 << 10;
+const DISK_SIZE: u64 = 64 << 30;
+
+/// How much a wall clock gains or loses at most, in millionths.
+const DRIFT_PPM_MAX: u64 = 100_000;
+
+/// The clients of a seed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Workload {
+    Records,
+    /// Tests turn the broker's verification off to show that the checks notice.
+    Transactions {
+        verifies_partitions: bool,
+    },
+}
+
+/// One process of the broker.
+struct Life {
+    process: ProcessId,
+    stop: StopSignal,
+    /// Clients can connect.
+    is_serving: Arc<AtomicBool>,
+    /// The checker was told of it.
+    is_told: Cell<bool>,
+    /// How each shard ended.
+    ends: Rc<RefCell<Vec<Result<(), ShardError>>>>,
+    /// When it began.
+    faults: FaultCounts,
+    /// Partitions that were not opened, when it began.
+    offline_count: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Ending {
+    Stop,
+    Kill,
+    PowerCut,
+}
+
+/// See the module.
+pub(super) struct Driver {
+    sim: Simulation,
+    ledger: Rc<Ledger>,
+    transactions: Option<Rc<World>>,
+    chaos: Random,
+    /// What befalls a second log directory.
+    directories: Random,
+    /// What the disk damages.
+    damages: Random,
+    /// What it damages beside the segments.
+    small_files: Random,
+    /// Where names cannot be looked up or changed.
+    names: Random,
+    swarm: Swarm,
+    shard_moves: ShardMoves,
+    broken: Broken,
+    pub(super) broken_cleaning: Option<BrokenCleaning>,
+    pub(super) broken_journal: Option<BrokenJournal>,
+    client_machine: MachineId,
+    clients: ProcessId,
+    shard_count: u64,
+    /// The last life ended by a kill or a power cut.
+    was_interrupted: bool,
+    is_network_cut: bool,
+    is_disk_full: bool,
+    /// Operations that were stuck and have ended since: by a power cut, or by themselves.
+    once_stuck_count: u64,
+}
+
+const BROKER: MachineId = MachineId::FIRST;
+
+fn draw_scenario(
+    sim: &Simulation,
+    options: &SeedOptions,
+    has_second_directory: bool,
+    fetch_path: &str,
+    mut tiering: Option<&mut Random>,
+) -> Scenario {
+    let groups = GroupsPlan::draw(options.seed, &mut sim.random("groups"));
+    let mut cleaner = compaction::draw_settings(&mut sim.random("compaction"));
+    if options.broken != Broken::default() {
+        // Each of those flags must be caught by the checks of ordinary topics.
+        cleaner.clear();
+    }
+    if options.broken.rule.is_some() || options.broken.promise == Some(BrokenPromise::HidesCuts) {
+        // These flags concern segments, whose faults a journal would mostly repair.
+        cleaner.push("shard.journal.bytes=0".to_owned());
+    }
+    let mut settings = cleaner;
+    if let Some(random) = &mut tiering {
+        settings.extend(Scenario::draw_tiering_settings(random));
+    }
+    let random = &mut sim.random("scenario");
+    let mut scenario = Scenario::draw(random, has_second_directory, fetch_path, groups, &settings);
+    scenario.draw_recycling(&mut sim.random("recycling"));
+    if let Some(random) = tiering {
+        scenario.draw_tiered_topics(random);
+    }
+    scenario
+}
+
+impl Driver {
+    pub(super) fn new(options: &SeedOptions) -> Driver {
+        Driver::with_workload(options, Workload::Records)
+    }
+
+    pub(super) fn with_workload(options: &SeedOptions, workload: Workload) -> Driver {
+        let sim = Simulation::new(SimOptions {
+            keep_trace: options.keep_trace,
+            step_count_max: STEP_COUNT_MAX,
+            ..SimOptions::with_seed(options.seed)
+        });
+        let mut directories = sim.random("directories");
+        let has_second = directories.below(SECOND_DIRECTORY_EVERY) == 0;
+        let fetch_path = FETCH_PATHS[sim.random("fetch path").below(4) as usize];
+        // The break flags must be caught by the checks of ordinary topics.
+        let is_tiered = is_tiered_seed(options.seed) && options.broken == Broken::default();
+        let mut tiering = is_tiered.then(|| sim.random("tiering"));
+        let scenario = match workload {
+            Workload::Transactions {
+                verifies_partitions,
+            } => Scenario::draw_with_transactions(
+                &mut sim.random("scenario"),
+                options.seed,
+                has_second,
+                fetch_path,
+                verifies_partitions,
+                tiering.as_mut(),
+            ),
+            Workload::Records => {
+                draw_scenario(&sim, options, has_second, fetch_path, tiering.as_mut())
+            }
+        };
+        if let Some(path) = scenario.second_directory() {
+            sim.mount(BROKER, path);
+        }
+        let ledger = Ledger::new(scenario, sim.random("operations"), tiering.map(Store::new));
+        let client_machine = sim.add_machine();
+        let plan = ledger.scenario.transactions.clone();
+        let world = plan.map(|plan| World::new(plan, ledger.clone(), sim.random("transactions")));
+        let clients = match &world {
+            Some(world) => sim.start(client_machine, 1, |reactor| {
+                transactions::run_clients(reactor, Rc::clone(&ledger), Rc::clone(world))
+            }),
+            None => sim.start(client_machine, 1, |reactor| {
+                run_clients(Cast::new(reactor, Rc::clone(&ledger)))
+            }),
+        };
+        Driver {
+            transactions: world,
+            chaos: sim.random("chaos"),
+            directories,
+            damages: sim.random("damages"),
+            small_files: sim.random("small files"),
+            names: sim.random("names"),
+            swarm: Swarm::draw(&mut sim.random("swarm"), options.without),
+            sim,
+            ledger,
+            broken: options.broken,
+            shard_moves: ShardMoves::of_seed(options.seed),
+            broken_cleaning: None,
+            broken_journal: None,
+            client_machine,
+            clients,
+            shard_count: 0,
+            was_interrupted: false,
+            is_network_cut: false,
+            is_disk_full: false,
+            once_stuck_count: 0,
+        }
+    }
+
+    /// Lives until the clients have done so many steps, then the verdict.
+    pub(super) fn run(&mut self, steps: u64) {
+        self.start_store_outages();
+        for _ in 0..LIFE_COUNT_MAX {
+            if self.ledger.steps() >= steps || self.ledger.is_violated() {
+                break;
+            }
+            self.live(steps);
+        }
+        self.sim.set_faults(FaultPlan::none());
+        if self.is_stuck() {
+            // Until nobody waits for the disk any more.
+            self.sim.run_for(STUCK_DISK_DURATION_MAX);
+            self.once_stuck_count = self.sim.fault_counts().stuck_operations;
+        }
+        for _ in 0..2 {
+            if !self.ledger.is_violated() {
+                self.last_life();
+            }
+        }
+    }
+
+    fn tally(&self) -> Tally {
+        let mut tally = self.workload_tally();
+        self.shard_moves.add_to(&mut tally);
+        if let Some(store) = self.store() {
+            store.add_to(&mut tally);
+        }
+        tally
+    }
+
+    fn workload_tally(&self) -> Tally {
+        if let Some(world) = &self.transactions {
+            let mut tally = world.tally();
+            tally.add_disk_faults(&self.sim.fault_counts());
+            return tally;
+        }
+        let mut tally = self.ledger.tally();
+        tally.add_faults(&self.sim.fault_counts());
+        tally.add_landmarks(&self.ledger.landmarks);
+        tally
+    }
+
+    pub(super) fn outcome(&self) -> Outcome {
+        Outcome {
+            violation: self.ledger.violation(),
+            faults: self.swarm.faults(),
+            tally: self.tally(),
+            trace_hash: self.sim.trace_hash(),
+            trace: self.sim.trace_text(),
+            steps: self.ledger.steps(),
+            lives: self.ledger.life.get(),
+            world_steps: self.sim.step_count(),
+            virtual_nanos: self.sim.now().0,
+        }
+    }
+
+    fn live(&mut self, steps: u64) {
+        let mut plan = self.swarm.plan(&mut self.chaos);
+        if self.names.below(NAME_ERRORS_EVERY) == 0 && self.swarm.has(Fault::NameError) {
+            plan.name_error = 0.01;
+        }
+        self.spoil_second_directory(&mut plan);
+        self.sim.set_faults(plan);
+        if self.chaos.coin() && self.swarm.has(Fault::SlowDisk) {
+            self.slow_disk();
+        }
+        // A log needs several segments before it uses a file again.
+        let (calm_lives, length) = match self.ledger.scenario.recycles() {
+            true => (3, 3),
+            false => (1, 1),
+        };
+        let is_calm = self.chaos.below(5) < calm_lives;
+        let pace = if is_calm { CALM_PACE } else { 1 };
+        self.ledger.pace.set(self.ledger.scenario.pace(pace));
+        let life = self.start();
+        let ending = match self.chaos.below(6) {
+            1..=3 if self.swarm.has(Fault::Kill) => Ending::Kill,
+            4.. if self.swarm.has(Fault::PowerCut) => Ending::PowerCut,
+            _ => Ending::Stop,
+        };
+        if self.chaos.below(5) == 0 {
+            let count = self.chaos.below(EARLY_STEPS_MAX);
+            self.go_on(&life, count, Duration::from_secs(1), |_| false);
+        } else {
+            self.go_on(&life, STEP_COUNT_MAX, WAIT_MAX, Life::is_serving);
+            let slices = self.chaos.below(SLICE_COUNT_MAX);
+            let most = STEPS_PER_LIFE_MAX * self.ledger.pace.get().min(2) as u64;
+            let until = steps.min(self.ledger.steps() + most * length);
+            for _ in 0..slices {
+                let slice = Duration::from_micros(self.chaos.below(SLICE_MS_MAX * 1_000));
+                let slice = slice * self.ledger.pace.get();
+                self.go_on(&life, STEP_COUNT_MAX, slice, |_| false);
+                if !self.sim.is_running(life.process) || self.ledger.steps() >= until {
+                    break;
+                }
+                self.disturb(&life);
+            }
+        }
+        if ending != Ending::Stop && life.is_serving() {
+            compaction::crash_point((&self.sim, BROKER), &self.ledger, |count| {
+                self.go_on(&life, count, Duration::from_secs(1), |_| false);
+                self.sim.is_running(life.process)
+            });
+        }
+        self.end(&life, ending);
+        self.damage();
+        if self.swarm.has(Fault::SmallFileRot) && self.small_files.coin() {
+            let random = &mut self.small_files;
+            small_files::rot((&self.sim, BROKER), &self.ledger, random);
+        }
+    }
+
+    /// Damages what is on the disk, if the seed does so.
+    fn damage(&mut self) {
+        if let Some(fault) = self.swarm.damage(&mut self.damages) {
+            let random = &mut self.damages;
+            damage::strike((&self.sim, BROKER), &self.ledger, random, fault);
+        }
+    }
+
+    /// In every other life only the second of two log directories has errors, and often.
+    fn spoil_second_directory(&mut self, plan: &mut FaultPlan) {
+        let second = self.ledger.scenario.second_directory();
+        let Some(second) = second.filter(|_| self.directories.coin()) else {
+            return;
+        };
+        plan.disk_errors_below = Some(second.to_owned());
+        match self.directories.below(4) {
+            0 if self.swarm.has(Fault::FlushError) => plan.flush_error = 0.03,
+            1 if self.swarm.has(Fault::WriteError) => plan.write_error = 0.03,
+            2 if self.swarm.has(Fault::ReadError) => plan.read_error = 0.1,
+            3 if self.swarm.has(Fault::NameError) => plan.name_error = 0.05,
+            _ => {}
+        }
+    }
+
+    /// A life in which nothing fails: all clients come to their end, and everything is inspected.
+    fn last_life(&mut self) {
+        self.ledger.pace.set(1);
+        // Clients must finish even while the store is down.
+        let has_outage = !self.ledger.is_over.get() && self.may_begin_store_outage();
+        let life = self.start();
+        self.ledger.is_over.set(true);
+        let ledger = Rc::clone(&self.ledger);
+        self.go_on(&life, STEP_COUNT_MAX, WAIT_MAX, |_| {
+            ledger.clients().is_empty()
+        });
+        if !self.sim.is_running(life.process) {
+            self.ended_by_itself(&life);
+            // Whatever excuses an end, nothing was read.
+            return ledger
+                .violated(Invariant::Process.broken("the broker exited after faults stopped"));
+        }
+        if !ledger.clients().is_empty() {
+            let clients = ledger.clients();
+            ledger.violated(Invariant::Liveness.broken(format!(
+                "these clients did not finish after faults stopped: {clients:?}"
+            )));
+        }
+        self.heal_store(&life, has_outage);
+        let is_inspected = Rc::new(Cell::new(false));
+        let (told, cast) = (Rc::clone(&is_inspected), Rc::clone(&self.ledger));
+        let world = self.transactions.clone();
+        self.sim.start(self.client_machine, 1, move |reactor| {
+            let (told, cast) = (Rc::clone(&told), Cast::new(reactor, Rc::clone(&cast)));
+            let world = world.clone();
+            async move {
+                match world {
+                    Some(world) => super::transactions::inspect(cast.reactor, world).await,
+                    None => inspect(cast).await,
+                }
+                told.set(true);
+            }
+        });
+        self.go_on(&life, STEP_COUNT_MAX, WAIT_MAX, |_| is_inspected.get());
+        if !is_inspected.get() {
+            ledger.violated(
+                Invariant::Liveness.broken("some records could not be read after faults stopped"),
+            );
+        }
+        self.await_tiering(&life);
+        self.end(&life, Ending::Stop);
+    }
+
+    fn start(&mut self) -> Life {
+        let most = self.ledger.scenario.shard_count_max;
+        let shard_count = self.chaos.between(1, most) + self.shard_moves.extra_shard_count();
+        if self.shard_count != 0 && self.shard_count != shard_count {
+            self.ledger.reached(State::ShardsChanged);
+        }
+        self.shard_count = shard_count;
+        self.ledger.life.set(self.ledger.life.get() + 1);
+        self.ledger.groups.borrow_mut().broker_starts();
+        if self.ledger.has_damage() {
+            // What recovery may cut now is not heard of any more behind that.
+            self.settle_clients();
+        }
+        let stop = StopSignal::new();
+        let is_serving = Arc::new(AtomicBool::new(false));
+        let reported = Arc::clone(&is_serving);
+        let report = move |result: Result<_, ShardError>| {
+            reported.store(result.is_ok(), Ordering::Relaxed);
+        };
+        let config = self.ledger.scenario.config.clone();
+        let plan = BrokerPlan::new(config, shard_count as usize, stop.clone(), Arc::new(report));
+        let plan = plan.instrumented(self.broken, self.ledger.landmarks.clone());
+        let plan = plan.with_broken_cleaning(self.broken_cleaning);
+        let plan = plan.with_random_moves(self.shard_moves.0.clone());
+        let mut plan = plan.with_broken_journal(self.broken_journal);
+        if let Some(store) = self.store() {
+            plan = plan.with_store(store.connect(self.ledger.scenario.config.node_id));
+        }
+        let ends: Rc<RefCell<Vec<_>>> = Rc::default();
+        let ended = Rc::clone(&ends);
+        let faults = self.sim.fault_counts();
+        logging::debug!("{} ns: starting {shard_count} shards", self.sim.now().0);
+        let process = self.sim.start(BROKER, shard_count as usize, |reactor| {
+            let (plan, ended) = (plan.clone(), Rc::clone(&ended));
+            async move {
+                let end = run_shard(reactor, plan).await;
+                ended.borrow_mut().push(end);
+            }
+        });
+        Life {
+            process,
+            stop,
+            is_serving,
+            is_told: Cell::new(false),
+            ends,
+            faults,
+            offline_count: self.ledger.landmarks.count(Landmark::PartitionOffline),
+        }
+    }
+
+    /// Lets the world go on until a condition holds, the broker ends, something is wrong, or so
+    /// many steps or so much time are over.
+    fn go_on(&self, life: &Life, count: u64, time: Duration, condition: impl Fn(&Life) -> bool) {
+        let until = self.sim.now() + time;
+        for _ in 0..count {
+            let is_done = condition(life)
+                || !self.sim.is_running(life.process)
+                || self.ledger.is_violated()
+                || self.sim.now() >= until;
+            if is_done || !self.sim.step() {
+                return;
+            }
+            if life.is_serving() && !life.is_told.replace(true) {
+                self.serves(life);
+            }
+        }
+    }
+
+    /// A broker has begun to serve; not for long if it was told to stop meanwhile.
+    fn serves(&self, life: &Life) {
+        let offline_count = self.ledger.landmarks.count(Landmark::PartitionOffline);
+        self.ledger.opened(offline_count == life.offline_count);
+        if life.stop.is_set() {
+            self.ledger.broker_leaves(self.sim.now());
+        }
+        logging::debug!("{} ns: serving", self.sim.now().0);
+    }
+
+    /// Something between two slices of a life.
+    fn disturb(&mut self, life: &Life) {
+        self.note_disk(life);
+        if self.ledger.scenario.recycles() && self.damages.coin() {
+            // Few moments have a segment that this may hit.
+            self.damage();
+        }
+        if self.is_network_cut && self.chaos.coin() {
+            self.heal();
+        }
+        if self.is_disk_full && self.chaos.coin() {
+            self.free_disk();
+        }
+        let drawn = self.chaos.below(24);
+        let fault = match drawn {
+            0..=2 => Fault::ConnectionReset,
+            3..=5 => Fault::NetworkCut,
+            6 | 7 => Fault::Pause,
+            8 | 9 => Fault::SlowDisk,
+            10 => Fault::ClockJump,
+            11 => Fault::ClockDrift,
+            12 => Fault::FullDisk,
+            13 => Fault::HalfOpen,
+            14 => return self.damage(),
+            _ => return,
+        };
+        if self.swarm.has(fault) {
+            self.befall(life, fault);
+        }
+    }
+
+    fn befall(&mut self, life: &Life, fault: Fault) {
+        match fault {
+            Fault::ConnectionReset => self.sim.reset_connections(self.clients),
+            Fault::NetworkCut => {
+                self.ledger.reached(State::NetworkCut);
+                self.is_network_cut = true;
+                match self.chaos.below(3) {
+                    0 => self.sim.partition(BROKER, self.client_machine),
+                    1 => self.sim.partition_one_way(BROKER, self.client_machine),
+                    _ => self.sim.partition_one_way(self.client_machine, BROKER),
+                }
+            }
+            Fault::Pause => {
+                self.ledger.reached(State::BrokerPaused);
+                self.sim.pause(life.process);
+                let pause = Duration::from_millis(self.chaos.below(400));
+                self.go_on(life, STEP_COUNT_MAX, pause, |_| false);
+                self.sim.resume(life.process);
+            }
+            Fault::SlowDisk => self.slow_disk(),
+            Fault::ClockJump => {
+                let milliseconds = self.chaos.below(4_000) as i64 - 2_000;
+                self.sim.jump_wall_clock(BROKER, milliseconds);
+            }
+            Fault::ClockDrift => {
+                let ppm = self.chaos.below(2 * DRIFT_PPM_MAX) as i64;
+                let ppm = ppm - DRIFT_PPM_MAX as i64;
+                self.sim.drift_wall_clock(BROKER, ppm);
+            }
+            Fault::FullDisk => {
+                self.ledger.reached(State::DiskFull);
+                self.is_disk_full = true;
+                self.sim.set_disk_capacity(BROKER, FULL_DISK_SIZE);
+            }
+            Fault::HalfOpen => self.sim.forget_a_connection(self.clients),
+            other => unreachable!("{other} does not befall a life at one moment"),
+        }
+    }
+
+    fn slow_disk(&mut self) {
+        self.ledger.reached(State::DiskSlow);
+        let factor = 1 << self.chaos.below(7);
+        self.sim.set_disk_slowness(BROKER, factor);
+    }
+
+    fn free_disk(&mut self) {
+        self.is_disk_full = false;
+        self.sim.set_disk_capacity(BROKER, DISK_SIZE);
+    }
+
+    fn heal(&mut self) {
+        self.is_network_cut = false;
+        self.sim.heal(BROKER, self.client_machine);
+    }
+
+    fn end(&mut self, life: &Life, ending: Ending) {
+        logging::debug!("{} ns: {ending:?}", self.sim.now().0);
+        self.heal();
+        self.sim.set_disk_slowness(BROKER, 1);
+        let was_serving = life.is_serving();
+        // While a stop waits for a disk that hangs nobody can do anything.
+        self.ledger.broker_leaves(self.sim.now());
+        match ending {
+            _ if !self.sim.is_running(life.process) => self.ended_by_itself(life),
+            Ending::Stop => self.stop(life),
+            Ending::Kill | Ending::PowerCut => {
+                if !was_serving && self.was_interrupted {
+                    self.ledger.reached(State::RecoveryInsideRecovery);
+                }
+                self.was_interrupted = true;
+                if ending == Ending::Kill {
+                    self.sim.kill(life.process);
+                }
+            }
+        }
+        self.free_disk();
+        self.note_disk(life);
+        let flush_errors = self.sim.fault_counts().flush_errors - life.faults.flush_errors
+            + self.sim.take_failed_durable_writes();
+        // What a failed flush has dropped is still read but never becomes durable: only a machine
+        // that starts anew shows what there is.
+        if ending == Ending::PowerCut || flush_errors > 0 {
+            self.power_cut();
+        }
+    }
+
+    fn power_cut(&mut self) {
+        self.once_stuck_count = self.sim.fault_counts().stuck_operations;
+        self.sim.power_cut(BROKER);
+        self.settle_clients();
+        self.ledger.power_cut();
+    }
+
+    /// Lets the clients act on every answer that they have; no more of the last broker's come.
+    fn settle_clients(&self) {
+        self.sim.reset_connections(self.clients);
+        self.sim.run_for(CLIENTS_SETTLE);
+    }
+
+    fn stop(&mut self, life: &Life) {
+        life.stop.set();
+        self.go_on(life, STEP_COUNT_MAX, WAIT_MAX, |_| false);
+        if self.sim.is_running(life.process) {
+            self.ledger
+                .violated(Invariant::Process.broken("the broker did not shut down"));
+            return;
+        }
+        self.ended_by_itself(life);
+    }
+
+    /// A broker that has ended may have failed only because of its disk.
+    fn ended_by_itself(&mut self, life: &Life) {
+        let failure = life.ends.borrow().iter().find_map(|end| end.clone().err());
+        self.was_interrupted = failure.is_some();
+        let Some(failure) = failure else {
+            if life.stop.is_set() {
+                self.ledger.reached(State::CleanRestart);
+            } else if !self.ledger.is_violated() {
+                self.ledger
+                    .violated(Invariant::Process.broken("the broker exited without being stopped"));
+            }
+            return;
+        };
+        if !self.has_disk_failed(life) {
+            self.ledger.violated(
+                Invariant::Process
+                    .broken(format!("the broker failed on a healthy disk: {failure}")),
+            );
+        }
+        self.ledger.reached(match life.is_serving() {
+            true => State::EndedByDisk,
+            false => State::StartFailed,
+        });
+    }
+
+    fn has_disk_failed(&self, life: &Life) -> bool {
+        let errors = |counts: &FaultCounts| {
+            let of_files = counts.read_errors + counts.write_errors + counts.flush_errors;
+            of_files + counts.name_errors + counts.no_space
+        };
+        errors(&self.sim.fault_counts()) > errors(&life.faults) || self.is_stuck()
+    }
+
+    /// Whether an operation may still be under way that nobody waits for any more.
+    fn is_stuck(&self) -> bool {
+        self.sim.fault_counts().stuck_operations > self.once_stuck_count
+    }
+
+    fn note_disk(&self, life: &Life) {
+        if self.sim.fault_counts().flush_errors > life.faults.flush_errors {
+            self.ledger.is_disk_suspect.set(true);
+        }
+    }
+}
+
+impl Life {
+    fn is_serving(&self) -> bool {
+        self.is_serving.load(Ordering::Relaxed)
+    }
+}

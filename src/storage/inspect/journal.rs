@@ -1,0 +1,140 @@
+//! The batches that a broker left in its journals, and that its next startup appends to the logs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{ErrorKind, Result};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+use super::files::{Files, read_small_file};
+use super::report::parse_directory_name;
+use crate::batch::BatchHeader;
+use crate::log::{CHECKPOINT_FILE, PARTITION_METADATA};
+use crate::log_state::journal::{
+    FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, UNREPLAYED_FILE, continuing_batches,
+    journal_shard, split_batches,
+};
+use crate::log_state::journal_link::{
+    FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
+};
+use crate::log_state::{FoundCheckpoints, decode_partition_metadata};
+use crate::types::{Offset, TopicIdPartition};
+
+const READ_SIZE: usize = 1 << 20;
+
+/// The journals of one log directory.
+#[derive(Default)]
+pub struct JournalContents {
+    batches: BTreeMap<FrameSet, Vec<Bytes>>,
+    /// The journals that have all their files.
+    complete: BTreeSet<JournalId>,
+    retired: Vec<RetiredJournal>,
+    /// Journals without a valid header, which prevent startup.
+    pub corrupt: Vec<PathBuf>,
+}
+
+impl JournalContents {
+    pub fn read(files: &dyn Files, log_directory: &Path) -> Result<JournalContents> {
+        let mut contents = JournalContents::default();
+        let entries = files.list(log_directory)?;
+        let retired = read_small_file(files, &log_directory.join(RETIRED_FILE)).unwrap_or_default();
+        contents.retired = RetiredJournal::decode_all(&retired).unwrap_or_default();
+        for set in entries.iter().filter_map(|it| FrameSet::parse(&it.name)) {
+            let saved = read_small_file(files, &log_directory.join(set.file_name()))?;
+            contents.batches.insert(set, split_batches(saved.into()));
+        }
+        for shard in entries.iter().filter_map(|it| journal_shard(&it.name)) {
+            let path = log_directory.join(Ring::Direct.file_name(shard));
+            let mut bytes = vec![0; JOURNAL_HEADER_SIZE];
+            files.open(&path)?.read_at(0, &mut bytes)?;
+            let Some(header) = JournalHeader::decode(&bytes) else {
+                contents.corrupt.push(path);
+                continue;
+            };
+            let (journal, cached) = (header.id(), Ring::Cached.file_name(shard));
+            if header.has_cached_ring == Some(true) && !entries.iter().any(|it| it.name == cached) {
+                continue;
+            }
+            contents.complete.insert(journal);
+            for ring in Ring::ALL {
+                let file = match files.open(&log_directory.join(ring.file_name(shard))) {
+                    Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                    opened => opened?,
+                };
+                let mut scan = FrameScan::new(ring, header);
+                while let Some((position, size)) = scan.wanted(READ_SIZE) {
+                    bytes.resize(size, 0);
+                    let read_size = file.read_at(position, &mut bytes)?;
+                    scan.add(&bytes[..read_size]);
+                }
+                for (partition, batch) in scan.finish() {
+                    let set = FrameSet { partition, journal };
+                    contents.batches.entry(set).or_default().push(batch);
+                }
+            }
+        }
+        Ok(contents)
+    }
+
+    /// Reads the journals beside a partition's directory. A copy of one has none.
+    pub fn beside(files: &dyn Files, partition: &Path) -> JournalContents {
+        let above = partition.parent().unwrap_or(partition);
+        JournalContents::read(files, above).unwrap_or_default()
+    }
+
+    /// Returns the batches that continue the partition in `directory`, whose segments end at `end`.
+    pub fn continuing(
+        &self,
+        files: &dyn Files,
+        directory: &Path,
+        end: Offset,
+    ) -> Vec<(BatchHeader, Bytes)> {
+        let saved = read_small_file(files, &directory.join(UNREPLAYED_FILE));
+        let mut batches = split_batches(saved.unwrap_or_default().into());
+        if let Some(partition) = identify(files, directory) {
+            let journals = match read_link(files, directory) {
+                Some(link) => link
+                    .needed()
+                    .into_iter()
+                    .chain([JournalId::UNLINKED])
+                    .collect(),
+                None => self.complete.clone(),
+            };
+            for journal in journals {
+                let found = self.batches.get(&FrameSet { partition, journal });
+                batches.extend(found.into_iter().flatten().cloned());
+            }
+        }
+        continuing_batches(batches, end)
+    }
+
+    /// Returns the journal that the partition in `directory` needs, if it is not among these.
+    pub fn missing(&self, files: &dyn Files, directory: &Path) -> Option<JournalId> {
+        let set = FrameSet {
+            journal: read_link(files, directory)?.needed()?,
+            partition: identify(files, directory)?,
+        };
+        let is_known = self.complete.contains(&set.journal)
+            || self.complete.contains(&JournalId::UNLINKED)
+            || self.batches.contains_key(&set)
+            || RetiredJournal::rule_out(self.retired.iter(), set)
+            || files.open(&directory.join(UNREPLAYED_FILE)).is_ok();
+        (!is_known).then_some(set.journal)
+    }
+}
+
+/// Returns `None` if the log's newest checkpoint may be lost.
+fn read_link(files: &dyn Files, directory: &Path) -> Option<JournalLink> {
+    let bytes = read_small_file(files, &directory.join(CHECKPOINT_FILE)).ok()?;
+    let (found, link) = FoundCheckpoints::with_link(&bytes);
+    (found.newest.is_some() && !found.has_spoilt_slot).then_some(link)
+}
+
+fn identify(files: &dyn Files, directory: &Path) -> Option<TopicIdPartition> {
+    let name = parse_directory_name(directory.file_name()?.to_str()?)?;
+    let text = read_small_file(files, &directory.join(PARTITION_METADATA)).ok()?;
+    Some(TopicIdPartition {
+        topic_id: decode_partition_metadata(&String::from_utf8_lossy(&text)).ok()?,
+        partition: name.partition,
+    })
+}

@@ -1,0 +1,12 @@
+//! Partition logs on disks and in object stores.
+//!
+//! This crate is internal. Programs use `ringlog` or `ringlog-client`, whose paths are stable.
+
+pub mod inspect;
+pub mod log;
+pub mod log_state;
+pub mod remote;
+
+use ringlog_base::{batch, metrics, types};
+use ringlog_runtime::io;
+use ringlog_settings::config;

@@ -1,0 +1,100 @@
+//! A running pass: its cancellation, its I/O throttle and its use of the CPU.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::resources::{BrokenCleaning, CleanerResources};
+use crate::config::{CleanerConfig, CompactionConfig};
+use crate::log::LogError;
+use crate::log::log::LogInner;
+use crate::metrics::ShardCounter;
+use crate::types::{Monotonic, Offset};
+
+/// A throttled pass notices cancellation and a new rate within this time.
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// Shorter pauses are saved up.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+
+/// The arguments of [`Log::clean`](crate::log::Log::clean).
+pub struct CleanRequest<'a> {
+    pub config: CompactionConfig,
+    /// The last stable offset. Records from here on are neither removed nor replace others.
+    pub stable_end: Offset,
+    pub resources: &'a CleanerResources,
+    /// Returns the broker's current settings, or `None` to cancel the pass.
+    pub settings: &'a dyn Fn() -> Option<CleanerConfig>,
+}
+
+pub(super) struct Job<'a> {
+    pub(super) log: &'a Rc<LogInner>,
+    pub(super) request: &'a CleanRequest<'a>,
+    /// Bytes of I/O beyond the allowed rate, as of `paid_at`.
+    debt: Cell<f64>,
+    paid_at: Cell<Monotonic>,
+}
+
+impl<'a> Job<'a> {
+    pub(super) fn new(log: &'a Rc<LogInner>, request: &'a CleanRequest<'a>) -> Job<'a> {
+        Job {
+            log,
+            request,
+            debt: Cell::new(0.0),
+            paid_at: Cell::new(log.reactor.now()),
+        }
+    }
+
+    /// Returns the current settings, or [`LogError::Closed`] if the pass is cancelled.
+    pub(super) fn check(&self) -> Result<CleanerConfig, LogError> {
+        self.log.check_open()?;
+        let is_paused = self.log.is_truncating.get() || self.log.replication.is_copied.get();
+        let settings = (self.request.settings)().filter(|_| !is_paused);
+        settings.ok_or(LogError::Closed)
+    }
+
+    pub(super) fn breaks(&self, rule: BrokenCleaning) -> bool {
+        self.request.resources.broken == Some(rule)
+    }
+
+    /// Counts `size` bytes of I/O, and waits until the rate limit allows more.
+    pub(super) async fn throttle(
+        &self,
+        counter: ShardCounter,
+        size: usize,
+    ) -> Result<(), LogError> {
+        let reactor = &self.log.reactor;
+        self.log.directory.metrics().count(counter, size as u64);
+        self.debt.update(|debt| debt + size as f64);
+        loop {
+            let elapsed = reactor.now().since(self.paid_at.replace(reactor.now()));
+            let Some(total_rate) = self.check()?.bytes_per_second else {
+                self.debt.set(0.0);
+                return Ok(());
+            };
+            let rate = total_rate / self.request.resources.running_count() as f64;
+            let paid = elapsed.as_secs_f64() * rate;
+            self.debt.update(|debt| (debt - paid).max(0.0));
+            let pause = (self.debt.get() / rate).min(PAUSE_MAX.as_secs_f64());
+            if pause < PAUSE_MIN.as_secs_f64() {
+                return Ok(());
+            }
+            reactor.sleep(Duration::from_secs_f64(pause)).await;
+        }
+    }
+
+    /// Runs CPU work. Light work runs on the shard, which then serves its requests; heavy work runs
+    /// on a worker thread.
+    pub(super) async fn compute<T: Send + 'static>(
+        &self,
+        is_heavy: bool,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        if is_heavy {
+            return self.log.reactor.beside(work).await;
+        }
+        let result = work();
+        self.log.reactor.yield_now().await;
+        result
+    }
+}

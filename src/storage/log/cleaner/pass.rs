@@ -1,0 +1,232 @@
+//! One pass over a log: builds the key map, then rewrites and swaps the segments.
+
+use std::rc::Rc;
+
+use super::filter::{Fault, Filter};
+use super::input::{Input, Slice};
+use super::job::{CleanRequest, Job};
+use super::key_map::KeyMap;
+use super::markers::Markers;
+use super::output::{self, Cleaned, Output};
+use super::plan::{self, Plan};
+use super::resources::BrokenCleaning;
+use super::swap;
+use super::transactions::Transactions;
+use crate::batch::Decompressor;
+use crate::log::aborts::{aborted, aborted_files};
+use crate::log::recovery::checkpoint;
+use crate::log::segment::Segment;
+use crate::log::{Log, LogError};
+use crate::metrics::ShardCounter;
+use crate::types::{Offset, Timestamp};
+
+/// What a pass did.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct CleanReport {
+    /// No key occurs twice below this offset.
+    pub clean_end: Offset,
+    /// Bytes of the segments that were replaced, and of their replacements.
+    pub size_before: u64,
+    pub size_after: u64,
+    pub removed_count: u64,
+    /// The key map filled up, so another pass is due at once.
+    pub is_partial: bool,
+}
+
+impl Log {
+    /// Runs one pass of the cleaner if the log is due. A failure loses nothing, and swaps before it
+    /// stay in effect. [`LogError::Closed`] means that the pass was cancelled.
+    ///
+    /// **Invariant:** the caller awaits it to its end.
+    #[doc(hidden)]
+    pub async fn clean(&self, request: &CleanRequest<'_>) -> Result<Option<CleanReport>, LogError> {
+        let log = &self.inner;
+        if log.replication.is_copied.get() {
+            return Ok(None);
+        }
+        let _running = log.cleaner.pause().await;
+        match run(&Job::new(log, request)).await {
+            // Retention overtook the pass.
+            Err(LogError::OffsetOutOfRange { .. }) => Err(LogError::Closed),
+            Err(error) => {
+                log.directory.fail_if_flush(&error);
+                log.note_corruption(&error);
+                Err(error)
+            }
+            cleaned => cleaned,
+        }
+    }
+}
+
+async fn run(job: &Job<'_>) -> Result<Option<CleanReport>, LogError> {
+    let now = job.log.reactor.wall_clock();
+    let Some(plan) = plan::plan(job, now).await? else {
+        return Ok(None);
+    };
+    let mut pass = Pass {
+        job,
+        filter: Some(Box::new(new_filter(job, &plan, now)?)),
+    };
+    let outcome = match pass.map_keys(&plan).await {
+        Ok(()) => pass.rewrite(&plan).await,
+        Err(error) => Err(error),
+    };
+    // Freeing a large map takes milliseconds.
+    let filter = pass.filter.take();
+    job.compute(true, move || drop(filter)).await;
+    outcome
+}
+
+fn new_filter(job: &Job<'_>, plan: &Plan, now: Timestamp) -> Result<Filter, LogError> {
+    let (log, request) = (job.log, job.request);
+    let share = request.resources.begin_pass(job.check()?.key_map_size);
+    let secrets = [(); 2].map(|()| [log.reactor.random(), log.reactor.random()]);
+    let state = log.state.borrow();
+    let last_batches = state.producers.iter().filter_map(|it| it.batches().last());
+    let epoch_starts = state.epochs.entries().iter().map(|it| it.start_offset);
+    Ok(Filter {
+        map: KeyMap::new(share, secrets),
+        transactions: None,
+        markers: Markers::new(&state.producers),
+        decompressor: Decompressor::new(),
+        first_dirty: plan.first_dirty,
+        map_end: plan.dirty_end,
+        log_start_offset: state.log_start_offset,
+        producer_ends: last_batches.map(|batch| batch.last_offset).collect(),
+        epoch_starts: epoch_starts
+            .filter(|it| *it > state.log_start_offset)
+            .collect(),
+        now,
+        new_horizon: now.saturating_add(request.config.delete_retention_ms),
+        keeps_first_values: job.breaks(BrokenCleaning::KeepsFirstValues),
+    })
+}
+
+struct Pass<'a> {
+    job: &'a Job<'a>,
+    /// `None` while a worker thread has it.
+    filter: Option<Box<Filter>>,
+}
+
+impl Pass<'_> {
+    fn filter(&mut self) -> &mut Filter {
+        self.filter.as_mut().expect("no slice is being processed")
+    }
+
+    async fn process<T: Send + 'static>(
+        &mut self,
+        input: &Input<'_>,
+        slice: Slice,
+        step: fn(&mut Filter, &[u8]) -> Result<T, Fault>,
+    ) -> Result<T, LogError> {
+        let mut filter = self.filter.take().expect("one slice at a time");
+        let bytes = slice.bytes;
+        let work = move || (step(&mut filter, &bytes), filter);
+        let (outcome, filter) = self.job.compute(slice.is_heavy, work).await;
+        self.filter = Some(filter);
+        outcome.map_err(|(at, error)| input.corrupt(slice.position + at as u64, error))
+    }
+
+    async fn map_keys(&mut self, plan: &Plan) -> Result<(), LogError> {
+        let (job, first_dirty) = (self.job, plan.first_dirty);
+        for segment in &plan.segments {
+            let dirty = segment.base_offset.max(first_dirty)..segment.end_offset.get();
+            if dirty.is_empty() || dirty.start >= self.filter().map_end {
+                continue;
+            }
+            let mut input = Input::open(job, segment).await?;
+            while let Some(slice) = input.next().await? {
+                if slice.has_transactions && self.filter().transactions.is_none() {
+                    let found = Transactions::scan(job, dirty.start, plan.dirty_end).await?;
+                    let filter = self.filter();
+                    filter.map_end = filter.map_end.min(found.decided_end.max(first_dirty));
+                    filter.transactions = Some(found);
+                }
+                self.process(&input, slice, Filter::map_keys).await?;
+                let map_end = self.filter().map_end;
+                if input
+                    .last_batch
+                    .is_some_and(|last| last.last_offset() >= map_end)
+                {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn rewrite(&mut self, plan: &Plan) -> Result<Option<CleanReport>, LogError> {
+        let (job, log) = (self.job, self.job.log);
+        let (map_end, now) = (self.filter().map_end, self.filter().now);
+        let has_keys = map_end > plan.first_dirty;
+        self.filter().markers.is_complete = has_keys;
+        let is_affected = |segment: &&Rc<Segment>| {
+            segment.base_offset < map_end
+                && (has_keys || plan::has_expired_tombstones(segment, now))
+        };
+        let segments: Vec<_> = plan.segments.iter().filter(is_affected).cloned().collect();
+        let Some(last) = segments.last() else {
+            return Ok(None);
+        };
+        // Recovery resumes at a byte position, so neither checkpoint may point into these files.
+        for _ in 0..2 {
+            if log.checkpoint.recovery_floor() < last.end_offset.get() {
+                checkpoint::advance(log).await?;
+            }
+        }
+        job.check()?;
+        log.directory.raise_format_version().await?;
+        let mut report = CleanReport {
+            clean_end: map_end,
+            is_partial: has_keys && map_end < plan.dirty_end,
+            ..CleanReport::default()
+        };
+        let mut rest = &segments[..];
+        while let Some(first) = rest.first() {
+            let written = self.write_segment(rest).await;
+            if written.is_err() && !log.directory.is_lost() {
+                output::discard(job, first.base_offset).await;
+            }
+            let cleaned = written?;
+            rest = &rest[cleaned.inputs.len()..];
+            let removed_count = cleaned.removed_count;
+            report.size_before += cleaned.inputs.iter().map(|it| it.size.get()).sum::<u64>();
+            report.size_after += cleaned.manifest.digest.size;
+            report.removed_count += removed_count;
+            swap::swap(job, cleaned).await?;
+            // An interrupted pass resumes even if it has lowered the dirty ratio.
+            log.cleaner.wanted_end.update(|end| end.max(plan.dirty_end));
+            let metrics = log.directory.metrics();
+            metrics.count(ShardCounter::CleanerRemovedRecords, removed_count);
+        }
+        log.directory
+            .metrics()
+            .count(ShardCounter::CleanerPasses, 1);
+        Ok(Some(report))
+    }
+
+    /// Cleans as many of the leading `segments` as fit into one new segment, at least one.
+    async fn write_segment(&mut self, segments: &[Rc<Segment>]) -> Result<Cleaned, LogError> {
+        let job = self.job;
+        job.check()?;
+        let (log, base_offset) = (job.log, segments[0].base_offset);
+        let snapshot = aborted_files::read_snapshot((&log.directory, &log.path), base_offset);
+        if let Some(producers) = snapshot.await? {
+            self.filter().markers.add_snapshot(&producers);
+        }
+        let mut output = Output::create(job, base_offset).await?;
+        for segment in segments {
+            if !output.has_room_for(segment) {
+                break;
+            }
+            output.begin_input(aborted::load(log, segment).await?.ok_or(LogError::Closed)?);
+            let mut input = Input::open(job, segment).await?;
+            while let Some(slice) = input.next().await? {
+                let retained = self.process(&input, slice, Filter::retain).await?;
+                output.append(retained).await?;
+            }
+            output.add_input(segment, input.last_batch);
+        }
+        output.finish(self.filter().map_end).await
+    }
+}

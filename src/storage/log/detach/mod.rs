@@ -1,0 +1,14 @@
+//! Passes an open log to another shard of the process (rule 16).
+//!
+//! Neither detaching nor attaching does I/O or can fail. Caches stay behind.
+//!
+//! **Invariant:** a log is detached only through its last reference. Every read, write, flush, roll
+//! and checkpoint holds one, so none of them can be running.
+
+mod cells;
+mod open_log;
+mod segments;
+
+pub(super) use cells::copied_cells;
+pub use open_log::DetachedLog;
+pub(super) use segments::SegmentTable;

@@ -1,0 +1,245 @@
+//! Detaches a log from one shard, and attaches it to another.
+
+use std::cell::RefCell;
+use std::mem::take;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use super::segments::DetachedSegment;
+use super::{SegmentTable, copied_cells};
+use crate::io::{DetachedFile, File, Semaphore};
+use crate::log::cleaner::DetachedCleaner;
+use crate::log::journal::placement::Placement;
+use crate::log::log::{Core, LogInner};
+use crate::log::recovery::checkpoint::DetachedCheckpoint;
+use crate::log::replica::replication::ReplicationState;
+use crate::log::retention::removal::DetachedRemovals;
+use crate::log::segment::Segment;
+use crate::log::segment_index::SegmentIndex;
+use crate::log::write::committer::FlushPhase;
+use crate::log::write::spare::Spares;
+use crate::log::write::tail::Tail;
+use crate::log::write::zero_ahead::Rate;
+use crate::log::{Log, LogConfig, LogDirectory, OnProgress, OpenLog};
+use crate::log_state::{LogState, ProducerReset};
+use crate::types::{Offset, TopicId, TopicPartition};
+
+copied_cells! {
+    ReplicationCells of ReplicationState {
+        high_watermark: Option<Offset>,
+        checkpointed_high_watermark: Offset,
+        has_corruption: bool,
+        caches_tail: bool,
+        is_copied: bool,
+        lowest_cut: Option<Offset>,
+        producer_reset: Option<ProducerReset>,
+    } and {
+        rewinding: Semaphore::new(1),
+    }
+}
+
+/// An open log that belongs to no shard. Its segments have all its batches.
+pub struct DetachedLog {
+    partition: TopicPartition,
+    topic_id: TopicId,
+    path: PathBuf,
+    config: LogConfig,
+    state: LogState,
+    core: DetachedCore,
+    checkpoint: DetachedCheckpoint,
+    removals: DetachedRemovals,
+    cleaner: DetachedCleaner,
+    segments: Vec<DetachedSegment>,
+    replication: ReplicationCells,
+    spares: Spares,
+    generation: u64,
+    aborted_end: Offset,
+    rate: Rate,
+    has_flush_timer: bool,
+}
+
+struct DetachedCore {
+    segments: Vec<usize>,
+    unflushed: Vec<usize>,
+    active_file: DetachedFile,
+    active_index: SegmentIndex,
+    partial_unit: Vec<u8>,
+    written_number: u64,
+    written_end: Offset,
+    durable_end: Offset,
+    written_bytes: u64,
+    durable_bytes: u64,
+    placement: Placement,
+}
+
+impl Log {
+    /// Makes appends bypass the journal, and suspends periodic checkpoints and verification.
+    #[doc(hidden)]
+    pub fn begin_leaving(&self) {
+        self.inner.is_leaving.set(true);
+    }
+
+    #[doc(hidden)]
+    pub fn cancel_leaving(&self) {
+        if self.inner.is_leaving.take() {
+            self.inner.directory.want_checkpoint(&self.inner);
+        }
+    }
+
+    /// Returns whether compaction or a removal of files is running, which can take seconds.
+    #[doc(hidden)]
+    pub fn has_long_work(&self) -> bool {
+        let log = &self.inner;
+        self.is_being_cleaned() || log.directory.removals().is_running_in(&log.path)
+    }
+
+    /// Like [`Log::has_long_work`], but includes checkpoints and rolls.
+    #[doc(hidden)]
+    pub fn has_background_work(&self) -> bool {
+        let log = &self.inner;
+        self.has_long_work() || !log.checkpoint.is_idle() || log.sealing.available() == 0
+    }
+
+    /// Returns whether all batches are written, and no flush is due or running.
+    #[doc(hidden)]
+    pub fn is_settled(&self) -> bool {
+        let core = self.inner.core.borrow();
+        core.written_bytes == core.appended_bytes
+            && self.inner.flush_phase.get() == FlushPhase::Idle
+    }
+
+    /// Returns whether nothing on this shard uses the log, except through this handle.
+    #[doc(hidden)]
+    pub fn can_detach(&self) -> bool {
+        let (log, core) = (&self.inner, self.inner.core.borrow());
+        Rc::strong_count(log) == 1
+            && self.is_settled()
+            && !self.has_background_work()
+            && core
+                .active()
+                .file
+                .borrow()
+                .as_ref()
+                .is_some_and(File::is_idle)
+            && log.directory.try_release_frames(log.key())
+    }
+
+    /// Takes the log from this shard. [`Log::can_detach`] must hold.
+    #[doc(hidden)]
+    pub fn detach(self) -> DetachedLog {
+        assert!(self.can_detach(), "rule 16");
+        let (log, mut segments) = (&*self.inner, SegmentTable::default());
+        log.directory.forget(log);
+        DetachedLog {
+            partition: log.partition.clone(),
+            topic_id: log.topic_id,
+            path: log.path.clone(),
+            config: log.config.borrow().clone(),
+            state: log.state.take(),
+            core: DetachedCore::take(&mut log.core.borrow_mut(), &mut segments),
+            checkpoint: log.checkpoint.detach(),
+            removals: DetachedRemovals::take(log, &mut segments),
+            cleaner: DetachedCleaner::take(&log.cleaner, &mut segments),
+            segments: segments.detach(),
+            replication: ReplicationCells::of(&log.replication),
+            spares: log.spares.take(),
+            generation: log.generation.get(),
+            aborted_end: log.transactions.aborted_end.get(),
+            rate: log.rate.get(),
+            has_flush_timer: log.flush_timer_armed.get(),
+        }
+    }
+}
+
+impl DetachedLog {
+    /// Continues the log in this shard's view of the same log directory.
+    pub fn attach(self, directory: &LogDirectory, on_progress: OnProgress) -> Log {
+        assert_eq!(self.path.parent(), Some(directory.path()));
+        let segments = Vec::from_iter(self.segments.into_iter().map(|it| it.attach(directory)));
+        let options = OpenLog {
+            partition: self.partition,
+            topic_id: self.topic_id,
+            config: self.config,
+            on_progress,
+        };
+        let contents = (self.state, self.core.attach(directory, &segments));
+        let checkpoint = self.checkpoint.attach(directory.disk());
+        let mut log = LogInner::new(directory, options, self.path, contents, checkpoint);
+        Rc::get_mut(&mut log).expect("it is new").replication = self.replication.restore();
+        log.spares.replace(self.spares);
+        log.generation.set(self.generation);
+        log.transactions.aborted_end.set(self.aborted_end);
+        log.rate.set(self.rate);
+        self.removals.attach(&log, &segments);
+        self.cleaner.attach(&log.cleaner, &segments);
+        directory.insert(&log);
+        directory.want_checkpoint(&log);
+        let log = Log { inner: log };
+        if self.has_flush_timer {
+            log.flush();
+        }
+        log
+    }
+}
+
+impl LogDirectory {
+    /// Forgets what this shard found of a partition at startup, which its owner may have changed.
+    #[doc(hidden)]
+    pub fn forget_outdated(&self, log: &Log) {
+        self.forget_stopped(log.partition());
+        self.quarantines().borrow_mut().remove(&log.inner.key());
+    }
+}
+
+impl DetachedCore {
+    fn take(core: &mut Core, table: &mut SegmentTable) -> DetachedCore {
+        core.check_invariants();
+        let active = core.active();
+        let index = active.loaded_index().expect("the active index is loaded");
+        DetachedCore {
+            segments: core.segments.values().map(|it| table.add(it)).collect(),
+            unflushed: core.unflushed.iter().map(|it| table.add(it)).collect(),
+            active_file: active.file.take().expect("it is open").detach(),
+            active_index: index.replace(SegmentIndex::new(active.base_offset)),
+            partial_unit: take(&mut core.partial_unit),
+            written_number: core.written_number,
+            written_end: core.written_end,
+            durable_end: core.durable_end,
+            written_bytes: core.written_bytes,
+            durable_bytes: core.durable_bytes,
+            placement: core.placement.detach(),
+        }
+    }
+
+    fn attach(self, directory: &LogDirectory, table: &[Rc<Segment>]) -> Core {
+        let segment = |index: usize| Rc::clone(&table[index]);
+        let segments = self.segments.into_iter().map(segment);
+        let core = Core {
+            segments: segments.map(|it| (it.base_offset, it)).collect(),
+            tail: Tail::starting_at(self.written_number),
+            submit_number: self.written_number,
+            submit_inside: 0,
+            partial_unit: self.partial_unit,
+            in_flight: Default::default(),
+            written_number: self.written_number,
+            written_end: self.written_end,
+            durable_end: self.durable_end,
+            appended_bytes: self.written_bytes,
+            submitted_bytes: self.written_bytes,
+            written_bytes: self.written_bytes,
+            durable_bytes: self.durable_bytes,
+            plain_bytes: self.written_bytes,
+            unflushed: self.unflushed.into_iter().map(segment).collect(),
+            unflushed_share: None,
+            placement: self.placement,
+            pending: Default::default(),
+        };
+        let (active, file) = (core.active(), self.active_file.attach(directory.disk()));
+        active.file.replace(Some(file));
+        active
+            .index
+            .replace(Some(Rc::new(RefCell::new(self.active_index))));
+        core.check_invariants();
+        core
+    }
+}

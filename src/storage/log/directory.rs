@@ -1,0 +1,779 @@
+//! One log directory (an entry of `log.dirs`), as one shard sees it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use super::aborts::aborted::AbortCache;
+use super::failed_flush::{check_failed_flush, note_failed_flush};
+use super::format::FormatState;
+use super::journal::{JournalState, Journals};
+use super::log::LogInner;
+use super::read::cold_reads::ColdReads;
+use super::read::corruption::Corruptions;
+use super::read::reader::AheadData;
+use super::recovery::checkpoint;
+use super::replica::high_watermarks::{HighWatermarkFile, REPLICATION_CHECKPOINT};
+use super::replica::quarantine::Quarantines;
+use super::retention::removal::{self, Removals, Target};
+use super::segment::{LOCK_WAIT_MAX, Segment};
+use super::space::space_budget::{ShardSpace, SpaceBudget};
+use super::write::committer::Committer;
+use super::write::flush_file::{
+    FLUSH_FILE_AGE_MAX, first_device_flush, flush_file, make_device_flush,
+};
+use super::write::unwritten::{OwnUnwritten, UnwrittenBytes};
+use super::write::write_window::{SmallWrites, WindowShare, WriteWindow};
+use super::write::writer;
+use super::{
+    BrokenRule, DirectoryFault, DirectoryState, Landmark, Landmarks, Log, LogError, TailBudget,
+};
+use crate::io::{
+    BufferFiller, DeviceFlush, Disk, DiskFacts, DiskSpace, FileSystem, Notify, OpenOptions, Permit,
+    Reactor, Semaphore, Task, WriteCache,
+};
+use crate::metrics::ShardMetrics;
+use crate::types::{Monotonic, Offset, TopicPartition};
+
+/// Logs that are zeroed ahead at the same time, per directory and shard.
+const ZEROING_LOGS_MAX: usize = 8;
+
+/// Bytes of sealed segments' indexes in memory, per directory and shard.
+const SEALED_INDEX_BYTES_MAX: usize = 32 << 20;
+
+/// What an index costs beside its entries: its segment's memory stays as long as it is counted.
+const INDEX_OVERHEAD: usize = 512;
+
+/// Reads ahead of sequential readers that are kept, of at most 1 MiB each, per directory and shard.
+const READS_AHEAD_MAX: usize = 32;
+
+/// How a log directory is opened.
+#[derive(Clone)]
+pub struct DirectoryOptions {
+    pub path: PathBuf,
+    /// Shared by all directories of the shard.
+    pub tail_budget: TailBudget,
+    /// Bytes that this shard leaves to the disk at a time at most: written and not yet as durable
+    /// as their log's acknowledgements.
+    pub write_window_max: usize,
+    /// Bytes of zeros written ahead of the appenders at most, on this shard; 0 turns it off.
+    pub zero_ahead_bytes_max: u64,
+    /// Sealed segments that stay open for readers, on this shard.
+    pub sealed_files_max: usize,
+    /// What tests break.
+    pub broken_rule: Option<BrokenRule>,
+    /// What simulations count.
+    pub landmarks: Landmarks,
+    /// Where the directory's traffic is counted.
+    pub metrics: ShardMetrics,
+    /// Shared with the other shards that have this directory open.
+    pub fault: DirectoryFault,
+    /// Shared with all shards, and with directories on the same disk.
+    pub small_writes: SmallWrites,
+    /// Shared with the other shards that have this directory open.
+    pub unwritten: UnwrittenBytes,
+    /// Called when the directory has failed on this shard: the others are to be told, so that they
+    /// call [`LogDirectory::notice_failure`].
+    pub on_failure: Rc<dyn Fn()>,
+    /// How long the directories of deleted logs stay (`log.segment.delete.delay.ms`: a topic's own
+    /// `file.delete.delay.ms` goes with the topic, as with Kafka).
+    pub delete_delay: Duration,
+}
+
+impl DirectoryOptions {
+    pub fn new(path: PathBuf, tail_budget: TailBudget) -> DirectoryOptions {
+        DirectoryOptions {
+            path,
+            tail_budget,
+            write_window_max: 32 << 20,
+            zero_ahead_bytes_max: 1 << 30,
+            sealed_files_max: 256,
+            broken_rule: None,
+            landmarks: Landmarks::default(),
+            metrics: ShardMetrics::new(),
+            fault: DirectoryFault::default(),
+            small_writes: SmallWrites::default(),
+            unwritten: UnwrittenBytes::default(),
+            on_failure: Rc::new(|| {}),
+            delete_delay: Duration::from_secs(60),
+        }
+    }
+}
+
+/// What a directory's checkpoint files say of one log.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CheckpointEntry {
+    pub partition: TopicPartition,
+    pub recovery_point: Offset,
+    pub log_start_offset: Offset,
+}
+
+/// A log directory and the logs in it that this shard owns. It refers to the logs without keeping
+/// them: whoever opened a log holds it until it is stopped.
+#[derive(Clone)]
+pub struct LogDirectory {
+    inner: Rc<DirectoryInner>,
+}
+
+struct DirectoryInner {
+    reactor: Reactor,
+    disk: Disk,
+    options: DirectoryOptions,
+    facts: DiskFacts,
+    device_flush: RefCell<DeviceFlush>,
+    /// When the flush file was made, or could not be.
+    flush_file_made_at: Cell<Monotonic>,
+    committer: Committer,
+    /// By name and path: the copy of a moving log shares its name.
+    logs: RefCell<BTreeMap<(TopicPartition, PathBuf), Weak<LogInner>>>,
+    /// What the cleanly stopped logs have left to say.
+    stopped: RefCell<Vec<CheckpointEntry>>,
+    /// Logs that may have something to submit.
+    dirty: RefCell<Vec<Weak<LogInner>>>,
+    dirty_changed: Notify,
+    write_window: WriteWindow,
+    unwritten: OwnUnwritten,
+    space: ShardSpace,
+    delete_delay: Cell<Duration>,
+    zeroed_ahead: Cell<u64>,
+    zeroing: Semaphore,
+    /// Sealed segments with their index in memory, oldest first, and its size.
+    indexes: RefCell<VecDeque<(Weak<Segment>, usize)>>,
+    index_bytes: Cell<usize>,
+    /// Sealed segments that a reader has opened, oldest first.
+    opened: RefCell<VecDeque<Weak<Segment>>>,
+    cold_reads: ColdReads,
+    /// What is read ahead of sequential readers, oldest first.
+    read_ahead: RefCell<VecDeque<Weak<AheadData>>>,
+    /// What of [`DirectoryOptions::fault`] has been acted on.
+    noticed: Cell<DirectoryState>,
+    /// Word of a failed flush was left, or is being left.
+    is_noted: Cell<bool>,
+    noting: RefCell<Option<Task<()>>>,
+    is_stopped: Cell<bool>,
+    checkpoints: checkpoint::Schedule,
+    removals: Removals,
+    corruptions: Corruptions,
+    format: FormatState,
+    abort_cache: AbortCache,
+    high_watermark_file: HighWatermarkFile,
+    quarantines: Quarantines,
+    journal: JournalState,
+}
+
+impl LogDirectory {
+    /// Opens the directory (it exists and is locked by the caller): its facts, its flush file.
+    pub async fn open(
+        reactor: &Reactor,
+        options: DirectoryOptions,
+    ) -> Result<LogDirectory, LogError> {
+        let (budget, journals) = (SpaceBudget::unmanaged(), Journals::default());
+        let directory = LogDirectory::open_shared(reactor, options, budget, journals).await?;
+        directory.dissolve_journals().await?;
+        Ok(directory)
+    }
+
+    /// Opens a directory whose free space and journals all shards manage together.
+    #[doc(hidden)]
+    pub async fn open_shared(
+        reactor: &Reactor,
+        options: DirectoryOptions,
+        budget: SpaceBudget,
+        journals: Journals,
+    ) -> Result<LogDirectory, LogError> {
+        let disk = reactor.disk().for_directory(options.metrics.clone());
+        let path = options.path.clone();
+        let facts = disk.facts(&path).await;
+        let facts = facts.map_err(|error| LogError::io(&path, error))?;
+        let disk = match (facts.write_cache, options.broken_rule) {
+            (WriteCache::WriteThrough, _) | (_, Some(BrokenRule::RetriesFailedFlush)) => disk,
+            _ => disk.on_devices(options.fault.devices()),
+        };
+        check_failed_flush(&disk, &path, &facts).await?;
+        let device_flush = first_device_flush(&disk, reactor.shard(), &options, &facts).await?;
+        let cold_reads = ColdReads::new(reactor.clone(), disk.clone(), options.sealed_files_max);
+        let directory = LogDirectory {
+            inner: Rc::new(DirectoryInner {
+                reactor: reactor.clone(),
+                disk,
+                facts,
+                device_flush: RefCell::new(device_flush),
+                flush_file_made_at: Cell::new(reactor.now()),
+                committer: Committer::new(),
+                logs: RefCell::default(),
+                stopped: RefCell::default(),
+                dirty: RefCell::default(),
+                dirty_changed: Notify::new(),
+                write_window: WriteWindow::new(
+                    options.write_window_max,
+                    options.small_writes.clone(),
+                ),
+                unwritten: OwnUnwritten::new(reactor.clone(), options.unwritten.clone()),
+                space: ShardSpace::new(budget),
+                delete_delay: Cell::new(options.delete_delay),
+                zeroed_ahead: Cell::new(0),
+                zeroing: Semaphore::new(ZEROING_LOGS_MAX),
+                indexes: RefCell::default(),
+                index_bytes: Cell::new(0),
+                opened: RefCell::default(),
+                cold_reads,
+                read_ahead: RefCell::default(),
+                noticed: Cell::default(),
+                is_noted: Cell::new(false),
+                noting: RefCell::default(),
+                is_stopped: Cell::new(false),
+                checkpoints: checkpoint::Schedule::default(),
+                removals: Removals::default(),
+                corruptions: Corruptions::default(),
+                format: FormatState::default(),
+                abort_cache: AbortCache::default(),
+                high_watermark_file: HighWatermarkFile::default(),
+                quarantines: Quarantines::default(),
+                journal: JournalState::new(journals),
+                options,
+            }),
+        };
+        let high_watermarks = directory.read_offsets(REPLICATION_CHECKPOINT).await;
+        directory.high_watermark_file().load(high_watermarks);
+        directory.find_quarantines().await;
+        reactor.spawn(run_writer(directory.clone())).detach();
+        reactor.spawn(Committer::run(directory.clone())).detach();
+        reactor.spawn(checkpoint::run(directory.clone())).detach();
+        reactor.spawn(removal::run(directory.clone())).detach();
+        Ok(directory)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.inner.options.path
+    }
+
+    /// Bytes of written batches that the tails of the shard's logs keep.
+    pub fn tail_bytes(&self) -> usize {
+        self.inner.options.tail_budget.used()
+    }
+
+    /// What its disk has not taken yet.
+    pub(super) fn unwritten(&self) -> &OwnUnwritten {
+        &self.inner.unwritten
+    }
+
+    pub(super) fn space(&self) -> &ShardSpace {
+        &self.inner.space
+    }
+
+    pub(super) fn abort_cache(&self) -> &AbortCache {
+        &self.inner.abort_cache
+    }
+
+    pub(super) fn format_state(&self) -> &FormatState {
+        &self.inner.format
+    }
+
+    pub(super) fn high_watermark_file(&self) -> &HighWatermarkFile {
+        &self.inner.high_watermark_file
+    }
+
+    pub(super) fn journal_state(&self) -> &JournalState {
+        &self.inner.journal
+    }
+
+    pub(super) fn quarantines(&self) -> &Quarantines {
+        &self.inner.quarantines
+    }
+
+    #[doc(hidden)]
+    pub fn metrics(&self) -> &ShardMetrics {
+        &self.inner.options.metrics
+    }
+
+    pub fn facts(&self) -> &DiskFacts {
+        &self.inner.facts
+    }
+
+    /// The space there is, if the directory is still there. Not found is also a directory that
+    /// another one has replaced, as after an unmount: what is made there would be gone with the
+    /// next mount. Where the directory hangs its own disk answers nobody: who must not wait for
+    /// that asks another one.
+    pub async fn current_space(&self, disk: &Disk) -> Result<DiskSpace, LogError> {
+        let path = self.path();
+        let space = disk.space(path).await;
+        let space = space.map_err(|error| LogError::io(path, error))?;
+        if space.directory != self.facts().directory {
+            let what = "the directory was replaced by another one; check that its disk is mounted";
+            let error = std::io::Error::new(std::io::ErrorKind::NotFound, what);
+            return Err(LogError::io(path, error));
+        }
+        Ok(space)
+    }
+
+    /// Why this directory is offline, if it is: whichever shard has seen it fail.
+    pub fn failure(&self) -> Option<LogError> {
+        self.inner.options.fault.failure()
+    }
+
+    /// An error when it has failed, or is full.
+    pub(super) fn check_works(&self) -> Result<(), LogError> {
+        self.failure().map_or(Ok(()), Err)
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.inner.options.fault.has_failed()
+    }
+
+    /// Whether it had no room for a write, and has failed in no other way.
+    pub fn is_full(&self) -> bool {
+        self.inner.options.fault.state() == DirectoryState::Full
+    }
+
+    /// Whether nothing in it can be relied on any more.
+    pub fn is_lost(&self) -> bool {
+        self.inner.options.fault.state() == DirectoryState::Lost
+    }
+
+    /// The open logs.
+    pub fn logs(&self) -> Vec<Log> {
+        self.visit_logs().collect()
+    }
+
+    /// Returns the logs that are open now, without keeping those open that it has not reached.
+    #[doc(hidden)]
+    pub fn visit_logs(&self) -> impl Iterator<Item = Log> + use<> {
+        let logs = Vec::from_iter(self.inner.logs.borrow().values().cloned());
+        logs.into_iter()
+            .filter_map(|it| it.upgrade().map(|inner| Log { inner }))
+    }
+
+    /// What this shard has to say for the directory's checkpoint files, of open logs and of those
+    /// that were stopped. Shard 0 collects all
+    /// shards' and calls [`LogDirectory::write_checkpoints`].
+    pub fn checkpoint_entries(&self) -> Vec<CheckpointEntry> {
+        let mut entries = self.inner.stopped.borrow().clone();
+        let logs = self.logs().into_iter().filter(|log| !log.inner.is_future());
+        entries.extend(logs.map(|log| checkpoint_entry(&log.inner)));
+        entries
+    }
+
+    /// Clean stop of all logs (see [`Log::stop`]), several at a time, and of what this directory
+    /// runs. Afterwards the caller may write the marker.
+    pub async fn stop(&self) -> Result<(), LogError> {
+        let reactor = self.reactor();
+        let stopping: Vec<_> = self
+            .logs()
+            .into_iter()
+            .map(|log| reactor.spawn(async move { log.stop().await }))
+            .collect();
+        let mut result = self.check_works();
+        for task in stopping {
+            result = result.and(match task.await {
+                // It is being deleted: the next start ends that.
+                Err(LogError::Closed) => Ok(()),
+                stopped => stopped,
+            });
+        }
+        self.inner.is_stopped.set(true);
+        self.end_tasks();
+        self.journal_settled().await;
+        self.failure_noted().await;
+        result
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
+        self.inner.is_stopped.get() || self.has_failed()
+    }
+
+    /// Whether the files that are out of use stay. Those of a directory that is only full go: that
+    /// makes room.
+    #[doc(hidden)]
+    pub fn removes_nothing(&self) -> bool {
+        self.inner.is_stopped.get() || self.is_lost()
+    }
+
+    /// Whether a test has this rule broken.
+    pub(super) fn breaks(&self, rule: BrokenRule) -> bool {
+        self.inner.options.broken_rule == Some(rule)
+    }
+
+    pub(super) fn landmarks(&self) -> &Landmarks {
+        &self.inner.options.landmarks
+    }
+
+    pub(super) fn reached(&self, landmark: Landmark) {
+        self.inner.options.landmarks.reached(landmark);
+    }
+
+    /// How a file is opened that a log writes: its writes hold off the next process's recovery
+    /// (rule 4).
+    pub(super) fn locked_for_writing(&self, create: bool) -> OpenOptions {
+        let is_locked = !self.breaks(BrokenRule::LocksNothing);
+        OpenOptions {
+            write: true,
+            create,
+            lock_within: is_locked.then_some(LOCK_WAIT_MAX),
+        }
+    }
+
+    pub(super) fn reactor(&self) -> &Reactor {
+        &self.inner.reactor
+    }
+
+    #[doc(hidden)]
+    pub fn disk(&self) -> &Disk {
+        &self.inner.disk
+    }
+
+    pub(super) fn device_flush(&self) -> DeviceFlush {
+        self.inner.device_flush.borrow().clone()
+    }
+
+    /// Makes the flush file anew when it is old ([`FLUSH_FILE_AGE_MAX`]).
+    pub(super) async fn renew_device_flush(&self) {
+        let (now, made_at) = (self.reactor().now(), &self.inner.flush_file_made_at);
+        if now.since(made_at.get()) < FLUSH_FILE_AGE_MAX {
+            return;
+        }
+        made_at.set(now);
+        let path = flush_file(&self.inner.options, self.reactor().shard());
+        match make_device_flush(self.disk(), &path).await {
+            Ok(made) => drop(self.inner.device_flush.replace(made)),
+            Err(error) => {
+                self.fail_if_flush(&error);
+                logging::warn!(%error, "failed to recreate the flush file; using the old one");
+            }
+        }
+    }
+
+    pub(super) fn committer(&self) -> &Committer {
+        &self.inner.committer
+    }
+
+    pub(super) fn checkpoints(&self) -> &checkpoint::Schedule {
+        &self.inner.checkpoints
+    }
+
+    pub(super) fn tail_budget(&self) -> &TailBudget {
+        &self.inner.options.tail_budget
+    }
+
+    /// Whether one flush of the device may stand for those of many files (rule 5).
+    pub(super) fn flushes_by_device(&self) -> bool {
+        let facts = &self.inner.facts;
+        let is_known = matches!(facts.file_system, FileSystem::Ext4 | FileSystem::Xfs);
+        is_known && !facts.barriers_off && facts.is_direct && facts.clean_sync_flushes
+    }
+
+    /// An error when no log can be opened or made at `log`: the directory has failed, or that is on
+    /// another file system, which neither its flushes nor its facts are of.
+    pub(super) async fn check_takes(&self, log: &Path) -> Result<(), LogError> {
+        self.check_works()?;
+        let (own, _) = self.facts().directory;
+        match self.disk().space(log).await {
+            Ok(space) if space.directory.0 == own => Ok(()),
+            Ok(_) => Err(LogError::Elsewhere {
+                path: log.to_owned(),
+                directory: self.path().to_owned(),
+            }),
+            // It is to be made.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(LogError::io(log, error)),
+        }
+    }
+
+    /// Forgets a stopped log, which is being opened again or has left the directory.
+    pub(super) fn forget_stopped(&self, partition: &TopicPartition) {
+        let mut stopped = self.inner.stopped.borrow_mut();
+        stopped.retain(|entry| entry.partition != *partition);
+        self.high_watermark_file().take(partition);
+    }
+
+    pub(super) fn register(&self, log: &Rc<LogInner>) {
+        if !log.is_future() {
+            self.high_watermark_file().opened(log);
+            self.forget_stopped(&log.partition);
+        }
+        self.insert(log);
+    }
+
+    pub(super) fn insert(&self, log: &Rc<LogInner>) {
+        let before = self.inner.logs.borrow_mut().insert(
+            (log.partition.clone(), log.path.clone()),
+            Rc::downgrade(log),
+        );
+        let is_open = before.is_some_and(|before| before.strong_count() > 0);
+        assert!(!is_open, "{} is opened once", log.partition);
+    }
+
+    /// The directory's checkpoint files go on naming a log that was stopped.
+    pub(super) fn keep_entry(&self, log: &LogInner) {
+        self.inner.stopped.borrow_mut().push(checkpoint_entry(log));
+        self.high_watermark_file().stopped(log);
+    }
+
+    pub(super) fn forget(&self, log: &LogInner) {
+        let key = (log.partition.clone(), log.path.clone());
+        self.inner.logs.borrow_mut().remove(&key);
+    }
+
+    /// A write or flush has failed: nothing is written here any more, by no shard (rule 10).
+    pub fn fail(&self, error: &LogError) {
+        let (path, cause) = match error {
+            LogError::Io { path, error } | LogError::Flush { path, error } => (path, error),
+            // Told already, or of one log alone.
+            _ => return,
+        };
+        // Many writes may fail together: one line for all of them.
+        let (was_lost, is_flush) = (self.is_lost(), matches!(error, LogError::Flush { .. }));
+        if self.inner.options.fault.report(error) && (is_flush || !was_lost) {
+            let (path, is_full) = (path.display(), error.is_no_space());
+            let outcome = match is_full {
+                _ if was_lost => "a flush failed too; every log directory on this disk is offline",
+                true => {
+                    "a write failed for lack of space and cannot be retried; this log directory is \
+                     read-only until you free space (or raise the file size limit) and restart the \
+                     broker"
+                }
+                false => {
+                    "a write or flush failed; this log directory is offline until the broker \
+                     restarts"
+                }
+            };
+            logging::error!(%path, error = %cause, "{outcome}");
+        }
+        self.notice_failure();
+        (self.inner.options.on_failure)();
+    }
+
+    /// A flush that fails is final wherever it belongs to; another error is the caller's.
+    pub(super) fn fail_if_flush(&self, error: &LogError) {
+        if matches!(error, LogError::Flush { .. }) {
+            self.fail(error);
+        }
+    }
+
+    /// Tells of damage that was found, once; another error is the caller's.
+    pub(super) fn note_corruption(&self, error: &LogError) {
+        self.inner.corruptions.note(error, self.metrics());
+    }
+
+    /// Acts on a failure that this shard or another one has reported: whoever waits for this
+    /// shard's logs hears of it. Nothing of a log may be borrowed.
+    pub fn notice_failure(&self) {
+        if self.inner.options.fault.has_flush_failed() {
+            self.note_failed_flush();
+        }
+        let state = self.inner.options.fault.state();
+        if state <= self.inner.noticed.replace(state) {
+            return;
+        }
+        self.end_tasks();
+        for Log { inner: log } in self.logs() {
+            let segments: Vec<_> = log.core.borrow().segments.values().cloned().collect();
+            segments
+                .iter()
+                .for_each(|segment| segment.changed.notify_all());
+            log.tell_progress();
+        }
+    }
+
+    /// Leaves word of a failed flush for the next start, once.
+    fn note_failed_flush(&self) {
+        if self.inner.is_noted.replace(true) {
+            return;
+        }
+        let directory = self.clone();
+        let noting = self.reactor().spawn(async move {
+            note_failed_flush(directory.disk(), directory.path(), directory.facts()).await;
+        });
+        self.inner.noting.replace(Some(noting));
+    }
+
+    /// Waits until word of a failed flush is left, if there is one: before the process ends.
+    pub async fn failure_noted(&self) {
+        let noting = self.inner.noting.take();
+        if let Some(noting) = noting {
+            noting.await;
+        }
+    }
+
+    /// Lets the directory's tasks see that there is nothing more to do.
+    fn end_tasks(&self) {
+        self.inner.dirty_changed.notify_all();
+        self.inner.committer.stop();
+        self.wake_journal_tasks();
+        self.inner.checkpoints.changed.notify_all();
+        self.inner.removals.changed.notify_all();
+    }
+
+    /// Removes, in the background, what earlier processes have put out of use and not removed. Such
+    /// a process may have been killed before it had made the name durable under which it was found.
+    pub fn remove_leftover(&self, directory: PathBuf) {
+        let target = Target::Directory {
+            path: directory,
+            is_moved_durably: false,
+        };
+        self.remove_later(Duration::ZERO, target, Vec::new());
+    }
+
+    /// Removes files or a directory after a delay, once nobody reads `segments` any more.
+    pub(super) fn remove_later(&self, delay: Duration, target: Target, segments: Vec<Rc<Segment>>) {
+        let at = self.inner.reactor.now() + delay;
+        self.inner.removals.add(at, target, segments);
+    }
+
+    /// How long the directories of logs that are deleted from now on stay.
+    pub fn set_delete_delay(&self, delay: Duration) {
+        self.inner.delete_delay.set(delay);
+    }
+
+    pub(super) fn delete_delay(&self) -> Duration {
+        self.inner.delete_delay.get()
+    }
+
+    pub(super) fn removals(&self) -> &Removals {
+        &self.inner.removals
+    }
+
+    pub(super) fn request_flush(&self, log: &Rc<LogInner>) {
+        self.inner.committer.request(log);
+    }
+
+    pub(super) fn want_checkpoint(&self, log: &Rc<LogInner>) {
+        self.inner.checkpoints.want(log);
+    }
+
+    /// The log may have something to submit; looked at after what runs now, so that appends which
+    /// arrive together share a write.
+    pub(super) fn mark_dirty(&self, log: &Rc<LogInner>) {
+        if !log.is_dirty.replace(true) {
+            self.inner.dirty.borrow_mut().push(Rc::downgrade(log));
+            self.inner.dirty_changed.notify_all();
+        }
+    }
+
+    pub(super) fn write_window(&self) -> &WriteWindow {
+        &self.inner.write_window
+    }
+
+    /// What had this share of the write window is as durable as its log's acknowledgements.
+    pub(super) fn release_window(&self, share: WindowShare) {
+        let (now, round_trip) = (self.inner.reactor.now(), self.inner.disk.round_trip());
+        if self.inner.write_window.release(share, now, round_trip) {
+            self.inner.dirty_changed.notify_all();
+        }
+    }
+
+    /// A buffer to fill and write.
+    pub(super) fn write_buffer(&self, size: usize) -> BufferFiller {
+        self.inner.disk.unfilled_buffer(size)
+    }
+
+    /// Waits until a log may be zeroed ahead.
+    pub(super) async fn zeroing_turn(&self) -> Permit {
+        self.inner.zeroing.acquire(1).await
+    }
+
+    /// Reserves up to `size` bytes of the budget for zeros ahead of the appenders.
+    pub(super) fn reserve_zeros(&self, size: u64) -> u64 {
+        let rest = self
+            .inner
+            .options
+            .zero_ahead_bytes_max
+            .saturating_sub(self.inner.zeroed_ahead.get());
+        let granted = size.min(rest);
+        self.inner
+            .zeroed_ahead
+            .set(self.inner.zeroed_ahead.get() + granted);
+        granted
+    }
+
+    /// Keeps the index of a sealed segment in memory for a while.
+    pub(super) fn keep_index(&self, segment: &Rc<Segment>) {
+        let Some(index) = segment.loaded_index() else {
+            return;
+        };
+        let size = index.borrow().memory_size() + INDEX_OVERHEAD;
+        let mut indexes = self.inner.indexes.borrow_mut();
+        indexes.push_back((Rc::downgrade(segment), size));
+        let mut total = self.inner.index_bytes.get() + size;
+        while total > SEALED_INDEX_BYTES_MAX
+            && let Some((oldest, size)) = indexes.pop_front()
+        {
+            total -= size;
+            if let Some(oldest) = oldest.upgrade() {
+                oldest.index.replace(None);
+            }
+        }
+        self.inner.index_bytes.set(total);
+    }
+
+    /// Keeps the file of a sealed segment open for a while.
+    pub(super) fn keep_open(&self, segment: &Rc<Segment>) {
+        let mut opened = self.inner.opened.borrow_mut();
+        opened.push_back(Rc::downgrade(segment));
+        if opened.len() > self.inner.options.sealed_files_max
+            && let Some(oldest) = opened.pop_front()
+            && let Some(oldest) = oldest.upgrade()
+        {
+            oldest.file.replace(None);
+        }
+    }
+
+    /// Each directory has its own, so that reads that hang delay no other directory.
+    pub(super) fn cold_reads(&self) -> &ColdReads {
+        &self.inner.cold_reads
+    }
+
+    /// Keeps what is read ahead for a while.
+    pub(super) fn keep_ahead(&self, data: &Rc<AheadData>) {
+        let mut ahead = self.inner.read_ahead.borrow_mut();
+        ahead.push_back(Rc::downgrade(data));
+        if ahead.len() > READS_AHEAD_MAX
+            && let Some(oldest) = ahead.pop_front()
+            && let Some(oldest) = oldest.upgrade()
+        {
+            oldest.take();
+        }
+    }
+
+    pub(super) fn release_zeros(&self, size: u64) {
+        let left = self.inner.zeroed_ahead.get().saturating_sub(size);
+        self.inner.zeroed_ahead.set(left);
+    }
+}
+
+fn checkpoint_entry(log: &LogInner) -> CheckpointEntry {
+    CheckpointEntry {
+        partition: log.partition.clone(),
+        recovery_point: log.checkpoint.recovery_point(),
+        log_start_offset: log.state.borrow().log_start_offset,
+    }
+}
+
+/// Submits the writes of logs whose turn it is, and of dirty ones behind them, until the directory
+/// stops or fails.
+async fn run_writer(directory: LogDirectory) {
+    let inner = Rc::clone(&directory.inner);
+    let mut logs = Vec::new();
+    while !directory.is_stopped() {
+        let changed = inner.dirty_changed.notified();
+        logs.extend(inner.write_window.next());
+        logs.extend(
+            inner
+                .dirty
+                .borrow_mut()
+                .drain(..)
+                .filter_map(|log| log.upgrade()),
+        );
+        if logs.is_empty() {
+            changed.await;
+            continue;
+        }
+        for log in logs.drain(..) {
+            log.is_dirty.set(false);
+            writer::submit_writes(&log);
+        }
+        directory.tail_budget().evict();
+    }
+}

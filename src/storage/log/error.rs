@@ -1,0 +1,158 @@
+//! What can go wrong with a log.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use crate::types::{KafkaErrorCode, Offset};
+
+/// Why a log cannot do what it was asked for. Cheap to clone: a failed directory gives the same
+/// error to all of its logs.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum LogError {
+    #[error("offset {offset} is out of range [{log_start_offset}, {end}]")]
+    OffsetOutOfRange {
+        offset: Offset,
+        log_start_offset: Offset,
+        end: Offset,
+    },
+    /// A read or a small file failed; the directory goes on.
+    #[error("{}: {error}", path.display())]
+    Io {
+        path: PathBuf,
+        error: Rc<std::io::Error>,
+    },
+    /// A flush failed: what was written since the last one may be read and yet never become
+    /// durable.
+    #[error("{}: flush failed: {error}", path.display())]
+    Flush {
+        path: PathBuf,
+        error: Rc<std::io::Error>,
+    },
+    /// A flush failed here, and the machine has not been started anew since.
+    #[error(
+        "an earlier flush failed in this directory (recorded in {}), so cached data may never \
+         reach the disk; check the disk (dmesg), then reboot the machine to discard the cache. To \
+         accept the risk without rebooting, remove that file",
+        marker.display()
+    )]
+    NotTrusted { marker: PathBuf },
+    /// A write or flush failed: final for the whole log directory.
+    #[error("log directory failed and is offline until restart: {}: {error}", path.display())]
+    Failed {
+        path: PathBuf,
+        error: Rc<std::io::Error>,
+    },
+    /// A write failed for lack of space and is not retried: final for all writes to the directory.
+    #[error(
+        "log directory is full and read-only; free some space and restart the broker: {}: {error}",
+        path.display()
+    )]
+    Full {
+        path: PathBuf,
+        error: Rc<std::io::Error>,
+    },
+    /// What is on disk is not what was written. Nothing is cut: found by a start, it keeps the
+    /// partition offline; found by a read, the reader gets the error and the others go on.
+    #[error("{}: corrupt at byte {position}: {fault}", path.display())]
+    Corrupt {
+        path: PathBuf,
+        position: u64,
+        fault: String,
+    },
+    /// A link, or a disk that is mounted there, has taken the log out of reach of its directory's
+    /// flushes. Nothing is changed: a start keeps the partition offline.
+    #[error(
+        "{} is on a different file system from its log directory, so the directory's flushes do \
+         not cover it; stop the broker and move it into {}, or into another log.dirs directory on \
+         its current file system",
+        path.display(),
+        directory.display()
+    )]
+    Elsewhere { path: PathBuf, directory: PathBuf },
+    /// The log is being deleted, or has been.
+    #[error("the log is closed")]
+    Closed,
+}
+
+impl LogError {
+    pub(super) fn io(path: &Path, error: std::io::Error) -> LogError {
+        LogError::Io {
+            path: path.to_owned(),
+            error: Rc::new(error),
+        }
+    }
+
+    /// Of syncing a file or a directory. It is opened for that, or its descriptor doubled: where
+    /// there was none left nothing was flushed, and nothing is lost.
+    pub(super) fn flush(path: &Path, error: std::io::Error) -> LogError {
+        match error.raw_os_error() {
+            Some(nix::libc::EMFILE | nix::libc::ENFILE) => LogError::io(path, error),
+            _ => LogError::Flush {
+                path: path.to_owned(),
+                error: Rc::new(error),
+            },
+        }
+    }
+
+    /// Of replacing a small file, which includes flushes: a full disk is none of theirs.
+    pub(super) fn replacing(path: &Path, error: std::io::Error) -> LogError {
+        match may_be_of_flush(&error) {
+            true => LogError::flush(path, error),
+            false => LogError::io(path, error),
+        }
+    }
+
+    pub(super) fn corrupt(path: &Path, position: u64, fault: impl Into<String>) -> LogError {
+        LogError::Corrupt {
+            path: path.to_owned(),
+            position,
+            fault: fault.into(),
+        }
+    }
+
+    /// Whether there was no room for a write, be it by a quota or a limit on the size of files. Not
+    /// of a flush: what it was to make durable may be lost, whatever the reason.
+    pub fn is_no_space(&self) -> bool {
+        match self {
+            LogError::Full { .. } => true,
+            LogError::Io { error, .. } => matches!(
+                error.kind(),
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge
+            ),
+            _ => false,
+        }
+    }
+
+    pub(super) fn is_out_of_descriptors(&self) -> bool {
+        matches!(self, LogError::Io { error, .. }
+            if matches!(error.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE)))
+    }
+
+    /// Whether what was to be written to is gone.
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, LogError::Io { error, .. } if error.kind() == ErrorKind::NotFound)
+    }
+
+    /// What a client is told. Damage is CORRUPT_MESSAGE, as where Kafka finds some in its log: a
+    /// consumer tells its user, where KAFKA_STORAGE_ERROR would let it ask for ever.
+    #[doc(hidden)]
+    pub fn kafka_code(&self) -> KafkaErrorCode {
+        match self {
+            LogError::OffsetOutOfRange { .. } => KafkaErrorCode::OFFSET_OUT_OF_RANGE,
+            LogError::Io { .. }
+            | LogError::Flush { .. }
+            | LogError::NotTrusted { .. }
+            | LogError::Failed { .. }
+            | LogError::Full { .. }
+            | LogError::Elsewhere { .. } => KafkaErrorCode::KAFKA_STORAGE_ERROR,
+            LogError::Corrupt { .. } => KafkaErrorCode::CORRUPT_MESSAGE,
+            LogError::Closed => KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
+        }
+    }
+}
+
+/// Returns whether an operation that includes flushes may have failed in one of them.
+pub fn may_be_of_flush(error: &std::io::Error) -> bool {
+    crate::io::may_be_of_flush(error)
+}

@@ -1,0 +1,57 @@
+//! Word of a failed flush, left in its directory for the next start. The system tells of it once,
+//! and goes on showing what may never have reached the disk: only a new start of the machine tells
+//! what there is.
+
+use std::io::{Error, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use super::LogError;
+use crate::io::{Disk, DiskFacts, OpenOptions};
+
+/// What stands in a directory in which a flush has failed: `<this>.<id of the machine's start>`.
+/// Only its name counts, which the system knows whatever the disk does, as long as it knows of the
+/// writes that never became durable.
+pub const FLUSH_FAILED_PREFIX: &str = "ringlog-flush-failed.";
+
+fn marker(directory: &Path, facts: &DiskFacts) -> PathBuf {
+    directory.join(format!("{FLUSH_FAILED_PREFIX}{}", facts.boot_id))
+}
+
+/// Leaves word of a failed flush; `facts` are those of the directory.
+pub async fn note_failed_flush(disk: &Disk, directory: &Path, facts: &DiskFacts) {
+    let marker = marker(directory, facts);
+    let options = OpenOptions {
+        write: true,
+        create: true,
+        lock_within: None,
+    };
+    if let Err(error) = disk.open(&marker, options).await {
+        let marker = marker.display();
+        logging::error!(%marker, %error, "cannot record the failed flush on disk");
+    }
+}
+
+/// An error if there is word of one in `directory` since the machine was started.
+pub async fn check_failed_flush(
+    disk: &Disk,
+    directory: &Path,
+    facts: &DiskFacts,
+) -> Result<(), LogError> {
+    let marker = marker(directory, facts);
+    match disk.open(&marker, OpenOptions::default()).await {
+        Ok(_) => Err(LogError::NotTrusted { marker }),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(unreadable(disk, directory, (marker, error)).await),
+    }
+}
+
+/// Where word of a failed flush cannot be opened: its name says it all. On a disk whose flushes
+/// fail there may be no more than that.
+async fn unreadable(disk: &Disk, directory: &Path, (marker, error): (PathBuf, Error)) -> LogError {
+    let entries = disk.list_dir(directory).await.unwrap_or_default();
+    let is_marker = |name: &str| marker.file_name().is_some_and(|own| own == name);
+    match entries.iter().any(|entry| is_marker(&entry.name)) {
+        true => LogError::NotTrusted { marker },
+        false => LogError::io(&marker, error),
+    }
+}

@@ -1,0 +1,117 @@
+//! Raises the format version of a log directory while the broker runs.
+//!
+//! A directory keeps the version it was created with until a newer feature is first used, so that
+//! an upgrade can be rolled back until then.
+//!
+//! Shards need no common lock: each writes the same text to its own temporary file and renames it.
+
+use std::cell::Cell;
+
+use super::{LogDirectory, LogError};
+use crate::io::Semaphore;
+use crate::log_state::{
+    MetaProperties, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
+};
+
+const META_PROPERTIES: &str = "meta.properties";
+const TEXT_SIZE_MAX: usize = 64 << 10;
+
+/// What one shard knows about the directory's format version.
+pub(super) struct FormatState {
+    is_raised: Cell<bool>,
+    raising: Semaphore,
+}
+
+impl Default for FormatState {
+    fn default() -> FormatState {
+        FormatState {
+            is_raised: Cell::new(false),
+            raising: Semaphore::new(1),
+        }
+    }
+}
+
+impl FormatState {
+    pub(super) fn is_raised(&self) -> bool {
+        self.is_raised.get()
+    }
+}
+
+impl LogDirectory {
+    /// Raises the version for transactions, which Ringlog 0.1.0 would show as committed. No broker
+    /// uses a directory without `meta.properties`, so it needs no version.
+    pub(super) async fn allow_transactions(&self) -> Result<(), LogError> {
+        match self.raise_format_version().await {
+            Err(error) if error.is_not_found() => Ok(()),
+            raised => raised,
+        }
+    }
+
+    /// Durably raises the directory to format version 2. Call it before writing anything that
+    /// version 1 lacks, and write nothing if it fails. It is idempotent, any shard may call it, and
+    /// later calls on the same shard do no I/O. A higher version is kept.
+    #[doc(hidden)]
+    pub async fn raise_format_version(&self) -> Result<(), LogError> {
+        let state = self.format_state();
+        let _turn = state.raising.acquire(1).await;
+        if state.is_raised.get() {
+            return Ok(());
+        }
+        self.check_works()?;
+        let written = self.write_format_version().await;
+        written.inspect_err(|error| self.fail_if_flush(error))?;
+        // A flush that failed on another shard may have discarded these writes.
+        self.check_works()?;
+        state.is_raised.set(true);
+        Ok(())
+    }
+
+    async fn write_format_version(&self) -> Result<(), LogError> {
+        let raise = |data: u32, has_journal| (data.max(SINGLE_NODE_FORMAT_VERSION), has_journal);
+        if self.change_format(raise).await? {
+            logging::info!(directory = %self.path().display(),
+                version = SINGLE_NODE_FORMAT_VERSION,
+                "raised the log directory's format version");
+        }
+        Ok(())
+    }
+
+    /// Durably records whether the directory may have records in journals, which makes older
+    /// releases refuse it. No log may be open on another shard.
+    pub(super) async fn set_journal_format(&self, has_journal: bool) -> Result<(), LogError> {
+        let _turn = self.format_state().raising.acquire(1).await;
+        let changed = self.change_format(|data, _| (data, has_journal)).await;
+        changed.inspect_err(|error| self.fail_if_flush(error))?;
+        self.check_works()
+    }
+
+    /// Applies `change` to the data format version and the journal flag. Returns whether it
+    /// changed either.
+    async fn change_format(
+        &self,
+        change: impl Fn(u32, bool) -> (u32, bool),
+    ) -> Result<bool, LogError> {
+        let (disk, path) = (self.disk(), self.path().join(META_PROPERTIES));
+        let bytes = disk.read_file(&path, TEXT_SIZE_MAX).await;
+        let bytes = bytes.map_err(|error| LogError::io(&path, error))?;
+        let text = String::from_utf8_lossy(&bytes);
+        let corrupt = |error| LogError::corrupt(&path, 0, format!("{error}"));
+        let before = (
+            data_format_version(&text).map_err(corrupt)?,
+            has_journal(&text),
+        );
+        let after = change(before.0, before.1);
+        let changed = MetaProperties::with_format(&text, after.0, after.1).map_err(corrupt)?;
+        if after != before {
+            let own = path.with_added_extension(format!("{}.tmp", self.reactor().shard().0));
+            let written = self.space_wait().write_file(&own, changed.as_bytes());
+            written.await?;
+            let renamed = self.space_wait().retry(|| disk.rename(&own, &path)).await;
+            renamed.map_err(|error| LogError::io(&path, error))?;
+        }
+        // Another shard, or a killed process, may have renamed the file without syncing its name.
+        let synced = disk.sync_dir(self.path()).await;
+        synced.map_err(|error| LogError::flush(self.path(), error))?;
+        Ok(after != before)
+    }
+}

@@ -1,0 +1,313 @@
+//! Starts a directory's journal once the previous process's are gone, and removes it at a clean
+//! shutdown.
+//!
+//! Startup has four steps, and all shards finish each before any begins the next:
+//! 1. Every shard calls [`LogDirectory::load_journals`].
+//! 2. One shard calls [`LogDirectory::allow_journals`].
+//! 3. Every shard opens its logs, which replay their batches.
+//! 4. Every shard calls [`LogDirectory::start_journal`].
+
+use std::cell::OnceCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::backlog::{BrokenJournal, Journals};
+use super::rings::Journal;
+use super::routing::{DiskRoute, Router};
+use crate::io::{FileSystem, Semaphore};
+use crate::log::recovery::checkpoint;
+use crate::log::{LogDirectory, LogError};
+use crate::types::{ShardId, TopicIdPartition};
+
+/// The rings of all shards take at most this fraction of the file system each.
+const DISK_DIVISOR: u64 = 64;
+
+/// A ring is a multiple of this size.
+const RING_SIZE_MIN: u64 = 64 << 10;
+
+/// How often a shard checks whether the old journals are gone, at first and at last.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
+
+/// After a lack of disk space or file descriptors, starting a journal is retried at this interval.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The settings of a shard's journals.
+#[derive(Clone, Copy, Debug)]
+pub struct JournalOptions {
+    /// The size of each ring in bytes; 0 turns the journal off.
+    pub ring_size: u64,
+    /// Whether to use the cached ring.
+    pub is_cached: bool,
+}
+
+/// What one shard knows about the journals of a directory.
+pub(in crate::log) struct JournalState {
+    shared: Journals,
+    running: OnceCell<Rc<Journal>>,
+    /// Held while journal files are created or removed.
+    changing: Semaphore,
+    /// Limits the checkpoints that end links to old journals.
+    pub(super) unlinking: Semaphore,
+    pub(super) router: Router,
+}
+
+impl JournalState {
+    pub(in crate::log) fn new(shared: Journals) -> JournalState {
+        JournalState {
+            shared,
+            running: OnceCell::new(),
+            changing: Semaphore::new(1),
+            unlinking: Semaphore::new(checkpoint::IN_FLIGHT_MAX),
+            router: Router::default(),
+        }
+    }
+}
+
+impl LogDirectory {
+    /// Returns this shard's journal, once it runs.
+    pub(in crate::log) fn journal(&self) -> Option<&Rc<Journal>> {
+        self.journal_state().running.get()
+    }
+
+    /// Makes this shard choose its route together with the others that use the disk.
+    #[doc(hidden)]
+    pub fn share_route(&self, route: DiskRoute) {
+        self.journal_state().router.disk.replace(route);
+    }
+
+    pub(super) fn journals(&self) -> &Journals {
+        &self.journal_state().shared
+    }
+
+    pub(super) fn breaks_journal(&self, rule: BrokenJournal) -> bool {
+        self.journals().broken == Some(rule)
+    }
+
+    /// Returns whether small appends are acknowledged from a journal, now or soon.
+    pub(in crate::log) fn has_journal(&self) -> bool {
+        self.journal().is_some() || self.journals().is_allowed(self.path())
+    }
+
+    /// Returns the bytes that a log gathers for one write when nothing waits for them.
+    pub(in crate::log) fn gather_size(&self) -> u64 {
+        self.journal().map_or(0, |it| it.gathering.write_size())
+    }
+
+    /// Fails if the directory has failed or stopped.
+    pub(super) fn check_runs(&self) -> Result<(), LogError> {
+        self.check_works()?;
+        if self.is_stopped() {
+            Err(LogError::Closed)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(in crate::log) fn wake_journal_tasks(&self) {
+        self.journal().inspect(|journal| journal.wake_tasks());
+    }
+
+    /// Waits until no journal file is being created or removed. The directory has stopped.
+    pub(in crate::log) async fn journal_settled(&self) {
+        drop(self.journal_state().changing.acquire(1).await);
+    }
+
+    /// Raises the format version, so that no older release overlooks a journal.
+    #[doc(hidden)]
+    pub async fn allow_journals(&self) {
+        match self.set_journal_format(true).await {
+            Ok(()) => self.journals().allow(self.path()),
+            Err(error) if error.is_no_space() => logging::warn!(%error,
+                "the log directory has no journal until the broker restarts, so small appends are \
+                 slower"),
+            Err(error) => self.fail(&error),
+        }
+    }
+
+    /// Starts this shard's journal, in the background if old ones have to be removed first. Until
+    /// then appends go to their segments.
+    #[doc(hidden)]
+    pub async fn start_journal(&self, options: JournalOptions) {
+        if self.reactor().shard() == ShardId(0) {
+            self.report_all_unclaimed();
+        }
+        let has_old_files = self.journals().has_old_files(self.path());
+        let is_low = self.is_low_on_space();
+        if is_low && options.ring_size > 0 && self.reactor().shard() == ShardId(0) {
+            logging::warn!(directory = %self.path().display(),
+                "the journal starts when more disk space is free; until then small appends are \
+                 slower");
+        }
+        let is_ready = !has_old_files && !is_low;
+        if is_ready && self.try_start(options, false).await {
+            return;
+        }
+        let directory = self.clone();
+        let starting = async move {
+            let mut has_failed = is_ready;
+            while !directory.is_stopped() {
+                if has_failed {
+                    directory.reactor().sleep(RETRY_INTERVAL).await;
+                }
+                if directory.try_start(options, true).await {
+                    return;
+                }
+                has_failed = true;
+            }
+        };
+        self.reactor().spawn(starting).detach();
+    }
+
+    /// Returns `false` if it must be tried again later.
+    async fn try_start(&self, options: JournalOptions, waits_for_space: bool) -> bool {
+        let Err(error) = self.start_after_old(options, waits_for_space).await else {
+            return true;
+        };
+        let is_temporary = error.is_no_space() || error.is_out_of_descriptors();
+        if is_temporary && !self.is_stopped() {
+            logging::warn!(%error, "failed to start the journal; small appends are slower until a \
+                 retry succeeds");
+            return false;
+        }
+        self.fail(&error);
+        true
+    }
+
+    async fn start_after_old(
+        &self,
+        options: JournalOptions,
+        waits_for_space: bool,
+    ) -> Result<(), LogError> {
+        let changing = &self.journal_state().changing;
+        self.poll(async || {
+            let _turn = changing.acquire(1).await;
+            self.check_runs()?;
+            let is_remover = self.reactor().shard() == ShardId(0);
+            Ok(!self.journals().has_old_files(self.path())
+                || (is_remover && self.remove_journals().await?))
+        })
+        .await?;
+        if options.ring_size == 0 || !self.journals().is_allowed(self.path()) {
+            return Ok(());
+        }
+        if waits_for_space {
+            self.poll(async || self.check_runs().map(|()| !self.is_low_on_space()))
+                .await?;
+        }
+        let _turn = changing.acquire(1).await;
+        self.check_runs()?;
+        let facts = self.facts();
+        let share = match facts.total_bytes {
+            // A file system in memory may have no size.
+            0 => u64::MAX,
+            total => total / DISK_DIVISOR / self.reactor().shard_count() as u64,
+        };
+        let ring_size = (options.ring_size.min(share) / RING_SIZE_MIN).max(1) * RING_SIZE_MIN;
+        // Elsewhere a store may need new blocks, or wait for a server.
+        let writes_in_place = matches!(
+            facts.file_system,
+            FileSystem::Ext4 | FileSystem::Xfs | FileSystem::Tmpfs
+        );
+        if options.is_cached && !writes_in_place && self.reactor().shard() == ShardId(0) {
+            logging::info!(directory = %self.path().display(),
+                "the journal uses the page cache only on ext4 and XFS, so kill-safe appends wait \
+                 for a disk write here");
+        }
+        let is_cached = options.is_cached && writes_in_place;
+        let journal = Journal::create(self, ring_size, is_cached).await?;
+        journal.start(self).await;
+        self.journal_state().router.ring_size.set(ring_size);
+        let was_first = self.journal_state().running.set(journal).is_ok();
+        assert!(was_first, "a journal starts once");
+        Ok(())
+    }
+
+    /// Waits for a condition that another shard may fulfil.
+    async fn poll(
+        &self,
+        is_done: impl AsyncFn() -> Result<bool, LogError>,
+    ) -> Result<(), LogError> {
+        let mut interval = POLL_INTERVAL_MIN;
+        while !is_done().await? {
+            self.reactor().sleep(interval).await;
+            interval = (interval * 2).min(POLL_INTERVAL_MAX);
+        }
+        Ok(())
+    }
+
+    /// Waits until no recovery can replay a batch that was appended to `partition` so far. A log
+    /// calls it before it discards batches, and before it leaves the directory (rule 14).
+    pub(in crate::log) async fn release_frames(
+        &self,
+        partition: TopicIdPartition,
+    ) -> Result<(), LogError> {
+        if self.breaks_journal(BrokenJournal::KeepsOldFrames) {
+            return Ok(());
+        }
+        self.poll(async || {
+            if self.journals().holds_back(self.path(), partition) {
+                self.check_runs().map(|()| false)
+            } else {
+                Ok(true)
+            }
+        })
+        .await?;
+        match self.journal() {
+            Some(journal) => journal.release(self, partition).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Like [`LogDirectory::release_frames`], but returns whether it is done instead of waiting.
+    #[doc(hidden)]
+    pub fn try_release_frames(&self, partition: TopicIdPartition) -> bool {
+        if self.breaks_journal(BrokenJournal::MovesWithFrames) {
+            return true;
+        }
+        !self.journals().holds_back(self.path(), partition)
+            && self
+                .journal()
+                .is_none_or(|it| it.start_release(partition).is_none())
+    }
+
+    /// As [`LogDirectory::release_frames`], before a log is created. The old journals cannot be
+    /// removed during startup, but nothing is appended before it ends.
+    pub(in crate::log) async fn release_predecessor(
+        &self,
+        partition: TopicIdPartition,
+    ) -> Result<(), LogError> {
+        if !self.journals().are_logs_open() {
+            return Ok(());
+        }
+        self.release_frames(partition).await
+    }
+
+    /// Moves the batches of old journals to their partitions, for a caller that runs no journal.
+    pub(in crate::log) async fn dissolve_journals(&self) -> Result<(), LogError> {
+        self.load_where(|_| true).await?;
+        if self.journals().has_old_files(self.path()) {
+            self.remove_journals().await?;
+        }
+        Ok(())
+    }
+
+    /// Removes all shards' journals and restores the format version. One shard calls it, after
+    /// every shard has stopped the directory without an error.
+    #[doc(hidden)]
+    pub async fn close_journals(&self) -> Result<(), LogError> {
+        let removed = self.remove_journals().await;
+        let closed = match removed.inspect_err(|error| self.fail_if_flush(error)) {
+            Ok(true) if !self.has_saved_batches().await => self.set_journal_format(false).await,
+            kept => kept.map(drop),
+        };
+        match closed {
+            Err(error) if error.is_no_space() => {
+                logging::warn!(%error, "older releases cannot open the log directory until the \
+                     broker has shut down with free disk space");
+                Ok(())
+            }
+            closed => closed,
+        }
+    }
+}

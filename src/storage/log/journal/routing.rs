@@ -1,0 +1,200 @@
+//! Chooses which power-safe batches go through the journals of a disk.
+//!
+//! The journal acknowledges sooner than an append to a new file does, and writes each byte twice.
+//! The choice therefore follows the disk's load. It changes no guarantee.
+
+mod choice;
+
+use std::cell::{Cell, RefCell};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use self::choice::{Choice, Load, Route};
+use crate::types::Monotonic;
+
+/// Smaller batches always take the journal, because a segment write is padded to whole units.
+pub(super) const MEDIUM_SIZE_MIN: usize = 8 << 10;
+const LARGE_SIZE_MIN: usize = 64 << 10;
+
+/// A log with more bytes waiting for a flush bypasses the journal, because they make a large write
+/// anyway.
+const BACKLOG_SIZE_MAX: u64 = 256 << 10;
+
+/// The waits, in round trips to the disk, that the journal can shorten. Without a queue, an append
+/// to new blocks takes two or three, and may wait as long for its log's previous one.
+const DISTANT_ROUND_TRIPS: Range<f64> = 2.0..12.0;
+
+/// The bulk has ended if a shard has reported nothing for this long.
+const BULK_PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// How often a shard adds its measurements, and how often their sum is judged.
+const REPORT_INTERVAL: Duration = Duration::from_millis(10);
+const INTERVAL: Duration = Duration::from_millis(150);
+
+/// An interval also lasts for this many waits for the disk.
+const INTERVAL_WAIT_COUNT: u32 = 6;
+
+/// The medium and large power-safe batches of some time.
+#[derive(Clone, Copy, Default)]
+struct Traffic {
+    size: u64,
+    medium_size: u64,
+    batch_count: u32,
+    /// The zeros with which rings grew.
+    zeroed_size: u64,
+    rings_size: u64,
+    /// The waits of a sample of them.
+    wait_sum: Duration,
+    /// The part of those waits that the disk's own latency does not explain.
+    queued_sum: Duration,
+    wait_count: u32,
+}
+
+impl Traffic {
+    fn add(&mut self, other: Traffic) {
+        self.size += other.size;
+        self.medium_size += other.medium_size;
+        self.batch_count = self.batch_count.saturating_add(other.batch_count);
+        self.zeroed_size += other.zeroed_size;
+        self.rings_size += other.rings_size;
+        self.wait_sum += other.wait_sum;
+        self.queued_sum += other.queued_sum;
+        self.wait_count += other.wait_count;
+    }
+
+    /// Returns `None` if `time` is too short to judge.
+    fn over(&self, time: Duration, round_trip: Duration) -> Option<Load> {
+        let wait = self.wait_sum.checked_div(self.wait_count)?;
+        let byte_rate = self.size as f64 / time.as_secs_f64();
+        (time >= INTERVAL.max(wait * INTERVAL_WAIT_COUNT)).then(|| Load {
+            byte_rate,
+            batch_rate: f64::from(self.batch_count) / time.as_secs_f64(),
+            wait: wait.as_secs_f64(),
+            rings_size: self.rings_size as f64,
+            is_mostly_queued: self.queued_sum >= self.wait_sum / 2,
+            is_distant: DISTANT_ROUND_TRIPS.contains(&wait.div_duration_f64(round_trip)),
+            is_mostly_medium: self.medium_size > self.size / 2,
+            is_growing: self.zeroed_size > self.size / 4,
+        })
+    }
+}
+
+/// The route of one disk. Clones share it.
+#[derive(Clone, Default)]
+pub struct DiskRoute(Arc<Mutex<Shared>>);
+
+#[derive(Default)]
+struct Shared {
+    choice: Choice,
+    traffic: Traffic,
+    since: Option<Monotonic>,
+    /// The shortest that any shard has measured.
+    round_trip: Option<Duration>,
+}
+
+impl Shared {
+    fn add(&mut self, now: Monotonic, traffic: Traffic, round_trip: Option<Duration>) {
+        self.traffic.add(traffic);
+        self.round_trip = round_trip.into_iter().chain(self.round_trip).min();
+        let time = now.since(*self.since.get_or_insert(now));
+        if let Some(load) = self.traffic.over(time, self.round_trip.unwrap_or_default()) {
+            let before = self.choice.route();
+            self.choice.step(now, load);
+            let (route, bytes_per_second) = (self.choice.route(), load.byte_rate as u64);
+            if route != before {
+                logging::debug!(?route, bytes_per_second, "the journal changes its route");
+            }
+            (self.traffic, self.since) = (Traffic::default(), Some(now));
+        }
+    }
+}
+
+/// One shard's view of a [`DiskRoute`].
+#[derive(Default)]
+pub(super) struct Router {
+    pub(super) disk: RefCell<DiskRoute>,
+    route: Cell<Route>,
+    unreported: RefCell<Traffic>,
+    reported_at: Cell<Monotonic>,
+    /// The size of the direct ring, or 0 without a journal.
+    pub(super) ring_size: Cell<u64>,
+    /// The start of the last interval that has counted that ring.
+    counted_since: Cell<Option<Monotonic>>,
+    /// The wait without a queue. It is never measured again, because a lasting queue would hide it.
+    shortest_wait: Cell<Option<Duration>>,
+}
+
+impl Router {
+    /// Counts a medium or large batch, and returns whether the journal should take it. A large one
+    /// gains nothing if its segment's blocks are written.
+    pub(super) fn wants_journal(&self, size: usize, is_overwrite: bool) -> bool {
+        let is_medium = size < LARGE_SIZE_MIN;
+        self.unreported.borrow_mut().add(Traffic {
+            size: size as u64,
+            medium_size: if is_medium { size as u64 } else { 0 },
+            batch_count: 1,
+            ..Traffic::default()
+        });
+        match self.route.get() {
+            Route::Small => false,
+            Route::Medium => is_medium,
+            Route::Large | Route::All => is_medium || !is_overwrite,
+        }
+    }
+
+    /// Returns whether the journal takes bulk, to save round trips to a distant disk. Small batches
+    /// alone never change the route, so it counts only while others are reported.
+    pub(super) fn takes_bulk(&self, now: Monotonic) -> bool {
+        self.route.get() == Route::All && now.since(self.reported_at.get()) < BULK_PAUSE_MAX
+    }
+
+    /// Returns whether a log may use the journal while `size` of its bytes wait for a flush.
+    pub(super) fn allows_backlog(&self, now: Monotonic, size: u64) -> bool {
+        size <= BACKLOG_SIZE_MAX || self.takes_bulk(now)
+    }
+
+    /// Notes that the direct ring has grown by `size` bytes.
+    pub(super) fn ring_grew(&self, size: u64) {
+        self.unreported.borrow_mut().zeroed_size += size;
+    }
+
+    /// Notes that such a batch has become durable after `wait`.
+    pub(super) fn waited(&self, now: Monotonic, wait: Duration, round_trip: Option<Duration>) {
+        let shortest = self.shortest_wait.get().map_or(wait, |it| it.min(wait));
+        self.shortest_wait.set(Some(shortest));
+        self.unreported.borrow_mut().add(Traffic {
+            wait_sum: wait,
+            queued_sum: wait - shortest,
+            wait_count: 1,
+            ..Traffic::default()
+        });
+        if now.since(self.reported_at.get()) >= REPORT_INTERVAL {
+            self.report(now, round_trip);
+        }
+    }
+
+    fn report(&self, now: Monotonic, round_trip: Option<Duration>) {
+        let (disk, mut traffic) = (self.disk.borrow(), self.unreported.take());
+        let mut shared = disk.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.counted_since.replace(shared.since) != shared.since {
+            traffic.rings_size = self.ring_size.get();
+        }
+        shared.add(now, traffic, round_trip);
+        self.route.set(shared.choice.route());
+        self.reported_at.set(now);
+    }
+}
+
+#[cfg(test)]
+impl crate::log::LogDirectory {
+    /// Makes the journal take bulk for good.
+    pub(in crate::log) fn journal_bulk(&self) {
+        let router = &self.journal_state().router;
+        router.route.set(Route::All);
+        router.reported_at.set(Monotonic::MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests;

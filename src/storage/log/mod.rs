@@ -1,0 +1,107 @@
+//! A partition's log on disk.
+//!
+//! A [`Log`] lives on one shard; its handle is cheap to clone. A produce step is
+//! [`Log::prepare_append`], then the partition's state machine on [`Log::state`], then
+//! [`Log::append`], without a wait in between. Records are written and flushed behind that, and
+//! [`LogProgress`] tells how far they are. The rules that this floor keeps are those of
+//! `docs/durability.md`; `docs/disk-format.md` draws the formats.
+//!
+//! | Module | Job | Rules |
+//! |---|---|---|
+//! | `log`, `segment`, `directory` | The state of a log, a segment and a log directory | 10 |
+//! | `journal` | Acknowledging small appends before their segments are written | 12-14 |
+//! | `write` | The tail, segment writes, group commit, rolls and recycled files | 1-3, 5, 6 |
+//! | `read`, `zero_copy` | Reads by offset and time, verification, and sending from files | |
+//! | `recovery` | Checkpoints, opening a log, torn writes and corruption, imports | 4, 7-9 |
+//! | `retention` | The log start offset, removal of files, and segments for uploads | 9 |
+//! | `cleaner` | Compaction | 11 |
+//! | `replica` | Appends of followers, truncation, moves and quarantine | 7 |
+//! | `detach` | Passing an open log to another shard | 16 |
+//! | `aborts` | Aborted transactions | |
+//! | `space` | Free space and full disks | 10 |
+//! | `broken_rule`, `landmark` | What simulations break and count | |
+
+mod aborts;
+mod broken_rule;
+mod cleaner;
+mod config;
+mod detach;
+mod directory;
+mod error;
+mod failed_flush;
+mod fault;
+mod foreign;
+mod format;
+mod index_files;
+mod journal;
+mod landmark;
+#[allow(
+    clippy::module_inception,
+    reason = "the type Log has a file of its own"
+)]
+mod log;
+mod offset_files;
+mod probe;
+mod read;
+mod recovery;
+mod released;
+mod replica;
+mod retention;
+mod segment;
+mod segment_index;
+mod segment_state;
+mod space;
+mod stop;
+#[cfg(test)]
+mod tests;
+mod write;
+mod zero_copy;
+
+pub use broken_rule::BrokenRule;
+pub use cleaner::{BrokenCleaning, CleanReport, CleanRequest, CleanerResources};
+pub(crate) use cleaner::{CLEANED, SWAP_MANIFEST};
+pub use config::LogConfig;
+pub use detach::DetachedLog;
+pub use directory::{CheckpointEntry, DirectoryOptions, LogDirectory};
+pub use error::{LogError, may_be_of_flush};
+pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};
+pub use fault::{DirectoryFault, DirectoryState, FlushFault};
+pub use foreign::is_foreign_entry;
+pub use journal::{BrokenJournal, DiskRoute, JournalOptions, Journals};
+pub use landmark::{DamageReport, Landmark, Landmarks};
+pub use log::{Log, OpenLog, RecoveryReport};
+pub use offset_files::is_rewritten_file;
+pub use probe::DiskProbe;
+pub use read::read_types::{
+    ReadBatches, ReadOutcome, ReadRequest, ReadSource, Rest, TimestampOffset,
+};
+pub use read::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Turn};
+pub use read::time_lookup::{first_of_batch, latest_of_batch};
+pub use read::verification::VerifyPace;
+pub use recovery::adoption::{AdoptionError, KafkasLog, adopt, examine};
+pub use recovery::checkpoint::CHECKPOINT_FILE;
+pub use recovery::judgement::Judgement;
+pub use recovery::open::PARTITION_METADATA;
+pub use recovery::open_error::OpenError;
+pub use recovery::remainder::end_of_nonzero;
+pub use recovery::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
+pub(crate) use recovery::replay::replay_with_aborts;
+pub use recovery::replay::{ScanStop, discontinuity, replay_batch};
+pub use replica::future::{Chunk, FutureLog, is_future_name, parse_moved_name};
+pub use replica::high_watermarks::ReplicationOffsets;
+pub use replica::replication::ReplicateError;
+pub use retention::lower_layer::move_by_entry;
+pub use segment::{extension, parse_segment_name, segment_path};
+pub use space::space_budget::{SpaceBudget, SpaceClaims, SpaceLevel, default_reserve};
+pub use space::space_monitor::RESERVE_FILE;
+pub use stop::is_deleted_name;
+pub use stop::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT};
+pub use write::append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
+pub use write::disk_budget::DiskBudget;
+pub use write::tail::COPIED_BODY_SIZE_MAX;
+pub use write::tail_budget::ProducedBytes;
+pub use write::tail_budget::TailBudget;
+pub use write::unwritten::UnwrittenBytes;
+pub use write::write_window::SmallWrites;
+pub use write::written_mark::{mark_place, written_at_most};
+pub use zero_copy::FileRecords;

@@ -1,0 +1,422 @@
+//! From a time to an offset.
+
+use std::ops::ControlFlow;
+use std::rc::Rc;
+
+use super::read_types::{ReadRequest, TimestampOffset};
+use super::reader::{Turn, read_cold};
+use super::sealed_index;
+use crate::batch::{
+    BatchError, BatchIter, BatchView, Codec, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, Record,
+    RecordIter,
+};
+use crate::log::LogError;
+use crate::log::log::LogInner;
+use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::segment_index::{IndexedTime, NO_TIMESTAMP, SegmentIndex};
+use crate::types::{Offset, Timestamp};
+
+/// Bytes read at a time while looking for a record.
+const LOOKUP_READ_SIZE: usize = 128 << 10;
+
+/// A batch that is larger, or decompresses to more, is searched on a worker thread.
+const INLINE_SEARCH_SIZE_MAX: usize = 1 << 20;
+
+const WRONG_TIME: &str = "a time index entry does not match its batch";
+const MISSING_TIMES: &str = "the last time index entries are missing";
+
+/// See [`Log::offset_for_timestamp`](crate::log::Log::offset_for_timestamp). As Kafka: through
+/// the time index to a batch whose largest timestamp is late enough, then record by record.
+pub(in crate::log) async fn offset_for_timestamp(
+    log: &Rc<LogInner>,
+    timestamp: Timestamp,
+    end_bound: Offset,
+) -> Result<Option<TimestampOffset>, LogError> {
+    'search: loop {
+        log.check_readable()?;
+        let generation = log.generation.get();
+        for segment in segments(log) {
+            match first_in_segment(log, &segment, timestamp, end_bound).await {
+                Ok(None) => {}
+                Err(_) if may_be_replaced(log, &segment, generation) => continue 'search,
+                Err(_) if is_lost(&segment) => {}
+                found => return found,
+            }
+        }
+        return Ok(None);
+    }
+}
+
+/// The first record of one segment that is not earlier than `timestamp`.
+async fn first_in_segment(
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
+    timestamp: Timestamp,
+    end_bound: Offset,
+) -> Result<Option<TimestampOffset>, LogError> {
+    if segment.end_offset.get() <= log.state.borrow().log_start_offset
+        || segment_max_timestamp(log, segment).await?.0 < timestamp
+    {
+        return Ok(None);
+    }
+    // The first record that is not earlier lies there or behind.
+    let start = search_start(log, segment, |index| index.time_before(timestamp)).await?;
+    let end = segment.end_offset.get().min(end_bound);
+    let is_late = move |record_time: Timestamp| record_time >= timestamp;
+    first_record(log, start, end, is_late).await
+}
+
+/// Where a search in a segment begins: at the entry that `choose` takes from its time index, if the
+/// batch there says the same.
+async fn search_start(
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
+    choose: impl Fn(&SegmentIndex) -> Option<IndexedTime>,
+) -> Result<Offset, LogError> {
+    let index = sealed_index::load(log, segment).await?;
+    let chosen = choose(&index.borrow());
+    let Some(chosen) = chosen else {
+        return Ok(segment.base_offset);
+    };
+    if sealed_index::is_true(log, segment, chosen).await? {
+        return Ok(chosen.offset);
+    }
+    if segment.is_sealed() {
+        sealed_index::make_anew(log, segment, extension::TIME_INDEX, WRONG_TIME).await?;
+    }
+    Ok(segment.base_offset)
+}
+
+/// See [`Log::max_timestamp`](crate::log::Log::max_timestamp).
+pub(in crate::log) async fn max_timestamp(
+    log: &Rc<LogInner>,
+    end_bound: Offset,
+) -> Result<Option<TimestampOffset>, LogError> {
+    'search: loop {
+        log.check_readable()?;
+        let generation = log.generation.get();
+        let mut latest: Option<TimestampOffset> = None;
+        // From the end on: times mostly grow, and then only one segment is read.
+        for segment in segments(log).iter().rev() {
+            let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
+            match latest_in_segment(log, segment, end_bound, known).await {
+                Ok(found) => latest = found.or(latest),
+                Err(_) if may_be_replaced(log, segment, generation) => continue 'search,
+                Err(_) if is_lost(segment) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        return Ok(latest);
+    }
+}
+
+/// The record of a segment with the largest timestamp below `end_bound`, the first of several;
+/// `None` if it is earlier than `known`. What the index says of the whole segment is right if that
+/// record is in the log and below the bound; otherwise the batches are looked through.
+async fn latest_in_segment(
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
+    end_bound: Offset,
+    known: Timestamp,
+) -> Result<Option<TimestampOffset>, LogError> {
+    let start = segment.base_offset.max(log.state.borrow().log_start_offset);
+    let end = segment.end_offset.get().min(end_bound);
+    if start >= end {
+        return Ok(None);
+    }
+    let (timestamp, last_offset_of_batch) = segment_max_timestamp(log, segment).await?;
+    if timestamp == NO_TIMESTAMP || timestamp < known {
+        return Ok(None);
+    }
+    let is_in_range = (start..end).contains(&last_offset_of_batch);
+    if is_in_range {
+        let end = last_offset_of_batch + 1;
+        let is_latest = move |record_time: Timestamp| record_time == timestamp;
+        let found = first_record(log, last_offset_of_batch, end, is_latest).await?;
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    let indexed = match is_in_range {
+        // Compaction has emptied the latest batch, so the index does not lead to a record.
+        true => start,
+        false => search_start(log, segment, |index| index.time_below(end)).await?,
+    };
+    let mut latest: Option<TimestampOffset> = None;
+    let start = start.max(indexed);
+    scan(
+        log,
+        start,
+        end,
+        async |decompressor, batch, log_start_offset| {
+            let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
+            if batch.max_timestamp > known {
+                let found = search(log, decompressor, batch, move |batch, records| {
+                    latest_of_batch(batch, records, log_start_offset)
+                })
+                .await?;
+                latest = found.filter(|found| found.timestamp > known).or(latest);
+            }
+            Ok(ControlFlow::Continue(()))
+        },
+    )
+    .await?;
+    Ok(latest.filter(|found| found.timestamp >= known))
+}
+
+/// Whether a segment has nothing to find: the log has dropped it meanwhile, or somebody has removed
+/// its file. What is behind it is there all the same.
+fn is_lost(segment: &Segment) -> bool {
+    !segment.is_present()
+}
+
+/// Returns whether another segment may have taken over this one's records since `generation`.
+fn may_be_replaced(log: &LogInner, segment: &Segment, generation: u64) -> bool {
+    segment.is_dropped() && log.generation.get() != generation
+}
+
+fn segments(log: &LogInner) -> Vec<Rc<Segment>> {
+    log.core.borrow().segments.values().cloned().collect()
+}
+
+/// Largest timestamp of a segment, and the last offset of the batch that has it.
+pub(in crate::log) async fn segment_max_timestamp(
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
+) -> Result<(Timestamp, Offset), LogError> {
+    if segment.size.get() == 0 {
+        return Ok((NO_TIMESTAMP, -1));
+    }
+    if let Some(known) = segment.max_timestamp.get() {
+        return Ok(known);
+    }
+    let index = sealed_index::load(log, segment).await?;
+    let latest = index.borrow().latest();
+    if segment.is_sealed() {
+        let is_true = match latest.timestamp {
+            // Rarely so: then no record has a time.
+            NO_TIMESTAMP => sealed_index::scan(log, segment).await?.latest() == latest,
+            _ => sealed_index::is_true(log, segment, latest).await?,
+        };
+        if !is_true {
+            return make_times_anew(log, segment, WRONG_TIME).await;
+        }
+        // Unless a truncation has made it the active one meanwhile.
+        if segment.is_sealed() {
+            let known = (latest.timestamp, latest.offset);
+            segment.max_timestamp.set(Some(known));
+        }
+    }
+    Ok((latest.timestamp, latest.offset))
+}
+
+async fn make_times_anew(
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
+    fault: &str,
+) -> Result<(Timestamp, Offset), LogError> {
+    let index = sealed_index::make_anew(log, segment, extension::TIME_INDEX, fault).await?;
+    let index = index.borrow();
+    if segment.is_sealed() {
+        segment.remember_max_timestamp(&index);
+    }
+    Ok((index.max_timestamp, index.max_timestamp_offset))
+}
+
+/// [`segment_max_timestamp`] of a segment that may go for it. A time index that has lost its last
+/// entries looks sound: the batches behind its latest time are asked, too.
+pub(in crate::log) async fn sure_max_timestamp(
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
+) -> Result<Timestamp, LogError> {
+    let (latest, offset) = segment_max_timestamp(log, segment).await?;
+    if latest == NO_TIMESTAMP || !segment.is_sealed() || segment.is_max_timestamp_sure.get() {
+        return Ok(latest);
+    }
+    let mut found = latest;
+    let end = segment.end_offset.get();
+    scan(log, offset, end, async |_, batch, _| {
+        found = found.max(batch.max_timestamp);
+        Ok(match found > latest {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        })
+    })
+    .await?;
+    check_times(log, segment, found).await
+}
+
+/// Compares the time index of a sealed segment with the largest timestamp that was found in its
+/// batches, and makes it anew if it ends before; the largest timestamp.
+pub(in crate::log) async fn check_times(
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
+    found: Timestamp,
+) -> Result<Timestamp, LogError> {
+    let (latest, _) = segment_max_timestamp(log, segment).await?;
+    if found > latest {
+        return Ok(make_times_anew(log, segment, MISSING_TIMES).await?.0);
+    }
+    segment.is_max_timestamp_sure.set(true);
+    Ok(latest)
+}
+
+/// The first record whose timestamp `is_wanted`, in the batches from the one that contains `start`
+/// up to `end`.
+async fn first_record(
+    log: &Rc<LogInner>,
+    start: Offset,
+    end: Offset,
+    is_wanted: impl Fn(Timestamp) -> bool + Copy + Send + 'static,
+) -> Result<Option<TimestampOffset>, LogError> {
+    let mut first = None;
+    scan(
+        log,
+        start,
+        end,
+        async |decompressor, batch, log_start_offset| {
+            if !is_possible(batch, is_wanted) {
+                return Ok(ControlFlow::Continue(()));
+            }
+            first = search(log, decompressor, batch, move |batch, records| {
+                first_of_batch(batch, records, log_start_offset, is_wanted)
+            })
+            .await?;
+            Ok(match first {
+                Some(_) => ControlFlow::Break(()),
+                None => ControlFlow::Continue(()),
+            })
+        },
+    )
+    .await?;
+    Ok(first)
+}
+
+/// Shows the batches from the one that contains `start` up to `end`, with the log's start at that
+/// time, until `visit` breaks.
+async fn scan(
+    log: &Rc<LogInner>,
+    start: Offset,
+    end: Offset,
+    mut visit: impl AsyncFnMut(
+        &mut Decompressor,
+        &BatchView<'_>,
+        Offset,
+    ) -> Result<ControlFlow<()>, BatchError>,
+) -> Result<(), LogError> {
+    let mut decompressor = Decompressor::new();
+    let mut offset = start;
+    while offset < end {
+        // It may move while this goes on.
+        let log_start_offset = log.state.borrow().log_start_offset;
+        offset = offset.max(log_start_offset);
+        let request = ReadRequest {
+            offset,
+            size_max: LOOKUP_READ_SIZE,
+            end_bound: end,
+        };
+        let read = match read_cold(log, request, &mut Turn::unbounded()).await {
+            Err(LogError::OffsetOutOfRange {
+                log_start_offset, ..
+            }) if log_start_offset > offset => {
+                continue;
+            }
+            read => read?,
+        };
+        if read.size == 0 {
+            return Ok(());
+        }
+        let bytes = read.pieces.concat();
+        for batch in BatchIter::new(&bytes, CrcCheck::Skip) {
+            match visit(&mut decompressor, &batch, log_start_offset).await {
+                Ok(ControlFlow::Continue(())) => {}
+                Ok(ControlFlow::Break(())) => return Ok(()),
+                Err(fault) => {
+                    let segment = log.core.borrow().segment_of(batch.base_offset);
+                    let base_offset = segment.map_or(0, |segment| segment.base_offset);
+                    let path = segment_path(&log.path, base_offset, extension::LOG);
+                    let fault = format!("batch at offset {}: {fault}", batch.base_offset);
+                    return Err(LogError::corrupt(&path, 0, fault));
+                }
+            }
+        }
+        offset = read.next_offset;
+        log.reactor.yield_now().await;
+    }
+    Ok(())
+}
+
+/// Whether the batch may have such a record: its largest timestamp is that of one of its records.
+fn is_possible(batch: &BatchView<'_>, is_wanted: impl Fn(Timestamp) -> bool) -> bool {
+    is_wanted(batch.max_timestamp)
+}
+
+/// Calls `find` with the decompressed records of a batch, without blocking the shard for long.
+async fn search<T: Send + 'static>(
+    log: &LogInner,
+    decompressor: &mut Decompressor,
+    batch: &BatchView<'_>,
+    find: impl FnOnce(&BatchView<'_>, &[u8]) -> Result<T, BatchError> + Send + 'static,
+) -> Result<T, BatchError> {
+    if batch.codec()? != Codec::None {
+        // One read can hold a hundred batches that each expand to the limit.
+        log.reactor.yield_now().await;
+    }
+    if batch.size_in_bytes() <= INLINE_SEARCH_SIZE_MAX {
+        match decompressor.records(batch, INLINE_SEARCH_SIZE_MAX) {
+            Err(BatchError::DecompressedTooLarge(_)) => {}
+            records => return find(batch, &records?),
+        }
+    }
+    let _permit = log.directory.cold_reads().large_searches().acquire(1).await;
+    let bytes = batch.bytes().to_vec();
+    let work = move || {
+        let batch = BatchView::parse(&bytes)?;
+        find(
+            &batch,
+            &Decompressor::new().records(&batch, DECOMPRESSED_SIZE_MAX)?,
+        )
+    };
+    log.reactor.beside(work).await
+}
+
+/// Returns the first record from `log_start_offset` on whose timestamp is wanted.
+pub fn first_of_batch(
+    batch: &BatchView<'_>,
+    records: &[u8],
+    log_start_offset: Offset,
+    is_wanted: impl Fn(Timestamp) -> bool,
+) -> Result<Option<TimestampOffset>, BatchError> {
+    for record in RecordIter::new(batch.header(), records) {
+        let record = record?;
+        if record.offset >= log_start_offset && is_wanted(record.timestamp) {
+            return Ok(Some(found(batch, &record)));
+        }
+    }
+    Ok(None)
+}
+
+/// The record with the largest timestamp, the first of several; none of them has none.
+pub fn latest_of_batch(
+    batch: &BatchView<'_>,
+    records: &[u8],
+    log_start_offset: Offset,
+) -> Result<Option<TimestampOffset>, BatchError> {
+    let mut latest: Option<TimestampOffset> = None;
+    for record in RecordIter::new(batch.header(), records) {
+        let record = record?;
+        let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
+        if record.offset >= log_start_offset && record.timestamp > known {
+            latest = Some(found(batch, &record));
+        }
+    }
+    Ok(latest)
+}
+
+fn found(batch: &BatchView<'_>, record: &Record<'_>) -> TimestampOffset {
+    TimestampOffset {
+        timestamp: record.timestamp,
+        offset: record.offset,
+        leader_epoch: batch.partition_leader_epoch,
+    }
+}

@@ -1,0 +1,747 @@
+//! Opening a log: made anew, found as it was stopped, or recovered after a crash (rules 4, 7, 8
+//! and 9).
+//!
+//! A clean stop is the case in which the checkpoint names the very end: nothing is left to scan.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::checkpoint::{self, CHECKPOINT_FILE, CheckpointFile};
+use super::cut::{cut_file, remove_files, zero_behind};
+use super::judgement::Judgement;
+use super::open_error::OpenError;
+use super::recovery_start::{OpenCheckpoint, Start};
+use super::remainder::Remainder;
+use super::replay::{ScanStop, SegmentScan};
+use super::scan::Scan;
+use crate::io::{File, IoClass};
+use crate::log::aborts::aborted_recovery;
+use crate::log::index_files::IndexFiles;
+use crate::log::journal::{self, claim::Claim};
+use crate::log::log::{Core, LogInner};
+use crate::log::replica::restart;
+use crate::log::retention::log_start;
+use crate::log::retention::removal::Target;
+use crate::log::segment::{
+    Segment, align_down, align_up, extension, parse_segment_name, segment_path,
+};
+use crate::log::segment_index::SegmentIndex;
+use crate::log::write::{roll, written_mark, zero_ahead};
+use crate::log::{
+    BrokenRule, DamageReport, Landmark, Log, LogDirectory, LogError, OpenLog, RecoveryReport,
+    cleaner,
+};
+use crate::log_state::{
+    LogState, ProducerReset, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
+    encode_partition_metadata,
+};
+use crate::types::Offset;
+
+/// Largest small file that is read.
+pub(in crate::log) const SMALL_FILE_SIZE_MAX: usize = 64 << 20;
+
+pub const PARTITION_METADATA: &str = "partition.metadata";
+
+/// A log that is being opened.
+pub(in crate::log) struct Opening<'a> {
+    pub(in crate::log) directory: &'a LogDirectory,
+    pub(in crate::log) options: &'a OpenLog,
+    pub(in crate::log) path: PathBuf,
+    pub(in crate::log) report: RecoveryReport,
+    /// Sizes of the `.log` files by base offset.
+    pub(in crate::log) files: BTreeMap<Offset, u64>,
+    /// Sizes of the `.txnindex` files by base offset.
+    pub(in crate::log) txn_indexes: BTreeMap<Offset, u64>,
+    /// Base offsets of the `.index` files.
+    pub(in crate::log) indexes: Vec<Offset>,
+    /// Offsets of the `.snapshot` files.
+    pub(in crate::log) snapshots: Vec<Offset>,
+    /// The `.manifest` files by base offset; `None` for a corrupt one.
+    pub(in crate::log) manifests: BTreeMap<Offset, Option<SegmentManifest>>,
+    /// Files that were put out of use, with their sizes.
+    pub(in crate::log) leftovers: Vec<(PathBuf, u64)>,
+    /// The offset of a restart that a crash interrupted.
+    pub(in crate::log) restart: Option<Offset>,
+    /// Segments below this offset were missing at an earlier startup, and are never deleted by one.
+    pub(in crate::log) missing_end: Offset,
+    /// Something on disk was changed or has to be: the checkpoint is written anew.
+    pub(in crate::log) is_changed: bool,
+    pub(in crate::log) claim: Claim,
+    producer_reset: Option<ProducerReset>,
+}
+
+/// See [`Log::open`].
+pub(in crate::log) async fn open(
+    directory: &LogDirectory,
+    options: OpenLog,
+    producer_reset: Option<ProducerReset>,
+) -> Result<(Log, RecoveryReport), OpenError> {
+    let path = directory.path().join(options.partition.to_string());
+    let key = options.key();
+    let opened = open_at(directory, options, path.clone(), producer_reset).await;
+    opened.inspect_err(|_| directory.failed_to_open(key, &path))
+}
+
+/// Opens the log in `path`, which is in `directory`.
+pub(in crate::log) async fn open_at(
+    directory: &LogDirectory,
+    options: OpenLog,
+    path: PathBuf,
+    producer_reset: Option<ProducerReset>,
+) -> Result<(Log, RecoveryReport), OpenError> {
+    let mut opening = Opening::new(directory, &options, path);
+    opening.producer_reset = producer_reset;
+    directory.check_takes(&opening.path).await?;
+    let (file, newest) = match opening.lock_and_list().await? {
+        Some((file, newest)) => (Some(file), newest),
+        None => (None, None),
+    };
+    let newest = newest.filter(|(checkpoint, _)| !opening.is_outdated(checkpoint));
+    let slot = newest.as_ref().map(|(_, slot)| *slot);
+    let start = opening
+        .start(newest.map(|(checkpoint, _)| checkpoint))
+        .await?;
+    opening.claim_batches(file.is_some()).await?;
+    let mut before = start.checkpoint.clone();
+    if start.index.is_none() {
+        // The files are not what it says: all entries are new to them.
+        before.offset_index_entry_count = 0;
+        before.time_index_entry_count = 0;
+    }
+    let (state, mut core) = opening.recover(start).await?;
+    opening.record_missing().await?;
+    let unused_manifests = cleaner::attach_manifests(&opening.manifests, &core.segments);
+    let is_new = opening.report.created && state.log_end_offset == before.state.log_end_offset;
+    let checkpoint_file = match (file, slot) {
+        (Some(file), Some(slot)) => {
+            checkpoint::make_durable(directory, &file).await?;
+            opening.drop_below(&mut core.segments, &before).await?;
+            CheckpointFile::new(file, &before, slot)
+        }
+        _ => {
+            opening.is_changed = true;
+            if is_new {
+                before.unflushed_bytes_max = checkpoint::unflushed_bytes_max(&options.config);
+            }
+            let path = opening.path.join(CHECKPOINT_FILE);
+            checkpoint::first(directory, path, &before, opening.claim.link).await?
+        }
+    };
+    // Only now: without a checkpoint, nothing else records that the log may have gaps.
+    opening.remove_manifests(&unused_manifests).await?;
+    opening.remove_unused_aborts(&core.segments).await?;
+    checkpoint_file.cleaned_to(opening.cleaned_end());
+    checkpoint_file.limit_gaps(state.log_end_offset);
+    opening.drop_snapshots(&core.segments);
+    checkpoint_file.link.reset(opening.claim.link);
+    let (is_changed, mut report, path) = (opening.is_changed, opening.report, opening.path);
+    count_landmarks(directory, &report, &state, &before);
+    let (leftovers, claim) = (Target::Files(opening.leftovers), opening.claim);
+    directory.remove_later(Duration::ZERO, leftovers, Vec::new());
+    let log = LogInner::new(directory, options, path, (state, core), checkpoint_file);
+    log.replication.producer_reset.set(producer_reset);
+    let found = match slot {
+        _ if is_new => Found::New,
+        None => Found::WithoutCheckpoint,
+        Some(_) if is_changed => Found::Changed,
+        Some(_) => Found::AsStopped,
+    };
+    settle(&log, found, &before).await?;
+    journal::replay::replay(&log, claim, &mut report);
+    Ok((Log { inner: log }, report))
+}
+
+fn count_landmarks(
+    directory: &LogDirectory,
+    report: &RecoveryReport,
+    state: &LogState,
+    before: &RecoveryCheckpoint,
+) {
+    if report.dropped_bytes > 0 {
+        directory.reached(Landmark::TornTail);
+    }
+    if (1..state.log_end_offset).contains(&before.state.log_end_offset) {
+        directory.reached(Landmark::RecoveryBehindCheckpoint);
+    }
+}
+
+/// In what state a log was when it was opened.
+enum Found {
+    /// Not at all: it was made.
+    New,
+    /// Recovered without a checkpoint to begin with.
+    WithoutCheckpoint,
+    /// Recovered from a checkpoint, which is not that of the end.
+    Changed,
+    AsStopped,
+}
+
+/// Lets an opened log be found. The next recovery may begin where this one did until there is a
+/// newer checkpoint: no start of many logs waits for that, unless there is none at all.
+async fn settle(
+    log: &Rc<LogInner>,
+    found: Found,
+    before: &RecoveryCheckpoint,
+) -> Result<(), LogError> {
+    aborted_recovery::finish(log).await?;
+    let active = Rc::clone(log.core.borrow().active());
+    match found {
+        Found::WithoutCheckpoint => {
+            roll::write_indexes(log, &active).await?;
+            log.checkpoint.indexes_written(&active);
+            checkpoint::make(log).await?;
+        }
+        _ => log.checkpoint.indexes_found(&active, before),
+    }
+    log.directory.register(log);
+    match found {
+        Found::New => zero_ahead::prepare_ahead(log, &active),
+        Found::Changed => log.directory.want_checkpoint(log),
+        Found::WithoutCheckpoint | Found::AsStopped => {}
+    }
+    Ok(())
+}
+
+impl<'a> Opening<'a> {
+    fn new(directory: &'a LogDirectory, options: &'a OpenLog, path: PathBuf) -> Opening<'a> {
+        Opening {
+            directory,
+            path,
+            options,
+            report: RecoveryReport::default(),
+            files: BTreeMap::new(),
+            txn_indexes: BTreeMap::new(),
+            indexes: Vec::new(),
+            snapshots: Vec::new(),
+            manifests: BTreeMap::new(),
+            leftovers: Vec::new(),
+            restart: None,
+            missing_end: 0,
+            is_changed: false,
+            claim: Claim::default(),
+            producer_reset: None,
+        }
+    }
+
+    /// Opens the checkpoint and takes the inventory, after completing an interrupted restart.
+    async fn lock_and_list(&mut self) -> Result<Option<OpenCheckpoint>, LogError> {
+        loop {
+            // The lock comes before anything is read that the log writes, names too: rule 4.
+            let checkpoint = self.open_checkpoint().await?;
+            self.prepare_directory().await?;
+            let Some(offset) = self.restart.take() else {
+                return Ok(checkpoint);
+            };
+            restart::resume(self.directory, &self.path, offset, &self.options.config).await?;
+        }
+    }
+
+    /// Makes the directory if need be and finds out what is in it.
+    async fn prepare_directory(&mut self) -> Result<(), LogError> {
+        let disk = self.directory.disk();
+        let failed = |error| LogError::io(&self.path, error);
+        let metadata_path = self.path.join(PARTITION_METADATA);
+        let entries = match disk.list_dir(&self.path).await {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                self.directory
+                    .release_predecessor(self.options.key())
+                    .await?;
+                // Not those above it: a log directory that is gone is not to come back with this
+                // log alone.
+                disk.create_dir(&self.path).await.map_err(failed)?;
+                let created = self.write_metadata().await;
+                if created.is_err() {
+                    // No later startup could tell whose it is. The first error is reported.
+                    let temporary = self.path.join(format!("{PARTITION_METADATA}.tmp"));
+                    disk.remove_each(vec![temporary, metadata_path]).await;
+                    let _ = disk.remove_dir(&self.path).await;
+                }
+                created?;
+                return self.take_inventory(Vec::new()).await;
+            }
+            Err(error) => return Err(failed(error)),
+        };
+        if entries.iter().any(|entry| entry.name == PARTITION_METADATA) {
+            let wanted = self.options.topic_id;
+            let text = self.read_text(&metadata_path).await?;
+            let fault = match decode_partition_metadata(&text) {
+                Ok(topic_id) if topic_id == wanted => None,
+                Ok(topic_id) => Some(format!("has topic id {topic_id}, expected {wanted}")),
+                Err(error) => Some(error.to_string()),
+            };
+            if let Some(fault) = fault {
+                let remedy = format!(
+                    "{fault}; if the records belong to this topic, set the file's second line to \
+                     \"topic_id: {wanted}\", otherwise move the partition directory out of the log \
+                     directory"
+                );
+                return Err(LogError::corrupt(&metadata_path, 0, remedy));
+            }
+        } else {
+            let is_segment = |name| matches!(parse_segment_name(name), Some((_, extension::LOG)));
+            if entries.iter().any(|entry| is_segment(&entry.name)) {
+                // It is written before any segment is made, and goes with them.
+                let fault = format!(
+                    "the file is missing, but the directory has segments; if the records belong to \
+                     this topic, recreate the file with the two lines \"version: 0\" and \
+                     \"topic_id: {}\", otherwise move the partition directory out of the log \
+                     directory",
+                    self.options.topic_id
+                );
+                return Err(LogError::corrupt(&metadata_path, 0, fault));
+            }
+            self.write_metadata().await?;
+        }
+        self.take_inventory(entries).await
+    }
+
+    /// Makes a directory without segments the partition's.
+    async fn write_metadata(&mut self) -> Result<(), LogError> {
+        let (disk, path) = (self.directory.disk(), self.path.join(PARTITION_METADATA));
+        self.report.created = true;
+        // Also when the directory was there: a dead process may not have come to this.
+        let synced = disk.sync_dir(self.directory.path()).await;
+        synced.map_err(|error| LogError::flush(self.directory.path(), error))?;
+        let text = encode_partition_metadata(self.options.topic_id);
+        let written = disk.write_file(&path, text.into_bytes()).await;
+        written.map_err(|error| LogError::replacing(&path, error))
+    }
+
+    pub(in crate::log) async fn read_text(&self, path: &Path) -> Result<String, LogError> {
+        let read = self
+            .directory
+            .disk()
+            .read_file(path, SMALL_FILE_SIZE_MAX)
+            .await;
+        let bytes = read.map_err(|error| LogError::io(path, error))?;
+        String::from_utf8(bytes).map_err(|error| LogError::corrupt(path, 0, error.to_string()))
+    }
+
+    /// Scans what is behind the recovery point, cuts where the valid batches end, and builds the
+    /// log's state.
+    async fn recover(&mut self, start: Start) -> Result<(LogState, Core), OpenError> {
+        let checkpoint = &start.checkpoint;
+        let first_scanned = checkpoint.segment_base_offset;
+        if !self.files.contains_key(&first_scanned) {
+            let reached = start.recovery_point.max(checkpoint.state.log_start_offset);
+            if reached > first_scanned {
+                let path = segment_path(&self.path, first_scanned, extension::LOG);
+                return Err(LogError::corrupt(&path, 0, "the segment file is missing").into());
+            }
+            self.make_segment(first_scanned).await?;
+        }
+        self.remove_strays(first_scanned).await?;
+        let mut state = checkpoint.state.clone();
+        let mut segments = self.older_segments(first_scanned);
+        if self.directory.breaks(BrokenRule::ForgetsOldSegments) {
+            segments.pop_first();
+        }
+        let scanned: Vec<Offset> = self.files.range(first_scanned..).map(|(&b, _)| b).collect();
+        let mut scan = Scan {
+            index: start.index,
+            position: checkpoint.segment_position,
+            state_from: checkpoint.segment_position,
+            recovery_point: start.recovery_point,
+            unflushed_bytes_max: checkpoint.unflushed_bytes_max,
+            gaps_end: checkpoint.gaps_end,
+            has_checkpoint: start.has_checkpoint,
+            aborted: self.checkpointed_aborts(checkpoint, &segments).await?,
+        };
+        if scan.index.is_none() {
+            // The index has to be rebuilt from the segment's start.
+            self.is_changed = true;
+            scan.position = 0;
+        }
+        let mut active = None;
+        for (at, &base_offset) in scanned.iter().enumerate() {
+            let later = &scanned[at + 1..];
+            let (segment, is_end) = self
+                .recover_segment(&mut state, &mut scan, base_offset, later)
+                .await?;
+            segments.insert(base_offset, Rc::clone(&segment));
+            if is_end {
+                active = Some(segment);
+                break;
+            }
+        }
+        let active = active.expect("the last segment scanned is the end");
+        if self.is_changed {
+            // The dead process may not have come to syncing the names of what it made, or of what
+            // it had removed in a truncation.
+            let synced = self.directory.disk().sync_dir(&self.path).await;
+            synced.map_err(|error| LogError::flush(&self.path, error))?;
+        }
+        if self.directory.breaks(BrokenRule::CutsCorruption) {
+            state.log_start_offset = state.log_start_offset.min(state.log_end_offset);
+        }
+        assert!(
+            state.log_start_offset <= state.log_end_offset,
+            "{}: nothing is cut below the log's start",
+            self.options.partition
+        );
+        let first = *segments.keys().next().expect("a log has a segment");
+        self.start_with(first, &mut state);
+        // The scan may have begun before the start.
+        state.epochs.truncate_from_start(state.log_start_offset);
+        let mut core = Core::new(segments, state.log_end_offset);
+        core.partial_unit = self.partial_unit(&active).await?;
+        Ok((state, core))
+    }
+
+    /// As with Kafka a log starts with its first segment: else its start were out of range.
+    fn start_with(&mut self, first: Offset, state: &mut LogState) {
+        if state.log_start_offset < first {
+            self.is_changed = true;
+            let from = state.log_start_offset;
+            self.report.missing = Some((from, first));
+            self.directory.landmarks().report(|| DamageReport::Missing {
+                log: self.path.clone(),
+                from,
+                to: first,
+            });
+            state.log_start_offset = first;
+        }
+    }
+
+    /// Puts out of use what lies below the log's start, which is durable: the process that moved it
+    /// may have died before it had renamed all of these.
+    async fn drop_below(
+        &mut self,
+        segments: &mut BTreeMap<Offset, Rc<Segment>>,
+        newest: &RecoveryCheckpoint,
+    ) -> Result<(), LogError> {
+        let mut dropped: Vec<Rc<Segment>> = Vec::new();
+        while let Some(first) = segments.first_entry()
+            && *first.key() < newest.segment_base_offset
+            && first.get().end_offset.get() <= newest.state.log_start_offset
+        {
+            dropped.push(first.remove());
+        }
+        let kept_count = dropped.partition_point(|it| it.base_offset < self.missing_end);
+        if kept_count > 0 {
+            logging::warn!(path = %self.path.display(), below = self.missing_end,
+                "keeping segments that were missing at an earlier startup, and are now below the \
+                 log start offset. To serve them, stop the broker, check the directory with \
+                 `ringlog log verify` and move {CHECKPOINT_FILE} out of it; otherwise delete them");
+        }
+        let deleted = &dropped[kept_count..];
+        let renamed = log_start::rename_files(self.directory, &self.path, deleted).await?;
+        self.leftovers.extend(renamed.into_iter().flatten());
+        Ok(())
+    }
+
+    /// Puts the snapshots of earlier stops out of use. A truncation goes back to those at the start
+    /// of a segment, and Kafka's tools look for the newest (its `removeStraySnapshots` leaves the
+    /// same).
+    fn drop_snapshots(&mut self, segments: &BTreeMap<Offset, Rc<Segment>>) {
+        let newest = self.snapshots.iter().max().copied();
+        let is_kept = |offset: &Offset| segments.contains_key(offset) || Some(*offset) == newest;
+        let dropped = self.snapshots.iter().filter(|offset| !is_kept(offset));
+        let paths = dropped.map(|&offset| segment_path(&self.path, offset, extension::SNAPSHOT));
+        self.leftovers.extend(paths.map(|path| (path, 0)));
+    }
+
+    /// Removes empty files between others. A dead process may have opened such a file for a new
+    /// segment so late that the next one had looked at the names before, and went on elsewhere. It
+    /// would part the log, or end it. The first file of all is never one, and may be empty: Kafka's
+    /// compaction leaves it for the log's start.
+    async fn remove_strays(&mut self, first_scanned: Offset) -> Result<(), LogError> {
+        let bases = self.files.keys();
+        let ends = [bases.clone().next(), bases.clone().next_back()].map(Option::<&_>::copied);
+        let is_kept =
+            |base_offset| base_offset == first_scanned || ends.contains(&Some(base_offset));
+        let is_stray = |&base_offset: &Offset, size: &mut u64| *size == 0 && !is_kept(base_offset);
+        let strays: Vec<_> = self.files.extract_if(.., is_stray).collect();
+        if strays.is_empty() {
+            return Ok(());
+        }
+        let names = strays
+            .into_iter()
+            .map(|(base, _)| segment_path(&self.path, base, extension::LOG));
+        remove_files(self.directory.disk(), &self.path, names.collect()).await
+    }
+
+    fn older_segments(&self, end: Offset) -> BTreeMap<Offset, Rc<Segment>> {
+        let mut segments = BTreeMap::new();
+        let now = self.directory.reactor().wall_clock();
+        let mut next = end;
+        for (&base_offset, &size) in self.files.range(..end).rev() {
+            let segment = Segment::sealed(base_offset, size, next, now);
+            segments.insert(base_offset, segment);
+            next = base_offset;
+        }
+        segments
+    }
+
+    async fn make_segment(&mut self, base_offset: Offset) -> Result<(), LogError> {
+        self.is_changed = true;
+        let path = segment_path(&self.path, base_offset, extension::LOG);
+        let disk = self.directory.disk();
+        let made = disk
+            .open(&path, self.directory.locked_for_writing(true))
+            .await;
+        made.map_err(|error| LogError::io(&path, error))?;
+        let synced = disk.sync_dir(&self.path).await;
+        synced.map_err(|error| LogError::flush(&self.path, error))?;
+        self.files.insert(base_offset, 0);
+        Ok(())
+    }
+
+    /// Scans and cuts one segment, behind which there are files of `later` ones; `true` when the
+    /// log ends in it.
+    async fn recover_segment(
+        &mut self,
+        state: &mut LogState,
+        scan: &mut Scan,
+        base_offset: Offset,
+        later: &[Offset],
+    ) -> Result<(Rc<Segment>, bool), OpenError> {
+        let path = segment_path(&self.path, base_offset, extension::LOG);
+        let file = self.open_segment(&path).await?;
+        let segment_scan = SegmentScan {
+            reactor: self.directory.reactor(),
+            file: &file,
+            path: &path,
+            size: file.size(),
+            written_at_most: written_mark::read(&file, base_offset).await?,
+            end_offset: Offset::MAX,
+            index_interval_bytes: self.options.config.index_interval_bytes,
+            gaps_end: scan.gaps_end,
+            producer_reset: self.producer_reset,
+            aborted: RefCell::new(std::mem::take(&mut scan.aborted)),
+        };
+        let index = scan.index.take();
+        let mut index = index.unwrap_or_else(|| SegmentIndex::new(base_offset));
+        let from = scan.position;
+        let first_offset = match from {
+            0 => base_offset,
+            _ => state.log_end_offset,
+        };
+        let stop = if segment_scan.end() < scan.state_from {
+            ScanStop::new(segment_scan.end(), "unexpected end of file")
+        } else {
+            let stop = segment_scan.replay(state, &mut index, from, scan.state_from, first_offset);
+            stop.await?
+        };
+        if !self.directory.breaks(BrokenRule::CutsCorruption) {
+            scan.check_recovery_point(&path, &stop, state, later)?;
+            scan.check_gap(&path, &stop, state.log_end_offset, later)?;
+        }
+        self.report.scanned_bytes += stop.position - from;
+        let end = state.log_end_offset;
+        let continues = later.first() == Some(&end);
+        let behind = if continues { &[][..] } else { later };
+        let nonzero_end = self
+            .judge_rest(&segment_scan, scan, &stop, base_offset, behind, end)
+            .await?;
+        if !continues {
+            // Before the cut: it takes what tells a torn end from corruption.
+            self.drop_behind(later, end).await?;
+        }
+        let is_hiding = !continues && segment_scan.size < align_up(stop.position);
+        let zeros_end = match is_hiding && !self.directory.breaks(BrokenRule::LeavesHiddenBytes) {
+            true => align_up(stop.position),
+            false => nonzero_end,
+        };
+        self.cut(&segment_scan, &stop, from, zeros_end).await?;
+        let now = self.directory.reactor().wall_clock();
+        let segment = Segment::sealed(base_offset, stop.position, end, now);
+        segment.update_covered(|covered| covered.synced_end = align_down(stop.position));
+        segment.was_cut.set(stop.position < segment_scan.size);
+        let aborted = segment_scan.aborted.take();
+        self.keep_aborts(&segment, aborted, !continues).await?;
+        if continues {
+            index.seal();
+            self.write_sealed_files(&index, state).await?;
+            scan.next_segment();
+            return Ok((segment, false));
+        }
+        segment.activate(file, index, now);
+        Ok((segment, true))
+    }
+
+    /// Opens a segment, once the last write of whoever had it is over (rule 4).
+    async fn open_segment(&self, path: &Path) -> Result<File, LogError> {
+        let disk = self.directory.disk();
+        let opened = disk
+            .open(path, self.directory.locked_for_writing(false))
+            .await;
+        opened.map_err(|error| LogError::io(path, error))
+    }
+
+    /// Looks at what is behind the log's end before it is cut and dropped, in the segment with the
+    /// end and in those `behind`: where in the former the last byte is that is not zero.
+    async fn judge_rest(
+        &mut self,
+        segment_scan: &SegmentScan<'_>,
+        scan: &Scan,
+        stop: &ScanStop,
+        base_offset: Offset,
+        behind: &[Offset],
+        end: Offset,
+    ) -> Result<u64, LogError> {
+        let claimed_end = segment_scan.claimed_end(stop.position).await?;
+        let mut judgement = Judgement::new(
+            scan.unflushed_bytes_max,
+            segment_scan.path,
+            stop,
+            claimed_end,
+        );
+        if self.directory.breaks(BrokenRule::CutsCorruption) {
+            judgement.unflushed_bytes_max = 0;
+        }
+        if self.options.config.waits_for_each_batch {
+            judgement.is_of_single_batches();
+        }
+        let rest = self
+            .examine(segment_scan, stop.position, base_offset, end)
+            .await?;
+        judgement.add_rest(&rest, stop.position)?;
+        let restores = |from, size| size == 0 || size <= self.claim.restored_size(end, from);
+        judgement.is_restored = restores(end, rest.live_end - stop.position);
+        for &base_offset in behind {
+            let path = segment_path(&self.path, base_offset, extension::LOG);
+            let file = self.open_segment(&path).await?;
+            let later_scan = SegmentScan {
+                reactor: self.directory.reactor(),
+                file: &file,
+                path: &path,
+                size: file.size(),
+                written_at_most: written_mark::read(&file, base_offset).await?,
+                end_offset: Offset::MAX,
+                index_interval_bytes: self.options.config.index_interval_bytes,
+                gaps_end: scan.gaps_end,
+                producer_reset: None,
+                aborted: RefCell::default(),
+            };
+            let later_rest = self.examine(&later_scan, 0, base_offset, end).await?;
+            judgement.add_rest(&later_rest, 0)?;
+            judgement.is_restored &= restores(base_offset, later_rest.live_end);
+        }
+        if !judgement.is_restored {
+            self.report.dropped_batches += judgement.batch_count;
+            self.report.dropped_bytes += judgement.byte_count;
+        }
+        judgement.tell(&self.options.partition, end, self.directory.landmarks());
+        Ok(rest.nonzero_end)
+    }
+
+    /// What lies behind byte `from` of a segment.
+    async fn examine(
+        &self,
+        scan: &SegmentScan<'_>,
+        from: u64,
+        base_offset: Offset,
+        end: Offset,
+    ) -> Result<Remainder, LogError> {
+        let (base_offset, end) = match self.directory.breaks(BrokenRule::BelievesOldBatches) {
+            true => (0, 0),
+            false => (base_offset, end),
+        };
+        let rest = scan.examine_rest(from, base_offset, end).await?;
+        if scan.written_at_most.is_some() {
+            self.directory.reached(Landmark::RecoveryOverRecycled);
+            if rest.batch_count > 0 {
+                self.directory.reached(Landmark::TornTailAmongOld);
+            }
+        }
+        Ok(rest)
+    }
+
+    /// Cuts a segment where its valid batches end: zeros to the highest byte that is not zero, so
+    /// that nothing behind a torn batch can come back to life, then the size (rule 7). In a
+    /// recycled file whole old batches need no zeros: they are below every offset to come. What was
+    /// scanned is made durable: until now it had only been written.
+    ///
+    /// In the segment with the log's end so is the rest of its last unit, behind the file's size
+    /// too: a loss of power may have taken the size of a write and left its bytes. The next write
+    /// into that unit brings the size, and another loss may leave that and take the bytes.
+    async fn cut(
+        &mut self,
+        scan: &SegmentScan<'_>,
+        stop: &ScanStop,
+        from: u64,
+        zeros_end: u64,
+    ) -> Result<(), LogError> {
+        let position = stop.position;
+        let (disk, file) = (self.directory.disk(), (scan.file, scan.path));
+        if position == from && position == scan.size {
+            if zeros_end > position {
+                return zero_behind(disk, file, position, zeros_end).await;
+            }
+            // The cut may be of a process that died before it had synced it.
+            let synced = scan.file.sync_all().await;
+            return synced.map_err(|error| LogError::flush(scan.path, error));
+        }
+        self.is_changed = true;
+        if self.directory.breaks(BrokenRule::CutsNothing) {
+            return Ok(());
+        }
+        cut_file(disk, file, position, zeros_end).await
+    }
+
+    /// Writes what belongs to a segment that another one follows: the dead process may have come to
+    /// making that one and not to the indexes of this, nor to the producers at its end. To those a
+    /// truncation goes back when the segments before it are gone.
+    async fn write_sealed_files(
+        &self,
+        index: &SegmentIndex,
+        state: &LogState,
+    ) -> Result<(), LogError> {
+        let files = IndexFiles::of(index);
+        files.write_or_remove(self.directory, &self.path).await?;
+        let end = state.log_end_offset;
+        if self.snapshots.contains(&end) {
+            return Ok(());
+        }
+        let path = segment_path(&self.path, end, extension::SNAPSHOT);
+        let snapshot = state.producers.encode_snapshot();
+        let written = self.directory.disk().write_file(&path, snapshot).await;
+        written.map_err(|error| LogError::replacing(&path, error))
+    }
+
+    /// Removes the segments behind the end, and the snapshots of states that are gone.
+    async fn drop_behind(&mut self, later: &[Offset], end: Offset) -> Result<(), LogError> {
+        self.keep_unless_empty(later).await?;
+        let mut names = Vec::new();
+        for &base_offset in later {
+            for extension in extension::REQUIRED {
+                names.push(segment_path(&self.path, base_offset, extension));
+            }
+        }
+        for offset in self.snapshots.extract_if(.., |offset| *offset > end) {
+            names.push(segment_path(&self.path, offset, extension::SNAPSHOT));
+        }
+        if names.is_empty() {
+            return Ok(());
+        }
+        self.is_changed = true;
+        remove_files(self.directory.disk(), &self.path, names).await
+    }
+
+    /// What the unit holds in which the log ends: the next write begins with it.
+    async fn partial_unit(&self, active: &Segment) -> Result<Vec<u8>, LogError> {
+        let size = active.size.get();
+        let start = align_down(size);
+        if start == size {
+            return Ok(Vec::new());
+        }
+        let path = segment_path(&self.path, active.base_offset, extension::LOG);
+        let file = active.open_file().expect("the active segment is open");
+        let wanted = (size - start) as usize;
+        let read = file.read_at(start, wanted, IoClass::Background).await;
+        let bytes = read.map_err(|error| LogError::io(&path, error))?;
+        if bytes.len() < wanted {
+            return Err(LogError::corrupt(
+                &path,
+                start,
+                "the file shrank while it was being read",
+            ));
+        }
+        Ok(bytes.to_vec())
+    }
+}

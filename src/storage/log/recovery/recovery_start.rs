@@ -1,0 +1,202 @@
+//! Where recovery begins: at the newest checkpoint, or without one at the first segment.
+
+use std::path::Path;
+
+use super::checkpoint::CHECKPOINT_FILE;
+use super::open::{Opening, SMALL_FILE_SIZE_MAX};
+use crate::io::{File, IoClass};
+use crate::log::segment::{extension, segment_path};
+use crate::log::segment_index::SegmentIndex;
+use crate::log::{LogDirectory, LogError};
+use crate::log_state::journal_link::JournalLink;
+use crate::log_state::{
+    FoundCheckpoints, LogState, OffsetIndexEntry, ProducerState, RecoveryCheckpoint,
+    SNAPSHOT_SIZE_MAX, TimeIndexEntry,
+};
+use crate::types::{LeaderEpoch, Offset};
+
+/// Both slots of a checkpoint file are read in one go up to this size of the file: nearly always.
+const READ_TOGETHER_MAX: u64 = 1 << 20;
+
+/// A locked checkpoint file, and the newest checkpoint in it with its slot.
+pub(in crate::log) type OpenCheckpoint = (File, Option<(RecoveryCheckpoint, usize)>);
+
+/// Where the scan starts.
+pub(in crate::log) struct Start {
+    pub(in crate::log) checkpoint: RecoveryCheckpoint,
+    /// Offset below which nothing is ever cut (rule 8).
+    pub(in crate::log) recovery_point: Offset,
+    pub(in crate::log) index: Option<SegmentIndex>,
+    pub(in crate::log) has_checkpoint: bool,
+}
+
+/// What is in a checkpoint file, however large its writer has made it.
+async fn read_slots(file: &File) -> std::io::Result<(FoundCheckpoints, JournalLink)> {
+    let (size, middle) = (file.size(), file.size() / 2);
+    let read = |from, end| file.read_at(from, (end - from) as usize, IoClass::Background);
+    if size <= READ_TOGETHER_MAX {
+        return Ok(FoundCheckpoints::with_link(&read(0, size).await?));
+    }
+    let (mut found, mut link) = (FoundCheckpoints::default(), JournalLink::default());
+    found.add_linked(0, &read(0, middle).await?, &mut link);
+    found.add_linked(1, &read(middle, size).await?, &mut link);
+    Ok((found, link))
+}
+
+impl LogDirectory {
+    /// Returns the newest checkpoint of a log that is not open, or `None` if it cannot be read.
+    #[doc(hidden)]
+    pub async fn peek_checkpoint(&self, log: &Path) -> Option<(LogState, JournalLink)> {
+        let read = self
+            .disk()
+            .read_file(&log.join(CHECKPOINT_FILE), SMALL_FILE_SIZE_MAX);
+        let (found, link) = FoundCheckpoints::with_link(&read.await.ok()?);
+        Some((found.newest?.0.state, link))
+    }
+
+    /// Returns the latest leader epoch in that checkpoint.
+    #[doc(hidden)]
+    pub async fn peek_latest_epoch(&self, log: &Path) -> Option<LeaderEpoch> {
+        self.peek_checkpoint(log).await?.0.epochs.latest_epoch()
+    }
+}
+
+impl Opening<'_> {
+    /// The checkpoint file, locked, and the newest checkpoint in it.
+    pub(in crate::log) async fn open_checkpoint(
+        &mut self,
+    ) -> Result<Option<OpenCheckpoint>, LogError> {
+        let path = self.path.join(CHECKPOINT_FILE);
+        let file = match self
+            .directory
+            .disk()
+            .open(&path, self.directory.locked_for_writing(false))
+            .await
+        {
+            Ok(file) => file,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(LogError::io(&path, error)),
+        };
+        let read = read_slots(&file).await;
+        let (found, link) = read.map_err(|error| LogError::io(&path, error))?;
+        if let Some(version) = found.newer_version {
+            let fault = format!(
+                "checkpoint version {version} is from a newer release; run that release or, if no \
+                 newer release has used this directory, remove the file to recover the log from \
+                 its first segment"
+            );
+            return Err(LogError::corrupt(&path, 0, fault));
+        }
+        self.report.has_spoilt_slot = found.has_spoilt_slot;
+        self.claim.link = link;
+        Ok(Some((file, found.newest)))
+    }
+
+    /// Whether the log has moved on since a checkpoint, which is the newest that can be read: its
+    /// segment was dropped, and the other slot is damaged. A checkpoint from a backup may also name
+    /// a position that compaction has moved.
+    pub(in crate::log) fn is_outdated(&self, checkpoint: &RecoveryCheckpoint) -> bool {
+        let (first, base_offset) = (self.files.keys().next(), checkpoint.segment_base_offset);
+        let is_dropped = first.is_some_and(|&first| first > base_offset);
+        // A truncation leaves a checkpoint at the start of a segment, which is still valid.
+        let is_at_start = checkpoint.segment_position == 0 && self.files.contains_key(&base_offset);
+        (self.report.has_spoilt_slot && is_dropped)
+            || (base_offset < self.cleaned_end() && !is_at_start)
+    }
+
+    /// Decides where the scan starts: at our checkpoint, or without one at the first segment, with
+    /// the snapshot of its producers. The epochs are those of the batches: the file that has them
+    /// has no checksum, and one that is too large would end the log.
+    pub(in crate::log) async fn start(
+        &mut self,
+        newest: Option<RecoveryCheckpoint>,
+    ) -> Result<Start, LogError> {
+        if let Some(mut checkpoint) = newest {
+            checkpoint.gaps_end = checkpoint.gaps_end.max(self.cleaned_end());
+            let index = self.checkpointed_index(&checkpoint).await;
+            // What the index files lack is in the next checkpoint again, or written before it.
+            self.is_changed |=
+                !checkpoint.offset_index_tail.is_empty() || !checkpoint.time_index_tail.is_empty();
+            return Ok(Start {
+                recovery_point: checkpoint.state.log_end_offset,
+                index,
+                checkpoint,
+                has_checkpoint: true,
+            });
+        }
+        self.is_changed = true;
+        self.report.lost_checkpoint = !self.files.is_empty();
+        let base_offset = self.files.keys().next().copied().unwrap_or(0);
+        let mut state = LogState {
+            log_start_offset: base_offset,
+            log_end_offset: base_offset,
+            ..LogState::default()
+        };
+        let snapshot_path = segment_path(&self.path, base_offset, extension::SNAPSHOT);
+        if self.snapshots.contains(&base_offset) {
+            let read = self
+                .directory
+                .disk()
+                .read_file(&snapshot_path, SNAPSHOT_SIZE_MAX)
+                .await;
+            let bytes = read.map_err(|error| LogError::io(&snapshot_path, error))?;
+            state.producers = ProducerState::decode_snapshot(&bytes).map_err(|error| {
+                let fault = format!(
+                    "{error}, and {CHECKPOINT_FILE} is missing or unreadable; remove the snapshot \
+                     to continue without its producer state (retries from those producers may then \
+                     be stored twice)"
+                );
+                LogError::corrupt(&snapshot_path, 0, fault)
+            })?;
+        }
+        Ok(Start {
+            recovery_point: 0,
+            index: None,
+            has_checkpoint: false,
+            checkpoint: RecoveryCheckpoint {
+                state,
+                gaps_end: self.cleaned_end(),
+                ..SegmentIndex::new(base_offset).checkpoint()
+            },
+        })
+    }
+
+    /// The active segment's index as the checkpoint describes it; `None` if it has to be rebuilt.
+    async fn checkpointed_index(&self, checkpoint: &RecoveryCheckpoint) -> Option<SegmentIndex> {
+        let base_offset = checkpoint.segment_base_offset;
+        let mut index = SegmentIndex::new(base_offset);
+        let offset_count = checkpoint.offset_index_entry_count as usize;
+        let time_count = checkpoint.time_index_entry_count as usize;
+        if offset_count + time_count > 0 {
+            let disk = self.directory.disk();
+            let path = segment_path(&self.path, base_offset, extension::INDEX);
+            let offsets = disk.read_file(&path, SMALL_FILE_SIZE_MAX).await.ok()?;
+            let path = segment_path(&self.path, base_offset, extension::TIME_INDEX);
+            let times = disk.read_file(&path, SMALL_FILE_SIZE_MAX).await.ok()?;
+            index = SegmentIndex::decode(
+                base_offset,
+                offsets.get(..offset_count * OffsetIndexEntry::SIZE)?,
+                times.get(..time_count * TimeIndexEntry::SIZE)?,
+            );
+            if (index.offsets.len(), index.times.len()) != (offset_count, time_count) {
+                return None;
+            }
+        }
+        index.offsets.extend(&checkpoint.offset_index_tail);
+        index.times.extend(&checkpoint.time_index_tail);
+        let is_before_scan = |entry: &OffsetIndexEntry| {
+            u64::from(entry.position) < checkpoint.segment_position
+                && base_offset + i64::from(entry.relative_offset) < checkpoint.state.log_end_offset
+        };
+        if !index.is_growing() || !index.offsets.last().is_none_or(is_before_scan) {
+            // The last entry of a file is damaged: a search would pass what it looks for, or what
+            // the scan adds behind it.
+            return None;
+        }
+        index.bytes_since_entry = checkpoint.bytes_since_index_entry;
+        index.max_timestamp = checkpoint.max_timestamp;
+        index.max_timestamp_offset = checkpoint.max_timestamp_offset;
+        index.first_timestamp = checkpoint.first_timestamp;
+        Some(index)
+    }
+}

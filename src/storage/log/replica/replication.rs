@@ -1,0 +1,346 @@
+//! Appends batches that another log has already placed: a follower's, a mirror's or a moving
+//! replica's.
+//!
+//! A segment always begins where the one before it ends, so a gap from a compacted leader lies
+//! inside a segment or at its start. Recovery accepts a gap only below the checkpoint's `gaps_end`,
+//! and a leader epoch only if the checkpoint has no higher one. Both checkpoint slots are therefore
+//! updated before such a batch is written.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use bytes::Bytes;
+
+use crate::batch::{
+    BatchError, BatchIter, BatchView, CrcCheck, Decompressor, HEAD_SIZE, NO_LEADER_EPOCH,
+    NO_TIMESTAMP, ScanEnd, empty_batch, gap_batch,
+};
+use crate::io::Semaphore;
+use crate::log::log::LogInner;
+use crate::log::recovery::checkpoint;
+use crate::log::segment::extension;
+use crate::log::write::roll::{self, RELATIVE_OFFSET_MAX};
+use crate::log::write::transactional;
+use crate::log::{AppendPlan, BatchToAppend, Log, LogError, replay_with_aborts};
+use crate::log_state::ProducerReset;
+use crate::types::{LeaderEpoch, Offset, Timestamp};
+
+/// The most offsets that one call may advance. Each 2^31 of a gap cost a segment.
+const SPAN_MAX: i64 = 1 << 41;
+
+/// Why replicated batches were not appended. None of them was.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ReplicateError {
+    #[error("the batch after offset {offset} is corrupt: {error}")]
+    Corrupt { offset: Offset, error: BatchError },
+    #[error("a batch with offsets {first} to {last} cannot follow the log end offset {end}")]
+    Offsets {
+        first: Offset,
+        last: Offset,
+        end: Offset,
+    },
+    #[error("leader epoch {epoch} at offset {offset} follows the higher epoch {latest}")]
+    Epochs {
+        offset: Offset,
+        epoch: LeaderEpoch,
+        latest: LeaderEpoch,
+    },
+    #[error("the log was truncated or appended to during the append")]
+    Changed,
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+/// What an open log keeps for replication.
+pub(in crate::log) struct ReplicationState {
+    /// Held by a truncation or a restart. A stop or a deletion waits for it.
+    pub(in crate::log) rewinding: Semaphore,
+    /// `None` until the shard sets one, which a single node never does.
+    pub(in crate::log) high_watermark: Cell<Option<Offset>>,
+    pub(in crate::log) checkpointed_high_watermark: Cell<Offset>,
+    pub(in crate::log) has_corruption: Cell<bool>,
+    pub(in crate::log) caches_tail: Cell<bool>,
+    /// The log is being copied to another log directory.
+    pub(in crate::log) is_copied: Cell<bool>,
+    /// The lowest end offset after a truncation that the copy has yet to follow.
+    pub(in crate::log) lowest_cut: Cell<Option<Offset>>,
+    pub(in crate::log) producer_reset: Cell<Option<ProducerReset>>,
+}
+
+impl Default for ReplicationState {
+    fn default() -> ReplicationState {
+        ReplicationState {
+            rewinding: Semaphore::new(1),
+            high_watermark: Cell::new(None),
+            checkpointed_high_watermark: Cell::new(0),
+            has_corruption: Cell::new(false),
+            caches_tail: Cell::new(true),
+            is_copied: Cell::new(false),
+            lowest_cut: Cell::new(None),
+            producer_reset: Cell::new(None),
+        }
+    }
+}
+
+impl ReplicationState {
+    /// Notes the log's new end.
+    pub(in crate::log) fn truncated_to(&self, end: Offset) {
+        self.lowest_cut
+            .update(|it| Some(it.map_or(end, |it| it.min(end))));
+        self.high_watermark.update(|it| it.map(|it| it.min(end)));
+        self.checkpointed_high_watermark.update(|it| it.min(end));
+    }
+}
+
+impl LogInner {
+    /// Logs and counts corruption. A corrupt index is rebuilt, so only segments mark the log.
+    pub(in crate::log) fn note_corruption(&self, error: &LogError) {
+        if let LogError::Corrupt { path, .. } = error
+            && path.extension() == Some(extension::LOG.as_ref())
+        {
+            self.replication.has_corruption.set(true);
+        }
+        self.directory.note_corruption(error);
+    }
+}
+
+/// The whole batches of a response, after validation.
+struct Checked {
+    size: usize,
+    first_offset: Offset,
+    first_epoch: LeaderEpoch,
+    /// Above the base offset of every batch that follows a gap; 0 without gaps.
+    gaps_end: Offset,
+}
+
+impl Log {
+    /// Appends the whole batches in `records` byte for byte, and returns their size. It waits only
+    /// before a gap, before a replaced epoch and for a restart, and returns 0 if `is_wanted` is
+    /// false after that. If this empty log must restart at a lower offset, `will_restart` is
+    /// called with that offset first. The caller has called [`Log::admit`].
+    ///
+    /// **Invariant:** one call at a time, awaited to its end.
+    #[doc(hidden)]
+    pub async fn append_replicated(
+        &self,
+        records: Bytes,
+        now: Timestamp,
+        is_wanted: impl Fn() -> bool,
+        will_restart: impl FnOnce(Offset),
+    ) -> Result<usize, ReplicateError> {
+        let log = &self.inner;
+        let end = log.state.borrow().log_end_offset;
+        self.check_ends_at(end)?;
+        let Some(checked) = self.check_batches(&records, None)? else {
+            return Ok(0);
+        };
+        // The leader's log start offset lies inside its first batch.
+        let is_restart = checked.first_offset < end;
+        if is_restart {
+            will_restart(checked.first_offset);
+            Box::pin(self.restart_at(checked.first_offset)).await?;
+            if !is_wanted() {
+                return Ok(0);
+            }
+        }
+        let from = end.min(checked.first_offset);
+        let had_higher_epoch = {
+            let epochs = &mut log.state.borrow_mut().epochs;
+            let latest = epochs.latest_epoch();
+            epochs.truncate_from_end(from);
+            latest != epochs.latest_epoch() && latest > Some(checked.first_epoch)
+        };
+        if had_higher_epoch || checked.gaps_end > log.checkpoint.promised_gaps_end() {
+            Box::pin(checkpoint::promise_gaps(log, checked.gaps_end)).await?;
+            if !is_wanted() {
+                return Ok(0);
+            }
+            if checked.gaps_end > log.checkpoint.promised_gaps_end() {
+                return Err(ReplicateError::Changed);
+            }
+        }
+        self.check_ends_at(from)?;
+        append_batches(log, &records.slice(..checked.size), None, now);
+        log.check_open()?;
+        if is_restart {
+            Box::pin(self.raise_log_start(end)).await?;
+        }
+        Ok(checked.size)
+    }
+
+    /// Appends another cluster's batches to a leader's log that ends at `end`, and gives them the
+    /// leader's `epoch`. It waits only before a gap, and fails if `is_wanted` is false after that.
+    #[doc(hidden)]
+    pub async fn append_mirrored(
+        &self,
+        records: Bytes,
+        (end, epoch): (Offset, LeaderEpoch),
+        now: Timestamp,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<(), ReplicateError> {
+        let log = &self.inner;
+        self.check_ends_at(end)?;
+        let checked = self.check_batches(&records, Some(epoch))?;
+        let checked = checked.filter(|it| it.size == records.len() && it.first_offset >= end);
+        let checked = checked.expect("the caller passes whole, new batches");
+        if checked.gaps_end > log.checkpoint.promised_gaps_end() {
+            Box::pin(checkpoint::promise_gaps(log, checked.gaps_end)).await?;
+            self.check_ends_at(end)?;
+            if !is_wanted() || checked.gaps_end > log.checkpoint.promised_gaps_end() {
+                return Err(ReplicateError::Changed);
+            }
+        }
+        // Followers learn where an epoch starts from its first batch. A former leader may have
+        // copied the gap's records before the source removed them, and must be told to truncate.
+        if checked.first_offset > end && self.last_record_epoch() != Some(epoch) {
+            let gap = end..checked.first_offset.min(end + RELATIVE_OFFSET_MAX);
+            append_batches(
+                log,
+                &Bytes::copy_from_slice(&gap_batch(gap, epoch)),
+                None,
+                now,
+            );
+        }
+        append_batches(log, &records, Some(epoch), now);
+        Ok(log.check_open()?)
+    }
+
+    fn check_ends_at(&self, end: Offset) -> Result<(), ReplicateError> {
+        let log = &self.inner;
+        log.check_open()?;
+        match log.is_truncating.get() || log.state.borrow().log_end_offset != end {
+            true => Err(ReplicateError::Changed),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks the CRCs and the order of offsets and epochs. Returns `None` without a whole batch.
+    fn check_batches(
+        &self,
+        records: &[u8],
+        epoch: Option<LeaderEpoch>,
+    ) -> Result<Option<Checked>, ReplicateError> {
+        let mut latest = self.last_record_epoch().unwrap_or(NO_LEADER_EPOCH);
+        let state = self.inner.state.borrow();
+        let is_empty = state.log_start_offset == state.log_end_offset;
+        let (mut end, mut checked) = (state.log_end_offset, None::<Checked>);
+        let mut batches = BatchIter::new(records, CrcCheck::Verify);
+        for batch in batches.by_ref().map(|it| it.in_epoch(epoch)) {
+            let (first, last) = (batch.base_offset, batch.last_offset());
+            let lowest = if is_empty && checked.is_none() {
+                0
+            } else {
+                end
+            };
+            let is_near = last < state.log_end_offset.saturating_add(SPAN_MAX);
+            if first < lowest || last < first.max(end) || !is_near {
+                return Err(ReplicateError::Offsets { first, last, end });
+            }
+            let epoch = batch.partition_leader_epoch;
+            if (0..latest).contains(&epoch) {
+                return Err(ReplicateError::Epochs {
+                    offset: first,
+                    epoch,
+                    latest,
+                });
+            }
+            let checked = checked.get_or_insert(Checked {
+                size: 0,
+                first_offset: first,
+                first_epoch: epoch,
+                gaps_end: 0,
+            });
+            checked.size += batch.size_in_bytes();
+            if first > end {
+                checked.gaps_end = first + 1;
+            }
+            (end, latest) = (last + 1, latest.max(epoch));
+        }
+        let error = match batches.end() {
+            Some(ScanEnd::Corrupt(error)) => error,
+            Some(ScanEnd::Zeros) => BatchError::Length(0),
+            _ => return Ok(checked),
+        };
+        Err(ReplicateError::Corrupt { offset: end, error })
+    }
+
+    /// Returns the leader epoch of the last record, or `None` if the log has no records.
+    #[doc(hidden)]
+    pub fn last_record_epoch(&self) -> Option<LeaderEpoch> {
+        let state = self.inner.state.borrow();
+        let has_records = state.log_start_offset < state.log_end_offset;
+        let epoch = state.epochs.epoch_for_offset(state.log_end_offset - 1);
+        epoch.filter(|_| has_records)
+    }
+
+    /// Sets the reset that replicated batches and truncations apply. A leader applies it itself.
+    #[doc(hidden)]
+    pub fn set_producer_reset(&self, reset: Option<ProducerReset>) {
+        self.inner.replication.producer_reset.set(reset);
+    }
+
+    /// Sets whether batches stay in the tail cache after they are written.
+    #[doc(hidden)]
+    pub fn set_caches_tail(&self, caches: bool) {
+        self.inner.replication.caches_tail.set(caches);
+    }
+
+    /// Returns whether a read, the cleaner or verification has found a corrupt batch.
+    #[doc(hidden)]
+    pub fn has_corruption(&self) -> bool {
+        self.inner.replication.has_corruption.get()
+    }
+}
+
+/// Appends validated batches, in `epoch` if one is given. A gap that no segment's index can span
+/// gets empty batches.
+pub(in crate::log) fn append_batches(
+    log: &Rc<LogInner>,
+    records: &Bytes,
+    epoch: Option<LeaderEpoch>,
+    now: Timestamp,
+) {
+    let mut decompressor = Decompressor::new();
+    let mut append = |batch: &BatchView<'_>, owner: &Bytes| {
+        let end = log.state.borrow().log_end_offset;
+        let plan = AppendPlan {
+            size: batch.size_in_bytes(),
+            last_offset_delta: (batch.last_offset() - end) as i32,
+            max_timestamp: batch.max_timestamp,
+        };
+        roll::roll_if_needed(log, &plan, now);
+        let mut state = log.state.borrow_mut();
+        if let Some(reset) = log.replication.producer_reset.get() {
+            reset.apply(&mut state, batch.partition_leader_epoch);
+        }
+        // It decompresses nothing: only control records are read, and those are not compressed.
+        let aborted = replay_with_aborts(&mut decompressor, batch, &mut state);
+        state.log_end_offset = batch.next_offset();
+        drop(state);
+        if batch.is_transactional() {
+            transactional::applied(log, aborted);
+        }
+        let placed = BatchToAppend {
+            head: batch.head(batch.base_offset, batch.partition_leader_epoch),
+            body: owner.slice_ref(&batch.bytes()[HEAD_SIZE..]),
+            base_offset: batch.base_offset,
+            last_offset: batch.last_offset(),
+            max_timestamp: batch.max_timestamp,
+        };
+        log.push(placed);
+    };
+    for batch in BatchIter::new(records, CrcCheck::Skip) {
+        loop {
+            let end = log.state.borrow().log_end_offset;
+            if batch.last_offset() - end <= RELATIVE_OFFSET_MAX {
+                break;
+            }
+            let offset = (end + RELATIVE_OFFSET_MAX).min(batch.base_offset - 1);
+            let epoch = log.state.borrow().epochs.latest_epoch();
+            let filler = empty_batch(offset, epoch.unwrap_or(NO_LEADER_EPOCH), NO_TIMESTAMP);
+            let filler = Bytes::copy_from_slice(&filler);
+            append(&BatchView::parse(&filler).expect("it is a batch"), &filler);
+        }
+        append(&batch.in_epoch(epoch), records);
+    }
+}

@@ -1,0 +1,358 @@
+//! What a log need not keep: first its start moves, durably, then the segments below it go.
+//!
+//! Which segments may go is as in Kafka's `UnifiedLog.deleteOldSegments`: from the oldest one on,
+//! as long as each is too old or too much, and never what is not below the high watermark. When all
+//! of a log is too old, its active segment is rolled and goes too.
+//!
+//! # Non-obvious
+//! - Only the log's start decides: retention by time and by size move it to the base of a segment,
+//!   and what is wholly below goes, whoever moved it. So a crash in between leaves nothing to
+//!   guess: recovery drops what lies below the start that it finds.
+//! - Nobody is told of a start before it is durable, so that none ever goes back.
+//! - No segment goes behind one that cannot: damage to the checkpoint brings back what is left, and
+//!   that must have no hole.
+
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use super::removal::Target;
+use crate::log::log::LogInner;
+use crate::log::read::reader::{Turn, read_cold};
+use crate::log::read::time_lookup::{segment_max_timestamp, sure_max_timestamp};
+use crate::log::recovery::checkpoint;
+use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::write::roll;
+use crate::log::{BrokenRule, LogDirectory, LogError, ReadRequest};
+use crate::types::{Offset, Timestamp};
+
+/// Segments whose files are renamed in one go.
+const RENAMED_TOGETHER_MAX: usize = 16;
+
+/// A segment, and the offset behind it.
+type Bounded = (Rc<Segment>, Offset);
+
+/// `None` is unlimited.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) retention_ms: Option<i64>,
+    pub(super) retention_size: Option<u64>,
+}
+
+/// See [`Log::apply_retention`](crate::log::Log::apply_retention).
+pub(in crate::log) async fn apply(
+    log: &Rc<LogInner>,
+    high_watermark: Offset,
+    now: Timestamp,
+) -> Result<bool, LogError> {
+    let limits = Limits {
+        retention_ms: log.config.borrow().retention_ms,
+        retention_size: log.config.borrow().retention_size,
+    };
+    match expired_end(log, limits, high_watermark, now).await? {
+        Some(end) => raise_log_start(log, end).await,
+        None => Ok(false),
+    }
+}
+
+/// Returns the end of the last segment that `limits` remove, and rolls it if it is the active one.
+pub(super) async fn expired_end(
+    log: &Rc<LogInner>,
+    limits: Limits,
+    high_watermark: Offset,
+    now: Timestamp,
+) -> Result<Option<Offset>, LogError> {
+    log.check_open()?;
+    let segments = live_segments(log);
+    let count = count_too_much(limits, &segments, high_watermark);
+    let count = count.max(count_deleted(log, &segments, high_watermark));
+    let mut count = add_too_old(log, limits, &segments, count, high_watermark, now).await?;
+    if log.directory.is_low_on_space() && log.core.borrow().segments.len() > 1 {
+        // Rolling needs space, so the active segment waits until the older ones are gone.
+        count = count.min(segments.len() - 1);
+    }
+    let Some((last, end)) = count.checked_sub(1).and_then(|at| segments.get(at)) else {
+        return Ok(None);
+    };
+    log.check_open()?;
+    if log.is_truncating.get() || last.is_dropped() || *end > log.state.borrow().log_end_offset {
+        return Ok(None);
+    }
+    let active = Rc::clone(log.core.borrow().active());
+    if Rc::ptr_eq(last, &active) {
+        if active.end_offset.get() != *end {
+            // It was appended to while the others were looked at: those go the next time.
+            return Ok(None);
+        }
+        roll::roll(log, &active, now);
+        if *end <= log.checkpoint.log_start_offset() {
+            // The start does not move, but recovery must no longer begin in the rolled segment.
+            checkpoint::advance(log).await?;
+        }
+    }
+    Ok(Some(*end))
+}
+
+/// The segments that are not wholly below the log's start.
+fn live_segments(log: &LogInner) -> Vec<Bounded> {
+    let log_start_offset = log.state.borrow().log_start_offset;
+    let core = log.core.borrow();
+    let segments = core.segments.values();
+    let ends = core.segments.keys().skip(1).copied();
+    let ends = ends.chain([core.active().end_offset.get()]);
+    let segments = segments.cloned().zip(ends);
+    let is_active = |segment: &Rc<Segment>| Rc::ptr_eq(segment, core.active());
+    segments
+        .filter(|(segment, end)| *end > log_start_offset || is_active(segment))
+        .collect()
+}
+
+/// Whether a segment may go if it is too old or too much: never beyond the high watermark, and not
+/// the active one when it has nothing.
+fn is_deletable((segment, end): &Bounded, high_watermark: Offset) -> bool {
+    high_watermark >= *end && segment.size.get() > 0
+}
+
+/// How many of the oldest segments the log can be without and still not be below its size.
+fn count_too_much(limits: Limits, segments: &[Bounded], high_watermark: Offset) -> usize {
+    let Some(retention_size) = limits.retention_size else {
+        return 0;
+    };
+    let size_in_bytes: u64 = segments.iter().map(|(segment, _)| segment.size.get()).sum();
+    let Some(mut excess) = size_in_bytes.checked_sub(retention_size) else {
+        return 0;
+    };
+    let goes = |bounded: &&Bounded| {
+        let rest = excess.checked_sub(bounded.0.size.get());
+        excess = rest.unwrap_or(0);
+        rest.is_some() && is_deletable(bounded, high_watermark)
+    };
+    segments.iter().take_while(goes).count()
+}
+
+/// Returns 1 if space is low and the active segment holds only deleted records. Kafka would keep
+/// that segment until it is rolled, which a full disk prevents.
+fn count_deleted(log: &LogInner, segments: &[Bounded], high_watermark: Offset) -> usize {
+    let start = log.state.borrow().log_start_offset;
+    let is_deleted = |first: &Bounded| first.1 <= start && is_deletable(first, high_watermark);
+    usize::from(log.directory.is_low_on_space() && segments.first().is_some_and(is_deleted))
+}
+
+/// `count` and the segments behind them that are too old.
+async fn add_too_old(
+    log: &Rc<LogInner>,
+    limits: Limits,
+    segments: &[Bounded],
+    mut count: usize,
+    high_watermark: Offset,
+    now: Timestamp,
+) -> Result<usize, LogError> {
+    let Some(retention_ms) = limits.retention_ms else {
+        return Ok(count);
+    };
+    let is_too_old = |latest| now.saturating_sub(latest) > retention_ms;
+    while let Some(bounded) = segments.get(count)
+        && is_deletable(bounded, high_watermark)
+    {
+        let (segment, _) = bounded;
+        let said = segment_max_timestamp(log, segment).await;
+        // The cleaner may have replaced the segment; the next round looks at the new one.
+        if segment.is_dropped()
+            || !is_too_old(latest_time(segment, said.map(|(latest, _)| latest))?)
+        {
+            break;
+        }
+        let mut sure = sure_max_timestamp(log, segment).await;
+        if sure.as_ref().is_ok_and(|&latest| is_too_old(latest)) {
+            sure = check_end(log, bounded).await.and(sure);
+        }
+        if segment.is_dropped() || !is_too_old(latest_time(segment, sure)?) {
+            break;
+        }
+        count += 1;
+    }
+    Ok(count)
+}
+
+/// Fails with [`LogError::Corrupt`] if the next segment was absent at startup. This one then spans
+/// its offsets, but says nothing about their age.
+async fn check_end(log: &Rc<LogInner>, (segment, end): &Bounded) -> Result<(), LogError> {
+    let was_active = segment.created_at.get() != 0;
+    if was_active {
+        return Ok(());
+    }
+    let request = ReadRequest {
+        offset: *end - 1,
+        size_max: 1,
+        end_bound: *end,
+    };
+    let read = match read_cold(log, request, &mut Turn::unbounded()).await {
+        Err(LogError::OffsetOutOfRange { .. }) => return Ok(()),
+        read => read?,
+    };
+    if read.size > 0 || segment.manifest.get().is_some() || segment.is_dropped() {
+        return Ok(());
+    }
+    // Kafka's compaction also leaves such a gap, so it must not delay retention.
+    let _names = log.names.acquire(1).await;
+    log.check_open()?;
+    let path = segment_path(&log.path, *end, extension::MISSING);
+    match log.directory.space_wait().write_file(&path, &[]).await {
+        // Retention is what frees space.
+        Err(error) if error.is_no_space() => Ok(()),
+        written => written.inspect_err(|error| log.directory.fail_if_flush(error)),
+    }
+}
+
+/// What a segment's age counts from, by the largest timestamp that was found.
+pub(super) fn latest_time(
+    segment: &Segment,
+    found: Result<Timestamp, LogError>,
+) -> Result<Timestamp, LogError> {
+    match found {
+        // Kafka: the file's time.
+        Ok(..0) => Ok(segment.modified_at.get()),
+        // Both the index and the segment: it has been here since then.
+        Err(LogError::Corrupt { .. }) => Ok(segment.modified_at.get()),
+        found => found,
+    }
+}
+
+/// See [`Log::raise_log_start`](crate::log::Log::raise_log_start).
+pub(in crate::log) async fn raise_log_start(
+    log: &Rc<LogInner>,
+    offset: Offset,
+) -> Result<bool, LogError> {
+    log.check_open()?;
+    let offset = offset.min(log.state.borrow().log_end_offset);
+    if log.directory.breaks(BrokenRule::DropsAheadOfTheStart) {
+        let mut state = log.state.borrow_mut();
+        let moved = offset > state.log_start_offset;
+        state.raise_log_start(offset);
+        return Ok(moved);
+    }
+    let moved = log.checkpoint.want_start(offset);
+    // Somebody else may be moving it, and not be done.
+    if offset > log.checkpoint.log_start_offset() {
+        checkpoint::advance(log).await?;
+    }
+    Ok(moved)
+}
+
+/// See [`Log::drop_old_segments`](crate::log::Log::drop_old_segments).
+pub(in crate::log) async fn drop_old_segments(
+    log: &Rc<LogInner>,
+    below: Offset,
+) -> Result<usize, LogError> {
+    let _names = log.names.acquire(1).await;
+    log.check_open()?;
+    if log.is_truncating.get() {
+        // The truncation may read these segments, and point its checkpoint at them.
+        return Ok(0);
+    }
+    let dropped = take_out(log, below);
+    let delay = log.config.borrow().file_delete_delay;
+    let renamed = rename_files(&log.directory, &log.path, &dropped).await;
+    let renamed = renamed.inspect_err(|error| log.directory.fail(error))?;
+    for (segment, files) in dropped.iter().zip(renamed) {
+        let target = Target::Segment {
+            files,
+            segment: Rc::clone(segment),
+            log: Rc::downgrade(log),
+        };
+        log.directory.remove_later(delay, target, Vec::new());
+    }
+    if let Some(last) = dropped.last() {
+        logging::info!(
+            partition = %log.partition,
+            segments = dropped.len(),
+            log_start_offset = last.end_offset.get(),
+            "dropped old segments"
+        );
+    }
+    Ok(dropped.len())
+}
+
+/// Takes the segments that lie below the durable start of the log and `below` out of use.
+fn take_out(log: &LogInner, below: Offset) -> Vec<Rc<Segment>> {
+    let mut core = log.core.borrow_mut();
+    let mut dropped = Vec::new();
+    while core.segments.len() > 1
+        && let Some(first) = core.segments.first_entry()
+        && first.get().is_sealed()
+        && first.get().end_offset.get() <= below
+        && (log.checkpoint.is_done_with(first.get()) || drops_ahead(log, first.get()))
+    {
+        dropped.push(first.remove());
+    }
+    drop(core);
+    for segment in &dropped {
+        segment.take_out_of_use();
+        let base_offset = segment.base_offset;
+        let mut read_ahead = log.read_ahead.borrow_mut();
+        read_ahead.retain(|ahead| !ahead.is_of(base_offset));
+    }
+    dropped
+}
+
+/// What a test breaks.
+fn drops_ahead(log: &LogInner, segment: &Segment) -> bool {
+    log.directory.breaks(BrokenRule::DropsAheadOfTheStart)
+        && segment.end_offset.get() <= log.state.borrow().log_start_offset
+}
+
+/// Renames files in order, and waits briefly for free space if a new name needs it.
+pub(in crate::log) async fn rename_each(
+    directory: &LogDirectory,
+    names: &[(PathBuf, PathBuf)],
+) -> Vec<std::io::Result<()>> {
+    let disk = directory.disk();
+    let mut wait = directory.space_wait();
+    let mut outcomes = disk.rename_each(names.to_vec()).await;
+    while let Some(Err(error)) = outcomes.last()
+        && wait.should_retry(error).await
+    {
+        outcomes.pop();
+        outcomes.extend(disk.rename_each(names[outcomes.len()..].to_vec()).await);
+    }
+    outcomes
+}
+
+/// Renames the files of segments out of use; the new names and sizes of each segment's.
+pub(in crate::log) async fn rename_files(
+    directory: &LogDirectory,
+    log_path: &Path,
+    segments: &[Rc<Segment>],
+) -> Result<Vec<Vec<(PathBuf, u64)>>, LogError> {
+    let mut renamed = Vec::with_capacity(segments.len());
+    for some in segments.chunks(RENAMED_TOGETHER_MAX) {
+        let extensions: Vec<_> = some.iter().map(|it| it.files(&extension::ALL)).collect();
+        let names = some
+            .iter()
+            .zip(&extensions)
+            .flat_map(|(segment, extensions)| {
+                extensions.iter().map(|extension| {
+                    let from = segment_path(log_path, segment.base_offset, extension);
+                    let to = from.with_added_extension(extension::DELETED);
+                    (from, to)
+                })
+            });
+        let names: Vec<_> = names.collect();
+        let outcomes = rename_each(directory, &names).await;
+        let mut named = names.into_iter().zip(outcomes);
+        for (segment, extensions) in some.iter().zip(&extensions) {
+            let mut files = Vec::new();
+            for (extension, ((from, to), outcome)) in extensions.iter().zip(&mut named) {
+                let is_log = *extension == extension::LOG;
+                let size = if is_log { segment.size.get() } else { 0 };
+                match outcome {
+                    Ok(()) => files.push((to, size)),
+                    // The snapshot of the first segment, or an index that was lost.
+                    Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+                    Err(error) => return Err(LogError::io(&from, error)),
+                }
+            }
+            renamed.push(files);
+        }
+    }
+    Ok(renamed)
+}

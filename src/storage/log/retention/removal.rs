@@ -1,0 +1,374 @@
+//! Files that are out of use go from the disk: later, one after the other, and large ones in steps.
+//!
+//! Freeing blocks is disk traffic too: where the filesystem is mounted with `discard`, the removal
+//! of one segment of 1 GiB kept flushes waiting for up to 480 ms, with a 99.9th percentile of 110
+//! to 210 ms; in steps of 16 MiB with pauses that one was 35 ms, in steps of 1 MiB 5 ms (measured).
+//!
+//! # Non-obvious
+//! - What waits here is found by its name (`.deleted`, `-delete`) after a restart, and removed
+//!   then.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::rc::{Rc, Weak};
+use std::time::Duration;
+
+use crate::io::{File, Notify, OpenOptions};
+use crate::log::detach::SegmentTable;
+use crate::log::log::LogInner;
+use crate::log::segment::Segment;
+use crate::log::write::spare;
+use crate::log::{BrokenRule, LogDirectory, LogError, zero_copy};
+use crate::types::Monotonic;
+
+/// A file is shrunk by so much at a time before its name goes. A flush waits for what was freed
+/// before it.
+const STEP_SIZE: u64 = 1 << 20;
+
+/// Between two steps at least; otherwise as long as the step before took, so that the device is
+/// left alone for half of the time. 4 GB take 3.5 s (measured).
+const PAUSE_MIN: Duration = Duration::from_micros(600);
+
+/// How often a delayed removal checks whether disk space is low, which ends the delay.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How much longer a file stays for a response that has yet to send part of it.
+const SEND_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// How often such a file is looked at.
+const SEND_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Files whose names go in one go: those of a few segments.
+const REMOVED_TOGETHER_MAX: usize = 16;
+
+/// What is to be removed.
+pub(in crate::log) enum Target<S = Rc<Segment>, L = Weak<LogInner>> {
+    /// Files with their sizes.
+    Files(Vec<(PathBuf, u64)>),
+    /// The same, of a segment that was dropped; its file may become a spare of its log.
+    Segment {
+        files: Vec<(PathBuf, u64)>,
+        segment: S,
+        log: L,
+    },
+    /// A spare of a log, unless it is in use by now.
+    Spare { path: PathBuf, size: u64, log: L },
+    Directory {
+        path: PathBuf,
+        /// Its name was made durable. Otherwise a loss of power may give it the old one back, and
+        /// what is removed by then would be missing in a log.
+        is_moved_durably: bool,
+    },
+}
+
+struct Removal<S = Rc<Segment>, L = Weak<LogInner>> {
+    target: Target<S, L>,
+    /// What may still be read: a file that somebody reads is not shrunk.
+    segments: Vec<S>,
+    /// From then on, responses that still need its files fail.
+    deadline: Monotonic,
+}
+
+impl<S, L> Removal<S, L> {
+    /// Converts the references to segments and to the log.
+    fn map<T, M>(
+        self,
+        mut to_segment: impl FnMut(S) -> T,
+        to_log: impl Fn(L) -> M,
+    ) -> Removal<T, M> {
+        let target = match self.target {
+            Target::Files(files) => Target::Files(files),
+            Target::Segment {
+                files,
+                segment,
+                log,
+            } => Target::Segment {
+                files,
+                segment: to_segment(segment),
+                log: to_log(log),
+            },
+            Target::Spare { path, size, log } => Target::Spare {
+                path,
+                size,
+                log: to_log(log),
+            },
+            Target::Directory { .. } => unreachable!("it belongs to no log"),
+        };
+        Removal {
+            target,
+            segments: self.segments.into_iter().map(to_segment).collect(),
+            deadline: self.deadline,
+        }
+    }
+}
+
+/// The pending removals of a log between two shards. They follow it, because its shard must cancel
+/// them before their names are used again.
+pub(in crate::log) struct DetachedRemovals(Vec<(Monotonic, Removal<usize, bool>)>);
+
+impl DetachedRemovals {
+    pub(in crate::log) fn take(log: &LogInner, segments: &mut SegmentTable) -> Self {
+        let mut due = log.directory.removals().due.borrow_mut();
+        let own = due.extract_if(.., |_, it| it.log_path() == Some(&log.path));
+        let is_own = |it: Weak<LogInner>| std::ptr::eq(it.as_ptr(), log);
+        let own = own.map(|((at, _), removal)| (at, removal.map(|it| segments.add(&it), is_own)));
+        DetachedRemovals(own.collect())
+    }
+
+    pub(in crate::log) fn attach(self, log: &Rc<LogInner>, segments: &[Rc<Segment>]) {
+        let to_log = |is_own| {
+            if is_own {
+                Rc::downgrade(log)
+            } else {
+                Weak::new()
+            }
+        };
+        for (at, removal) in self.0 {
+            let removal = removal.map(|it| Rc::clone(&segments[it]), to_log);
+            log.directory.removals().schedule(at, removal);
+        }
+    }
+}
+
+impl Removal {
+    /// Returns the directory of the log whose files it removes.
+    fn log_path(&self) -> Option<&Path> {
+        match &self.target {
+            Target::Files(files) | Target::Segment { files, .. } => files.first()?.0.parent(),
+            Target::Spare { path, .. } => path.parent(),
+            Target::Directory { .. } => None,
+        }
+    }
+
+    fn is_being_sent(&self) -> bool {
+        let own = match &self.target {
+            Target::Segment { segment, .. } => Some(segment),
+            _ => None,
+        };
+        let mut segments = self.segments.iter().chain(own);
+        segments.any(|segment| zero_copy::is_being_sent(segment))
+    }
+}
+
+/// What a directory has to remove, by when.
+#[derive(Default)]
+pub(in crate::log) struct Removals {
+    pub(in crate::log) changed: Notify,
+    due: RefCell<BTreeMap<(Monotonic, u64), Removal>>,
+    next_number: Cell<u64>,
+    running_in: RefCell<Option<PathBuf>>,
+}
+
+impl Removals {
+    pub(in crate::log) fn is_running_in(&self, log_path: &Path) -> bool {
+        self.running_in.borrow().as_deref() == Some(log_path)
+    }
+
+    pub(in crate::log) fn add(&self, at: Monotonic, target: Target, segments: Vec<Rc<Segment>>) {
+        let removal = Removal {
+            target,
+            segments,
+            deadline: at + SEND_WAIT_MAX,
+        };
+        self.schedule(at, removal);
+    }
+
+    fn schedule(&self, at: Monotonic, removal: Removal) {
+        let number = self.next_number.get();
+        self.next_number.set(number + 1);
+        self.due.borrow_mut().insert((at, number), removal);
+        self.changed.notify_all();
+    }
+
+    /// The directory `path` moves away, with all that waits for its removal in it: another one may
+    /// take its place.
+    pub(in crate::log) fn forget_below(&self, path: &Path) {
+        self.due
+            .borrow_mut()
+            .retain(|_, removal| match &mut removal.target {
+                Target::Files(files) | Target::Segment { files, .. } => {
+                    files.retain(|(file, _)| !file.starts_with(path));
+                    !files.is_empty()
+                }
+                Target::Spare { path: file, .. } => !file.starts_with(path),
+                Target::Directory { .. } => true,
+            });
+    }
+
+    fn next_due(&self) -> Option<Monotonic> {
+        let due = self.due.borrow();
+        due.first_key_value().map(|((at, _), _)| *at)
+    }
+}
+
+/// A directory's task that removes.
+pub(in crate::log) async fn run(directory: LogDirectory) {
+    let reactor = directory.reactor().clone();
+    let removals = directory.removals();
+    while !directory.removes_nothing() {
+        let changed = removals.changed.notified();
+        let now = reactor.now();
+        match removals.next_due() {
+            None => changed.await,
+            Some(at) if at > now && !directory.is_low_on_space() => {
+                let wait = (at - now).min(SPACE_CHECK_INTERVAL);
+                reactor.timeout(wait, changed).await;
+            }
+            Some(_) => {
+                let next = removals.due.borrow_mut().pop_first();
+                let (_, removal) = next.expect("something is due");
+                let may_wait = now < removal.deadline && !directory.is_low_on_space();
+                if may_wait && removal.is_being_sent() {
+                    removals.schedule(now + SEND_CHECK_INTERVAL, removal);
+                } else {
+                    removals
+                        .running_in
+                        .replace(removal.log_path().map(Path::to_owned));
+                    remove(&directory, removal).await;
+                    removals.running_in.take();
+                }
+            }
+        }
+    }
+}
+
+async fn remove(directory: &LogDirectory, removal: Removal) {
+    for segment in &removal.segments {
+        segment.unread().await;
+        zero_copy::revoke(segment).await;
+    }
+    let disk = directory.disk();
+    let (files, path) = match removal.target {
+        Target::Files(files) => (files, None),
+        Target::Segment {
+            files,
+            segment,
+            log,
+        } => (without_spare(directory, files, &segment, &log).await, None),
+        Target::Spare { path, size, log } => {
+            if log
+                .upgrade()
+                .is_some_and(|log| !spare::give_up(&log, &path))
+            {
+                return;
+            }
+            (vec![(path, size)], None)
+        }
+        Target::Directory {
+            path,
+            is_moved_durably,
+        } => {
+            if !is_moved_durably && let Err(error) = disk.sync_dir(directory.path()).await {
+                directory.fail(&LogError::flush(directory.path(), error));
+                return;
+            }
+            let entries = disk.list_dir(&path).await.unwrap_or_default();
+            let files = entries.into_iter().filter(|entry| !entry.is_dir);
+            let files = files.map(|entry| (path.join(&entry.name), entry.size));
+            (files.collect(), Some(path))
+        }
+    };
+    for some in files.chunks(REMOVED_TOGETHER_MAX) {
+        if directory.removes_nothing() {
+            return;
+        }
+        remove_files(directory, some).await;
+    }
+    if let Some(path) = &path
+        && let Err(error) = disk.remove_dir_all(path).await
+        && error.kind() != ErrorKind::NotFound
+    {
+        logging::warn!(path = %path.display(), %error,
+            "failed to remove a deleted log's directory; the next startup will retry");
+    }
+    let removed = path.as_ref().or(files.first().map(|(file, _)| file));
+    if let Some(parent) = removed.and_then(|removed| removed.parent())
+        && directory.is_low_on_space()
+        && !directory.removes_nothing()
+    {
+        directory.commit_freed_space(parent).await;
+    }
+}
+
+/// What is to be removed of a dropped segment: all but its file, if that becomes a spare.
+async fn without_spare(
+    directory: &LogDirectory,
+    mut files: Vec<(PathBuf, u64)>,
+    segment: &Segment,
+    log: &Weak<LogInner>,
+) -> Vec<(PathBuf, u64)> {
+    if !directory.breaks(BrokenRule::RecyclesWhileRead) {
+        segment.unread().await;
+    }
+    zero_copy::revoke(segment).await;
+    if let Some(log) = log.upgrade()
+        && let Some(kept) = spare::offer(&log, segment).await
+    {
+        files.retain(|(path, _)| *path != kept);
+    }
+    files
+}
+
+/// Cuts a file in steps until at most one is left above `size`.
+pub(in crate::log) async fn shrink(
+    directory: &LogDirectory,
+    file: &File,
+    size: u64,
+) -> std::io::Result<()> {
+    let reactor = directory.reactor();
+    let mut left = file.size();
+    while left > size.saturating_add(STEP_SIZE) && !directory.removes_nothing() {
+        left -= STEP_SIZE;
+        let started = reactor.now();
+        file.set_size(left).await?;
+        let pause = (reactor.now() - started).max(PAUSE_MIN);
+        reactor.sleep(pause).await;
+    }
+    Ok(())
+}
+
+/// Removes files, large ones in steps; one that is gone is no error.
+async fn remove_files(directory: &LogDirectory, files: &[(PathBuf, u64)]) {
+    let disk = directory.disk();
+    let mut names = Vec::with_capacity(files.len());
+    for (path, size) in files {
+        let shrunk = match *size > STEP_SIZE {
+            true => shrink_to_nothing(directory, path).await,
+            false => Ok(()),
+        };
+        match shrunk {
+            Ok(()) => names.push(path.clone()),
+            Err(error) => stays(path, &error),
+        }
+    }
+    if directory.removes_nothing() {
+        return;
+    }
+    let outcomes = disk.remove_each(names.clone()).await;
+    for (path, outcome) in names.iter().zip(outcomes) {
+        outcome.unwrap_or_else(|error| stays(path, &error));
+    }
+}
+
+fn stays(path: &Path, error: &std::io::Error) {
+    if error.kind() != ErrorKind::NotFound {
+        logging::warn!(path = %path.display(), %error,
+            "failed to remove a deleted file; the next startup will retry");
+    }
+}
+
+/// Does not shrink a file that has another name (a copy of the log may be made of hard links) or
+/// whose pages a socket still holds.
+async fn shrink_to_nothing(directory: &LogDirectory, path: &Path) -> std::io::Result<()> {
+    let options = OpenOptions {
+        write: true,
+        ..OpenOptions::default()
+    };
+    let file = directory.disk().open(path, options).await?;
+    match file.has_one_name()? && matches!(file.release_pages(0).await, Ok(true)) {
+        true => shrink(directory, &file, 0).await,
+        false => Ok(()),
+    }
+}

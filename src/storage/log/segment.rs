@@ -1,0 +1,348 @@
+//! One segment of a log: its file, its indexes, how far it is written.
+
+use std::cell::{Cell, RefCell};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::LogError;
+use super::aborts::aborted::AbortIndex;
+use super::log::LogInner;
+use super::segment_index::SegmentIndex;
+use super::segment_state::{Phase, Preparation, Presence, SegmentState, Unflushed};
+use super::write::allocate_ahead::Allocation;
+use super::write::written_mark::WrittenMark;
+use super::zero_copy::CachedSegment;
+use crate::io::{File, Notify, WRITE_UNIT};
+use crate::log_state::SegmentManifest;
+use crate::types::{Offset, Timestamp};
+
+/// How long the writes of a killed process are waited for.
+pub(super) const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);
+
+const UNIT: u64 = WRITE_UNIT as u64;
+
+/// Ends the name of a segment that recovery took out of the log.
+pub(super) const STRAY_SUFFIX: &str = ".stray";
+
+/// The files of a segment, by extension.
+pub mod extension {
+    pub const LOG: &str = "log";
+    pub const INDEX: &str = "index";
+    pub const TIME_INDEX: &str = "timeindex";
+    pub const SNAPSHOT: &str = "snapshot";
+    /// Only segments with aborted transactions have one.
+    pub(crate) const TXN_INDEX: &str = "txnindex";
+    /// Only cleaned segments have one.
+    pub(crate) const MANIFEST: &str = "manifest";
+    /// Commits a restart of the log at this offset, until it is complete.
+    pub(crate) const RESTART: &str = "restart";
+    /// Records that the log start offset rose to this offset because segments were missing.
+    pub(crate) const MISSING: &str = "missing";
+    /// Added to the name of a file that is out of use and about to be removed.
+    pub const DELETED: &str = "deleted";
+
+    /// Every sealed segment has these.
+    pub(crate) const REQUIRED: [&str; 3] = [LOG, INDEX, TIME_INDEX];
+    /// The batches and their indexes, which change together.
+    pub(crate) const CONTENTS: [&str; 4] = [LOG, INDEX, TIME_INDEX, TXN_INDEX];
+    /// Everything that is deleted with a segment.
+    pub const ALL: [&str; 6] = [LOG, INDEX, TIME_INDEX, TXN_INDEX, SNAPSHOT, MANIFEST];
+}
+
+/// `<dir>/<base offset, 20 digits>.<extension>`.
+pub fn segment_path(dir: &Path, base_offset: Offset, extension: &str) -> PathBuf {
+    dir.join(format!("{base_offset:020}.{extension}"))
+}
+
+/// Base offset and extension of a segment's file name.
+pub fn parse_segment_name(name: &str) -> Option<(Offset, &str)> {
+    let (digits, extension) = name.split_once('.')?;
+    if digits.len() != 20 || !digits.bytes().all(|c| c.is_ascii_digit()) {
+        return None;
+    }
+    Some((digits.parse().ok()?, extension))
+}
+
+/// One segment. All positions are bytes in its `.log` file.
+///
+/// **Invariant:** `written_position <= submitted_position <= size`.
+pub(super) struct Segment {
+    pub(super) base_offset: Offset,
+    /// Open for writing while active; sealed segments are opened by readers.
+    pub(super) file: RefCell<Option<File>>,
+    /// Open for zero-copy reads. Stays open after the segment is dropped, until its removal, so
+    /// that responses in flight can finish.
+    pub(super) cached: RefCell<Option<Rc<CachedSegment>>>,
+    /// Bytes appended, written or not.
+    pub(super) size: Cell<u64>,
+    pub(super) submitted_position: Cell<u64>,
+    /// End of the gap-free prefix of completed writes.
+    pub(super) written_position: Cell<u64>,
+    /// Offset after the last record.
+    pub(super) end_offset: Cell<Offset>,
+    /// In memory for the active segment, on demand for sealed ones.
+    pub(super) index: RefCell<Option<Rc<RefCell<SegmentIndex>>>>,
+    pub(super) aborted: RefCell<AbortIndex>,
+    /// When the segment was made, for rolling by time without timestamps.
+    pub(super) created_at: Cell<Timestamp>,
+    /// When it was last appended to, for retention by time without timestamps. A segment found on
+    /// disk counts from when it was found.
+    pub(super) modified_at: Cell<Timestamp>,
+    /// Largest timestamp and the last offset of the batch that has it, once known: only of a
+    /// segment that takes no more batches.
+    pub(super) max_timestamp: Cell<Option<(Timestamp, Offset)>>,
+    /// No batch has a later one: not only its time index says so.
+    pub(super) is_max_timestamp_sure: Cell<bool>,
+    pub(super) state: Cell<SegmentState>,
+    /// Present if the cleaner wrote the segment.
+    pub(super) manifest: Cell<Option<SegmentManifest>>,
+    /// Reads of its file under way.
+    pub(super) reader_count: Cell<usize>,
+    pub(super) covered: Cell<Covered>,
+    /// Of a recycled file: the writer stays before its end.
+    pub(super) mark: Cell<Option<WrittenMark>>,
+    /// Its end was taken back, by recovery or a truncation of this process.
+    pub(super) was_cut: Cell<bool>,
+    /// Bytes of the directory's budget for zeros and allocated blocks that it holds.
+    pub(super) zero_reserved: Cell<u64>,
+    pub(super) allocation: Cell<Allocation>,
+    /// Notified when the phase changes or a preparation ends.
+    pub(super) changed: Notify,
+}
+
+/// The blocks that have been written and synced with the size that contains them: rewriting them
+/// needs only a flush of the device (rule 5).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Covered {
+    /// Everything below: written by the appender, file synced.
+    pub(super) synced_end: u64,
+    /// Zeroed ahead, file synced.
+    pub(super) zeroed_from: u64,
+    pub(super) zeroed_to: u64,
+}
+
+impl Covered {
+    /// Whether all blocks from `position` to `end` are covered.
+    pub(super) fn contains(&self, position: u64, end: u64) -> bool {
+        let position = position.max(self.synced_end);
+        position >= end || (position >= self.zeroed_from && end <= self.zeroed_to)
+    }
+
+    /// The file was synced when everything below `position` had been written.
+    pub(super) fn file_synced(&mut self, position: u64) {
+        self.synced_end = self.synced_end.max(align_up(position));
+    }
+
+    /// Zeros from `from` to `to` were written, then the file synced.
+    pub(super) fn zeros_synced(&mut self, from: u64, to: u64) {
+        if from != self.zeroed_to {
+            self.zeroed_from = from;
+        }
+        self.zeroed_to = to;
+    }
+}
+
+impl Segment {
+    /// An empty segment that has no file yet.
+    pub(super) fn new(base_offset: Offset, created_at: Timestamp) -> Rc<Segment> {
+        let segment = Segment::sealed(base_offset, 0, base_offset, created_at);
+        segment.state.set(SegmentState::new(Phase::Creating));
+        segment.created_at.set(created_at);
+        segment
+            .index
+            .replace(Some(Rc::new(RefCell::new(SegmentIndex::new(base_offset)))));
+        segment
+    }
+
+    /// A segment that takes no more batches, as found on disk.
+    pub(super) fn sealed(
+        base_offset: Offset,
+        size: u64,
+        end_offset: Offset,
+        now: Timestamp,
+    ) -> Rc<Segment> {
+        Rc::new(Segment {
+            base_offset,
+            file: RefCell::new(None),
+            cached: RefCell::new(None),
+            size: Cell::new(size),
+            submitted_position: Cell::new(size),
+            written_position: Cell::new(size),
+            end_offset: Cell::new(end_offset),
+            index: RefCell::new(None),
+            aborted: RefCell::new(AbortIndex::in_memory(base_offset, Vec::new(), false)),
+            created_at: Cell::new(0),
+            modified_at: Cell::new(now),
+            max_timestamp: Cell::new(None),
+            is_max_timestamp_sure: Cell::new(false),
+            state: Cell::new(SegmentState::new(Phase::Sealed)),
+            manifest: Cell::new(None),
+            reader_count: Cell::new(0),
+            covered: Cell::new(Covered::default()),
+            mark: Cell::new(None),
+            was_cut: Cell::new(false),
+            zero_reserved: Cell::new(0),
+            allocation: Cell::default(),
+            changed: Notify::new(),
+        })
+    }
+
+    /// Makes a segment found on disk the one that takes the next batches.
+    pub(super) fn activate(&self, file: File, index: SegmentIndex, now: Timestamp) {
+        self.reopen(index, now);
+        self.file.replace(Some(file));
+    }
+
+    /// As [`Segment::activate`], before the file is ready.
+    pub(super) fn reopen(&self, index: SegmentIndex, now: Timestamp) {
+        self.change(SegmentState::reopen);
+        self.created_at.set(now);
+        self.modified_at.set(now);
+        self.index.replace(Some(Rc::new(RefCell::new(index))));
+    }
+
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut SegmentState) -> T) -> T {
+        let mut state = self.state.get();
+        let result = change(&mut state);
+        self.state.set(state);
+        result
+    }
+
+    pub(super) fn has_durable_name(&self) -> bool {
+        self.state.get().phase != Phase::Creating
+    }
+
+    pub(super) fn is_sealed(&self) -> bool {
+        self.state.get().phase == Phase::Sealed
+    }
+
+    pub(super) fn is_present(&self) -> bool {
+        self.state.get().presence == Presence::Present
+    }
+
+    pub(super) fn is_dropped(&self) -> bool {
+        self.state.get().presence == Presence::Dropped
+    }
+
+    pub(super) fn is_being_prepared(&self) -> bool {
+        self.state.get().preparation != Preparation::None
+    }
+
+    /// Begins a preparation, or its next step.
+    pub(super) fn prepare(&self, step: Preparation) {
+        assert!(!self.is_sealed(), "a sealed file never changes");
+        self.change(|it| it.preparation = step);
+    }
+
+    pub(super) fn end_preparation(&self) {
+        assert!(self.is_being_prepared(), "a preparation ends once");
+        self.change(|it| it.preparation = Preparation::None);
+        self.changed.notify_all();
+    }
+
+    /// The index of a segment that has it in memory, as the active one always does.
+    pub(super) fn loaded_index(&self) -> Option<Rc<RefCell<SegmentIndex>>> {
+        self.index.borrow().clone()
+    }
+
+    /// Returns those of `extensions` for which the segment may have a file.
+    pub(super) fn files(&self, extensions: &[&'static str]) -> Vec<&'static str> {
+        let may_exist = |extension: &&str| match *extension {
+            extension::TXN_INDEX => self.aborted.borrow().may_have_file(),
+            extension::MANIFEST => self.manifest.get().is_some(),
+            _ => true,
+        };
+        extensions.iter().copied().filter(may_exist).collect()
+    }
+
+    pub(super) fn open_file(&self) -> Option<File> {
+        self.file.borrow().clone()
+    }
+
+    pub(super) fn cached(&self) -> Option<Rc<CachedSegment>> {
+        self.cached.borrow().clone()
+    }
+
+    /// Whether a flush of the device makes all completed writes durable.
+    pub(super) fn is_covered(&self) -> bool {
+        self.has_durable_name() && self.state.get().unflushed != Unflushed::InNewBlocks
+    }
+
+    pub(super) fn update_covered(&self, change: impl FnOnce(&mut Covered)) {
+        let mut covered = self.covered.get();
+        change(&mut covered);
+        self.covered.set(covered);
+    }
+
+    /// Notes the largest timestamp of a segment that takes no more batches, from an index that has
+    /// seen all of them.
+    pub(super) fn remember_max_timestamp(&self, index: &SegmentIndex) {
+        let latest = (index.max_timestamp, index.max_timestamp_offset);
+        self.max_timestamp.set(Some(latest));
+        self.is_max_timestamp_sure.set(true);
+    }
+
+    /// Keeps the file from being shrunk while it is read.
+    pub(super) fn lease(self: &Rc<Segment>) -> ReadLease {
+        self.reader_count.set(self.reader_count.get() + 1);
+        ReadLease(Rc::clone(self))
+    }
+
+    /// Waits until no [`Preparation`] is running.
+    pub(super) async fn prepared(&self, log: &LogInner) -> Result<(), LogError> {
+        loop {
+            let changed = self.changed.notified();
+            if !self.is_being_prepared() {
+                return Ok(());
+            }
+            log.directory.check_works()?;
+            changed.await;
+        }
+    }
+
+    /// Nobody finds the segment any more; reads under way go on.
+    pub(super) fn take_out_of_use(&self) {
+        self.change(|it| it.presence = Presence::Dropped);
+        self.file.replace(None);
+        self.index.replace(None);
+    }
+
+    /// Waits until nobody reads the file. Of a dropped segment, that holds from then on.
+    pub(super) async fn unread(&self) {
+        loop {
+            let changed = self.changed.notified();
+            if self.reader_count.get() == 0 {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Whether all appended bytes have been written.
+    pub(super) fn is_all_written(&self) -> bool {
+        self.written_position.get() == self.size.get()
+    }
+}
+
+/// A read of a segment's file under way.
+pub(super) struct ReadLease(Rc<Segment>);
+
+impl Drop for ReadLease {
+    fn drop(&mut self) {
+        self.0.reader_count.update(|it| it - 1);
+        if self.0.is_dropped() {
+            self.0.changed.notify_all();
+        }
+    }
+}
+
+/// The start of the unit that contains `position`.
+pub(super) fn align_down(position: u64) -> u64 {
+    position & !(UNIT - 1)
+}
+
+/// The end of the unit that contains the byte before `position`.
+pub(super) fn align_up(position: u64) -> u64 {
+    position.next_multiple_of(UNIT)
+}

@@ -1,0 +1,144 @@
+//! Retries operations that failed because the disk is full, which happens when another program
+//! takes the reserve.
+//!
+//! A retry writes the same bytes to the same position, and nothing counts as written before it
+//! succeeds. To the durability rules it is one slow write. Flushes are never retried (rule 10).
+//!
+//! An operation of an open log waits as long as the broker serves, as it would for a hanging disk.
+//! All others give up after [`RETRIES_MAX`], so that startup, shutdown and deletion always end.
+
+use std::io::{Error, Result};
+use std::path::Path;
+use std::time::Duration;
+
+use nix::libc;
+
+use crate::log::log::LogInner;
+use crate::log::{LogDirectory, LogError};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const RETRIES_MAX: u32 = 20;
+
+/// Returns whether the system rejected an operation for lack of space. An error from one of the
+/// syncs in [`Disk::write_file`](crate::io::Disk::write_file) has no system code and is excluded.
+pub(in crate::log) fn is_out_of_space(error: &Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
+}
+
+impl LogError {
+    /// Returns whether the system rejected an operation, other than a flush, for lack of space.
+    #[doc(hidden)]
+    pub fn is_out_of_space(&self) -> bool {
+        matches!(self, LogError::Io { error, .. } if is_out_of_space(error))
+    }
+}
+
+/// The retries of one operation. The directory counts as full until it is dropped.
+pub struct SpaceWait<'a> {
+    directory: &'a LogDirectory,
+    log: Option<&'a LogInner>,
+    /// The operation belongs to all logs of the directory.
+    is_shared: bool,
+    is_waiting: bool,
+    retry_count: u32,
+}
+
+impl SpaceWait<'_> {
+    /// Frees the reserve file and pauses. Returns whether to try again after `error`.
+    pub(in crate::log) async fn should_retry(&mut self, error: &Error) -> bool {
+        let (directory, budget) = (self.directory, self.directory.space_budget());
+        if !budget.is_managed() || !is_out_of_space(error) || directory.is_stopped() {
+            return false;
+        }
+        let is_open = match self.log {
+            Some(log) => !log.is_closed.get(),
+            None => self.is_shared,
+        };
+        let is_serving = budget.is_monitored() && is_open;
+        self.retry_count += u32::from(!is_serving);
+        if self.retry_count > RETRIES_MAX {
+            return false;
+        }
+        if std::mem::replace(&mut self.is_waiting, true) {
+            directory.reactor().sleep(RETRY_INTERVAL).await;
+        } else {
+            budget.add_waiter();
+        }
+        budget.mark_full();
+        if !directory.is_stopped() {
+            directory.release_reserve_file().await;
+        }
+        !directory.is_stopped()
+    }
+
+    /// Works like [`SpaceWait::should_retry`] for an operation of several steps.
+    pub async fn should_repeat(&mut self, error: &LogError) -> bool {
+        match error {
+            LogError::Io { error, .. } => self.should_retry(error).await,
+            _ => false,
+        }
+    }
+
+    /// Runs `operation`, which must not be a flush, until it does not fail for lack of space.
+    pub(in crate::log) async fn retry<T, F>(mut self, operation: impl Fn() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        loop {
+            match operation().await {
+                Err(error) if self.should_retry(&error).await => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Replaces a small file durably.
+    pub(in crate::log) async fn write_file(
+        self,
+        path: &Path,
+        contents: &[u8],
+    ) -> std::result::Result<(), LogError> {
+        let disk = self.directory.disk();
+        let written = self.retry(|| disk.write_file(path, contents.to_vec()));
+        let written = written.await;
+        written.map_err(|error| LogError::replacing(path, error))
+    }
+}
+
+impl Drop for SpaceWait<'_> {
+    fn drop(&mut self) {
+        if self.is_waiting {
+            self.directory.space_budget().remove_waiter();
+        }
+    }
+}
+
+impl LogDirectory {
+    /// Starts an operation that waits briefly for free space.
+    #[doc(hidden)]
+    pub fn space_wait(&self) -> SpaceWait<'_> {
+        SpaceWait {
+            directory: self,
+            log: None,
+            is_shared: false,
+            is_waiting: false,
+            retry_count: 0,
+        }
+    }
+
+    /// Starts an operation that waits for free space until the directory stops.
+    pub(in crate::log) fn serving_wait(&self) -> SpaceWait<'_> {
+        let mut wait = self.space_wait();
+        wait.is_shared = true;
+        wait
+    }
+}
+
+impl LogInner {
+    /// Starts an operation that waits for free space until the log is closed.
+    pub(in crate::log) fn space_wait(&self) -> SpaceWait<'_> {
+        let mut wait = self.directory.space_wait();
+        wait.log = Some(self);
+        wait
+    }
+}

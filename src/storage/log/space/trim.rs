@@ -1,0 +1,61 @@
+//! Frees the blocks after the end of an active segment when disk space is low: zeros written ahead,
+//! allocated blocks, and the rest of a recycled file, which can be a whole segment of deleted
+//! records. An idle log always frees its allocated blocks, so that busy ones get the budget.
+
+use std::rc::Rc;
+
+use crate::io::File;
+use crate::log::log::LogInner;
+use crate::log::segment::{Segment, align_up};
+use crate::log::segment_state::Preparation;
+use crate::log::write::{allocate_ahead, zero_ahead};
+use crate::log::{Log, LogError};
+
+impl Log {
+    /// Truncates the active segment's file to its last used unit if disk space is low, or if it has
+    /// not used its allocated blocks since the last call. Does nothing while writes are pending.
+    #[doc(hidden)]
+    pub async fn trim_if_needed(&self) -> Result<(), LogError> {
+        let log = &self.inner;
+        let is_unused = allocate_ahead::is_unused(log.core.borrow().active());
+        if !is_unused && !log.directory.is_low_on_space() {
+            return Ok(());
+        }
+        let _sealing = log.sealing.acquire(1).await;
+        log.check_open()?;
+        let segment = Rc::clone(log.core.borrow().active());
+        let size = align_up(segment.size.get());
+        let is_idle = segment.is_all_written()
+            && segment.has_durable_name()
+            && !segment.is_being_prepared()
+            && !log.is_truncating.get();
+        let file = segment.open_file();
+        let Some(file) = file.filter(|file| is_idle && file.size() > size) else {
+            return Ok(());
+        };
+        // Keeps the writer out of the whole file until the new size is durable.
+        segment.prepare(Preparation::Trimming);
+        let trimmed = trim(log, &segment, &file, size).await;
+        let trimmed = trimmed.inspect_err(|error| log.directory.fail(error));
+        segment.end_preparation();
+        log.directory.mark_dirty(log);
+        trimmed
+    }
+}
+
+/// Truncates in one step, so that a recycled file loses its mark and its old batches together.
+async fn trim(log: &LogInner, segment: &Segment, file: &File, size: u64) -> Result<(), LogError> {
+    // Later writes allocate new blocks, which a device flush alone does not make durable (rule 5).
+    segment.update_covered(|covered| {
+        covered.synced_end = covered.synced_end.min(size);
+        covered.zeroed_from = covered.zeroed_from.min(size);
+        covered.zeroed_to = covered.zeroed_to.min(size);
+    });
+    zero_ahead::release(log, segment);
+    let truncated = file.set_size(size).await;
+    truncated.map_err(|error| LogError::io(file.path(), error))?;
+    let synced = file.sync_all().await;
+    synced.map_err(|error| LogError::flush(file.path(), error))?;
+    segment.mark.set(None);
+    Ok(())
+}

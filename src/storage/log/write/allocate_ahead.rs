@@ -1,0 +1,103 @@
+//! Blocks allocated ahead of a log's large writes.
+//!
+//! ext4 and XFS hand a direct write that extends its file to a kernel worker, and ext4 runs only
+//! one such write per file at a time. A write into allocated blocks is submitted by the shard
+//! itself. The blocks read as zeros, and count for rule 5 only after they were written and synced.
+//!
+//! # Non-obvious
+//! - Allocating changes no data, so the writer does not wait for it. Whatever truncates the file
+//!   does ([`Segment::prepare`]), or the file could grow again afterwards.
+
+use std::io::ErrorKind;
+use std::rc::Rc;
+
+use super::zero_ahead;
+use crate::io::{File, FileSystem};
+use crate::log::LogError;
+use crate::log::log::LogInner;
+use crate::log::segment::{Segment, align_down, align_up};
+use crate::log::segment_state::Preparation;
+use crate::log::space::space_wait::is_out_of_space;
+
+/// An allocation costs as much as one write on a worker, so it must serve many.
+const AHEAD_WRITE_COUNT: u64 = 16;
+
+/// It also drains the writes in flight, so a fast log gets half a second, up to this size for
+/// each write that it may have in flight.
+const RATE_STEP_PER_WRITE_MAX: u64 = 4 << 20;
+
+/// A file grows by at most its own size, and by at least this.
+const STEP_MIN: u64 = 256 << 10;
+
+/// What a segment has allocated ahead.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(in crate::log) enum Allocation {
+    #[default]
+    None,
+    /// The segment's size at the last check for idleness.
+    Ahead { checked_size: u64 },
+    /// The file system has rejected it; the next segment tries again.
+    Rejected,
+}
+
+/// Starts an allocation if the active segment's writes near the end of its file.
+pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
+    let file_system = log.directory.facts().file_system;
+    let is_supported = matches!(file_system, FileSystem::Ext4 | FileSystem::Xfs)
+        && segment.allocation.get() != Allocation::Rejected;
+    let Some(file) = segment.open_file().filter(|_| is_supported) else {
+        return;
+    };
+    let submitted = align_up(segment.submitted_position.get());
+    let step_max = RATE_STEP_PER_WRITE_MAX * log.directory.write_window().log_writes_max() as u64;
+    let by_rate = (zero_ahead::bytes_per_second(log) / 2).min(step_max);
+    let target = submitted.min(by_rate.max(log.mean_write_size.get() * AHEAD_WRITE_COUNT));
+    let from = align_up(file.size()).max(submitted);
+    let to = align_down((from + target).min(log.config.borrow().segment_size_max));
+    if target < STEP_MIN || from - submitted >= target / 4 || to <= from {
+        return;
+    }
+    let size = zero_ahead::reserve(log, segment, from - submitted, to - from);
+    if size == 0 {
+        return;
+    }
+    segment.prepare(Preparation::Growing);
+    let (reactor, log, segment) = (&log.reactor, Rc::clone(log), Rc::clone(segment));
+    let allocating = async move {
+        let allocation = allocate(&log, &file, from, size).await;
+        log.directory.space().settle(size);
+        segment.allocation.set(allocation);
+        segment.end_preparation();
+    };
+    reactor.spawn(allocating).detach();
+}
+
+async fn allocate(log: &LogInner, file: &File, position: u64, size: u64) -> Allocation {
+    let Err(error) = file.allocate(position, size).await else {
+        return Allocation::Ahead { checked_size: 0 };
+    };
+    let is_harmless = is_out_of_space(&error)
+        || matches!(
+            error.kind(),
+            ErrorKind::Unsupported | ErrorKind::FileTooLarge | ErrorKind::Interrupted
+        );
+    if is_harmless {
+        let path = file.path().display();
+        logging::warn!(%path, %error, "cannot allocate ahead, so this segment's writes cost more");
+    } else {
+        log.directory.fail(&LogError::io(file.path(), error));
+    }
+    Allocation::Rejected
+}
+
+/// Returns whether the segment has blocks allocated ahead and has not grown since the last call.
+pub(in crate::log) fn is_unused(segment: &Segment) -> bool {
+    let Allocation::Ahead { checked_size } = segment.allocation.get() else {
+        return false;
+    };
+    let size = segment.size.get();
+    segment
+        .allocation
+        .set(Allocation::Ahead { checked_size: size });
+    checked_size == size
+}

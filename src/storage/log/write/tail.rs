@@ -1,0 +1,242 @@
+//! The newest batches of a log, in memory: at once the queue of what is to be written and what
+//! fetches near the end are served from.
+
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use bytes::{Bytes, BytesMut};
+
+use super::append_types::BatchToAppend;
+use super::readers::Readers;
+use crate::batch::HEAD_SIZE;
+use crate::io::BufferFiller;
+use crate::log::read::read_types::{ReadBatches, ReadRequest, ReadSource, Rest};
+use crate::log::segment::Segment;
+use crate::types::{Offset, prefetch};
+
+/// A body up to this size is copied into a chunk: a slice of it would pin its request's frame,
+/// which may be far larger, and a response would have two pieces for few bytes.
+pub const COPIED_BODY_SIZE_MAX: usize = 4096;
+
+/// Heads and small bodies are put into chunks of this size.
+const CHUNK_SIZE: usize = 64 << 10;
+
+/// A search first looks at this many batches from the end.
+const NEWEST_COUNT: usize = 4;
+
+/// What a batch in the tail costs beyond its bytes.
+const BATCH_OVERHEAD: usize = size_of::<CachedBatch>() + HEAD_SIZE;
+
+/// A batch of the tail.
+pub(in crate::log) struct CachedBatch {
+    /// The patched first bytes; the whole batch when `body` is empty.
+    pub(in crate::log) head: Bytes,
+    pub(in crate::log) body: Bytes,
+    pub(in crate::log) base_offset: Offset,
+    pub(in crate::log) last_offset: Offset,
+    pub(in crate::log) segment: Rc<Segment>,
+    pub(in crate::log) position: u64,
+}
+
+impl CachedBatch {
+    pub(in crate::log) fn size(&self) -> usize {
+        self.head.len() + self.body.len()
+    }
+
+    pub(in crate::log) fn end_position(&self) -> u64 {
+        self.position + self.size() as u64
+    }
+
+    /// What the budget is charged for it.
+    pub(in crate::log) fn charge(&self) -> usize {
+        self.size() + BATCH_OVERHEAD
+    }
+
+    /// Copies up to `size_max` bytes from `from` on into `target`; gives how many.
+    pub(in crate::log) fn copy_from(
+        &self,
+        from: usize,
+        target: &mut BufferFiller,
+        size_max: usize,
+    ) -> usize {
+        let mut copied = 0;
+        let skipped_in_body = from.saturating_sub(self.head.len());
+        for part in [
+            self.head.get(from..).unwrap_or_default(),
+            self.body.get(skipped_in_body..).unwrap_or_default(),
+        ] {
+            let size = part.len().min(size_max - copied);
+            target.extend(&part[..size]);
+            copied += size;
+        }
+        copied
+    }
+}
+
+/// The newest batches of one log. Batches have numbers that never change, counted from the first
+/// that was ever in the tail.
+///
+/// **Invariant:** every batch that is not written is here.
+#[derive(Default)]
+pub(in crate::log) struct Tail {
+    batches: VecDeque<CachedBatch>,
+    /// Batches that were taken back and that the budget still counts, all before the others.
+    forgotten_count: usize,
+    first_number: u64,
+    chunk: BytesMut,
+    pub(super) readers: Readers,
+}
+
+impl Tail {
+    pub(in crate::log) fn starting_at(first_number: u64) -> Tail {
+        Tail {
+            first_number,
+            ..Tail::default()
+        }
+    }
+
+    pub(in crate::log) fn push(
+        &mut self,
+        batch: BatchToAppend,
+        segment: Rc<Segment>,
+        position: u64,
+    ) {
+        let small = batch.body.len() <= COPIED_BODY_SIZE_MAX;
+        let copied_size = HEAD_SIZE + if small { batch.body.len() } else { 0 };
+        if self.chunk.capacity() - self.chunk.len() < copied_size {
+            self.chunk = BytesMut::with_capacity(CHUNK_SIZE);
+        }
+        self.chunk.extend_from_slice(&batch.head);
+        let mut body = batch.body;
+        if small {
+            self.chunk.extend_from_slice(&body);
+            body = Bytes::new();
+        }
+        self.batches.push_back(CachedBatch {
+            head: self.chunk.split().freeze(),
+            body,
+            base_offset: batch.base_offset,
+            last_offset: batch.last_offset,
+            segment,
+            position,
+        });
+    }
+
+    /// Prefetches where the next [`Tail::push`] will probably write.
+    pub(in crate::log) fn prefetch_end(&self) {
+        prefetch(self.chunk.as_ptr().cast::<[u8; 256]>());
+        if let Some(last) = self.batches.back() {
+            prefetch(std::ptr::from_ref(last).wrapping_add(1));
+        }
+    }
+
+    /// Takes the memory of the batches before `number` out of a log that is dropped.
+    pub(in crate::log) fn retire(&mut self, number: u64) -> VecDeque<[Bytes; 2]> {
+        let batches = self
+            .batches
+            .drain(..)
+            .take((number - self.first_number) as usize);
+        batches.map(|batch| [batch.head, batch.body]).collect()
+    }
+
+    pub(in crate::log) fn next_number(&self) -> u64 {
+        self.first_number + self.batches.len() as u64
+    }
+
+    pub(in crate::log) fn get(&self, number: u64) -> Option<&CachedBatch> {
+        let index = number.checked_sub(self.first_number)?;
+        self.batches.get(index as usize)
+    }
+
+    /// Returns the last offset that `count` calls of [`Tail::evict_front`] would remove.
+    pub(super) fn last_offset_of_oldest(&self, count: usize) -> Option<Offset> {
+        let index = count.checked_sub(self.forgotten_count + 1)?;
+        self.batches.get(index).map(|it| it.last_offset)
+    }
+
+    pub(in crate::log) fn evict_front(&mut self) {
+        if self.forgotten_count > 0 {
+            self.forgotten_count -= 1;
+        } else if self.batches.pop_front().is_some() {
+            self.first_number += 1;
+        }
+    }
+
+    /// Drops all batches, which are written; the next one gets the number that it would have got.
+    pub(in crate::log) fn forget_all(&mut self) {
+        self.forgotten_count += self.batches.len();
+        self.first_number += self.batches.len() as u64;
+        self.batches.clear();
+    }
+
+    /// Drops the batches below `end`, which are written.
+    pub(in crate::log) fn forget_before(&mut self, end: Offset) {
+        let count = self
+            .batches
+            .partition_point(|batch| batch.base_offset < end);
+        self.forgotten_count += count;
+        self.first_number += count as u64;
+        self.batches.drain(..count);
+    }
+
+    /// Like [`Tail::forget_before`], if the last `count` of those batches were never charged.
+    pub(in crate::log) fn discard_before(&mut self, end: Offset, count: usize) {
+        self.forget_before(end);
+        self.forgotten_count -= count;
+    }
+
+    /// Whether the batch that contains `offset`, an offset of the log, is here.
+    pub(in crate::log) fn contains(&self, offset: Offset) -> bool {
+        // Most readers are near the end, and the first has long left the CPU's caches.
+        let is_at_or_before = |batch: &CachedBatch| batch.base_offset <= offset;
+        self.batches
+            .iter()
+            .rev()
+            .take(NEWEST_COUNT)
+            .any(is_at_or_before)
+            || self.batches.front().is_some_and(is_at_or_before)
+    }
+
+    /// Returns the index of the first batch that ends at or after `offset`.
+    fn index_of(&self, offset: Offset) -> usize {
+        let is_before = |batch: &CachedBatch| batch.last_offset < offset;
+        // Most readers are near the end, and each step of a binary search would miss the cache.
+        let mut newest = self.batches.iter().enumerate().rev().take(NEWEST_COUNT);
+        match newest.find(|(_, batch)| batch.base_offset <= offset) {
+            Some((index, batch)) => index + usize::from(is_before(batch)),
+            None => self.batches.partition_point(is_before),
+        }
+    }
+
+    /// Whole batches from the one that contains `request.offset`, which must be here: pieces up to
+    /// `taken_size_max` bytes, the rest measured.
+    pub(in crate::log) fn read(&self, request: &ReadRequest, taken_size_max: usize) -> ReadBatches {
+        let first = self.index_of(request.offset);
+        let mut read = ReadBatches {
+            source: ReadSource::Memory,
+            ..ReadBatches::empty(request.offset)
+        };
+        for batch in self.batches.range(first..) {
+            let fits = read.size == 0 || read.size + batch.size() <= request.size_max;
+            if batch.last_offset >= request.end_bound || !fits {
+                break;
+            }
+            read.size += batch.size();
+            if let Some(rest) = &mut read.rest {
+                rest.size += batch.size();
+            } else if read.size > taken_size_max {
+                read.rest = Some(Rest {
+                    offset: batch.base_offset,
+                    size: batch.size(),
+                });
+            } else {
+                read.pieces.push(batch.head.clone());
+                if !batch.body.is_empty() {
+                    read.pieces.push(batch.body.clone());
+                }
+            }
+            read.next_offset = batch.last_offset + 1;
+        }
+        read
+    }
+}

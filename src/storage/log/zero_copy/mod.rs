@@ -1,0 +1,27 @@
+//! Reads that return a range of a segment file instead of bytes, for sendfile and splice.
+//!
+//! Batches are verified when they are loaded into the page cache. While their pages stay resident,
+//! later reads need neither I/O nor a checksum.
+//!
+//! | file | job |
+//! |---|---|
+//! | `read` | serving a read: cache hit, load, prefetch |
+//! | `scan` | verifying the batches in a buffer |
+//! | `runs` | which ranges of a segment are verified |
+//! | `files` | the open files of a log directory, and their limits |
+//!
+//! # Non-obvious
+//! - This path reports no errors. It declines, and the direct read that follows finds the corrupt
+//!   batch, the misleading index entry or the I/O error.
+//! - The page in which the next write of an active segment begins is never cached. Records in it
+//!   come from a direct read.
+
+mod files;
+mod read;
+mod runs;
+mod scan;
+
+pub(super) use files::{
+    CachedFiles, CachedSegment, adopt, is_being_sent, revoke, take_if_being_sent,
+};
+pub use read::FileRecords;

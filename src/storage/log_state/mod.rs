@@ -1,0 +1,63 @@
+//! What a log knows without a disk: its producers, its leader epochs, and the formats of the small
+//! files beside the segments. No IO, no clock: the partition's state machine and the simulator use
+//! it as it is.
+//!
+//! | file on disk | here |
+//! |---|---|
+//! | `<offset>.snapshot` | [`ProducerState::encode_snapshot`], [`ProducerState::decode_snapshot`] |
+//! | `<offset>.index`, `<offset>.timeindex` | [`OffsetIndexEntry`], [`TimeIndexEntry`] |
+//! | `<offset>.txnindex` | [`AbortedTransaction`] |
+//! | `leader-epoch-checkpoint` | [`LeaderEpochCache::encode`], [`LeaderEpochCache::decode`] |
+//! | `recovery-point-offset-checkpoint` and its like | [`encode_offsets`], [`decode_offsets`] |
+//! | `partition.metadata` | [`encode_partition_metadata`], [`decode_partition_metadata`] |
+//! | `meta.properties` | [`MetaProperties`], [`format_version`] |
+//! | `ringlog-checkpoint` | [`RecoveryCheckpoint`] |
+//! | `ringlog-journal-*` | `journal` |
+//! | `ringlog-retired`, `ringlog-unclaimed.*` | `journal_link` |
+//!
+//! All but the last three are Kafka's, byte for byte; `docs/disk-format.md` draws them.
+
+mod abort_summary;
+mod checkpoint_text;
+mod error;
+mod first_quorum;
+mod format_version;
+mod index_entry;
+pub mod journal;
+pub mod journal_link;
+mod leader_epoch_cache;
+mod manifest;
+mod producer_entry;
+mod producer_reset;
+mod producer_state;
+mod recovery_checkpoint;
+mod released;
+mod state;
+mod transaction_status;
+mod transactions;
+
+pub(crate) use abort_summary::AbortSummary;
+pub use checkpoint_text::{
+    MetaProperties, decode_offsets, decode_partition_metadata, encode_offsets,
+    encode_partition_metadata,
+};
+pub use error::FormatError;
+pub use first_quorum::FirstQuorum;
+pub use format_version::CLUSTER_METADATA_TOPIC;
+pub(crate) use format_version::SINGLE_NODE_FORMAT_VERSION;
+pub use format_version::{
+    CLUSTER_FORMAT_VERSION, data_format_version, first_release, has_journal, writing_release,
+};
+pub use format_version::{FORMAT_VERSION, format_version};
+pub use index_entry::{AbortedTransaction, OffsetIndexEntry, TimeIndexEntry};
+pub use leader_epoch_cache::{EpochEntry, LeaderEpochCache};
+pub(crate) use manifest::BatchDigest;
+pub use manifest::SegmentManifest;
+pub use producer_entry::{BatchMetadata, ProducerEntry};
+pub use producer_reset::ProducerReset;
+pub use producer_state::SequenceVerdict;
+pub use producer_state::{ProducerBatch, ProducerState, SNAPSHOT_SIZE_MAX};
+pub use recovery_checkpoint::{FoundCheckpoints, RecoveryCheckpoint};
+pub use released::SequenceCheck;
+pub use state::LogState;
+pub use transaction_status::TransactionStatus;
