@@ -3,8 +3,8 @@
 //! A shard copies its counters, waits, and subtracts. It keeps no state and no timer between
 //! measurements, so several readers do not disturb each other.
 
+use super::calls::ShardMoves;
 use super::core::{Core, Shard};
-use super::message::{Command, Reply};
 use crate::metrics::{
     ACTIVITY_INTERVAL, Activity, ConnectionActivity, PartitionActivity, ShardActivity, Snapshot,
     StageActivity, keep_busiest,
@@ -69,10 +69,9 @@ impl Shard {
     pub(crate) async fn measure_activity(&self) -> Option<Activity> {
         let core = &self.core;
         let (mut activity, mut recorded) = (Activity::default(), Snapshot::default());
-        for reply in core.ask_all(|| Command::Activity) {
-            let Reply::Activity(sample) = reply.await? else {
-                return None;
-            };
+        for reply in core.ask_all_while(ShardMoves::Continue, async |it| it.sample_activity().await)
+        {
+            let sample = reply.await?;
             recorded.merge(&sample.recorded);
             activity.shards.push(sample.shard);
             activity.partitions.extend(sample.partitions);

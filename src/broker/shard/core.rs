@@ -5,40 +5,34 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::activity::ConnectionSampler;
-use super::balance::{self, Balance, HELD};
+use super::balance::Balance;
 use super::broken_promise::{Broken, BrokenPromise};
 use super::broker_connection::InterBrokerSecurity;
-use super::cluster::forward;
+use super::calls::{Peers, receive_messages};
 use super::cluster::node::ClusterNode;
-use super::coordinators::group_transactions;
-use super::coordinators::groups::{self, GroupCoordinators};
-use super::coordinators::share_states::{self, ShareStates};
+use super::coordinators::groups::GroupCoordinators;
+use super::coordinators::share_states::ShareStates;
 use super::directories::Directories;
 use super::fetch::state::Fetches;
-use super::fetch::{partition_reads, ranges, sessions};
 use super::gauges::Probe;
 use super::image_log::ImageLog;
-use super::message::{Command, Incoming, Message, Reply, Request, ServerEvent};
+use super::message::{Incoming, ServerEvent};
 use super::metadata::state::MetadataState;
 use super::mirror::copy::Copies;
 use super::mirror::supervisor::Supervisor;
-use super::peers::{Peers, ReturnAddress};
 use super::plan::ShardPlan;
 use super::replicas::cleaner::Cleaner;
 use super::replicas::state::Replicas;
-use super::replicas::{
-    delete_records, describe, leader_epochs, list_offsets, markers, moves, produce, producer_expiry,
-};
+use super::replicas::{produce, producer_expiry};
 use super::replication::state::Replication;
-use super::share::{self, registry::Shares};
-use super::startup::lifecycle;
+use super::share::registry::Shares;
 use super::startup::progress::StartupProgress;
 use super::startup::state::Lifecycle;
 use super::tiering::{self, Tiering};
-use super::transactions::coordinators::{self as transactions, Transactions};
+use super::transactions::coordinators::Transactions;
 use crate::batch::Decompressor;
 use crate::config::BrokerConfig;
-use crate::io::{OneshotReceiver, OneshotSender, Reactor, oneshot};
+use crate::io::Reactor;
 use crate::log::{DamageReport, Journals, Landmarks, LogError, TailBudget};
 use crate::metadata::OwnerTable;
 use crate::metrics::ShardMetrics;
@@ -88,12 +82,6 @@ pub(super) struct Core {
     pub(super) copies: Copies,
     /// Set on shard 0 while the node takes part in a cluster.
     pub(super) cluster: RefCell<Option<Rc<ClusterNode>>>,
-}
-
-/// Where an answer goes.
-pub(super) enum ReplyTo {
-    Here(OneshotSender<Reply>),
-    There(ReturnAddress),
 }
 
 impl Shard {
@@ -187,7 +175,11 @@ impl Shard {
 
     /// Gives a connection to a shard, this one included.
     pub fn hand_over(&self, to: ShardId, incoming: Incoming) {
-        self.core.peers.tell(to, Message::Connection(incoming));
+        self.core.peers.tell(to, |core| {
+            let server = core.server();
+            let server = server.expect("shard 0 accepts when every shard serves");
+            server(ServerEvent::Connection(incoming));
+        });
     }
 }
 
@@ -221,123 +213,5 @@ impl Core {
                 position: *position,
             });
         }
-    }
-
-    /// Sends a request to a shard or a [route](Core::route); to this shard it is a plain call.
-    pub(super) fn ask(self: &Rc<Core>, to: ShardId, request: Request) -> OneshotReceiver<Reply> {
-        let (sender, receiver) = oneshot();
-        self.send(to, request, sender);
-        receiver
-    }
-
-    #[inline]
-    pub(super) fn send(
-        self: &Rc<Core>,
-        to: ShardId,
-        request: Request,
-        reply: OneshotSender<Reply>,
-    ) {
-        if to == self.reactor.shard() {
-            handle(self, ReplyTo::Here(reply), to, request);
-        } else if to == HELD {
-            self.balance.hold_request(to, request, reply);
-        } else {
-            self.peers.call(to, request, reply);
-        }
-    }
-
-    /// Sends a command to every shard. No partition moves between two of them meanwhile.
-    pub(super) fn ask_all(
-        self: &Rc<Core>,
-        command: impl Fn() -> Command,
-    ) -> Vec<OneshotReceiver<Reply>> {
-        let ask = |shard| self.ask_between_moves(shard, Request::Command(command()));
-        self.shard_ids().map(ask).collect()
-    }
-
-    pub(super) fn answer(&self, to: ReplyTo, reply: Reply) {
-        match to {
-            ReplyTo::Here(sender) => sender.send(reply),
-            ReplyTo::There(address) => self.peers.answer(address, reply),
-        }
-    }
-}
-
-async fn receive_messages(core: Rc<Core>) {
-    while !core.has_ended() {
-        let (from, message) = core.peers.receive().await;
-        receive(&core, from, message);
-    }
-}
-
-#[inline]
-pub(super) fn receive(core: &Rc<Core>, from: ShardId, message: Message) {
-    match message {
-        Message::Request { call, request } => {
-            let to = ReplyTo::There(ReturnAddress { shard: from, call });
-            handle(core, to, from, request);
-        }
-        Message::Reply { call, reply } => core.peers.answered(call, reply),
-        Message::Wake { fetch } => core.fetches.wake(fetch),
-        Message::Stream(id, notice) => core.take_stream_notice(id, notice),
-        Message::CloseLane(lane) => core.replication.senders.close_former(&lane),
-        Message::Share(notice) => share::message::receive(core, from, notice),
-        Message::Connection(incoming) => {
-            let server = core.server();
-            let server = server.expect("shard 0 accepts when every shard serves");
-            server(ServerEvent::Connection(incoming));
-        }
-        Message::DirectoryFailed => core.notice_failed_directories(),
-        Message::End => core.end(),
-    }
-}
-
-/// Starts a request on the shard that it was sent to.
-fn handle(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: Request) {
-    match request {
-        Request::Produce {
-            items,
-            acks,
-            timeout,
-            clock,
-            transaction,
-        } => {
-            produce::start(core, to, (items, transaction), (acks, timeout), clock);
-        }
-        Request::Marker(partition, marker, timeout) => {
-            markers::start(core, to, partition, marker, timeout);
-        }
-        Request::GroupTransaction(partition, commit) => {
-            group_transactions::commit(core, to, partition, *commit);
-        }
-        Request::Fetch { query, watch } => {
-            core.recorder.tick(core.reactor.now());
-            partition_reads::start(core, to, query, watch);
-        }
-        Request::Share(request) => share::message::start(core, to, from, request),
-        Request::GiveFetchSession { id, is_follower } => sessions::give(core, to, id, is_follower),
-        Request::ReadRanges { queries } => ranges::start(core, to, queries),
-        Request::ListOffsets { items } => list_offsets::start(core, to, items),
-        Request::LogSizes { asked } => describe::log_sizes(core, to, asked.as_deref()),
-        Request::Producers { partitions } => describe::producers(core, to, &partitions),
-        Request::DeleteRecords { items } => delete_records::start(core, to, items),
-        Request::MoveReplicas { items } => moves::start(core, to, items),
-        Request::Moves => moves::describe(core, to),
-        Request::EpochEnds { items } => leader_epochs::start(core, to, items),
-        Request::Group(partition, request) => groups::start(core, to, partition, *request),
-        Request::ShareState(partition, request) => {
-            share_states::start(core, to, partition, *request)
-        }
-        Request::Transaction(partition, request) => {
-            transactions::start(core, to, partition, *request)
-        }
-        Request::LogEnds(partitions) => {
-            let ends = partitions.into_iter().map(|it| core.log_end(it)).collect();
-            core.answer(to, Reply::LogEnds(ends));
-        }
-        Request::Controller(job) => forward::start(core, to, job),
-        Request::Quorum(request) => forward::start_quorum(core, to, request),
-        Request::ShardMove(step) => balance::start_step(core, to, *step),
-        Request::Command(command) => lifecycle::start(core, to, command),
     }
 }

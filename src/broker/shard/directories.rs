@@ -22,7 +22,6 @@ use std::time::Duration;
 use super::broken_promise::BrokenPromise;
 use super::core::{Core, Shard};
 use super::error::ShardError;
-use super::message::Message;
 use super::metadata::descriptors::sealed_files_max;
 use super::replicas::replica::Replica;
 use super::startup::prepare::PreparedDirectory;
@@ -388,7 +387,8 @@ impl Core {
     /// A log directory has failed on this shard: every shard looks.
     fn tell_failed_directory(&self) {
         for shard in self.shard_ids() {
-            self.peers.tell(shard, Message::DirectoryFailed);
+            self.peers
+                .tell(shard, |core| core.notice_failed_directories());
         }
     }
 

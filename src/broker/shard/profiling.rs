@@ -2,43 +2,9 @@
 
 use std::sync::Arc;
 
-use super::core::{Core, Shard};
-use super::message::{Command, Reply};
+use super::core::Shard;
 use crate::profile::{Kept, KeptDelay, Recorder, WindowFilter, WindowId, WindowPart};
 use crate::types::Monotonic;
-
-#[derive(Clone)]
-pub(super) enum ProfileCommand {
-    Recent,
-    DelaysSince(Monotonic),
-    BeginWindow(WindowId, Monotonic, Arc<WindowFilter>),
-    EndWindow(WindowId),
-}
-
-/// Each command fills one field.
-#[derive(Default)]
-pub(super) struct ProfileReply {
-    recent: Vec<Arc<Kept>>,
-    delays: Vec<KeptDelay>,
-    thread_id: Option<i32>,
-    window: Option<WindowPart>,
-}
-
-impl Core {
-    pub(super) fn profile(&self, command: ProfileCommand) -> ProfileReply {
-        let mut reply = ProfileReply::default();
-        match command {
-            ProfileCommand::Recent => reply.recent = self.recorder.recent(),
-            ProfileCommand::DelaysSince(start) => reply.delays = self.recorder.delays_since(start),
-            ProfileCommand::BeginWindow(id, until, filter) => {
-                self.recorder.begin_window(id, until, filter);
-                reply.thread_id = self.recorder.thread_id();
-            }
-            ProfileCommand::EndWindow(id) => reply.window = self.recorder.end_window(id),
-        }
-        reply
-    }
-}
 
 /// The calls to all shards return `None` when the broker stops.
 impl Shard {
@@ -48,13 +14,13 @@ impl Shard {
 
     #[doc(hidden)]
     pub async fn slow_requests(&self) -> Option<Vec<Arc<Kept>>> {
-        let replies = self.profile_all(ProfileCommand::Recent).await?;
-        Some(replies.into_iter().flat_map(|it| it.recent).collect())
+        let replies = self.ask_recorders(Recorder::recent).await?;
+        Some(replies.into_iter().flatten().collect())
     }
 
     pub(crate) async fn delays_since(&self, start: Monotonic) -> Option<Vec<KeptDelay>> {
-        let replies = self.profile_all(ProfileCommand::DelaysSince(start)).await?;
-        Some(replies.into_iter().flat_map(|it| it.delays).collect())
+        let replies = self.ask_recorders(move |it| it.delays_since(start)).await?;
+        Some(replies.into_iter().flatten().collect())
     }
 
     /// Returns each log directory's index in `log.dirs`, its path and its device numbers.
@@ -79,24 +45,27 @@ impl Shard {
         until: Monotonic,
         filter: WindowFilter,
     ) -> Option<Vec<i32>> {
-        let command = ProfileCommand::BeginWindow(id, until, Arc::new(filter));
-        let replies = self.profile_all(command).await?;
-        Some(replies.iter().filter_map(|it| it.thread_id).collect())
+        let filter = Arc::new(filter);
+        let begin = move |recorder: &Recorder| {
+            recorder.begin_window(id, until, filter);
+            recorder.thread_id()
+        };
+        let replies = self.ask_recorders(begin).await?;
+        Some(replies.into_iter().flatten().collect())
     }
 
     /// A shard that has discarded the window returns no part.
     pub(crate) async fn end_window(&self, id: WindowId) -> Option<Vec<Option<WindowPart>>> {
-        let replies = self.profile_all(ProfileCommand::EndWindow(id)).await?;
-        Some(replies.into_iter().map(|it| it.window).collect())
+        self.ask_recorders(move |it| it.end_window(id)).await
     }
 
-    async fn profile_all(&self, command: ProfileCommand) -> Option<Vec<ProfileReply>> {
+    async fn ask_recorders<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Recorder) -> T + Clone + Send + 'static,
+    ) -> Option<Vec<T>> {
         let mut replies = Vec::new();
-        for reply in self.core.ask_all(|| Command::Profile(command.clone())) {
-            let Reply::Profile(reply) = reply.await? else {
-                return None;
-            };
-            replies.push(reply);
+        for reply in self.core.ask_all(async move |core| read(&core.recorder)) {
+            replies.push(reply.await?);
         }
         Some(replies)
     }

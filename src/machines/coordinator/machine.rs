@@ -129,9 +129,9 @@ impl<R> Output<R> {
 }
 
 /// The state of one partition of an internal topic.
-pub trait StateMachine {
-    type Request;
-    type Response;
+pub trait StateMachine: 'static {
+    type Request: Send;
+    type Response: Send;
 
     /// Handles a request. The response may come from a later step.
     fn handle(

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::policy::{Move, Policy};
 use super::routing::Hold;
-use super::steps::{Action, Obstacle, Step, StepResult};
+use super::steps::{Action, Obstacle, Step, StepResult, start_step};
 use crate::metrics::ShardCounter;
+use crate::shard::calls::{ShardMoves, command};
 use crate::shard::core::Core;
-use crate::shard::message::{Command, Reply, Request};
 use crate::types::{Monotonic, ShardId};
 
 /// The pause after which each attempt gives up. The last two are for partitions whose appends
@@ -61,12 +61,14 @@ async fn run(core: Rc<Core>) {
             let has_partitions = policy.wants_partitions(shard);
             core.ask(
                 shard,
-                Request::Command(Command::ShardLoad { has_partitions }),
+                command(ShardMoves::Wait, async move |core| {
+                    core.measure_load(has_partitions)
+                }),
             )
         };
         let mut loads = Vec::new();
         for reply in Vec::from_iter(core.shard_ids().map(ask)) {
-            let Some(Reply::ShardLoad(load)) = reply.await else {
+            let Some(load) = reply.await else {
                 return;
             };
             loads.push(load);
@@ -149,13 +151,8 @@ impl Attempt<'_> {
             action,
             deadline: self.deadline,
         };
-        let reply = self.core.ask(shard, Request::ShardMove(Box::new(step)));
-        async move {
-            match reply.await {
-                Some(Reply::ShardMove(result)) => result,
-                _ => Err(Obstacle::Unmovable),
-            }
-        }
+        let reply = self.core.ask(shard, |core, to| start_step(core, to, step));
+        async move { reply.await.unwrap_or(Err(Obstacle::Unmovable)) }
     }
 
     /// Shard 0 comes last, so that the metadata that it has held follows the step on every shard.

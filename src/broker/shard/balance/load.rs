@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::policy::{CORE, Load, ShardLoad};
 use crate::shard::core::Core;
-use crate::shard::message::Reply;
 use crate::shard::replicas::replica::Replica;
 use crate::types::{Monotonic, TopicIdPartition};
 
@@ -66,7 +65,7 @@ impl Meter {
 }
 
 impl Core {
-    pub(in crate::shard) fn measure_load(&self, has_partitions: bool) -> Reply {
+    pub(in crate::shard) fn measure_load(&self, has_partitions: bool) -> ShardLoad {
         let totals = self.metrics.totals();
         let replicas = has_partitions
             .then(|| self.replicas.all())
@@ -84,7 +83,7 @@ impl Core {
         self.balance.meter.replace(meter);
         load.partitions
             .retain(|of, _| self.replica(of).is_some_and(|it| it.is_movable(self)));
-        Reply::ShardLoad(load)
+        load
     }
 }
 

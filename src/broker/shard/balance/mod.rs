@@ -19,7 +19,5 @@ mod random;
 mod routing;
 mod steps;
 
-pub(super) use policy::ShardLoad;
 pub use random::RandomMoves;
 pub(super) use routing::{Balance, HELD};
-pub(super) use steps::{Step, StepResult, start_step};

@@ -8,9 +8,8 @@ use std::rc::Rc;
 
 use super::load::Meter;
 use super::random::RandomMoves;
-use crate::io::{OneshotReceiver, OneshotSender, oneshot};
-use crate::shard::core::{Core, Shard, receive};
-use crate::shard::message::{Command, Message, Reply, Request};
+use crate::shard::calls::ShardMoves;
+use crate::shard::core::{Core, Shard};
 use crate::types::{ShardId, TopicIdPartition};
 
 /// The route of a held partition. It stands for the owner at the end of the move.
@@ -23,10 +22,8 @@ pub(super) enum Hold {
     Everything,
 }
 
-enum Held {
-    Request(Box<Request>, OneshotSender<Reply>),
-    Notice(Box<Message>),
-}
+/// Sends a held message to the given shard.
+type Held = Box<dyn FnOnce(&Rc<Core>, ShardId)>;
 
 /// One shard's part in moves.
 #[derive(Default)]
@@ -60,18 +57,10 @@ impl Balance {
         Rc::strong_count(&self.delays) > 1
     }
 
-    /// Delays moves for a command, unless it can take long and may miss a partition.
-    pub(in crate::shard) fn begin_command(&self, command: &Command) -> Option<Rc<()>> {
-        match command {
-            Command::Activity
-            | Command::ApplyRetention { .. }
-            | Command::DropOldSegments { .. } => return None,
-            Command::FinishProduces | Command::DrainConnections | Command::StopLogs => {
-                self.is_stopping.set(true)
-            }
-            _ => {}
-        }
-        Some(self.delay_moves())
+    /// Returns the delay that a command holds while it runs.
+    pub(in crate::shard) fn begin_command(&self, moves: ShardMoves) -> Option<Rc<()>> {
+        self.is_stopping.update(|it| it || moves == ShardMoves::End);
+        (moves != ShardMoves::Continue).then(|| self.delay_moves())
     }
 
     /// Returns whether all messages for a partition must wait for the end of its move.
@@ -79,24 +68,17 @@ impl Balance {
         self.hold.get() == Some((partition, Hold::Everything))
     }
 
-    fn holds_everything(&self) -> bool {
+    pub(in crate::shard) fn holds_everything(&self) -> bool {
         matches!(self.hold.get(), Some((_, Hold::Everything)))
     }
 
     #[cold]
-    pub(in crate::shard) fn hold_request(
-        &self,
-        to: ShardId,
-        request: Request,
-        reply: OneshotSender<Reply>,
-    ) {
+    pub(in crate::shard) fn send_later(&self, to: ShardId, send: Held) {
         assert!(
             self.hold.get().is_some(),
             "a route was kept across an await"
         );
-        self.held
-            .borrow_mut()
-            .push((to, Held::Request(Box::new(request), reply)));
+        self.held.borrow_mut().push((to, send));
     }
 }
 
@@ -127,45 +109,14 @@ impl Core {
         }
     }
 
-    /// Sends a request that concerns whichever partitions the shard has.
-    pub(in crate::shard) fn ask_between_moves(
-        self: &Rc<Core>,
-        to: ShardId,
-        request: Request,
-    ) -> OneshotReceiver<Reply> {
-        if !self.balance.holds_everything() {
-            return self.ask(to, request);
-        }
-        let (sender, receiver) = oneshot();
-        self.balance.hold_request(to, request, sender);
-        receiver
-    }
-
-    /// Sends a message without a reply, in order with the requests.
-    pub(in crate::shard) fn notify_between_moves(&self, to: ShardId, notice: Message) {
-        if self.balance.holds_everything() {
-            self.balance
-                .held
-                .borrow_mut()
-                .push((to, Held::Notice(Box::new(notice))));
-        } else {
-            self.peers.tell(to, notice);
-        }
-    }
-
     /// Ends the hold, and sends what has waited.
     pub(super) fn release_held(self: &Rc<Core>) {
         let Some((partition, _)) = self.balance.hold.take() else {
             return;
         };
-        let (owner, here) = (self.owner(partition), self.reactor.shard());
-        for (to, held) in self.balance.held.take() {
-            let to = if to == HELD { owner } else { to };
-            match held {
-                Held::Request(request, reply) => self.send(to, *request, reply),
-                Held::Notice(notice) if to == here => receive(self, here, *notice),
-                Held::Notice(notice) => self.peers.tell(to, *notice),
-            }
+        let owner = self.owner(partition);
+        for (to, send) in self.balance.held.take() {
+            send(self, if to == HELD { owner } else { to });
         }
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::policy::Move;
 use super::routing::Hold;
 use crate::io::oneshot;
-use crate::shard::core::{Core, ReplyTo};
-use crate::shard::message::{Reply, Request};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::Core;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::replicas::replica::detach::DetachedReplica;
 use crate::types::Monotonic;
@@ -30,8 +30,6 @@ pub(super) enum Action {
     Prepare,
     /// On all shards: hold requests, and wait until the earlier ones have arrived.
     Hold(Hold),
-    /// Does nothing. Its reply shows that the sender's earlier messages have arrived.
-    Barrier,
     /// On the source: wait until the leader's appends have their responses.
     Drain,
     Detach,
@@ -62,7 +60,7 @@ pub(in crate::shard) enum Obstacle {
 pub(in crate::shard) type StepResult = Result<Option<Box<DetachedReplica>>, Obstacle>;
 
 /// Starts a step. Routes and owners change before this returns, in the order of the mesh.
-pub(in crate::shard) fn start_step(core: &Rc<Core>, to: ReplyTo, step: Step) {
+pub(in crate::shard) fn start_step(core: &Rc<Core>, to: ReplyTo<StepResult>, step: Step) {
     let Step {
         of,
         action,
@@ -79,7 +77,6 @@ pub(in crate::shard) fn start_step(core: &Rc<Core>, to: ReplyTo, step: Step) {
             core.balance.hold.set(Some((of.partition, hold)));
             return task.spawn(to, async move |it| it.await_earlier(hold).await);
         }
-        Action::Barrier => {}
         Action::Drain => return task.spawn(to, StepTask::drain),
         Action::Detach => return task.spawn(to, StepTask::detach),
         Action::Attach(replica) => {
@@ -100,7 +97,7 @@ pub(in crate::shard) fn start_step(core: &Rc<Core>, to: ReplyTo, step: Step) {
             core.release_held();
         }
     }
-    core.answer(to, Reply::ShardMove(Ok(None)));
+    core.answer(to, Ok(None));
 }
 
 struct StepTask {
@@ -110,9 +107,13 @@ struct StepTask {
 }
 
 impl StepTask {
-    fn spawn(self, to: ReplyTo, work: impl AsyncFnOnce(StepTask) -> StepResult + 'static) {
+    fn spawn(
+        self,
+        to: ReplyTo<StepResult>,
+        work: impl AsyncFnOnce(StepTask) -> StepResult + 'static,
+    ) {
         let (core, reactor) = (Rc::clone(&self.core), self.core.reactor.clone());
-        let running = async move { core.answer(to, Reply::ShardMove(work(self).await)) };
+        let running = async move { core.answer(to, work(self).await) };
         reactor.spawn(running).detach();
     }
 
@@ -180,16 +181,10 @@ impl StepTask {
     /// must also have applied all metadata that it was sent.
     async fn await_earlier(self, hold: Hold) -> StepResult {
         let barriers = [self.of.from, self.of.to].map(|shard| {
-            let step = Step {
-                of: self.of,
-                action: Action::Barrier,
-                deadline: self.deadline,
-            };
             let (sender, receiver) = oneshot();
             // Over the mesh even to this shard, as its notices go.
             self.core
-                .peers
-                .call(shard, Request::ShardMove(Box::new(step)), sender);
+                .call_over_mesh(shard, sender, |core, to| core.answer(to, ()));
             receiver
         });
         for barrier in barriers {

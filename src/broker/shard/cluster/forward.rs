@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::node::ClusterNode;
 use crate::controller::{ClusterReply, ClusterRequest, ControllerRequest, Registration};
 use crate::quorum::{QuorumDescription, QuorumError, QuorumReply, QuorumRequest, ReplicaState};
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{Reply, Request};
-use crate::shard::metadata::controller_log::{self, Job};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
+use crate::shard::metadata::controller_log::{self, Decided};
 use crate::types::{KafkaErrorCode, ShardId};
 
 /// How long a request waits for the controller, and then for this node to apply the change.
@@ -104,36 +104,30 @@ fn error_code(error: &QuorumError) -> KafkaErrorCode {
 }
 
 /// On shard 0: starts a request to the controller, wherever that runs.
-pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, job: Job) {
+pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo<Decided>, request: ClusterRequest) {
     let Some(node) = core.cluster_node() else {
-        return controller_log::enqueue(core, to, job);
+        return controller_log::enqueue(core, to, request);
     };
     let asking = Rc::clone(core);
     let forward = async move {
-        let reply = match job {
-            Job::Cluster(request) => Reply::Cluster(node.control(&asking, *request).await),
-            Job::Base(request) => {
-                let reply = node.control(&asking, ClusterRequest::Base(request)).await;
-                Reply::Controller(reply.and_then(|reply| match reply {
-                    ClusterReply::Base(reply) => Ok(reply),
-                    ClusterReply::Rejected { code, .. } => Err(KafkaErrorCode::from_code(code)),
-                    _ => Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR),
-                }))
-            }
-        };
+        let reply = node.control(&asking, request).await;
         asking.answer(to, reply);
     };
     core.reactor.spawn(forward).detach();
 }
 
 /// On shard 0: starts a request about the quorum itself.
-pub(in crate::shard) fn start_quorum(core: &Rc<Core>, to: ReplyTo, request: QuorumRequest) {
+pub(in crate::shard) fn start_quorum(
+    core: &Rc<Core>,
+    to: ReplyTo<Result<QuorumReply, KafkaErrorCode>>,
+    request: QuorumRequest,
+) {
     let Some(node) = core.cluster_node() else {
         let reply = match core.is_cluster() {
             true => Err(KafkaErrorCode::REQUEST_TIMED_OUT),
             false => Ok(of_single_node(core, &request)),
         };
-        return core.answer(to, Reply::Quorum(reply));
+        return core.answer(to, reply);
     };
     let asking = Rc::clone(core);
     let forward = async move {
@@ -142,7 +136,7 @@ pub(in crate::shard) fn start_quorum(core: &Rc<Core>, to: ReplyTo, request: Quor
             _ => VOTER_CHANGE_TIME_MAX,
         };
         let reply = node.quorum.admin(request, timeout).await;
-        asking.answer(to, Reply::Quorum(reply.map_err(|it| error_code(&it))));
+        asking.answer(to, reply.map_err(|it| error_code(&it)));
     };
     core.reactor.spawn(forward).detach();
 }
@@ -186,11 +180,8 @@ impl Core {
         self: &Rc<Core>,
         request: ClusterRequest,
     ) -> Option<Result<ClusterReply, KafkaErrorCode>> {
-        let job = Job::Cluster(Box::new(request));
-        match self.ask(ShardId(0), Request::Controller(job)).await? {
-            Reply::Cluster(reply) => Some(reply),
-            _ => None,
-        }
+        self.ask(ShardId(0), |core, to| start(core, to, request))
+            .await
     }
 }
 
@@ -209,9 +200,8 @@ impl Shard {
         &self,
         request: QuorumRequest,
     ) -> Option<Result<QuorumReply, KafkaErrorCode>> {
-        match self.core.ask(ShardId(0), Request::Quorum(request)).await? {
-            Reply::Quorum(reply) => Some(reply),
-            _ => None,
-        }
+        self.core
+            .ask(ShardId(0), |core, to| start_quorum(core, to, request))
+            .await
     }
 }

@@ -19,8 +19,8 @@ use super::pace::Pace;
 use crate::controller::BrokerHealth;
 use crate::io::Notify;
 use crate::log::{DiskProbe, LogDirectory};
+use crate::shard::calls::{ShardMoves, command};
 use crate::shard::core::Core;
-use crate::shard::message::{Command, Reply, Request};
 use crate::shard::replication::condition::{NodeCondition, ShardReport};
 use crate::types::{DirectoryId, NodeId, ShardId};
 
@@ -122,10 +122,11 @@ async fn check_shard(core: Rc<Core>, node: Rc<ClusterNode>, shard: ShardId) {
     let (health, name) = (&node.health, format!("shard {}", shard.0));
     while !node.is_stopped() {
         let changed = health.condition_changed.notified();
-        let command = Command::CheckHealth(health.condition.borrow().clone());
-        let asked = core.ask(shard, Request::Command(command));
+        let condition = health.condition.borrow().clone();
+        let check = async move |core: Rc<Core>| core.check_health(condition);
+        let asked = core.ask(shard, command(ShardMoves::Wait, check));
         let asked = timed(&core, &node, Part::Shard(shard), &name, asked);
-        let Some(Reply::Health(report)) = asked.await else {
+        let Some(report) = asked.await else {
             return;
         };
         for suspect in report.silent_brokers.iter().filter(|it| it.is_suspect) {

@@ -7,7 +7,6 @@ use std::rc::Rc;
 use super::node::ClusterNode;
 use crate::controller::{DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
 use crate::shard::core::Core;
-use crate::shard::message::{Command, Reply};
 use crate::shard::metadata::descriptors::replica_count_max;
 use crate::shard::replication::status::copy_error;
 use crate::types::TopicIdPartition;
@@ -58,8 +57,8 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
     };
     let (measured_at, mut replicas) = (core.reactor.now(), Vec::new());
     let mut copy_errors = Vec::new();
-    for reply in core.ask_all(|| Command::ReplicaLoads) {
-        let Some(Reply::ReplicaLoads(of_shard)) = reply.await else {
+    for reply in core.ask_all(async |core| core.replica_loads().await) {
+        let Some(of_shard) = reply.await else {
             return;
         };
         replicas.extend(of_shard.replicas);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use crate::metrics::{GroupScrape, ShardGauge};
 use crate::shard::core::{Core, Shard};
 use crate::shard::gauges::gauge;
-use crate::shard::message::{Command, Reply};
 use crate::types::{Offset, TopicIdPartition};
 
 pub(in crate::shard) type HighWatermarks = BTreeMap<TopicIdPartition, Offset>;
@@ -19,17 +18,17 @@ impl Shard {
             return scrape;
         }
         let mut high_watermarks = HighWatermarks::new();
-        for reply in self.core.ask_all(|| Command::HighWatermarks) {
-            if let Some(Reply::HighWatermarks(of_shard)) = reply.await {
+        for reply in self.core.ask_all(async |core| core.high_watermarks()) {
+            if let Some(of_shard) = reply.await {
                 high_watermarks.extend(of_shard);
             }
         }
         let high_watermarks = Arc::new(high_watermarks);
         for reply in self
             .core
-            .ask_all(|| Command::ScrapeGroups(Arc::clone(&high_watermarks)))
+            .ask_all(async move |core| core.scrape_groups(&high_watermarks).await)
         {
-            if let Some(Reply::Groups(of_shard)) = reply.await {
+            if let Some(of_shard) = reply.await {
                 scrape.merge(of_shard);
             }
         }
@@ -47,7 +46,7 @@ impl Core {
 
     pub(in crate::shard) async fn scrape_groups(&self, ends: &HighWatermarks) -> GroupScrape {
         let mut scrape = GroupScrape::default();
-        for host in self.groups.hosts() {
+        for host in self.groups.hosts.all() {
             host.inspect(|coordinator| scrape.extend(coordinator.metrics(ends)));
             self.reactor.yield_now().await;
         }
@@ -56,7 +55,7 @@ impl Core {
 
     pub(in crate::shard) fn set_group_gauges(&self) {
         let (mut memory_size, mut unavailable_count) = (0, 0);
-        for host in self.groups.hosts() {
+        for host in self.groups.hosts.all() {
             match host.inspect(|coordinator| coordinator.memory_size()) {
                 Some(size) => memory_size += size,
                 None => unavailable_count += 1,

@@ -7,7 +7,7 @@ use std::future::Future;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 
-use super::host::{Caller, Host};
+use super::host::{Caller, Host, Outcome};
 use crate::batch::TransactionMarker;
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{
@@ -15,8 +15,8 @@ use crate::coordinator::groups::{
 };
 use crate::log_state::TransactionStatus;
 use crate::protocol::StrBytes;
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{Reply, Request};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
 use crate::shard::replicas::enlistment::{Transaction, TransactionalWrite};
 use crate::types::{KafkaErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
 
@@ -31,14 +31,13 @@ impl Shard {
         request: GroupRequest,
     ) -> impl Future<Output = Result<GroupResponse, Failure>> + use<> {
         let asked = self.group_partition(&request.group_id).map(|partition| {
-            let request = Request::GroupTransaction(partition, Box::new((transaction, request)));
-            self.core.ask(self.core.owner(partition), request)
+            self.core.ask(self.core.owner(partition), move |core, to| {
+                commit(core, to, partition, (transaction, request))
+            })
         });
         async move {
-            match asked.ok_or(KafkaErrorCode::NOT_COORDINATOR)?.await {
-                Some(Reply::Group(outcome)) => *outcome,
-                _ => Err(KafkaErrorCode::NOT_COORDINATOR.into()),
-            }
+            let reply = asked.ok_or(KafkaErrorCode::NOT_COORDINATOR)?.await;
+            reply.ok_or(KafkaErrorCode::NOT_COORDINATOR)?
         }
     }
 }
@@ -59,20 +58,13 @@ fn status(
     Ok(unappended.map_or(appended, |later| appended.followed_by(later)))
 }
 
-fn caller(to: ReplyTo) -> Caller {
-    Caller {
-        to,
-        waits_for_clients: false,
-    }
-}
-
-fn fail(core: &Core, to: ReplyTo, error: KafkaErrorCode) {
-    core.answer(to, Reply::Group(Box::new(Err(error.into()))));
+fn fail(core: &Core, to: ReplyTo<Outcome<GroupCoordinator>>, error: KafkaErrorCode) {
+    core.answer(to, Err(error.into()));
 }
 
 struct Commit {
     host: Rc<GroupHost>,
-    to: ReplyTo,
+    to: ReplyTo<Outcome<GroupCoordinator>>,
     transaction: Transaction,
     request: GroupRequest,
 }
@@ -94,7 +86,7 @@ impl TransactionalWrite for Commit {
     }
 
     fn append(self: Box<Self>, core: &Core) {
-        self.host.handle(core, caller(self.to), self.request);
+        self.host.handle(core, Caller::new(self.to), self.request);
     }
 
     fn reject(self: Box<Self>, core: &Core, error: KafkaErrorCode) {
@@ -105,11 +97,11 @@ impl TransactionalWrite for Commit {
 /// Starts a transactional commit on the shard that owns `partition`.
 pub(in crate::shard) fn commit(
     core: &Rc<Core>,
-    to: ReplyTo,
+    to: ReplyTo<Outcome<GroupCoordinator>>,
     partition: TopicIdPartition,
     (transaction, request): (Transaction, GroupRequest),
 ) {
-    let Some(host) = core.groups.host(&partition) else {
+    let Some(host) = core.groups.hosts.get(&partition) else {
         return fail(core, to, KafkaErrorCode::NOT_COORDINATOR);
     };
     let replica = Rc::clone(&host.replica);
@@ -126,21 +118,18 @@ pub(in crate::shard) fn commit(
 /// watermark has passed it, so the next OffsetFetch sees the outcome (KAFKA-17507).
 pub(in crate::shard) fn end(
     core: &Core,
-    to: ReplyTo,
+    to: ReplyTo<Result<(), KafkaErrorCode>>,
     partition: TopicIdPartition,
     marker: TransactionMarker,
 ) {
-    let host = core.groups.host(&partition);
+    let host = core.groups.hosts.get(&partition);
     let status = (host.as_ref()).and_then(|host| status(core, host, marker.producer_id).ok());
     let Some((host, status)) = host.zip(status) else {
-        return core.answer(
-            to,
-            Reply::Marker(Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)),
-        );
+        return core.answer(to, Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER));
     };
     match host.replica.admit_marker(&marker, status) {
         Ok(true) => {}
-        outcome => return core.answer(to, Reply::Marker(outcome.map(drop))),
+        outcome => return core.answer(to, outcome.map(drop)),
     }
     let request = GroupRequest {
         group_id: StrBytes::new(),
@@ -152,5 +141,9 @@ pub(in crate::shard) fn end(
         },
         call: GroupCall::EndTransaction(marker),
     };
-    host.handle(core, caller(to), request);
+    // Unlike the group coordinator's own errors, transaction coordinators retry this one.
+    let to = to.converting(|it: Outcome<GroupCoordinator>| {
+        it.map(drop).or(Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER))
+    });
+    host.handle(core, Caller::new(to), request);
 }

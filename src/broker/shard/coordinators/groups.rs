@@ -1,24 +1,24 @@
 //! The group coordinators of a shard, and the routing of group requests to their shard.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::Cell;
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::host::{Caller, Host};
+use super::host::{Caller, Outcome};
+use super::hosts::Hosts;
 use super::load::{LoadOptions, load};
 use super::share_calls;
 use crate::config::{BrokerConfig, GroupSettings};
 use crate::coordinator::groups::{GroupCoordinator, GroupLoader, GroupRequest, GroupResponse};
 use crate::coordinator::{Failure, MemoryBudget};
 use crate::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{Reply, Request};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 pub(in crate::shard) struct GroupCoordinators {
-    hosts: RefCell<BTreeMap<TopicIdPartition, Rc<Host<GroupCoordinator>>>>,
+    pub(super) hosts: Hosts<GroupCoordinator>,
     settings: Arc<GroupSettings>,
     memory: MemoryBudget,
     load_options: LoadOptions,
@@ -29,20 +29,12 @@ impl GroupCoordinators {
     pub(in crate::shard) fn new(config: &BrokerConfig, memory: MemoryBudget) -> GroupCoordinators {
         let settings = Arc::new(config.group_settings());
         GroupCoordinators {
-            hosts: RefCell::default(),
+            hosts: Hosts::new(GROUP_METADATA_TOPIC),
             memory,
             load_options: LoadOptions::new(settings.load_buffer_size, settings.commit_timeout),
             settings,
             is_draining: Cell::new(false),
         }
-    }
-
-    pub(super) fn host(&self, partition: &TopicIdPartition) -> Option<Rc<Host<GroupCoordinator>>> {
-        self.hosts.borrow().get(partition).cloned()
-    }
-
-    pub(super) fn hosts(&self) -> Vec<Rc<Host<GroupCoordinator>>> {
-        self.hosts.borrow().values().cloned().collect()
     }
 }
 
@@ -54,15 +46,7 @@ impl Core {
         self.load_transaction_coordinators();
         self.load_share_coordinators();
         let groups = &self.groups;
-        for replica in self.newly_led(GROUP_METADATA_TOPIC, &groups.hosts) {
-            let partition = replica.partition();
-            let host = Rc::new(Host::new(replica, |outcome| {
-                Reply::Group(Box::new(outcome))
-            }));
-            groups
-                .hosts
-                .borrow_mut()
-                .insert(partition, Rc::clone(&host));
+        for host in groups.hosts.add_newly_led(self) {
             let seed = [self.reactor.random(), self.reactor.random()];
             let loader =
                 GroupLoader::new(Arc::clone(&groups.settings), groups.memory.clone(), seed);
@@ -79,17 +63,12 @@ impl Core {
     pub(in crate::shard) fn unload_coordinator(&self, partition: &TopicIdPartition) {
         self.transactions.unload(self, partition);
         self.share_states.unload(self, partition);
-        let host = self.groups.hosts.borrow_mut().remove(partition);
-        if let Some(host) = host {
-            host.unload(self);
-        }
+        self.groups.hosts.remove(self, partition);
     }
 
     /// Gives the coordinators the shard's new image.
     pub(in crate::shard) fn update_coordinators(self: &Rc<Core>, delta: &MetadataDelta) {
-        for host in self.groups.hosts() {
-            host.on_metadata(self, delta);
-        }
+        self.groups.hosts.on_metadata(self, delta);
         self.share_states.on_metadata(self, delta);
         self.load_coordinators();
     }
@@ -97,14 +76,14 @@ impl Core {
     /// Ends the requests that wait for a rebalance, so that connections can close at shutdown.
     pub(in crate::shard) fn drain_coordinators(&self) {
         self.groups.is_draining.set(true);
-        for host in self.groups.hosts() {
+        for host in self.groups.hosts.all() {
             host.reject_callers(self, |caller| caller.waits_for_clients);
         }
     }
 
     /// Fails the waiting requests of an isolated node's groups. A JoinGroup could wait for minutes.
     pub(in crate::shard) fn redirect_group_members(&self) {
-        for host in self.groups.hosts() {
+        for host in self.groups.hosts.all() {
             host.reject_callers(self, |_| self.redirects_clients(&host.replica.partition()));
         }
     }
@@ -113,21 +92,19 @@ impl Core {
     pub(in crate::shard) fn stop_coordinators(&self) {
         self.transactions.stop(self);
         self.share_states.stop(self);
-        for host in self.groups.hosts() {
-            host.unload(self);
-        }
+        self.groups.hosts.stop(self);
     }
 }
 
 /// Starts a request on the shard that owns `partition`.
 pub(in crate::shard) fn start(
     core: &Core,
-    to: ReplyTo,
+    to: ReplyTo<Outcome<GroupCoordinator>>,
     partition: TopicIdPartition,
     request: GroupRequest,
 ) {
     let waits_for_clients = request.call.waits_for_members();
-    let host = core.groups.host(&partition);
+    let host = core.groups.hosts.get(&partition);
     match host.filter(|_| !(waits_for_clients && core.groups.is_draining.get())) {
         Some(host) => host.handle(
             core,
@@ -137,10 +114,7 @@ pub(in crate::shard) fn start(
             },
             request,
         ),
-        None => core.answer(
-            to,
-            Reply::Group(Box::new(Err(KafkaErrorCode::NOT_COORDINATOR.into()))),
-        ),
+        None => core.answer(to, Err(KafkaErrorCode::NOT_COORDINATOR.into())),
     }
 }
 
@@ -163,14 +137,13 @@ impl Shard {
         request: GroupRequest,
     ) -> impl Future<Output = Result<GroupResponse, Failure>> + use<> {
         let asked = partition.map(|partition| {
-            let request = Request::Group(partition, Box::new(request));
-            self.core.ask(self.core.owner(partition), request)
+            self.core.ask(self.core.owner(partition), move |core, to| {
+                start(core, to, partition, request)
+            })
         });
         async move {
-            match asked.ok_or(KafkaErrorCode::NOT_COORDINATOR)?.await {
-                Some(Reply::Group(outcome)) => *outcome,
-                _ => Err(KafkaErrorCode::NOT_COORDINATOR.into()),
-            }
+            let reply = asked.ok_or(KafkaErrorCode::NOT_COORDINATOR)?.await;
+            reply.ok_or(KafkaErrorCode::NOT_COORDINATOR)?
         }
     }
 }

@@ -9,8 +9,8 @@ use crate::coordinator::{Failure, Now, Runtime, StateMachine, Token};
 use crate::io::Notify;
 use crate::metadata::MetadataDelta;
 use crate::partition::ProduceResult;
-use crate::shard::core::{Core, ReplyTo};
-use crate::shard::message::Reply;
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::Core;
 use crate::shard::replicas::append::{Append, Completion, Origin};
 use crate::shard::replicas::replica::Replica;
 use crate::types::{KafkaErrorCode, Monotonic};
@@ -25,20 +25,30 @@ enum Phase<M: StateMachine> {
     Unloaded,
 }
 
+pub(in crate::shard) type Outcome<M> = Result<<M as StateMachine>::Response, Failure>;
+
 /// A request without a response yet.
-pub(in crate::shard) struct Caller {
-    pub(in crate::shard) to: ReplyTo,
+pub(in crate::shard) struct Caller<M: StateMachine> {
+    pub(in crate::shard) to: ReplyTo<Outcome<M>>,
     /// It can wait for other clients, which a shutdown must not do.
     pub(in crate::shard) waits_for_clients: bool,
+}
+
+impl<M: StateMachine> Caller<M> {
+    pub(super) fn new(to: ReplyTo<Outcome<M>>) -> Caller<M> {
+        Caller {
+            to,
+            waits_for_clients: false,
+        }
+    }
 }
 
 pub(in crate::shard) struct Host<M: StateMachine> {
     pub(in crate::shard) replica: Rc<Replica>,
     phase: RefCell<Phase<M>>,
     /// Bounded by the requests that connections have admitted, plus one or two for each member.
-    callers: RefCell<BTreeMap<Token, Caller>>,
+    callers: RefCell<BTreeMap<Token, Caller<M>>>,
     next_token: Cell<Token>,
-    reply: fn(Result<M::Response, Failure>) -> Reply,
     has_batch: Notify,
     has_effect: Notify,
     /// When the timer task will wake.
@@ -53,18 +63,14 @@ pub(in crate::shard) fn now(core: &Core) -> Now {
     }
 }
 
-impl<M: StateMachine + 'static> Host<M> {
-    /// A coordinator that is loading. `reply` wraps its responses for the mesh.
-    pub(in crate::shard) fn new(
-        replica: Rc<Replica>,
-        reply: fn(Result<M::Response, Failure>) -> Reply,
-    ) -> Self {
+impl<M: StateMachine> Host<M> {
+    /// A coordinator that is loading.
+    pub(in crate::shard) fn new(replica: Rc<Replica>) -> Self {
         Host {
             replica,
             phase: RefCell::new(Phase::Loading),
             callers: RefCell::default(),
             next_token: Cell::new(0),
-            reply,
             has_batch: Notify::new(),
             has_effect: Notify::new(),
             timer_at: Cell::new(Monotonic::MAX),
@@ -101,18 +107,15 @@ impl<M: StateMachine + 'static> Host<M> {
     pub(in crate::shard) fn reject_callers(
         &self,
         core: &Core,
-        is_rejected: impl Fn(&Caller) -> bool,
+        is_rejected: impl Fn(&Caller<M>) -> bool,
     ) {
         let mut callers = self.callers.borrow_mut();
         for (_, caller) in callers.extract_if(.., |_, caller| is_rejected(caller)) {
-            core.answer(
-                caller.to,
-                (self.reply)(Err(KafkaErrorCode::NOT_COORDINATOR.into())),
-            );
+            core.answer(caller.to, Err(KafkaErrorCode::NOT_COORDINATOR.into()));
         }
     }
 
-    pub(in crate::shard) fn handle(&self, core: &Core, caller: Caller, request: M::Request) {
+    pub(in crate::shard) fn handle(&self, core: &Core, caller: Caller<M>, request: M::Request) {
         let error = match *self.phase.borrow() {
             _ if core.redirects_clients(&self.replica.partition()) => {
                 Some(KafkaErrorCode::NOT_COORDINATOR)
@@ -122,7 +125,7 @@ impl<M: StateMachine + 'static> Host<M> {
             Phase::Active(_) => None,
         };
         if let Some(error) = error {
-            return core.answer(caller.to, (self.reply)(Err(error.into())));
+            return core.answer(caller.to, Err(error.into()));
         }
         let token = self.next_token.replace(self.next_token.get() + 1);
         self.callers.borrow_mut().insert(token, caller);
@@ -168,7 +171,7 @@ impl<M: StateMachine + 'static> Host<M> {
         }
         while let Some((token, outcome)) = runtime.next_response() {
             if let Some(caller) = self.callers.borrow_mut().remove(&token) {
-                core.answer(caller.to, (self.reply)(outcome));
+                core.answer(caller.to, outcome);
             }
         }
         if runtime.has_batch() {
@@ -218,7 +221,7 @@ impl<M: StateMachine + 'static> Host<M> {
     }
 }
 
-impl<M: StateMachine + 'static> Completion for Host<M> {
+impl<M: StateMachine> Completion for Host<M> {
     fn complete(&self, core: &Core, number: usize, outcome: ProduceResult) {
         if !outcome.error.is_error() {
             self.step(core, |runtime| runtime.batch_committed(number));

@@ -4,6 +4,7 @@ pub(super) mod group_metrics;
 pub(super) mod group_transactions;
 pub(super) mod groups;
 pub(super) mod host;
+pub(super) mod hosts;
 pub(super) mod load;
 mod placement;
 mod share_calls;

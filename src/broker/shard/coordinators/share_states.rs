@@ -1,12 +1,11 @@
 //! The share coordinators of a shard: loading, pruning, and the routing of requests to their shard.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::host::{Caller, Host};
+use super::host::Host;
+use super::hosts::Hosts;
 use super::load::{LoadOptions, load};
 use super::share_calls::ShareCalls;
 use crate::config::{BrokerConfig, ShareGroupSettings, ShareSettings};
@@ -16,15 +15,15 @@ use crate::coordinator::share::{
     StateOutcome,
 };
 use crate::metadata::{MetadataDelta, SHARE_GROUP_STATE_TOPIC};
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{DeleteRecordsItem, Reply, Request};
+use crate::shard::core::{Core, Shard};
+use crate::shard::message::DeleteRecordsItem;
 use crate::shard::replicas::delete_records::DEFAULT_TIMEOUT;
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 type ShareHost = Host<ShareCoordinator>;
 
 pub(in crate::shard) struct ShareStates {
-    hosts: RefCell<BTreeMap<TopicIdPartition, Rc<ShareHost>>>,
+    pub(super) hosts: Hosts<ShareCoordinator>,
     settings: Arc<ShareSettings>,
     memory: MemoryBudget,
     load_options: LoadOptions,
@@ -35,7 +34,7 @@ impl ShareStates {
     pub(in crate::shard) fn new(config: &BrokerConfig, memory: MemoryBudget) -> ShareStates {
         let settings = Arc::new(config.share_settings());
         ShareStates {
-            hosts: RefCell::default(),
+            hosts: Hosts::new(SHARE_GROUP_STATE_TOPIC),
             memory,
             load_options: LoadOptions::new(settings.load_buffer_size, settings.write_timeout),
             calls: ShareCalls::new(),
@@ -43,27 +42,18 @@ impl ShareStates {
         }
     }
 
-    fn hosts(&self) -> Vec<Rc<ShareHost>> {
-        self.hosts.borrow().values().cloned().collect()
-    }
-
     pub(super) fn on_metadata(&self, core: &Core, delta: &MetadataDelta) {
-        self.hosts()
-            .iter()
-            .for_each(|host| host.on_metadata(core, delta));
+        self.hosts.on_metadata(core, delta);
     }
 
     /// Unloads the coordinator of a partition, if it has one.
     pub(super) fn unload(&self, core: &Core, partition: &TopicIdPartition) {
-        let host = self.hosts.borrow_mut().remove(partition);
-        if let Some(host) = host {
-            host.unload(core);
-        }
+        self.hosts.remove(core, partition);
     }
 
     /// Ends the coordinators and the connections to other brokers.
     pub(super) fn stop(&self, core: &Core) {
-        self.hosts().iter().for_each(|host| host.unload(core));
+        self.hosts.stop(core);
         self.calls.stop();
         core.shares.stop();
     }
@@ -79,15 +69,7 @@ impl Core {
     /// lead.
     pub(super) fn load_share_coordinators(self: &Rc<Core>) {
         let states = &self.share_states;
-        for replica in self.newly_led(SHARE_GROUP_STATE_TOPIC, &states.hosts) {
-            let partition = replica.partition();
-            let host = Rc::new(Host::new(replica, |outcome| {
-                Reply::ShareState(Box::new(outcome))
-            }));
-            states
-                .hosts
-                .borrow_mut()
-                .insert(partition, Rc::clone(&host));
+        for host in states.hosts.add_newly_led(self) {
             let core = Rc::clone(self);
             self.reactor.spawn(run(Shard { core }, host)).detach();
         }
@@ -128,27 +110,6 @@ async fn run(shard: Shard, host: Rc<ShareHost>) {
     }
 }
 
-/// Starts a request on the shard that owns `partition`.
-pub(in crate::shard) fn start(
-    core: &Core,
-    to: ReplyTo,
-    partition: TopicIdPartition,
-    request: ShareStateRequest,
-) {
-    let host = core.share_states.hosts.borrow().get(&partition).cloned();
-    let Some(host) = host else {
-        return core.answer(
-            to,
-            Reply::ShareState(Box::new(Err(KafkaErrorCode::NOT_COORDINATOR.into()))),
-        );
-    };
-    let caller = Caller {
-        to,
-        waits_for_clients: false,
-    };
-    host.handle(core, caller, request);
-}
-
 impl Shard {
     /// Returns the effective settings of a share group.
     pub(crate) fn share_group_settings(&self, group_id: &str) -> ShareGroupSettings {
@@ -171,16 +132,15 @@ impl Shard {
         request: ShareStateRequest,
     ) -> impl Future<Output = StateOutcome> + use<> {
         let asked = partition.map(|partition| {
-            let request = Request::ShareState(partition, Box::new(request));
-            self.core.ask(self.core.owner(partition), request)
+            self.core.ask(self.core.owner(partition), move |core, to| {
+                core.share_states.hosts.handle(core, to, partition, request)
+            })
         });
         async move {
-            let Some(Reply::ShareState(outcome)) =
-                asked.ok_or(KafkaErrorCode::NOT_COORDINATOR)?.await
-            else {
+            let Some(outcome) = asked.ok_or(KafkaErrorCode::NOT_COORDINATOR)?.await else {
                 return Err(KafkaErrorCode::NOT_COORDINATOR.into());
             };
-            match (*outcome)? {
+            match outcome? {
                 ShareStateResponse::State(state) => Ok(state),
                 ShareStateResponse::Prune(_) => unreachable!("an effect is not a response"),
             }

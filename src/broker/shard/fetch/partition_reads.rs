@@ -23,9 +23,9 @@ use crate::log::{
 use crate::metrics::{ShardCounter, TrafficCounter};
 use crate::partition::Isolation;
 use crate::shard::broken_promise::{self, BrokenPromise};
-use crate::shard::core::{Core, ReplyTo};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::Core;
 use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
-use crate::shard::message::Reply;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::tiering;
 use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
@@ -73,7 +73,7 @@ struct Target {
 /// that hangs get no records, so that the others are still served.
 pub(in crate::shard) fn start(
     core: &Rc<Core>,
-    to: ReplyTo,
+    to: ReplyTo<Vec<PartitionRead>>,
     query: FetchQuery,
     watcher: Option<WatcherHandle>,
 ) {
@@ -86,7 +86,7 @@ pub(in crate::shard) fn start(
             Started::Done(read) => read,
             Started::Cold(_) | Started::Unlisted(..) => unreachable!("nothing waits for the disk"),
         });
-        core.answer(to, Reply::Fetch(reads.collect()));
+        core.answer(to, reads.collect());
         return;
     };
     let (waiting, began) = (Rc::clone(core), core.reactor.now());
@@ -102,7 +102,7 @@ pub(in crate::shard) fn start(
                 }
             });
         }
-        waiting.answer(to, Reply::Fetch(reads));
+        waiting.answer(to, reads);
         answered.notify_all();
     };
     core.reactor.spawn(finish).detach();

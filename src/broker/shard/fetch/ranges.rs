@@ -15,8 +15,8 @@ use bytes::{Bytes, BytesMut};
 use super::partition_reads::{Source, count_bytes, read_in_turn};
 use super::query::{DeferredRange, RangeChunk, RangeQuery};
 use crate::log::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{Reply, Request};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
 use crate::shard::replicas::replica::Replica;
 use crate::shard::tiering;
 use crate::types::{KafkaErrorCode, ShardId};
@@ -45,16 +45,14 @@ impl Shard {
             .map(|(owner, (indexes, queries))| {
                 (
                     indexes,
-                    self.core.ask(owner, Request::ReadRanges { queries }),
+                    self.core.ask(owner, |core, to| start(core, to, queries)),
                 )
             })
             .collect();
         async move {
             let mut reads: Vec<Option<_>> = (0..count).map(|_| None).collect();
             for (indexes, reply) in asked {
-                let Some(Reply::Ranges(of_owner)) = reply.await else {
-                    return None;
-                };
+                let of_owner = reply.await?;
                 for (index, read) in indexes.into_iter().zip(of_owner) {
                     reads[index] = Some(read);
                 }
@@ -65,7 +63,11 @@ impl Shard {
 }
 
 /// Reads ranges of partitions that this shard owns.
-pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<RangeQuery>) {
+pub(in crate::shard) fn start(
+    core: &Rc<Core>,
+    to: ReplyTo<Vec<Result<RangeChunk, KafkaErrorCode>>>,
+    queries: Vec<RangeQuery>,
+) {
     let waiting = Rc::clone(core);
     let reads: Vec<_> = queries
         .into_iter()
@@ -79,7 +81,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<RangeQu
         for read in reads {
             outcomes.push(read.await);
         }
-        waiting.answer(to, Reply::Ranges(outcomes));
+        waiting.answer(to, outcomes);
     };
     core.reactor.spawn(finish).detach();
 }

@@ -4,11 +4,13 @@
 
 use std::rc::Rc;
 
-use crate::fetch_session::{FINAL_EPOCH, FetchContext, INITIAL_EPOCH, PartitionAnswer};
+use crate::fetch_session::{
+    FINAL_EPOCH, FetchContext, FetchSession, INITIAL_EPOCH, PartitionAnswer,
+};
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::FetchTopic;
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{Reply, Request};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
 use crate::types::KafkaErrorCode;
 
 impl Shard {
@@ -65,11 +67,11 @@ impl Shard {
         let asked: Vec<_> = others
             .map(|shard| {
                 self.core
-                    .ask(shard, Request::GiveFetchSession { id, is_follower })
+                    .ask(shard, move |core, to| give(core, to, id, is_follower))
             })
             .collect();
         for reply in asked {
-            if let Some(Reply::FetchSession(Some(session))) = reply.await
+            if let Some(Some(session)) = reply.await
                 && !is_closed
             {
                 let now = self.core.reactor.now();
@@ -80,11 +82,16 @@ impl Shard {
     }
 }
 
-pub(in crate::shard) fn give(core: &Rc<Core>, to: ReplyTo, id: i32, is_follower: bool) {
+pub(in crate::shard) fn give(
+    core: &Rc<Core>,
+    to: ReplyTo<Option<Box<FetchSession>>>,
+    id: i32,
+    is_follower: bool,
+) {
     let session = core
         .fetches
         .sessions(is_follower)
         .borrow_mut()
         .give_away(id);
-    core.answer(to, Reply::FetchSession(session.map(Box::new)));
+    core.answer(to, session.map(Box::new));
 }

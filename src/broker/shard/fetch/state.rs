@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::partition_reads;
 use super::query::{FetchQuery, PartitionRead};
 use super::subscription::Subscriptions;
 use super::watch::Watcher;
@@ -13,7 +14,6 @@ use crate::io::{Notify, Reactor};
 use crate::metrics::{ShardCounter, ShardGauge, ShardMetrics};
 use crate::shard::core::Core;
 use crate::shard::gauges::gauge;
-use crate::shard::message::{Reply, Request};
 use crate::shard::replicas::replica::Replica;
 use crate::types::{Monotonic, ShardId};
 
@@ -101,12 +101,9 @@ impl Core {
         watcher: Option<&Watcher>,
     ) -> impl Future<Output = Option<Vec<PartitionRead>>> + use<> {
         let watch = watcher.map(Watcher::handle);
-        let asked = self.ask(owner, Request::Fetch { query, watch });
-        async move {
-            match asked.await {
-                Some(Reply::Fetch(reads)) => Some(reads),
-                _ => None,
-            }
-        }
+        self.ask(owner, |core, to| {
+            core.recorder.tick(core.reactor.now());
+            partition_reads::start(core, to, query, watch);
+        })
     }
 }

@@ -7,14 +7,12 @@
 //! A mark that carries a [`Delivery`] leaves its watch set, at the end of the delivered records.
 
 use std::cell::{Cell, RefCell};
-
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use super::delivery::Delivery;
 use crate::io::Notify;
 use crate::log::Log;
 use crate::shard::core::Core;
-use crate::shard::message::Message;
 use crate::shard::replicas::replica::Replica;
 use crate::types::{Offset, ShardId};
 
@@ -223,12 +221,9 @@ impl Watches {
             if is_awaited && inbox.shard == core.reactor.shard() {
                 core.fetches.wake(watch.watcher_id);
             } else if is_awaited {
-                core.peers.tell(
-                    inbox.shard,
-                    Message::Wake {
-                        fetch: watch.watcher_id,
-                    },
-                );
+                let fetch = watch.watcher_id;
+                core.peers
+                    .tell(inbox.shard, move |core| core.fetches.wake(fetch));
             }
             watch.from = delivery.map(|it| it.high_watermark);
             if let Some((replica, next_offset)) = source.zip(watch.from) {

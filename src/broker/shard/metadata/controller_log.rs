@@ -7,9 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::descriptors::{coordinator_partitions_left, partitions_left};
-use super::latest_epoch;
-use super::log_work;
 use super::metadata_log::MetadataLog;
+use super::{latest_epoch, log_work};
 use crate::controller::{
     AlterConfigs, ClusterReply, ClusterRequest, ConfigAlteration, Controller, ControllerRequest,
     ControllerResponse, CreatePartitions, CreateTopics, DeleteTopics, DirectorySpace, LogsAhead,
@@ -24,36 +23,25 @@ use crate::metadata::{
     SHARE_GROUP_STATE_TOPIC, SecurityRecord, is_internal_topic,
 };
 use crate::shard::broken_promise::BrokenPromise;
-use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
 use crate::shard::error::ShardError;
-use crate::shard::message::{Command, Reply, Request};
 use crate::shard::mirror::restore::must_pause;
-use crate::types::{KafkaErrorCode, LeaderEpoch, Release, ShardId, TopicId};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Release, TopicId};
 
 /// Bytes of the records of one request, hence of one batch of the metadata log: what one read of it
 /// at a start must hold. Kafka's is 8 MiB too (`MAX_BATCH_SIZE_BYTES`).
 pub(in crate::shard) const RECORDS_SIZE_MAX: usize = 8 << 20;
 
-/// A request for the controller, by the reply that it gets.
-pub(in crate::shard) enum Job {
-    Base(ControllerRequest),
-    Cluster(Box<ClusterRequest>),
-}
+pub(in crate::shard) type Decided = Result<ClusterReply, KafkaErrorCode>;
 
-impl Job {
-    fn failed(&self, error: KafkaErrorCode) -> Reply {
-        match self {
-            Job::Base(_) => Reply::Controller(Err(error)),
-            Job::Cluster(_) => Reply::Cluster(Err(error)),
-        }
-    }
-}
+type Job = (ReplyTo<Decided>, ClusterRequest);
 
 /// Requests that wait for the controller. Each belongs to a request of a connection, of which each
 /// has a bounded number.
 #[derive(Clone, Default)]
 pub(in crate::shard) struct ControllerQueue {
-    waiting: Rc<RefCell<VecDeque<(ReplyTo, Job)>>>,
+    waiting: Rc<RefCell<VecDeque<Job>>>,
     changed: Notify,
 }
 
@@ -64,13 +52,13 @@ impl ControllerQueue {
         }
     }
 
-    async fn next(&self) -> (ReplyTo, Job) {
+    async fn next(&self) -> Job {
         self.filled().await;
         self.waiting.borrow_mut().pop_front().expect("it is filled")
     }
 }
 
-pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo, request: Job) {
+pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo<Decided>, request: ClusterRequest) {
     let queue = core.metadata.controller.borrow().clone();
     match queue {
         Some(queue) => {
@@ -78,10 +66,8 @@ pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo, request: Job) {
             queue.changed.notify_all();
         }
         // As those were told who waited: clients ask again, and the broker may be back by then.
-        None if core.is_cluster() => {
-            core.answer(to, request.failed(KafkaErrorCode::REQUEST_TIMED_OUT))
-        }
-        None => core.answer(to, request.failed(KafkaErrorCode::KAFKA_STORAGE_ERROR)),
+        None if core.is_cluster() => core.answer(to, Err(KafkaErrorCode::REQUEST_TIMED_OUT)),
+        None => core.answer(to, Err(KafkaErrorCode::KAFKA_STORAGE_ERROR)),
     }
 }
 
@@ -89,8 +75,8 @@ pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo, request: Job) {
 /// end of the broker waits for what its connections have asked.
 fn refuse_all(core: &Core) {
     let queue = core.metadata.controller.take().unwrap_or_default();
-    for (to, job) in queue.waiting.take() {
-        core.answer(to, job.failed(KafkaErrorCode::KAFKA_STORAGE_ERROR));
+    for (to, _) in queue.waiting.take() {
+        core.answer(to, Err(KafkaErrorCode::KAFKA_STORAGE_ERROR));
     }
 }
 
@@ -99,7 +85,7 @@ type Answer = Result<ControllerResponse, KafkaErrorCode>;
 
 /// The shards that are still making a change true; none when there was none.
 #[derive(Default)]
-pub(in crate::shard) struct Settling(Vec<OneshotReceiver<Reply>>);
+pub(in crate::shard) struct Settling(Vec<OneshotReceiver<()>>);
 
 impl Settling {
     pub(in crate::shard) async fn ended(self) {
@@ -201,7 +187,7 @@ impl ControllerDriver {
                 .trim_if_due(&self.controller, untrimmed_size_max)
                 .await;
             let (to, job) = queue.next().await;
-            let failed = job.failed(KafkaErrorCode::KAFKA_STORAGE_ERROR);
+            let failed = Err(KafkaErrorCode::KAFKA_STORAGE_ERROR);
             let core = Rc::clone(&self.core);
             match log_work::with_successor(&core, self.serve_job(job), queue.filled()).await {
                 Ok((reply, None)) => self.core.answer(to, reply),
@@ -229,44 +215,38 @@ impl ControllerDriver {
     }
 
     /// Returns the reply, and the shards that it must wait for.
-    async fn serve_job(&mut self, job: Job) -> Result<(Reply, Option<Settling>), ShardError> {
+    async fn serve_job(
+        &mut self,
+        job: ClusterRequest,
+    ) -> Result<(Decided, Option<Settling>), ShardError> {
         let request = match job {
-            Job::Base(request) => request,
-            Job::Cluster(request) => {
-                let reply = match *request {
-                    ClusterRequest::Security(request) => return self.serve_security(request).await,
-                    ClusterRequest::Mirror(request) => return self.serve_mirror(request).await,
-                    request @ (ClusterRequest::FinalizeUpgrade { .. }
-                    | ClusterRequest::FinalizeRelease { .. }) => {
-                        return self.finalize_upgrade(request).await;
-                    }
-                    request => self.decide_alone(request),
-                };
-                return Ok((Reply::Cluster(Ok(reply)), None));
+            ClusterRequest::Base(request) => request,
+            ClusterRequest::Security(request) => return self.serve_security(request).await,
+            ClusterRequest::Mirror(request) => return self.serve_mirror(request).await,
+            ClusterRequest::FinalizeUpgrade { .. } | ClusterRequest::FinalizeRelease { .. } => {
+                return self.finalize_upgrade(job).await;
             }
+            _ => return Ok((Ok(self.decide_alone(job)), None)),
         };
         let is_for_coordinator = creates_coordinator_topic(&request);
         let (reply, settling) = self.serve(request).await?;
         if is_for_coordinator {
             self.report_coordinator_topic(&reply);
         }
-        Ok((Reply::Controller(reply), Some(settling)))
+        Ok((reply.map(ClusterReply::Base), Some(settling)))
     }
 
     async fn serve_security(
         &mut self,
         request: SecurityRequest,
-    ) -> Result<(Reply, Option<Settling>), ShardError> {
+    ) -> Result<(Decided, Option<Settling>), ShardError> {
         let (records, results) = self.controller.decide_security(request);
-        let reply = Reply::Cluster(Ok(ClusterReply::Security(results)));
+        let reply = Ok(ClusterReply::Security(results));
         if records.is_empty() {
             return Ok((reply, None));
         }
         if self.raise_format_version().await.is_err() {
-            return Ok((
-                Reply::Cluster(Err(KafkaErrorCode::KAFKA_STORAGE_ERROR)),
-                None,
-            ));
+            return Ok((Err(KafkaErrorCode::KAFKA_STORAGE_ERROR), None));
         }
         let delta = self.commit_any(&records).await?;
         Ok((reply, Some(self.publish(delta).await)))
@@ -275,8 +255,8 @@ impl ControllerDriver {
     async fn serve_mirror(
         &mut self,
         request: MirrorRequest,
-    ) -> Result<(Reply, Option<Settling>), ShardError> {
-        let respond = |reply: ClusterReply| Ok((Reply::Cluster(Ok(reply)), None));
+    ) -> Result<(Decided, Option<Settling>), ShardError> {
+        let respond = |reply: ClusterReply| Ok((Ok(reply), None));
         // Leaders on other shards send steps until their logs close.
         if self.core.supervisor.is_stopped.get() {
             return respond(MirrorRejection::not_ready("The broker is stopping.").into());
@@ -305,19 +285,16 @@ impl ControllerDriver {
         {
             latest_epoch::note(&self.core, epoch).await;
         }
-        Ok((
-            Reply::Cluster(Ok(ClusterReply::Done)),
-            Some(self.publish(delta).await),
-        ))
+        Ok((Ok(ClusterReply::Done), Some(self.publish(delta).await)))
     }
 
     async fn finalize_upgrade(
         &mut self,
         request: ClusterRequest,
-    ) -> Result<(Reply, Option<Settling>), ShardError> {
+    ) -> Result<(Decided, Option<Settling>), ShardError> {
         let (now, index) = (self.core.reactor.now(), self.end_offset().unsigned_abs());
         let decision = self.controller.decide_cluster(now, index, request);
-        let reply = Reply::Cluster(Ok(decision.reply));
+        let reply = Ok(decision.reply);
         if decision.records.is_empty() {
             return Ok((reply, None));
         }
@@ -527,15 +504,14 @@ impl Core {
         if self.is_cluster() && !delta.topics_deleted.is_empty() {
             // One delta can delete a topic and create another with the same directory names, whose
             // partitions belong to other shards.
-            for deleted in self.ask_all(|| Command::DeleteTopics(Arc::clone(&delta))) {
+            let delta = Arc::clone(&delta);
+            for deleted in self.ask_all(async move |core| core.delete_topics_first(&delta).await) {
                 let _ = deleted.await;
             }
         }
-        for reply in self.ask_all(|| Command::ApplyImage {
-            image: Arc::clone(&image),
-            delta: Arc::clone(&delta),
-        }) {
-            if let Some(Reply::Applied(Err(error))) = reply.await {
+        let (next, changes) = (Arc::clone(&image), Arc::clone(&delta));
+        for reply in self.ask_all(async move |core| core.apply_image(next, &changes).await) {
+            if let Some(Err(error)) = reply.await {
                 logging::error!(%error, "failed to apply a metadata change");
             }
         }
@@ -548,10 +524,7 @@ impl Core {
             self.persist_sole_replicas().await;
         }
         self.publish(Arc::clone(&image));
-        Settling(self.ask_all(|| Command::SettleImage {
-            image: Arc::clone(&image),
-            delta: Arc::clone(&delta),
-        }))
+        Settling(self.ask_all(async move |core| core.settle_image(&image, &delta).await))
     }
 }
 
@@ -628,14 +601,12 @@ impl Shard {
         &self,
         request: ControllerRequest,
     ) -> Option<Result<ControllerResponse, KafkaErrorCode>> {
-        match self
-            .core
-            .ask(ShardId(0), Request::Controller(Job::Base(request)))
-            .await
-        {
-            Some(Reply::Controller(reply)) => Some(reply),
-            _ => None,
-        }
+        let reply = self.control_cluster(ClusterRequest::Base(request)).await?;
+        Some(reply.and_then(|reply| match reply {
+            ClusterReply::Base(reply) => Ok(reply),
+            ClusterReply::Rejected { code, .. } => Err(KafkaErrorCode::from_code(code)),
+            _ => Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR),
+        }))
     }
 
     /// `None` when the broker stops.

@@ -17,7 +17,6 @@ use crate::protocol::mirror::{
 };
 use crate::shard::broker_connection::BrokerCallError;
 use crate::shard::core::Shard;
-use crate::shard::message::{Command, Reply};
 use crate::types::{CopyStatus, KafkaErrorCode, NodeId, TopicIdPartition};
 
 const REPORT_TIME_MAX: Duration = Duration::from_secs(3);
@@ -33,8 +32,8 @@ impl Shard {
     /// Returns what all shards of this broker report.
     pub(crate) async fn mirror_report(&self) -> BrokerReport {
         let mut all = BrokerReport::default();
-        for reply in self.core.ask_all(|| Command::MirrorReport) {
-            if let Some(Reply::MirrorReport(report)) = reply.await {
+        for reply in self.core.ask_all(async |core| core.mirror_report()) {
+            if let Some(report) = reply.await {
                 all.partitions.extend(report.partitions);
                 all.mirrors.extend(report.mirrors);
             }

@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::replica::Replica;
-use crate::shard::ShardError;
 use crate::shard::broken_promise::BrokenPromise;
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{DeleteRecordsItem, Reply, Request};
-use crate::shard::tiering;
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
+use crate::shard::message::DeleteRecordsItem;
+use crate::shard::{ShardError, tiering};
 use crate::types::{KafkaErrorCode, Offset};
 
 /// Kafka's default `request.timeout.ms`.
@@ -29,18 +29,14 @@ impl Shard {
         self.core.ask_owners(
             items.into_iter().map(|item| (item, timeout)).collect(),
             |(item, _)| item.partition,
-            |items| Request::DeleteRecords { items },
-            |reply| match reply {
-                Reply::RecordsDeleted(starts) => Some(starts),
-                _ => None,
-            },
+            start,
         )
     }
 }
 
 pub(in crate::shard) fn start(
     core: &Rc<Core>,
-    to: ReplyTo,
+    to: ReplyTo<Vec<Result<Offset, KafkaErrorCode>>>,
     items: Vec<(DeleteRecordsItem, Duration)>,
 ) {
     let deleting: Vec<_> = items
@@ -60,7 +56,7 @@ pub(in crate::shard) fn start(
         for one in deleting {
             starts.push(one.await);
         }
-        answering.answer(to, Reply::RecordsDeleted(starts));
+        answering.answer(to, starts);
     };
     core.reactor.spawn(finish).detach();
 }

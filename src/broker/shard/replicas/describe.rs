@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use crate::log_state::ProducerEntry;
 use crate::protocol::RemoteLog;
-use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
 use crate::shard::directories::LogDirState;
-use crate::shard::message::{Reply, Request};
-use crate::types::{KafkaErrorCode, Offset, ShardId, TopicIdPartition, TopicPartition};
+use crate::types::{KafkaErrorCode, Offset, TopicIdPartition, TopicPartition};
 
 /// A log and what it takes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,7 +58,7 @@ impl Shard {
         let replies = self.core.shard_ids().map(|shard| {
             let asked = asked.clone();
             self.core
-                .ask_between_moves(shard, Request::LogSizes { asked })
+                .ask_between_moves(shard, move |core, to| log_sizes(core, to, asked.as_deref()))
         });
         let replies: Vec<_> = replies.collect();
         let shard = self.clone();
@@ -71,9 +71,7 @@ impl Shard {
             let mut described: Vec<_> = described.collect();
             let mut remote_logs = RemoteLogs::new();
             for reply in replies {
-                let Some(Reply::LogSizes(sizes, remote)) = reply.await else {
-                    return None;
-                };
+                let (sizes, remote) = reply.await?;
                 remote_logs.extend(remote);
                 for log in sizes {
                     described[log.directory].logs.push(log);
@@ -88,36 +86,13 @@ impl Shard {
         &self,
         partitions: Vec<TopicIdPartition>,
     ) -> impl Future<Output = Option<Vec<Result<Vec<ProducerEntry>, KafkaErrorCode>>>> + use<> {
-        let count = partitions.len();
-        let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<TopicIdPartition>)> = BTreeMap::new();
-        for (index, partition) in partitions.into_iter().enumerate() {
-            let (indexes, owned) = by_owner.entry(self.core.route(partition)).or_default();
-            indexes.push(index);
-            owned.push(partition);
-        }
-        let mut asked = Vec::with_capacity(by_owner.len());
-        for (owner, (indexes, partitions)) in by_owner {
-            let request = Request::Producers { partitions };
-            asked.push((indexes, self.core.ask(owner, request)));
-        }
-        async move {
-            let mut described = vec![Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR); count];
-            for (indexes, reply) in asked {
-                let Some(Reply::Producers(producers)) = reply.await else {
-                    return None;
-                };
-                for (index, producers) in indexes.into_iter().zip(producers) {
-                    described[index] = producers;
-                }
-            }
-            Some(described)
-        }
+        self.core.ask_owners(partitions, |it| *it, producers)
     }
 }
 
 pub(in crate::shard) fn log_sizes(
     core: &Rc<Core>,
-    to: ReplyTo,
+    to: ReplyTo<(Vec<LogSize>, RemoteLogs)>,
     asked: Option<&BTreeSet<TopicIdPartition>>,
 ) {
     let directories = core.opened_directories();
@@ -145,15 +120,19 @@ pub(in crate::shard) fn log_sizes(
             remote_logs.insert(log.partition().clone(), remote);
         }
     }
-    core.answer(to, Reply::LogSizes(sizes, remote_logs));
+    core.answer(to, (sizes, remote_logs));
 }
 
-pub(in crate::shard) fn producers(core: &Rc<Core>, to: ReplyTo, partitions: &[TopicIdPartition]) {
+pub(in crate::shard) fn producers(
+    core: &Rc<Core>,
+    to: ReplyTo<Vec<Producers>>,
+    partitions: Vec<TopicIdPartition>,
+) {
     let described = partitions.iter().map(|partition| -> Producers {
         let replica = core.serving(partition)?;
         let state = replica.log().state();
         Ok(state.producers.iter().cloned().collect())
     });
     let described = described.collect();
-    core.answer(to, Reply::Producers(described));
+    core.answer(to, described);
 }

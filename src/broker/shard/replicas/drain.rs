@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::handover::HANDOVER_TIME_MAX;
 use super::replica::Replica;
+use crate::shard::calls::ShardMoves;
 use crate::shard::core::Core;
-use crate::shard::message::{Command, Reply};
 
 /// Short, because the partitions accept no records meanwhile.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(2);
@@ -28,20 +28,20 @@ impl Core {
     }
 
     /// Drains the leaders without an in-sync follower, and waits for the handovers.
-    pub(in crate::shard) async fn finish_produces(&self) -> Reply {
+    pub(in crate::shard) async fn finish_produces(&self) {
         let mut replicas = self.replicas.all();
         replicas.retain(|it| it.is_leader() && it.leader().isr_count() == 1);
         self.drain(&replicas).await;
         while self.replicas.handovers.are_running() {
             self.reactor.sleep(CHECK_INTERVAL).await;
         }
-        Reply::Settled
     }
 
     /// Runs [`Core::finish_produces`] on all shards.
     pub(in crate::shard) async fn finish_all_produces(self: &Rc<Core>) {
         let finished = async {
-            for reply in self.ask_all(|| Command::FinishProduces) {
+            for reply in self.ask_all_while(ShardMoves::End, async |it| it.finish_produces().await)
+            {
                 reply.await;
             }
         };

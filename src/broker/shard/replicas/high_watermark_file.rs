@@ -4,7 +4,6 @@ use std::rc::Rc;
 
 use crate::log::ReplicationOffsets;
 use crate::shard::core::Core;
-use crate::shard::message::{Command, Reply};
 
 /// Writes the file of the directory at `index` periodically, until the broker stops.
 pub(in crate::shard) async fn run(core: Rc<Core>, index: usize) {
@@ -22,9 +21,9 @@ pub(in crate::shard) async fn run(core: Rc<Core>, index: usize) {
 /// Writes the file if a high watermark has changed. An outdated file loses no record.
 pub(in crate::shard) async fn write(core: &Rc<Core>, index: usize, is_wanted: impl Fn() -> bool) {
     let mut offsets = ReplicationOffsets::new();
-    for reply in core.ask_all(|| Command::ReplicationOffsets { directory: index }) {
+    for reply in core.ask_all(async move |it| Some(it.directory_at(index)?.high_watermarks())) {
         match reply.await {
-            Some(Reply::ReplicationOffsets(of_shard)) => offsets.extend(of_shard),
+            Some(of_shard) => offsets.extend(of_shard.unwrap_or_default()),
             _ => return,
         }
     }

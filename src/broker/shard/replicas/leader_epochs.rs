@@ -3,8 +3,9 @@
 use std::future::Future;
 use std::rc::Rc;
 
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{EpochEndItem, Reply, Request};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
+use crate::shard::message::EpochEndItem;
 use crate::types::{KafkaErrorCode, LeaderEpoch, Offset};
 
 /// The largest epoch of a log that is not above the one that was asked for, and where it ended;
@@ -17,19 +18,15 @@ impl Shard {
         &self,
         items: Vec<EpochEndItem>,
     ) -> impl Future<Output = Option<Vec<Result<EpochEnd, KafkaErrorCode>>>> + use<> {
-        self.core.ask_owners(
-            items,
-            |item| item.partition,
-            |items| Request::EpochEnds { items },
-            |reply| match reply {
-                Reply::EpochEnds(ends) => Some(ends),
-                _ => None,
-            },
-        )
+        self.core.ask_owners(items, |item| item.partition, start)
     }
 }
 
-pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<EpochEndItem>) {
+pub(in crate::shard) fn start(
+    core: &Rc<Core>,
+    to: ReplyTo<Vec<Result<EpochEnd, KafkaErrorCode>>>,
+    items: Vec<EpochEndItem>,
+) {
     let ends = items.iter().map(|item| {
         let replica = core.serving(&item.partition)?;
         replica
@@ -40,5 +37,5 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<EpochEndI
         let epochs = with_remote.as_ref().unwrap_or(&state.epochs);
         Ok(epochs.end_offset_for(epoch, state.log_end_offset))
     });
-    core.answer(to, Reply::EpochEnds(ends.collect()));
+    core.answer(to, ends.collect());
 }

@@ -7,9 +7,10 @@ use std::time::Duration;
 use crate::log::{Log, TimestampOffset};
 use crate::partition::{OffsetPlan, OffsetSpec};
 use crate::shard::broken_promise::BrokenPromise;
-use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
 use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
-use crate::shard::message::{ListOffsetsItem, OffsetResult, Reply, Request};
+use crate::shard::message::{ListOffsetsItem, OffsetResult};
 use crate::shard::tiering::{self, TieredOffset};
 use crate::types::{KafkaErrorCode, Offset, Timestamp};
 
@@ -43,19 +44,16 @@ impl Shard {
         &self,
         queries: Vec<OffsetQuery>,
     ) -> impl Future<Output = Option<Vec<OffsetResult>>> + use<> {
-        self.core.ask_owners(
-            queries,
-            |query| query.item.partition,
-            |items| Request::ListOffsets { items },
-            |reply| match reply {
-                Reply::ListOffsets(listed) => Some(listed),
-                _ => None,
-            },
-        )
+        self.core
+            .ask_owners(queries, |query| query.item.partition, start)
     }
 }
 
-pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<OffsetQuery>) {
+pub(in crate::shard) fn start(
+    core: &Rc<Core>,
+    to: ReplyTo<Vec<OffsetResult>>,
+    queries: Vec<OffsetQuery>,
+) {
     let listing = Rc::clone(core);
     let delay = core.balance.delay_moves();
     let list = async move {
@@ -79,7 +77,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, queries: Vec<OffsetQ
             };
             listed.push(one.unwrap_or_else(OffsetResult::failed));
         }
-        listing.answer(to, Reply::ListOffsets(listed));
+        listing.answer(to, listed);
     };
     core.reactor.spawn(list).detach();
 }

@@ -10,9 +10,9 @@ use super::replica::{ProduceResult, Replica};
 use crate::batch::TransactionMarker;
 use crate::log_state::TransactionStatus;
 use crate::metadata::GROUP_METADATA_TOPIC;
+use crate::shard::calls::ReplyTo;
 use crate::shard::coordinators::group_transactions;
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{Reply, Request};
+use crate::shard::core::{Core, Shard};
 use crate::types::{KafkaErrorCode, Monotonic, ProducerId, TopicIdPartition};
 
 impl Shard {
@@ -27,27 +27,27 @@ impl Shard {
     ) -> impl Future<Output = Result<(), KafkaErrorCode>> + use<> {
         let reactor = self.core.reactor.clone();
         let deadline = reactor.now() + timeout;
-        let request = Request::Marker(partition, marker, timeout);
-        let asked = self.core.ask(self.core.route_append(partition), request);
+
+        let asked = self
+            .core
+            .ask(self.core.route_append(partition), move |core, to| {
+                start(core, to, partition, marker, timeout)
+            });
         async move {
             let reply = reactor.timeout(deadline.since(reactor.now()), asked).await;
-            match reply.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)? {
-                Some(Reply::Marker(outcome)) => outcome,
-                Some(Reply::Group(outcome)) if outcome.is_ok() => Ok(()),
-                // Unlike the group coordinator's own errors, transaction coordinators retry this.
-                _ => Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER),
-            }
+            let reply = reply.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
+            reply.ok_or(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER)?
         }
     }
 }
 
 /// A marker that waits for the high watermark.
-struct MarkerCall(Cell<Option<ReplyTo>>);
+struct MarkerCall(Cell<Option<ReplyTo<Result<(), KafkaErrorCode>>>>);
 
 impl MarkerCall {
     fn respond(&self, core: &Core, outcome: Result<(), KafkaErrorCode>) {
         let to = self.0.take().expect("a marker completes once");
-        core.answer(to, Reply::Marker(outcome));
+        core.answer(to, outcome);
     }
 }
 
@@ -61,14 +61,14 @@ impl Completion for MarkerCall {
 /// Starts a marker on the shard that owns `partition`.
 pub(in crate::shard) fn start(
     core: &Core,
-    to: ReplyTo,
+    to: ReplyTo<Result<(), KafkaErrorCode>>,
     partition: TopicIdPartition,
     marker: TransactionMarker,
     timeout: Duration,
 ) {
     let replica = match core.serving(&partition) {
         Ok(replica) => replica,
-        Err(error) => return core.answer(to, Reply::Marker(Err(error))),
+        Err(error) => return core.answer(to, Err(error)),
     };
     if &*replica.log().partition().topic == GROUP_METADATA_TOPIC {
         return group_transactions::end(core, to, partition, marker);

@@ -11,8 +11,8 @@ use super::mover;
 use crate::controller::DirectoryMove;
 use crate::io::{Notify, Semaphore};
 use crate::log::{FutureLog, Log, LogDirectory};
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{Reply, Request};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
 use crate::types::{DirectoryId, KafkaErrorCode, TopicIdPartition};
 
 /// Moves of one shard that copy at the same time. The others wait with an empty copy.
@@ -154,31 +154,24 @@ impl Core {
         self: &Rc<Core>,
         items: Vec<MoveRequest>,
     ) -> impl Future<Output = Option<Vec<KafkaErrorCode>>> + use<> {
-        self.ask_owners(
-            items,
-            |item| item.partition,
-            |items| Request::MoveReplicas { items },
-            |reply| match reply {
-                Reply::ReplicasMoving(results) => Some(results),
-                _ => None,
-            },
-        )
+        self.ask_owners(items, |item| item.partition, start)
     }
 
     async fn moves(self: &Rc<Core>) -> Option<Vec<(TopicIdPartition, MoveProgress)>> {
-        let ask = |shard| self.ask(shard, Request::Moves);
+        let ask = |shard| self.ask(shard, |core, to| describe(core, to));
         let mut moves = Vec::new();
         for reply in self.shard_ids().map(ask).collect::<Vec<_>>() {
-            match reply.await? {
-                Reply::Moves(of_shard) => moves.extend(of_shard),
-                _ => return None,
-            }
+            moves.extend(reply.await?);
         }
         Some(moves)
     }
 }
 
-pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<MoveRequest>) {
+pub(in crate::shard) fn start(
+    core: &Rc<Core>,
+    to: ReplyTo<Vec<KafkaErrorCode>>,
+    items: Vec<MoveRequest>,
+) {
     let spawn = |item| {
         let own = Rc::clone(core);
         core.reactor.spawn(async move {
@@ -197,7 +190,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, items: Vec<MoveReque
         for altered in altering {
             results.push(altered.await.err().unwrap_or(KafkaErrorCode::NONE));
         }
-        answering.answer(to, Reply::ReplicasMoving(results));
+        answering.answer(to, results);
     };
     core.reactor.spawn(finish).detach();
 }
@@ -265,7 +258,7 @@ async fn alter(core: &Rc<Core>, request: MoveRequest) -> Result<(), KafkaErrorCo
     }
 }
 
-pub(in crate::shard) fn describe(core: &Core, to: ReplyTo) {
+pub(in crate::shard) fn describe(core: &Core, to: ReplyTo<Vec<(TopicIdPartition, MoveProgress)>>) {
     let size = |log: &Log, offset_lag| {
         let mut paths = core.config.log_dirs.iter();
         Some(LogSize {
@@ -285,8 +278,5 @@ pub(in crate::shard) fn describe(core: &Core, to: ReplyTo) {
         Some((it.partition, progress))
     };
     let running = core.replicas.moves.running.borrow().clone();
-    core.answer(
-        to,
-        Reply::Moves(running.values().filter_map(describe).collect()),
-    );
+    core.answer(to, running.values().filter_map(describe).collect());
 }

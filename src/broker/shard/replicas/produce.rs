@@ -14,8 +14,9 @@ use super::transactional_batch::TransactionalBatch;
 use crate::log::COPIED_BODY_SIZE_MAX;
 use crate::metrics::{Distribution, RequestStage, StageClock};
 use crate::partition::{Acks, Event};
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{ProduceItem, Reply, Request};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
+use crate::shard::message::ProduceItem;
 use crate::types::{KafkaErrorCode, NodeId, ShardId};
 
 /// How late the timeout of a produce request may be answered.
@@ -40,7 +41,7 @@ pub(crate) struct Produced {
 
 /// The part of a Produce request that one shard owns, until all of it is answered.
 pub(super) struct ProduceCall {
-    to: RefCell<Option<ReplyTo>>,
+    to: RefCell<Option<ReplyTo<Produced>>>,
     unanswered: Cell<usize>,
     unwritten: Cell<usize>,
     unflushed: Cell<usize>,
@@ -56,7 +57,12 @@ pub(super) struct ProduceCall {
 }
 
 impl ProduceCall {
-    fn new(to: ReplyTo, count: usize, clock: StageClock, waits_for_followers: bool) -> ProduceCall {
+    fn new(
+        to: ReplyTo<Produced>,
+        count: usize,
+        clock: StageClock,
+        waits_for_followers: bool,
+    ) -> ProduceCall {
         ProduceCall {
             to: RefCell::new(Some(to)),
             unanswered: Cell::new(count),
@@ -169,7 +175,7 @@ impl Completion for ProduceCall {
             transaction_errors: self.transaction_errors.take(),
             clock,
         };
-        core.answer(to, Reply::Produce(produced));
+        core.answer(to, produced);
     }
 }
 
@@ -208,22 +214,17 @@ impl Shard {
                     batch.detach();
                 }
             }
-            let request = Request::Produce {
-                items,
-                acks,
-                timeout,
-                clock,
-                transaction: transaction.clone(),
-            };
-            asked.push((indexes, self.core.ask(owner, request)));
+            let batches = (items, transaction.clone());
+            let reply = self.core.ask(owner, move |core, to| {
+                start(core, to, batches, (acks, timeout), clock)
+            });
+            asked.push((indexes, reply));
         }
         async move {
             let mut outcomes: Vec<Option<ProduceResult>> = vec![None; count];
             let (mut last, mut transaction_errors) = (clock, BTreeMap::new());
             for (indexes, reply) in asked {
-                let Some(Reply::Produce(produced)) = reply.await else {
-                    return None;
-                };
+                let produced = reply.await?;
                 // The stages of the owner that answered last are the request's.
                 if produced.clock.last_lap_at() >= last.last_lap_at() {
                     last = produced.clock;
@@ -261,7 +262,7 @@ fn size_of(items: &[ProduceItem]) -> usize {
 /// Appends the items that this shard owns.
 pub(in crate::shard) fn start(
     core: &Rc<Core>,
-    to: ReplyTo,
+    to: ReplyTo<Produced>,
     (items, transaction): (Vec<ProduceItem>, Option<Arc<Transaction>>),
     (acks, timeout): (i16, Duration),
     clock: StageClock,

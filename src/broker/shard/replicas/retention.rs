@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::replica::Replica;
 use crate::io::{Reactor, Semaphore};
 use crate::log::{LogDirectory, LogError};
+use crate::shard::calls::ShardMoves;
 use crate::shard::core::Core;
-use crate::shard::message::{Command, Reply};
 
 /// The first round comes no later than this after the start (Kafka's `log.initial.task.delay.ms`).
 const FIRST_ROUND: Duration = Duration::from_secs(30);
@@ -48,16 +48,18 @@ async fn pause(core: &Core, directory: usize, time: Duration) {
 /// only then does anything go. `false` when the broker stops.
 async fn round(core: &Rc<Core>, directory: usize) -> bool {
     let mut moved_count = 0;
-    for reply in core.ask_all(|| Command::ApplyRetention { directory }) {
+    let work = async move |core: Rc<Core>| apply(&core, directory).await;
+    for reply in core.ask_all_while(ShardMoves::Continue, work) {
         match reply.await {
-            Some(Reply::RetentionApplied(moved)) => moved_count += moved,
+            Some(moved) => moved_count += moved,
             _ => return false,
         }
     }
     if moved_count > 0 && !core.write_checkpoint_files(directory).await {
         return false;
     }
-    for reply in core.ask_all(|| Command::DropOldSegments { directory }) {
+    let work = async move |core: Rc<Core>| drop_old_segments(&core, directory).await;
+    for reply in core.ask_all_while(ShardMoves::Continue, work) {
         if reply.await.is_none() {
             return false;
         }

@@ -5,7 +5,6 @@ use std::rc::Rc;
 use crate::controller::{LogEndReport, LogEvidence};
 use crate::metadata::MetadataImage;
 use crate::shard::core::{Core, Shard};
-use crate::shard::message::{Command, Reply, Request};
 use crate::types::{NodeId, Offset, TopicIdPartition};
 
 /// The state of one open replica.
@@ -47,8 +46,8 @@ impl Shard {
     /// Returns the open replicas of all shards.
     pub(crate) async fn replica_states(&self) -> Vec<ReplicaStatus> {
         let mut all = Vec::new();
-        for reply in self.core.ask_all(|| Command::ReplicaStates) {
-            if let Some(Reply::ReplicaStates(of_shard)) = reply.await {
+        for reply in self.core.ask_all(async |core| core.replica_states()) {
+            if let Some(of_shard) = reply.await {
                 all.extend(of_shard);
             }
         }
@@ -80,11 +79,13 @@ impl Core {
         self: &Rc<Core>,
         partitions: Vec<TopicIdPartition>,
     ) -> Vec<LogEndReport> {
-        let answers = |reply| match reply {
-            Reply::LogEnds(ends) => Some(ends),
-            _ => None,
-        };
-        let asked = self.ask_owners(partitions, |it| *it, Request::LogEnds, answers);
+        let asked = self.ask_owners(
+            partitions,
+            |it| *it,
+            |core, to, owned| {
+                core.answer(to, owned.into_iter().map(|it| core.log_end(it)).collect())
+            },
+        );
         asked.await.into_iter().flatten().flatten().collect()
     }
 

@@ -5,30 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::persist;
 use super::registry::{self, Watcher};
 use super::watch::SessionWatch;
-use super::{acquire, persist, scrape};
 use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
-use crate::metrics::ShareScrape;
-use crate::shard::core::{Core, ReplyTo};
+use crate::shard::core::Core;
 use crate::shard::fetch::query::DeferredRange;
-use crate::shard::message::Reply;
 use crate::share_partition::{Acknowledgement, AcquiredRange, Holder, SessionEnd};
 use crate::types::{ShardId, TopicIdPartition};
-
-pub(in crate::shard) enum ShareRequest {
-    Acknowledge(Vec<AcknowledgeItem>),
-    Acquire(AcquireQuery),
-    /// For one group, or for all.
-    Scrape(Option<Arc<str>>),
-}
-
-pub(in crate::shard) enum ShareReply {
-    Acknowledged(Vec<Result<(), Failure>>),
-    Acquired(Acquired),
-    Scraped(ShareScrape),
-}
 
 /// A message without a reply.
 pub(in crate::shard) enum ShareNotice {
@@ -114,16 +99,15 @@ pub(crate) struct AcquiredRecords {
     pub(crate) deferred: Option<DeferredRange>,
 }
 
-pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, from: ShardId, request: ShareRequest) {
-    let reply = match request {
-        ShareRequest::Acknowledge(items) => return persist::acknowledge(core, to, &items),
-        ShareRequest::Acquire(query) => ShareReply::Acquired(acquire::acquire(core, from, &query)),
-        ShareRequest::Scrape(group) => ShareReply::Scraped(scrape::scrape(core, group.as_deref())),
-    };
-    core.answer(to, Reply::Share(reply));
+impl ShareNotice {
+    /// Returns the message that carries it from this shard.
+    pub(super) fn sent_by(self, core: &Core) -> impl FnOnce(&Rc<Core>) + use<> {
+        let from = core.reactor.shard();
+        move |core| receive(core, from, self)
+    }
 }
 
-pub(in crate::shard) fn receive(core: &Rc<Core>, from: ShardId, notice: ShareNotice) {
+pub(super) fn receive(core: &Rc<Core>, from: ShardId, notice: ShareNotice) {
     match notice {
         ShareNotice::Joined(group_id, partition) => persist::verify(core, &group_id, partition),
         ShareNotice::Closed(group_id, holder, end) => {

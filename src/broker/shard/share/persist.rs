@@ -8,24 +8,27 @@ use std::mem::take;
 use std::rc::Rc;
 
 use super::dead_letters;
-use super::message::{AcknowledgeItem, ShareReply};
+use super::message::AcknowledgeItem;
 use super::registry::{self, Hosted, HostedState, limits_of};
 use crate::config::ShareOffsetReset;
 use crate::coordinator::Failure;
 use crate::coordinator::share::{ShareState, StateBatch};
 use crate::metrics::ShardCounter;
 use crate::partition::{Isolation, OffsetSpec};
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{ListOffsetsItem, Reply};
+use crate::shard::calls::ReplyTo;
+use crate::shard::core::{Core, Shard};
+use crate::shard::message::ListOffsetsItem;
 use crate::share_partition::{
     Acknowledgement, Limits, RecordState, SharePartition, StoredRange, StoredState,
 };
 use crate::types::{KafkaErrorCode, Offset, TopicIdPartition};
 
+type Acknowledged = Vec<Result<(), Failure>>;
+
 /// The acknowledgements of one request for the partitions of this shard.
 struct AcknowledgeCall {
-    to: Cell<Option<ReplyTo>>,
-    results: RefCell<Vec<Result<(), Failure>>>,
+    to: Cell<Option<ReplyTo<Acknowledged>>>,
+    results: RefCell<Acknowledged>,
     pending_count: Cell<usize>,
 }
 
@@ -43,8 +46,8 @@ impl Confirmation {
         if call.pending_count.get() == 0
             && let Some(to) = call.to.take()
         {
-            let reply = ShareReply::Acknowledged(call.results.take());
-            core.answer(to, Reply::Share(reply));
+            let reply = call.results.take();
+            core.answer(to, reply);
         }
     }
 }
@@ -56,7 +59,7 @@ pub(super) fn confirm_all(core: &Core, all: Vec<Confirmation>, result: &Result<(
 }
 
 /// Replies when each of the items, of which there must be one, is durable or has failed.
-pub(super) fn acknowledge(core: &Rc<Core>, to: ReplyTo, items: &[AcknowledgeItem]) {
+pub(super) fn acknowledge(core: &Rc<Core>, to: ReplyTo<Acknowledged>, items: &[AcknowledgeItem]) {
     let call = Rc::new(AcknowledgeCall {
         to: Cell::new(Some(to)),
         results: RefCell::new(vec![Ok(()); items.len()]),

@@ -23,7 +23,6 @@ use crate::metrics::ShareCounts;
 use crate::partition::Isolation;
 use crate::protocol::StrBytes;
 use crate::shard::core::Core;
-use crate::shard::message::Message;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::transactions::links::Links;
 use crate::share_partition::{Holder, Limits, SessionEnd, SharePartition};
@@ -329,7 +328,7 @@ fn wake(core: &Core, Watcher { shard, fetch }: Watcher) {
         true => core.shares.wake(fetch, shard),
         false => core
             .peers
-            .tell(shard, Message::Share(ShareNotice::Wake(fetch))),
+            .tell(shard, ShareNotice::Wake(fetch).sent_by(core)),
     }
 }
 

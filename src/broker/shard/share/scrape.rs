@@ -4,13 +4,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::message::{ShareReply, ShareRequest};
 use super::persist;
 use super::registry::{Hosted, lead};
 use crate::metrics::{ShardCounter, ShardGauge, SharePartitionMetrics, ShareScrape};
 use crate::shard::core::{Core, Shard};
 use crate::shard::gauges::gauge;
-use crate::shard::message::{Reply, Request};
 
 /// A scrape rereads the stored state of a share partition that has been neither fetched nor read
 /// for this long. Later scrapes then show an offset reset or the deletion of an empty group.
@@ -19,11 +17,13 @@ pub(super) const REFRESH_AGE: Duration = Duration::from_secs(10);
 impl Shard {
     /// Returns the share partitions of one group or of all; none from shards that have stopped.
     pub(crate) async fn scrape_shares(&self, group_id: Option<Arc<str>>) -> ShareScrape {
-        let request = || Request::Share(ShareRequest::Scrape(group_id.clone()));
         let mut scrape = ShareScrape::default();
         for shard in self.core.shard_ids() {
-            let reply = self.core.ask(shard, request()).await;
-            if let Some(Reply::Share(ShareReply::Scraped(of_shard))) = reply {
+            let group_id = group_id.clone();
+            let reply = self.core.ask(shard, move |core, to| {
+                core.answer(to, self::scrape(core, group_id.as_deref()))
+            });
+            if let Some(of_shard) = reply.await {
                 scrape.merge(of_shard);
             }
         }

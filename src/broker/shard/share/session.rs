@@ -6,18 +6,15 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-use super::message::{
-    self, AcknowledgeItem, AcquireQuery, AcquireTerms, Acquired, ShareNotice, ShareReply,
-    ShareRequest,
-};
+use super::acquire;
+use super::message::{self, AcknowledgeItem, AcquireQuery, AcquireTerms, Acquired, ShareNotice};
+use super::persist;
 use super::registry::{Waiter, Watcher};
 use super::watch::SessionWatch;
 use crate::coordinator::Failure;
 use crate::io::Notify;
 use crate::metadata::MetadataImage;
 use crate::shard::core::{Core, Shard};
-use crate::shard::message::Message;
-use crate::shard::message::{Reply, Request};
 use crate::share_partition::{
     Acknowledgement, Holder, SessionEnd, SessionIds, SessionKey, SessionRequest, ShareSessions,
 };
@@ -128,7 +125,7 @@ impl Shard {
             let notice = ShareNotice::Joined(Arc::clone(&key.group_id), partition);
             match owner == here {
                 true => message::receive(core, here, notice),
-                false => core.notify_between_moves(owner, Message::Share(notice)),
+                false => core.notify_between_moves(owner, notice.sent_by(core)),
             }
         }
         Ok(ShareSession {
@@ -156,7 +153,7 @@ impl Shard {
 fn announce_closed(core: &Core, group_id: &Arc<str>, holder: Holder, end: SessionEnd) {
     for shard in core.shard_ids() {
         let notice = ShareNotice::Closed(Arc::clone(group_id), holder, end);
-        core.notify_between_moves(shard, Message::Share(notice));
+        core.notify_between_moves(shard, notice.sent_by(core));
     }
 }
 
@@ -186,11 +183,7 @@ impl ShareSession {
         self.core.ask_owners(
             items,
             |item| item.partition,
-            |items| Request::Share(ShareRequest::Acknowledge(items)),
-            |reply| match reply {
-                Reply::Share(ShareReply::Acknowledged(results)) => Some(results),
-                _ => None,
-            },
+            |core, to, items| persist::acknowledge(core, to, &items),
         )
     }
 
@@ -286,20 +279,21 @@ impl ShareWait<'_> {
         terms: AcquireTerms,
     ) -> Option<Acquired> {
         let session = self.session;
-        let request = Request::Share(ShareRequest::Acquire(AcquireQuery {
+        let query = AcquireQuery {
             group_id: Arc::clone(&session.key.group_id),
             holder: session.ids.holder,
             fetch: self.fetch,
             watch: Arc::clone(&self.watch),
             rotation,
             terms,
-        }));
+        };
         // The fetch may be cancelled before the reply arrives.
         self.watched.insert(owner);
-        let reply = session.core.ask_between_moves(owner, request).await?;
-        let Reply::Share(ShareReply::Acquired(acquired)) = reply else {
-            return None;
-        };
+        let from = session.core.reactor.shard();
+        let asked = session.core.ask_between_moves(owner, move |core, to| {
+            core.answer(to, acquire::acquire(core, from, &query))
+        });
+        let acquired = asked.await?;
         self.wakeups
             .owners
             .borrow_mut()
@@ -332,7 +326,7 @@ impl Drop for ShareWait<'_> {
         drop(state);
         for &owner in &self.watched {
             let notice = ShareNotice::Unwatch(self.fetch);
-            core.notify_between_moves(owner, Message::Share(notice));
+            core.notify_between_moves(owner, notice.sent_by(core));
         }
     }
 }

@@ -7,7 +7,6 @@ use crate::log::JournalOptions;
 use crate::shard::core::Core;
 use crate::shard::directories::{DirectoryPlan, storage};
 use crate::shard::error::ShardError;
-use crate::shard::message::{Command, Reply};
 
 fn options(core: &Core) -> JournalOptions {
     let settings = &core.config.settings;
@@ -22,11 +21,7 @@ pub(super) async fn load_on_all_shards(
     core: &Rc<Core>,
     plans: Arc<[DirectoryPlan]>,
 ) -> Result<(), ShardError> {
-    on_all_shards(core, || Command::OpenDirectories(Arc::clone(&plans))).await
-}
-
-pub(super) async fn load(core: &Rc<Core>, plans: &[DirectoryPlan]) -> Reply {
-    Reply::Applied(open_and_load(core, plans).await)
+    on_all_shards(core, async move |core| open_and_load(&core, &plans).await).await
 }
 
 async fn open_and_load(core: &Rc<Core>, plans: &[DirectoryPlan]) -> Result<(), ShardError> {
@@ -54,14 +49,14 @@ pub(super) async fn allow(core: &Core) -> Result<(), ShardError> {
 /// On shard 0, after all shards have opened their logs.
 pub(super) async fn start_on_all_shards(core: &Rc<Core>) -> Result<(), ShardError> {
     core.journals.logs_opened();
-    on_all_shards(core, || Command::StartJournals).await
+    on_all_shards(core, start).await
 }
 
-pub(super) async fn start(core: &Core) -> Reply {
+async fn start(core: Rc<Core>) -> Result<(), ShardError> {
     for (_, directory) in core.online_directories() {
-        directory.start_journal(options(core)).await;
+        directory.start_journal(options(&core)).await;
     }
-    Reply::Applied(check_metadata_directory(core))
+    check_metadata_directory(&core)
 }
 
 fn check_metadata_directory(core: &Core) -> Result<(), ShardError> {
@@ -70,13 +65,13 @@ fn check_metadata_directory(core: &Core) -> Result<(), ShardError> {
     failure.map_or(Ok(()), |error| Err(storage(error)))
 }
 
-async fn on_all_shards(core: &Rc<Core>, command: impl Fn() -> Command) -> Result<(), ShardError> {
+async fn on_all_shards(
+    core: &Rc<Core>,
+    work: impl AsyncFnOnce(Rc<Core>) -> Result<(), ShardError> + Clone + Send + 'static,
+) -> Result<(), ShardError> {
     let mut outcome = Ok(());
-    for reply in core.ask_all(command) {
-        outcome = outcome.and(match reply.await {
-            Some(Reply::Applied(applied)) => applied,
-            _ => Err(ShardError::Stopped),
-        });
+    for reply in core.ask_all(work) {
+        outcome = outcome.and(reply.await.unwrap_or(Err(ShardError::Stopped)));
     }
     outcome
 }

@@ -5,32 +5,29 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::acl_notices;
-use super::bootstrap;
 use super::identity::KnownTopics;
-use super::journals;
 use super::prepare::{self, Prepared};
+use super::{acl_notices, bootstrap, journals};
 use crate::controller::{
     Controller, ControllerRequest, ControllerResponse, RECORDS_PER_REQUEST_MAX,
 };
 use crate::io::{StopSignal, oneshot};
 use crate::metadata::{Endpoint, MetadataImage, RegisterBroker};
 use crate::metrics::Snapshot;
-use crate::shard::cluster::{self, start::Sockets};
-use crate::shard::core::{Core, ReplyTo, Shard};
+use crate::shard::calls::{ShardMoves, command};
+use crate::shard::cluster;
+use crate::shard::cluster::start::Sockets;
+use crate::shard::core::{Core, Shard};
 use crate::shard::directories::{LogDirState, storage};
 use crate::shard::error::ShardError;
-use crate::shard::message::{Command, EntriesByDirectory, Message, Reply, Request, ServerEvent};
+use crate::shard::message::{EntriesByDirectory, ServerEvent};
 use crate::shard::metadata::controller_log::ControllerDriver;
-use crate::shard::metadata::descriptors;
 use crate::shard::metadata::image::OpenedLogs;
-use crate::shard::metadata::latest_epoch;
 use crate::shard::metadata::metadata_log::MetadataLog;
+use crate::shard::metadata::{descriptors, latest_epoch};
 use crate::shard::mirror::{restore, supervisor};
 use crate::shard::plan::ShardPlan;
-use crate::shard::replicas::high_watermark_file;
-use crate::shard::replicas::retention;
-use crate::shard::replicas::verification;
+use crate::shard::replicas::{high_watermark_file, retention, verification};
 use crate::types::{Release, TopicId, TopicIdPartition};
 
 const NOT_FINALIZED: &str =
@@ -174,8 +171,9 @@ impl Shard {
         let here = self.core.reactor.shard();
         let others = self.core.shard_ids().filter(|&shard| shard != here);
         let asked = others.map(|shard| {
-            self.core
-                .ask(shard, Request::Command(Command::StartServer(start.clone())))
+            let start = start.clone();
+            let work = async move |core: Rc<Core>| start_server(&core, start).await;
+            self.core.ask(shard, command(ShardMoves::Wait, work))
         });
         for started in asked.collect::<Vec<_>>() {
             let _ = started.await;
@@ -214,7 +212,7 @@ impl Shard {
 
     /// On shard 0: every connection answers what it has read, and ends.
     pub async fn drain_connections(&self) {
-        for reply in self.core.ask_all(|| Command::DrainConnections) {
+        for reply in self.core.ask_all_while(ShardMoves::End, drain) {
             let _ = reply.await;
         }
     }
@@ -227,10 +225,10 @@ impl Shard {
         core.leave_cluster().await;
         let mut entries = EntriesByDirectory::new();
         let mut failure = core.lifecycle.failure.borrow().clone();
-        for reply in core.ask_all(|| Command::StopLogs) {
+        for reply in core.ask_all_while(ShardMoves::End, stop_logs) {
             match reply.await {
-                Some(Reply::Stopped(Ok(of_shard))) => merge(&mut entries, of_shard),
-                Some(Reply::Stopped(Err(error))) => failure = failure.or(Some(error)),
+                Some(Ok(of_shard)) => merge(&mut entries, of_shard),
+                Some(Err(error)) => failure = failure.or(Some(error)),
                 _ => failure = failure.or(Some(ShardError::Stopped)),
             }
         }
@@ -260,20 +258,20 @@ impl Shard {
     /// On shard 0: the last message to every shard.
     pub async fn end_all(&self) {
         for shard in self.core.shard_ids() {
-            self.core.peers.tell(shard, Message::End);
+            self.core.peers.tell(shard, |core| core.end());
         }
         self.ended().await;
     }
 
     /// The metrics of each shard, in their order. `None` when the broker stops.
     pub async fn metrics_by_shard(&self) -> Option<Vec<Snapshot>> {
-        let asked = self.core.ask_all(|| Command::Metrics);
+        let asked = self.core.ask_all(async |core| {
+            core.set_gauges();
+            core.metrics.snapshot()
+        });
         let mut shards = Vec::with_capacity(asked.len());
         for reply in asked {
-            match reply.await {
-                Some(Reply::Metrics(snapshot)) => shards.push(*snapshot),
-                _ => return None,
-            }
+            shards.push(reply.await?);
         }
         Some(shards)
     }
@@ -282,7 +280,7 @@ impl Shard {
 impl Core {
     /// Waits until every shard has told the controller which of its replicas are faulty.
     pub(in crate::shard) async fn all_faults_reported(self: &Rc<Core>) {
-        for reply in self.ask_all(|| Command::AwaitFaultReports) {
+        for reply in self.ask_all(async |core| core.faults_reported().await) {
             let _ = reply.await;
         }
     }
@@ -291,10 +289,10 @@ impl Core {
     /// stops.
     pub(in crate::shard) async fn write_checkpoint_files(self: &Rc<Core>, index: usize) -> bool {
         let mut entries = Vec::new();
-        for reply in self.ask_all(|| Command::CheckpointEntries { directory: index }) {
-            if let Some(Reply::CheckpointEntries(of_shard)) = reply.await {
-                entries.extend(of_shard);
-            }
+        let of_shard =
+            async move |core: Rc<Core>| Some(core.directory_at(index)?.checkpoint_entries());
+        for reply in self.ask_all(of_shard) {
+            entries.extend(reply.await.flatten().unwrap_or_default());
         }
         if !self.lifecycle.is_open.get() {
             return false;
@@ -441,15 +439,9 @@ pub(in crate::shard) async fn open_on_all_shards(
 ) -> Result<OpenedLogs, ShardError> {
     journals::allow(core).await?;
     let mut all = OpenedLogs::default();
-    for reply in core.ask_all(|| Command::OpenLogs {
-        image: Arc::clone(&image),
-        missing: Arc::clone(&missing),
-        broker_epoch,
-    }) {
-        match reply.await {
-            Some(Reply::Opened(opened)) => all.merge(opened?),
-            _ => return Err(ShardError::Stopped),
-        }
+    let open = async move |core| open_logs(&core, image, missing, broker_epoch).await;
+    for reply in core.ask_all(open) {
+        all.merge(reply.await.ok_or(ShardError::Stopped)??);
     }
     core.persist_sole_replicas().await;
     journals::start_on_all_shards(core).await?;
@@ -468,77 +460,6 @@ async fn write_checkpoints(core: Rc<Core>, index: usize) {
             core.persist_sole_replicas().await;
         }
     }
-}
-
-/// Starts a command on the shard that it was sent to.
-pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo, command: Command) {
-    let (serving, delay) = (Rc::clone(core), core.balance.begin_command(&command));
-    let serve = async move {
-        let reply = match command {
-            Command::OpenDirectories(plans) => journals::load(&serving, &plans).await,
-            Command::StartJournals => journals::start(&serving).await,
-            Command::OpenLogs {
-                image,
-                missing,
-                broker_epoch,
-            } => Reply::Opened(open_logs(&serving, image, missing, broker_epoch).await),
-            Command::AwaitFaultReports => {
-                serving.faults_reported().await;
-                Reply::FaultsReported
-            }
-            Command::FinishProduces => serving.finish_produces().await,
-            Command::ReplicaStates => Reply::ReplicaStates(serving.replica_states()),
-            Command::ReplicaLoads => Reply::ReplicaLoads(serving.replica_loads().await),
-            Command::MirrorReport => Reply::MirrorReport(serving.mirror_report()),
-            Command::CheckHealth(condition) => Reply::Health(serving.check_health(condition)),
-            Command::DeleteTopics(delta) => {
-                serving.delete_topics_first(&delta).await;
-                Reply::Settled
-            }
-            Command::ApplyImage { image, delta } => {
-                Reply::Applied(serving.apply_image(image, &delta).await)
-            }
-            Command::SettleImage { image, delta } => {
-                serving.settle_image(&image, &delta).await;
-                Reply::Settled
-            }
-            Command::StartServer(start) => {
-                start_server(&serving, start).await;
-                Reply::ServerStarted
-            }
-            Command::DrainConnections => drain(&serving).await,
-            Command::CheckpointEntries { directory } => {
-                let directory = serving.directory_at(directory);
-                let entries = directory.map(|directory| directory.checkpoint_entries());
-                Reply::CheckpointEntries(entries.unwrap_or_default())
-            }
-            Command::ReplicationOffsets { directory } => {
-                let directory = serving.directory_at(directory);
-                let offsets = directory.map(|it| it.high_watermarks());
-                Reply::ReplicationOffsets(offsets.unwrap_or_default())
-            }
-            Command::ApplyRetention { directory } => {
-                Reply::RetentionApplied(retention::apply(&serving, directory).await)
-            }
-            Command::DropOldSegments { directory } => {
-                retention::drop_old_segments(&serving, directory).await;
-                Reply::OldSegmentsDropped
-            }
-            Command::Activity => Reply::Activity(serving.sample_activity().await),
-            Command::ShardLoad { has_partitions } => serving.measure_load(has_partitions),
-            Command::StopLogs => Reply::Stopped(stop_logs(&serving).await),
-            Command::HighWatermarks => Reply::HighWatermarks(serving.high_watermarks()),
-            Command::ScrapeGroups(ends) => Reply::Groups(serving.scrape_groups(&ends).await),
-            Command::Profile(command) => Reply::Profile(serving.profile(command)),
-            Command::Metrics => {
-                serving.set_gauges();
-                Reply::Metrics(Box::new(serving.metrics.snapshot()))
-            }
-        };
-        drop(delay);
-        serving.answer(to, reply);
-    };
-    core.reactor.spawn(serve).detach();
 }
 
 /// Opens this shard's logs, and starts its background work.
@@ -576,7 +497,7 @@ async fn start_server(core: &Core, start: ServerStart) {
     }
 }
 
-async fn drain(core: &Core) -> Reply {
+async fn drain(core: Rc<Core>) {
     core.tiering.begin_draining();
     core.drain_coordinators();
     let server = core.lifecycle.server.borrow().clone();
@@ -585,11 +506,10 @@ async fn drain(core: &Core) -> Reply {
         server(ServerEvent::Drain(done));
         let _ = drained.await;
     }
-    Reply::Drained
 }
 
 /// One of several directories that has failed has nothing to say any more.
-async fn stop_logs(core: &Core) -> Result<EntriesByDirectory, ShardError> {
+async fn stop_logs(core: Rc<Core>) -> Result<EntriesByDirectory, ShardError> {
     core.stop_coordinators();
     if core.is_cluster() {
         core.stop_replication().await;

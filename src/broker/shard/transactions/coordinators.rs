@@ -1,7 +1,5 @@
 //! The transaction coordinators of a shard, and the routing of requests to their shard.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -20,10 +18,10 @@ use crate::metadata::TRANSACTION_STATE_TOPIC;
 use crate::protocol::StrBytes;
 use crate::protocol::latest::write_txn_markers_request::WritableTxnMarker;
 use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
-use crate::shard::coordinators::host::{Caller, Host};
+use crate::shard::coordinators::host::Host;
+use crate::shard::coordinators::hosts::Hosts;
 use crate::shard::coordinators::load::{LoadOptions, load};
-use crate::shard::core::{Core, ReplyTo, Shard};
-use crate::shard::message::{Reply, Request};
+use crate::shard::core::{Core, Shard};
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// How long a response waits for its records to be committed.
@@ -32,7 +30,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) type TransactionHost = Host<TransactionCoordinator>;
 
 pub(in crate::shard) struct Transactions {
-    hosts: RefCell<BTreeMap<TopicIdPartition, Rc<TransactionHost>>>,
+    pub(super) hosts: Hosts<TransactionCoordinator>,
     settings: Arc<TransactionSettings>,
     memory: MemoryBudget,
     load_options: LoadOptions,
@@ -45,7 +43,7 @@ impl Transactions {
     pub(in crate::shard) fn new(config: &BrokerConfig, memory: MemoryBudget) -> Transactions {
         let settings = Arc::new(config.transaction_settings());
         Transactions {
-            hosts: RefCell::default(),
+            hosts: Hosts::new(TRANSACTION_STATE_TOPIC),
             memory,
             load_options: LoadOptions::new(settings.load_buffer_size, COMMIT_TIMEOUT),
             settings,
@@ -57,16 +55,12 @@ impl Transactions {
 
     /// Unloads the coordinator of a partition, if it has one.
     pub(in crate::shard) fn unload(&self, core: &Core, partition: &TopicIdPartition) {
-        let host = self.hosts.borrow_mut().remove(partition);
-        if let Some(host) = host {
-            host.unload(core);
-        }
+        self.hosts.remove(core, partition);
     }
 
     /// Ends the coordinators and the connections to other brokers.
     pub(in crate::shard) fn stop(&self, core: &Core) {
-        let hosts: Vec<_> = self.hosts.borrow().values().cloned().collect();
-        hosts.iter().for_each(|host| host.unload(core));
+        self.hosts.stop(core);
         self.to_coordinators.stop();
         self.to_leaders.stop();
     }
@@ -77,12 +71,7 @@ impl Core {
     /// lead.
     pub(in crate::shard) fn load_transaction_coordinators(self: &Rc<Core>) {
         let state = &self.transactions;
-        for replica in self.newly_led(TRANSACTION_STATE_TOPIC, &state.hosts) {
-            let partition = replica.partition();
-            let host = Rc::new(Host::new(replica, |outcome| {
-                Reply::Transaction(Box::new(outcome))
-            }));
-            state.hosts.borrow_mut().insert(partition, Rc::clone(&host));
+        for host in state.hosts.add_newly_led(self) {
             let loader = TransactionLoader::new(Arc::clone(&state.settings), state.memory.clone());
             let (core, options) = (Rc::clone(self), state.load_options.clone());
             let run = async move {
@@ -92,25 +81,6 @@ impl Core {
             self.reactor.spawn(run).detach();
         }
     }
-}
-
-/// Starts a request on the shard that owns `partition`.
-pub(in crate::shard) fn start(
-    core: &Core,
-    to: ReplyTo,
-    partition: TopicIdPartition,
-    request: TransactionRequest,
-) {
-    let host = core.transactions.hosts.borrow().get(&partition).cloned();
-    let Some(host) = host else {
-        let outcome = Err(KafkaErrorCode::NOT_COORDINATOR.into());
-        return core.answer(to, Reply::Transaction(Box::new(outcome)));
-    };
-    let caller = Caller {
-        to,
-        waits_for_clients: false,
-    };
-    host.handle(core, caller, request);
 }
 
 type Outcome = Result<TransactionResponse, KafkaErrorCode>;
@@ -166,11 +136,14 @@ fn send(
     partition: TopicIdPartition,
     request: Box<TransactionRequest>,
 ) -> impl Future<Output = Outcome> + use<> {
-    let request = Request::Transaction(partition, request);
-    let asked = core.ask(core.owner(partition), request);
+    let asked = core.ask(core.owner(partition), move |core, to| {
+        core.transactions
+            .hosts
+            .handle(core, to, partition, *request)
+    });
     async move {
         match asked.await {
-            Some(Reply::Transaction(outcome)) => outcome.map_err(|failure| failure.error),
+            Some(outcome) => outcome.map_err(|failure| failure.error),
             _ => Err(KafkaErrorCode::NOT_COORDINATOR),
         }
     }

@@ -13,7 +13,6 @@ use crate::io::Notify;
 use crate::metrics::ShardCounter;
 use crate::protocol::replication_stream::{LaneId, LaneMessage, PushedOffsets, StoredOffsets};
 use crate::shard::core::Core;
-use crate::shard::message::Message;
 use crate::shard::replicas::replica::Replica;
 use crate::shard::replication::fetcher::Followed;
 use crate::shard::replication::response::{self, ApplyError};
@@ -165,8 +164,7 @@ pub(in crate::shard) async fn forward_messages(core: Rc<Core>) {
     loop {
         for (stream, messages) in lanes.unsent.take() {
             let notice = StreamNotice::ToLeader(messages);
-            core.peers
-                .tell(stream.shard, Message::Stream(stream, notice));
+            core.peers.tell(stream.shard, notice.of(stream));
         }
         lanes.has_unsent.notified().await;
     }

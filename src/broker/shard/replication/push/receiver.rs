@@ -12,7 +12,6 @@ use crate::io::{Closer, Reader, Writer};
 use crate::protocol::replication_stream::{Grant, Greeting, LaneId, LaneMessage};
 use crate::shard::balance::HELD;
 use crate::shard::core::{Core, Shard};
-use crate::shard::message::Message;
 use crate::types::{KafkaErrorCode, NodeId, ShardId, TopicIdPartition};
 
 const WINDOW_SIZE_MIN: usize = 1 << 20;
@@ -127,7 +126,7 @@ impl Shard {
         logging::debug!(leader = id.leader_id, %reason, "the stream from a leader has ended");
         receivers.open.borrow_mut().remove(&id);
         for owner in core.shard_ids() {
-            core.notify_between_moves(owner, Message::Stream(id, StreamNotice::Ended));
+            core.notify_between_moves(owner, StreamNotice::Ended.of(id));
         }
     }
 }
@@ -233,7 +232,7 @@ impl End for Incoming<'_> {
             }
         }
         for (owner, messages) in by_owner {
-            let message = Message::Stream(self.id, StreamNotice::FromLeader(messages));
+            let message = StreamNotice::FromLeader(messages).of(self.id);
             if owner == HELD {
                 self.core.notify_between_moves(owner, message);
             } else {
@@ -250,5 +249,12 @@ impl End for Incoming<'_> {
         (self.is_authorized)()
             .then_some(())
             .ok_or(StreamError::Unauthorized)
+    }
+}
+
+impl StreamNotice {
+    /// Returns the message that carries it to another shard.
+    pub(super) fn of(self, stream: StreamId) -> impl FnOnce(&Rc<Core>) {
+        move |core| core.take_stream_notice(stream, self)
     }
 }

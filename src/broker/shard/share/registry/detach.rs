@@ -3,7 +3,8 @@
 use std::mem::take;
 use std::rc::Rc;
 
-use super::{Groups, Hosted, HostedState, SharePartitionKey, Shares, insert, unload};
+use super::{Groups, Hosted, HostedState, Shares, insert, unload};
+use crate::coordinator::share::SharePartitionKey;
 use crate::shard::core::Core;
 use crate::shard::share::dead_letters::WriterState;
 use crate::share_partition::SharePartition;

@@ -12,7 +12,6 @@ use super::{OutgoingLanes, Senders};
 use crate::protocol::replication_stream::{LaneId, LaneMessage};
 use crate::shard::FollowerAccess;
 use crate::shard::core::Core;
-use crate::shard::message::Message;
 use crate::shard::replicas::replica::Replica;
 use crate::types::{NodeId, Offset, ShardId};
 
@@ -86,7 +85,9 @@ impl FormerLane {
 
     /// Returns the follower to Fetch.
     pub(super) fn close(self, core: &Core) {
-        core.peers.tell(self.shard, Message::CloseLane(self));
+        core.peers.tell(self.shard, move |core| {
+            core.replication.senders.close_former(&self)
+        });
     }
 }
 
