@@ -1,7 +1,7 @@
 //! Lays out the code of `ringlog` and `bench` so that a request needs few address translations.
 //!
 //! The functions in `bench/hot-code.txt` go first and together. The segments are aligned to huge
-//! pages, which `src/runtime/io/uring/huge_code.rs` then asks for. A name that no longer exists is ignored;
+//! pages, which `io::uring::huge_code` then asks for. A name that no longer exists is ignored;
 //! `bench/list-hot-code` writes a new list.
 
 #![allow(

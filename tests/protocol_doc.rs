@@ -32,8 +32,8 @@ in every version that Kafka 4.4 serves. [Unsupported APIs](#unsupported-apis) ar
 - Unknown tagged fields and bytes after the request body are ignored. A length that exceeds the
   remaining bytes closes the connection.
 - Ringlog's own commands are JSON in tagged fields of ListPartitionReassignments and
-  AlterPartitionReassignments: 10100 for the [balancer](../src/base/protocol/balance.rs), and 10101 for
-  [mirrors](../src/base/protocol/mirror.rs).
+  AlterPartitionReassignments: 10100 for the [balancer](../src/base/protocol/balance.rs), and 10101
+  for [mirrors](../src/base/protocol/mirror.rs).
 - A leader [pushes batches](replication.md#push-and-fetch) by sending its follower a Fetch with tag
   10100, which switches the connection to a [stream](../src/base/protocol/replication_stream.rs).
 - `throttle_time_ms` is 0 unless the client exceeds a [quota](quotas.md).

@@ -1,8 +1,8 @@
 //! The house rules that a compiler does not hold: floors, sizes, names, the determinism fence,
 //! links. `docs/` and `src/lib.rs` say why they are; each message says what to do.
 //!
-//! `tidy/source.rs` reads Rust, `tidy/rules.rs`, `tidy/floors.rs` and `tidy/documents.rs` are the
-//! rules, `tidy/snippets.rs` shows that every rule can fail.
+//! `tidy/source.rs` reads Rust, `tidy/snippets.rs` shows that rules can fail, and the other files
+//! are the rules.
 
 #![allow(clippy::disallowed_methods, reason = "it reads the repository")]
 
@@ -12,6 +12,8 @@ mod documents;
 mod floors;
 #[path = "tidy/rules.rs"]
 mod rules;
+#[path = "tidy/shard.rs"]
+mod shard;
 #[path = "tidy/snippets.rs"]
 mod snippets;
 #[path = "tidy/source.rs"]
@@ -39,12 +41,14 @@ impl fmt::Display for Finding {
 #[test]
 fn the_house_is_tidy() {
     let root = root();
-    let mut findings = Vec::new();
+    let (mut findings, mut sources) = (Vec::new(), Vec::new());
     for path in files(&root, "rs") {
         let source = Source::new(&path, &read(&root, &path));
         findings.extend(rules::check(&source));
         findings.extend(floors::check(&source));
+        sources.push(source);
     }
+    findings.extend(shard::check(&sources));
     findings.extend(floors::check_map(
         &read(&root, "src/lib.rs"),
         &modules(&root),

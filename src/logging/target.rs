@@ -3,7 +3,18 @@
 const ROOT: &str = "ringlog";
 
 /// Paths within a crate, and what they are called in targets. The first match counts.
-const RENAMED: &[(&str, &str)] = &[("::shard::kernel", "::shard")];
+const RENAMED: &[(&str, &str)] = &[
+    ("::shard::assembly", "::shard::startup"),
+    ("::shard::kernel::lifecycle", "::shard::startup::lifecycle"),
+    ("::shard::kernel::links", "::shard::transactions::links"),
+    (
+        "::shard::kernel::metadata::control",
+        "::shard::metadata::controller_log",
+    ),
+    ("::shard::kernel", "::shard"),
+    ("::shard::single_node", "::shard::metadata"),
+    ("::shard::tiering::history", "::shard::tiering::state"),
+];
 
 /// The target of a module, in parts.
 pub struct Target([&'static [u8]; 3]);

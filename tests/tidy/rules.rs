@@ -54,7 +54,8 @@ fn report(source: &Source, line: usize, text: String, findings: &mut Vec<Finding
 
 /// Integration tests are exempt, because they also stand for programs that use the released API.
 fn replaced_types(source: &Source, findings: &mut Vec<Finding>) {
-    if !source.path.split('/').any(|part| part == "src") || source.path.ends_with("/released.rs") {
+    let is_adapter = source.path.ends_with("/released.rs") || source.path == "src/client/lib.rs";
+    if !source.path.split('/').any(|part| part == "src") || is_adapter {
         return;
     }
     for path in source.paths() {

@@ -104,7 +104,7 @@ impl Source {
 
 fn is_test_file(path: &str) -> bool {
     path.split('/')
-        .any(|part| matches!(part, "tests" | "tests.rs"))
+        .any(|part| matches!(part, "tests" | "tests.rs" | "scripted"))
 }
 
 /// The position of the `;` or `}` that ends the item at `index`.

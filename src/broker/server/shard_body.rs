@@ -137,6 +137,13 @@ impl BrokerPlan {
         self
     }
 
+    /// For simulations only: changes the records that a mirror's source returns.
+    #[doc(hidden)]
+    pub fn with_source_fault(mut self, fault: fn(&[u8]) -> bytes::Bytes) -> BrokerPlan {
+        self.shards = self.shards.with_source_fault(fault);
+        self
+    }
+
     /// For simulations only: replaces the object store.
     #[doc(hidden)]
     pub fn with_store(self, store: crate::io::store::ObjectStore) -> BrokerPlan {

@@ -5,6 +5,9 @@
 //! A [`Shard`] is one core's handle, used by the connections that live there. Whatever they ask of
 //! a partition goes to the shard that owns it, as a plain call when that is this one.
 //!
+//! [`kernel`] serves replicas, [`assembly`] connects it to the features, and each other folder is
+//! one feature. `docs/architecture.md` says what each may use.
+//!
 //! # Non-obvious
 //! - A request's messages are pushed before the call returns; only the answer is awaited. Together
 //!   with the mesh's FIFO order that keeps the order of a connection's requests for each partition.
@@ -14,70 +17,57 @@
 //! - Progress of a log is told from the log's own task, so it is only noted there; the machine
 //!   steps in a task of the shard.
 
-mod activity;
+mod assembly;
 mod balance;
-mod broken_promise;
-mod broker_connection;
-mod calls;
 mod cluster;
 mod coordinators;
-mod core;
-mod directories;
-mod error;
-mod fetch;
-mod gauges;
-mod hanging_disk;
-mod image_log;
-mod message;
-mod metadata;
+mod kernel;
 mod mirror;
-mod plan;
-mod profiling;
-mod released;
-mod replicas;
-mod replication;
 mod share;
+mod single_node;
 mod startup;
 mod tiering;
 pub mod transactions;
 
-pub use self::core::Shard;
-pub(crate) use activity::ConnectionSample;
+pub use assembly::lifecycle::Opened;
+pub use assembly::plan::ShardPlan;
 pub use balance::RandomMoves;
-pub use broken_promise::{Broken, BrokenPromise};
-pub(crate) use broker_connection::REPLICA_CLIENT_ID;
 pub use cluster::quorum_recovery::QuorumRecovery;
 pub(crate) use cluster::start::Sockets;
-pub use directories::LogDirState;
-pub use error::ShardError;
-pub(crate) use fetch::delivery::DELIVERED_SIZE_MAX;
-pub(crate) use fetch::query::{
+pub(crate) use kernel::activity::ConnectionSample;
+pub use kernel::broken_promise::{Broken, BrokenPromise};
+pub(crate) use kernel::broker_connection::REPLICA_CLIENT_ID;
+pub use kernel::core::Shard;
+pub use kernel::directories::LogDirState;
+pub use kernel::error::ShardError;
+pub(crate) use kernel::fetch::delivery::DELIVERED_SIZE_MAX;
+pub(crate) use kernel::fetch::query::{
     DeferredRange, DeferredRecords, DiskPath, FetchQuery, FetchReader, PartitionQuery,
     PartitionRead, RangeChunk, RangeQuery,
 };
-pub use fetch::released::{FetchOutcome, FetchWait};
-pub(crate) use fetch::subscription::{Subscription, SubscriptionTerms};
-pub use image_log::ImageLog;
-pub(crate) use message::OffsetResult;
-pub use message::{
+pub use kernel::fetch::released::{FetchOutcome, FetchWait};
+pub(crate) use kernel::fetch::subscription::{Subscription, SubscriptionTerms};
+pub use kernel::image_log::ImageLog;
+pub(crate) use kernel::items::OffsetResult;
+pub use kernel::items::{
     DeleteRecordsItem, EpochEndItem, FetchItem, FetchLimits, Incoming, ListOffsetsItem,
     ProduceItem, RangeItem, RangeRead, RecordsRange, ServerEvent,
 };
-pub use metadata::state::TopicView;
-pub use plan::ShardPlan;
-pub use released::{ListedOffset, ProduceOutcome};
-pub(crate) use replicas::describe::RemoteLogs;
-pub use replicas::describe::{DescribedLogDir, LogSize};
-pub(crate) use replicas::enlistment::Transaction;
-pub use replicas::leader_epochs::EpochEnd;
-pub(crate) use replicas::list_offsets::OffsetQuery;
-pub(crate) use replicas::moves::MoveProgress;
-pub(crate) use replicas::replica::ProduceResult;
-pub use replication::BrokenReplication;
-pub(crate) use replication::push::access::FollowerAccess;
-pub(crate) use replication::push::receiver::GrantedStream;
+pub use kernel::lifecycle::ServerStart;
+pub use kernel::metadata::state::TopicView;
+pub use kernel::progress::{StartupProgress, StartupState};
+pub use kernel::released::{ListedOffset, ProduceOutcome};
+pub(crate) use kernel::replicas::describe::RemoteLogs;
+pub use kernel::replicas::describe::{DescribedLogDir, LogSize};
+pub(crate) use kernel::replicas::enlistment::Transaction;
+pub use kernel::replicas::leader_epochs::EpochEnd;
+pub(crate) use kernel::replicas::list_offsets::OffsetQuery;
+pub(crate) use kernel::replicas::moves::MoveProgress;
+pub(crate) use kernel::replicas::replica::ProduceResult;
+pub use kernel::replication::BrokenReplication;
+pub(crate) use kernel::replication::push::access::FollowerAccess;
+pub(crate) use kernel::replication::push::receiver::GrantedStream;
 pub(crate) use share::message::{AcquireTerms, AcquiredRecords, Capacity};
 pub(crate) use share::session::{ShareConnection, ShareSession, ShareWait};
 pub use startup::format::FormatOutcome;
-pub use startup::lifecycle::{Formatted, Opened, ServerStart};
-pub use startup::progress::{StartupProgress, StartupState};
+pub use startup::format::Formatted;

@@ -63,6 +63,12 @@ pub struct Lanes<T> {
     queue: VecDeque<LaneId>,
 }
 
+impl<T> Default for Lanes<T> {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl<T> Lanes<T> {
     /// Nothing can be sent before [`Lanes::grant`].
     pub fn new() -> Lanes<T> {

@@ -39,6 +39,12 @@ pub struct CpuShare {
     line: Semaphore,
 }
 
+impl Default for CpuShare {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl CpuShare {
     pub fn new() -> CpuShare {
         CpuShare {

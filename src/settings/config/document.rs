@@ -16,7 +16,8 @@ unless their row says otherwise.
 A topic key's row names the broker key that supplies its default, such as `log.segment.bytes` for
 `segment.bytes`. That broker key is dynamic and takes the same values, unless it has its own row.
 
-This page is generated from `src/settings/config/` by `UPDATE=1 cargo test --test configuration_doc`.
+This page is generated from `src/settings/config/` by
+`UPDATE=1 cargo test --test configuration_doc`.
 
 ## Sources
 

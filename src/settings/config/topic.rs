@@ -94,10 +94,21 @@ pub struct TopicSettings {
     pub throttled_replicas: ThrottledReplicas,
     pub tiering: TieringConfig,
     /// Set by the shards, from the metadata.
-    pub is_mirrored: bool,
+    pub is_reserved: bool,
 }
 
 impl TopicSettings {
+    /// Returns whether older records may lie below the local log.
+    pub fn has_history(&self) -> bool {
+        self.tiering.is_enabled
+    }
+
+    /// Returns where the history of a restored topic's partition ends, if it has records.
+    pub fn restored_end(&self, partition: i32) -> Option<i64> {
+        let ends = &self.tiering.restored_from.as_ref()?.end_offsets;
+        ends.get(partition as usize).copied().filter(|&end| end > 0)
+    }
+
     /// A topic's settings from the broker's and the topic's overrides (name to text).
     ///
     /// The error is the message of an `INVALID_CONFIG` answer.
@@ -222,7 +233,7 @@ impl TopicSettings {
             segment_ms: settings.number("segment.ms"),
             throttled_replicas: ThrottledReplicas::of(settings),
             tiering,
-            is_mirrored: false,
+            is_reserved: false,
         }
     }
 

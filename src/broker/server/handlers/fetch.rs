@@ -18,7 +18,7 @@
 //! client whose session still lists a deleted topic would never wait. Reads from a hung disk time
 //! out after ten seconds, and the response then contains only the other partitions' records.
 //!
-//! In an incremental fetch session (KIP-227, `src/machines/fetch_session/`), requests and responses list
+//! In an incremental fetch session (KIP-227, `fetch_session`), requests and responses list
 //! only what has changed. If there is not enough memory for all of a session's partitions, the
 //! broker closes the session; the client's next request is a full fetch, which waits for memory.
 //!

@@ -1,14 +1,18 @@
 //! Shard 0's task: samples all shards, asks the policy, and carries out its moves.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::load::{Meter, measure_load};
 use super::policy::{Move, Policy};
-use super::routing::Hold;
+use super::random::RandomMoves;
 use super::steps::{Action, Obstacle, Step, StepResult, start_step};
 use crate::metrics::ShardCounter;
-use crate::shard::calls::{ShardMoves, command};
-use crate::shard::core::Core;
+use crate::shard::kernel::calls::{ShardMoves, command};
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::routing::Hold;
 use crate::types::{Monotonic, ShardId};
 
 /// The pause after which each attempt gives up. The last two are for partitions whose appends
@@ -28,17 +32,31 @@ pub(super) struct Limits {
     pub(super) pause: Duration,
 }
 
-impl Core {
-    /// Starts the task on shard 0, once all logs are open.
-    pub(in crate::shard) fn start_balancing(self: &Rc<Core>) {
-        if self.reactor.shard_count() == 1 {
-            return;
+pub(in crate::shard) struct Balance {
+    pub(super) meter: RefCell<Meter>,
+    random_moves: Option<RandomMoves>,
+}
+
+impl Balance {
+    pub(in crate::shard) fn new(random_moves: Option<RandomMoves>) -> Balance {
+        Balance {
+            meter: RefCell::default(),
+            random_moves,
         }
-        if let Some(moves) = self.balance.random_moves.clone() {
-            self.reactor.spawn(moves.run(Rc::clone(self))).detach();
-        } else if self.reactor.busy_time().is_some() {
-            self.reactor.spawn(run(Rc::clone(self))).detach();
-        }
+    }
+}
+
+impl Feature for Balance {}
+
+/// Starts the task on shard 0, once all logs are open.
+pub(in crate::shard) fn start_balancing(core: &Rc<Core>) {
+    if core.reactor.shard_count() == 1 {
+        return;
+    }
+    if let Some(moves) = Balance::of(core).random_moves.clone() {
+        core.reactor.spawn(moves.run(Rc::clone(core))).detach();
+    } else if core.reactor.busy_time().is_some() {
+        core.reactor.spawn(run(Rc::clone(core))).detach();
     }
 }
 
@@ -49,7 +67,7 @@ fn is_enabled(core: &Core) -> bool {
 async fn run(core: Rc<Core>) {
     let interval_ms = core.config.settings.number("shard.balance.interval.ms");
     let mut policy = Policy::new(core.reactor.shard_count());
-    while !core.balance.is_stopping.get() {
+    while !core.routing.is_stopping.get() {
         core.reactor
             .sleep(Duration::from_millis(interval_ms.unsigned_abs()))
             .await;
@@ -62,7 +80,7 @@ async fn run(core: Rc<Core>) {
             core.ask(
                 shard,
                 command(ShardMoves::Wait, async move |core| {
-                    core.measure_load(has_partitions)
+                    measure_load(&core, has_partitions)
                 }),
             )
         };

@@ -6,9 +6,11 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use super::driver::Balance;
 use super::policy::{CORE, Load, ShardLoad};
-use crate::shard::core::Core;
-use crate::shard::replicas::replica::Replica;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::replicas::replica::Replica;
 use crate::types::{Monotonic, TopicIdPartition};
 
 // Rough costs, in units of one appended byte. Only their ratios matter.
@@ -64,27 +66,23 @@ impl Meter {
     }
 }
 
-impl Core {
-    pub(in crate::shard) fn measure_load(&self, has_partitions: bool) -> ShardLoad {
-        let totals = self.metrics.totals();
-        let replicas = has_partitions
-            .then(|| self.replicas.all())
-            .into_iter()
-            .flatten();
-        let meter = Meter {
-            at: self.reactor.now(),
-            busy_time: self.reactor.busy_time().unwrap_or_default(),
-            connection_work: totals.requests * REQUEST_WORK
-                + totals.received_bytes
-                + totals.sent_bytes,
-            partition_work: replicas.map(|it| (it.partition(), work_of(&it))).collect(),
-        };
-        let mut load = meter.load_since(&self.balance.meter.borrow());
-        self.balance.meter.replace(meter);
-        load.partitions
-            .retain(|of, _| self.replica(of).is_some_and(|it| it.is_movable(self)));
-        load
-    }
+pub(in crate::shard) fn measure_load(core: &Core, has_partitions: bool) -> ShardLoad {
+    let totals = core.metrics.totals();
+    let replicas = has_partitions
+        .then(|| core.replicas.all())
+        .into_iter()
+        .flatten();
+    let meter = Meter {
+        at: core.reactor.now(),
+        busy_time: core.reactor.busy_time().unwrap_or_default(),
+        connection_work: totals.requests * REQUEST_WORK + totals.received_bytes + totals.sent_bytes,
+        partition_work: replicas.map(|it| (it.partition(), work_of(&it))).collect(),
+    };
+    let mut load = meter.load_since(&Balance::of(core).meter.borrow());
+    Balance::of(core).meter.replace(meter);
+    load.partitions
+        .retain(|of, _| core.replica(of).is_some_and(|it| it.is_movable(core)));
+    load
 }
 
 #[cfg(test)]

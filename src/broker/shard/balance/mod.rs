@@ -6,7 +6,6 @@
 //! | `policy` | Decides on moves, without I/O |
 //! | `driver` | Shard 0's task, which carries out one move at a time |
 //! | `steps` | What each shard does for a move |
-//! | `routing` | Holds requests on the shard that sends them |
 //! | `random` | Replaces the policy in simulations |
 //!
 //! **Invariant:** no request for a partition, and no command to all shards, is on the mesh while
@@ -16,8 +15,7 @@ mod driver;
 mod load;
 mod policy;
 mod random;
-mod routing;
 mod steps;
 
+pub(super) use driver::{Balance, start_balancing};
 pub use random::RandomMoves;
-pub(super) use routing::{Balance, HELD};

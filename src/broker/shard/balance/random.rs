@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::driver::{Limits, attempt};
 use super::policy::Move;
 use crate::metadata::is_internal_topic;
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 use crate::types::{ShardId, TopicIdPartition};
 
 /// Counts the attempts of all processes that share it.
@@ -29,7 +29,7 @@ impl RandomMoves {
 
     pub(super) async fn run(self, core: Rc<Core>) {
         let (reactor, began) = (&core.reactor, core.reactor.now());
-        while !core.balance.is_stopping.get() {
+        while !core.routing.is_stopping.get() {
             // Some simulated processes run for milliseconds, and others for minutes.
             let interval_us = (reactor.now().since(began).as_micros() as u64 / 16).max(2_000);
             reactor

@@ -4,12 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::policy::Move;
-use super::routing::Hold;
 use crate::io::oneshot;
-use crate::shard::calls::ReplyTo;
-use crate::shard::core::Core;
-use crate::shard::replicas::replica::Replica;
-use crate::shard::replicas::replica::detach::DetachedReplica;
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::replicas::replica::Replica;
+use crate::shard::kernel::replicas::replica::detach::DetachedReplica;
+use crate::shard::kernel::routing::Hold;
 use crate::types::Monotonic;
 
 /// The longest time for which a log bypasses the journal before its pause.
@@ -74,7 +74,7 @@ pub(in crate::shard) fn start_step(core: &Rc<Core>, to: ReplyTo<StepResult>, ste
     match action {
         Action::Prepare => return task.spawn(to, StepTask::prepare),
         Action::Hold(hold) => {
-            core.balance.hold.set(Some((of.partition, hold)));
+            core.routing.hold.set(Some((of.partition, hold)));
             return task.spawn(to, async move |it| it.await_earlier(hold).await);
         }
         Action::Drain => return task.spawn(to, StepTask::drain),
@@ -88,7 +88,7 @@ pub(in crate::shard) fn start_step(core: &Rc<Core>, to: ReplyTo<StepResult>, ste
                 task.record_move();
                 core.replication.receivers.reroute(of.partition, of.to);
             } else if let Some(replica) = core.replica(&of.partition) {
-                replica.tier.is_leaving.set(false);
+                core.features.tell(|it| it.set_leaving(&replica, false));
                 replica.log().cancel_leaving();
                 if !replica.is_leader() && core.is_established(of.partition) {
                     core.assign_role(&replica);
@@ -140,7 +140,7 @@ impl StepTask {
 
     fn replica(&self) -> Result<Rc<Replica>, Obstacle> {
         let (core, replica) = (&self.core, self.core.replica(&self.of.partition));
-        let replica = replica.filter(|it| it.is_movable(core) && !core.balance.is_stopping.get());
+        let replica = replica.filter(|it| it.is_movable(core) && !core.routing.is_stopping.get());
         replica.ok_or(Obstacle::Unmovable)
     }
 
@@ -152,17 +152,20 @@ impl StepTask {
     }
 
     async fn prepare(mut self) -> StepResult {
+        let features = &self.core.features;
+        let is_busy = |replica: &Replica| features.iter().any(|it| it.has_long_work(replica));
         let is_calm = |it: &Replica| {
             require(
-                !it.is_using_store() && !it.log().has_background_work(),
+                !is_busy(it) && !it.log().has_background_work(),
                 Obstacle::BackgroundWork,
             )
         };
-        self.replica()?.tier.is_leaving.set(true);
+        self.replica()
+            .map(|replica| features.tell(|it| it.set_leaving(&replica, true)))?;
         self.retry(|| {
             let replica = self.replica()?;
             require(
-                !replica.is_using_store() && !replica.log().has_long_work(),
+                !is_busy(&replica) && !replica.log().has_long_work(),
                 Obstacle::BackgroundWork,
             )
         })
@@ -190,7 +193,7 @@ impl StepTask {
         for barrier in barriers {
             barrier.await.ok_or(Obstacle::Unmovable)?;
         }
-        let is_ready = || hold == Hold::Appends || !self.core.balance.is_delayed();
+        let is_ready = || hold == Hold::Appends || !self.core.routing.is_delayed();
         self.retry(|| require(is_ready(), Obstacle::BusyShard))
             .await?;
         Ok(None)
@@ -206,7 +209,7 @@ impl StepTask {
     async fn detach(self) -> StepResult {
         self.retry(|| {
             let replica = self.replica()?;
-            require(!self.core.balance.is_delayed(), Obstacle::BusyShard)?;
+            require(!self.core.routing.is_delayed(), Obstacle::BusyShard)?;
             self.leave_journals()?;
             let detached = replica.try_detach(&self.core).ok_or(Obstacle::InUse)?;
             self.record_move();

@@ -14,8 +14,8 @@ use crate::controller::{
 };
 use crate::metadata::{AnyRecord, MetadataRecord, encode_entry};
 use crate::quorum::QuorumError;
-use crate::shard::core::Core;
-use crate::shard::metadata::controller_log::{RECORDS_SIZE_MAX, descriptor_refusal};
+use crate::shard::kernel::core::Core;
+use crate::shard::single_node::controller_log::{RECORDS_SIZE_MAX, descriptor_refusal};
 use crate::shard::startup::bootstrap;
 use crate::types::{KafkaErrorCode, Release};
 

@@ -17,10 +17,11 @@ use crate::log::{
     CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, parse_segment_name,
 };
 use crate::quorum::{Quorum, QuorumOptions};
-use crate::shard::core::Core;
-use crate::shard::error::ShardError;
-use crate::shard::metadata::metadata_log::{MetadataLog, SNAPSHOT_FILE};
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::error::ShardError;
+use crate::shard::single_node::metadata_log::{MetadataLog, SNAPSHOT_FILE};
 use crate::shard::startup::prepare::{self, Prepared};
+use crate::shard::startup::survey::check_is_first_start;
 
 /// Its name in the directory of the metadata log.
 pub(super) const QUORUM_FILE: &str = "quorum";
@@ -57,7 +58,7 @@ async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardE
     let index = log.end_offset().unsigned_abs();
     log.close().await?;
     if index == 0 {
-        return core.check_is_first_start().await;
+        return check_is_first_start(core).await;
     }
     if !(options.config.is_controller && options.config.is_broker) {
         return Err(ShardError::directory(

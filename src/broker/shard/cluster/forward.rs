@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::node::ClusterNode;
+use super::node::{ClusterNode, cluster_node};
 use crate::controller::{ClusterReply, ClusterRequest, ControllerRequest, Registration};
 use crate::quorum::{QuorumDescription, QuorumError, QuorumReply, QuorumRequest, ReplicaState};
-use crate::shard::calls::ReplyTo;
-use crate::shard::core::{Core, Shard};
-use crate::shard::metadata::controller_log::{self, Decided};
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::metadata::control::Decided;
+use crate::shard::single_node::controller_log::{self, SingleNode};
 use crate::types::{KafkaErrorCode, ShardId};
 
 /// How long a request waits for the controller, and then for this node to apply the change.
@@ -105,7 +107,7 @@ fn error_code(error: &QuorumError) -> KafkaErrorCode {
 
 /// On shard 0: starts a request to the controller, wherever that runs.
 pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo<Decided>, request: ClusterRequest) {
-    let Some(node) = core.cluster_node() else {
+    let Some(node) = cluster_node(core) else {
         return controller_log::enqueue(core, to, request);
     };
     let asking = Rc::clone(core);
@@ -122,7 +124,7 @@ pub(in crate::shard) fn start_quorum(
     to: ReplyTo<Result<QuorumReply, KafkaErrorCode>>,
     request: QuorumRequest,
 ) {
-    let Some(node) = core.cluster_node() else {
+    let Some(node) = cluster_node(core) else {
         let reply = match core.is_cluster() {
             true => Err(KafkaErrorCode::REQUEST_TIMED_OUT),
             false => Ok(of_single_node(core, &request)),
@@ -156,7 +158,10 @@ fn of_single_node(core: &Core, request: &QuorumRequest) -> QuorumReply {
                 .to_owned(),
         };
     }
-    let (now, end) = (core.reactor.wall_clock(), core.metadata_log_end());
+    let (now, end) = (
+        core.reactor.wall_clock(),
+        SingleNode::of(core).log_end.get(),
+    );
     let directory = core.online_directories().first().map(|(id, _)| *id);
     QuorumReply::Described(QuorumDescription {
         leader_id: core.config.node_id,
@@ -174,27 +179,7 @@ fn of_single_node(core: &Core, request: &QuorumRequest) -> QuorumReply {
     })
 }
 
-impl Core {
-    /// See [`Shard::control_cluster`].
-    pub(in crate::shard) async fn control_cluster(
-        self: &Rc<Core>,
-        request: ClusterRequest,
-    ) -> Option<Result<ClusterReply, KafkaErrorCode>> {
-        self.ask(ShardId(0), |core, to| start(core, to, request))
-            .await
-    }
-}
-
 impl Shard {
-    /// Has the controller decide a request, and returns after this node has applied the change.
-    /// REQUEST_TIMED_OUT leaves the outcome unknown. `None` when the broker stops.
-    pub(crate) async fn control_cluster(
-        &self,
-        request: ClusterRequest,
-    ) -> Option<Result<ClusterReply, KafkaErrorCode>> {
-        self.core.control_cluster(request).await
-    }
-
     /// Describes the quorum or changes its voters. `None` when the broker stops.
     pub(crate) async fn quorum_admin(
         &self,

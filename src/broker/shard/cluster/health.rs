@@ -19,9 +19,9 @@ use super::pace::Pace;
 use crate::controller::BrokerHealth;
 use crate::io::Notify;
 use crate::log::{DiskProbe, LogDirectory};
-use crate::shard::calls::{ShardMoves, command};
-use crate::shard::core::Core;
-use crate::shard::replication::condition::{NodeCondition, ShardReport};
+use crate::shard::kernel::calls::{ShardMoves, command};
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::replication::condition::{NodeCondition, ShardReport};
 use crate::types::{DirectoryId, NodeId, ShardId};
 
 const CHECKS_PER_SESSION: u32 = 9;

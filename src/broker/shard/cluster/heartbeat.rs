@@ -11,7 +11,7 @@ use super::load;
 use super::node::{ClusterNode, Phase};
 use crate::controller::{ClusterReply, ClusterRequest, Heartbeat};
 use crate::metadata::MetadataImage;
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 use crate::types::{NodeId, TopicIdPartition};
 
 /// The least time between heartbeats. They follow each metadata change this closely.
@@ -123,7 +123,7 @@ async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> 
     }
     node.heard_at.set(core.reactor.now());
     if !is_fenced && node.published_index.get() >= index {
-        core.metadata_was_current(sent_at);
+        core.features.tell(|it| it.metadata_was_current(sent_at));
     }
     if should_shut_down && node.phase.get() == Phase::ShuttingDown {
         // Waiting producers are then sent to the new leaders instead of timing out.

@@ -6,9 +6,9 @@ use std::rc::Rc;
 
 use super::node::ClusterNode;
 use crate::controller::{DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
-use crate::shard::core::Core;
-use crate::shard::metadata::descriptors::replica_count_max;
-use crate::shard::replication::status::copy_error;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::metadata::descriptors::replica_count_max;
+use crate::shard::kernel::replication::status::copy_error;
 use crate::types::TopicIdPartition;
 
 /// The replicas that a shard measures before it lets other work in.
@@ -57,7 +57,7 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
     };
     let (measured_at, mut replicas) = (core.reactor.now(), Vec::new());
     let mut copy_errors = Vec::new();
-    for reply in core.ask_all(async |core| core.replica_loads().await) {
+    for reply in core.ask_all(async |core| replica_loads(&core).await) {
         let Some(of_shard) = reply.await else {
             return;
         };
@@ -93,26 +93,24 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
     node.load.report.set(Some(report));
 }
 
-impl Core {
-    /// On any shard: measures its replicas.
-    pub(in crate::shard) async fn replica_loads(&self) -> MeasuredReplicas {
-        let replicas = self.replicas.all().into_iter();
-        let partitions: Vec<_> = replicas.map(|it| it.partition()).collect();
-        let mut load = MeasuredReplicas::default();
-        for some in partitions.chunks(REPLICAS_PER_STEP) {
-            self.reactor.yield_now().await;
-            let image = self.image();
-            for replica in some.iter().filter_map(|of| self.replica(of)) {
-                let (of, counter) = (replica.partition(), replica.current_traffic());
-                let led = image.partition(of).filter(|_| replica.is_leader());
-                let (written, consumed) = counter.written_and_consumed();
-                let traffic = led.map(|it| LeaderTraffic(it.leader_epoch, written, consumed));
-                load.copy_errors
-                    .extend(copy_error(self, &image, of).map(|it| (of, it)));
-                load.replicas
-                    .push((of, ReplicaLoad(replica.log().size_in_bytes(), traffic)));
-            }
+/// On any shard: measures its replicas.
+pub(in crate::shard) async fn replica_loads(core: &Core) -> MeasuredReplicas {
+    let replicas = core.replicas.all().into_iter();
+    let partitions: Vec<_> = replicas.map(|it| it.partition()).collect();
+    let mut load = MeasuredReplicas::default();
+    for some in partitions.chunks(REPLICAS_PER_STEP) {
+        core.reactor.yield_now().await;
+        let image = core.image();
+        for replica in some.iter().filter_map(|of| core.replica(of)) {
+            let (of, counter) = (replica.partition(), replica.current_traffic());
+            let led = image.partition(of).filter(|_| replica.is_leader());
+            let (written, consumed) = counter.written_and_consumed();
+            let traffic = led.map(|it| LeaderTraffic(it.leader_epoch, written, consumed));
+            load.copy_errors
+                .extend(copy_error(core, &image, of).map(|it| (of, it)));
+            load.replicas
+                .push((of, ReplicaLoad(replica.log().size_in_bytes(), traffic)));
         }
-        load
     }
+    load
 }

@@ -17,8 +17,8 @@ use crate::io::{Notify, OneshotSender, oneshot};
 use crate::metadata::MetadataImage;
 use crate::quorum::{AcceptError, Application, ApplicationError, KafkaClient, QuorumError};
 use crate::security::acl::StandardAuthorizer;
-use crate::shard::core::Core;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::error::ShardError;
 
 /// Requests that wait for the active controller. Further ones are refused.
 const QUEUED_MAX: usize = 4096;

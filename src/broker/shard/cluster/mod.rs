@@ -7,6 +7,7 @@
 mod active;
 mod conversion;
 pub(super) mod forward;
+mod gauges;
 mod health;
 mod heartbeat;
 pub(super) mod load;

@@ -14,8 +14,9 @@ use crate::io::{Notify, Semaphore};
 use crate::metadata::MetadataImage;
 use crate::protocol::BalanceView;
 use crate::quorum::Quorum;
-use crate::shard::core::{Core, Shard};
-use crate::shard::metadata::log_work;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::metadata::log_work;
 use crate::types::{Monotonic, NodeId, TopicIdPartition};
 
 /// How long a broker that stops waits for its partitions' leadership to move.
@@ -153,30 +154,36 @@ fn is_catching_up(image: &MetadataImage, node_id: NodeId) -> bool {
     })
 }
 
-impl Core {
-    /// On shard 0 of a cluster node, until it stops.
-    pub(in crate::shard) fn cluster_node(&self) -> Option<Rc<ClusterNode>> {
-        self.cluster.borrow().clone()
-    }
+/// Set on shard 0 while the node takes part in a cluster.
+#[derive(Default)]
+pub(in crate::shard) struct ClusterMember {
+    pub(super) node: RefCell<Option<Rc<ClusterNode>>>,
+}
 
-    /// On shard 0: applies no more metadata, and leaves the quorum. The logs can then be closed.
-    pub(in crate::shard) async fn leave_cluster(&self) {
-        let Some(node) = self.cluster.take() else {
-            return;
-        };
-        node.enter(Phase::Stopped);
-        heartbeat::send_last(self, &node).await;
-        node.quorum.stop().await;
-        drop(node.publishing.acquire(1).await);
-        // At the next start, a replica that was never created would count as lost.
-        self.unless_it_hangs(log_work::finished(self)).await;
-    }
+impl Feature for ClusterMember {}
+
+/// On shard 0 of a cluster node, until it stops.
+pub(in crate::shard) fn cluster_node(core: &Core) -> Option<Rc<ClusterNode>> {
+    ClusterMember::of(core).node.borrow().clone()
+}
+
+/// On shard 0: applies no more metadata, and leaves the quorum. The logs can then be closed.
+pub(in crate::shard) async fn leave_cluster(core: &Core) {
+    let Some(node) = ClusterMember::of(core).node.take() else {
+        return;
+    };
+    node.enter(Phase::Stopped);
+    heartbeat::send_last(core, &node).await;
+    node.quorum.stop().await;
+    drop(node.publishing.acquire(1).await);
+    // At the next start, a replica that was never created would count as lost.
+    core.unless_it_hangs(log_work::finished(core)).await;
 }
 
 impl Shard {
     /// On shard 0: has `accept` serve the Kafka clients of the controller listener.
     pub(crate) fn on_controller_client(&self, accept: AcceptClient) {
-        if let Some(node) = self.core.cluster_node() {
+        if let Some(node) = cluster_node(&self.core) {
             node.loader.on_client.get_or_init(|| accept);
         }
     }
@@ -184,18 +191,18 @@ impl Shard {
     /// On shard 0: returns the addresses of the voters and of this controller.
     #[doc(hidden)]
     pub fn controllers(&self) -> BTreeMap<NodeId, (String, u16)> {
-        let node = self.core.cluster_node();
+        let node = cluster_node(&self.core);
         node.map(|it| it.quorum.controllers()).unwrap_or_default()
     }
 
     /// On shard 0: returns the leader of the quorum, if this node knows one.
     pub(crate) fn quorum_leader(&self) -> Option<NodeId> {
-        self.core.cluster_node()?.quorum.leader_id()
+        cluster_node(&self.core)?.quorum.leader_id()
     }
 
     /// On shard 0: returns why the node should get no clients now, if it should not.
     pub(crate) fn check_ready(&self) -> Result<(), &'static str> {
-        match self.core.cluster_node() {
+        match cluster_node(&self.core) {
             Some(node) => node.check_ready(&self.core),
             None if self.core.is_cluster() => Err("the node is shutting down"),
             None => Ok(()),
@@ -204,13 +211,13 @@ impl Shard {
 
     /// On shard 0: returns whether a log directory is full, or a disk or shard has stalled.
     pub(in crate::shard) fn is_impaired(&self) -> bool {
-        let node = self.core.cluster_node();
+        let node = cluster_node(&self.core);
         node.is_some_and(|it| it.health.reported.borrow().is_impaired())
     }
 
     /// On shard 0: returns whether this node is the active controller.
     pub(crate) fn is_active_controller(&self) -> bool {
-        match self.core.cluster_node() {
+        match cluster_node(&self.core) {
             Some(node) => node.quorum.active_term().is_some(),
             None => !self.core.is_cluster(),
         }
@@ -220,7 +227,7 @@ impl Shard {
     /// keep serving meanwhile.
     pub(crate) async fn shut_down_in_order(&self) {
         let (core, config) = (&self.core, &self.core.replication.config);
-        let Some(node) = core.cluster_node() else {
+        let Some(node) = cluster_node(core) else {
             return;
         };
         if config.is_broker && config.controlled_shutdown {

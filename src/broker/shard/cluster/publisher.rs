@@ -9,9 +9,9 @@ use std::sync::Arc;
 use super::health;
 use super::node::ClusterNode;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::shard::core::Core;
-use crate::shard::error::ShardError;
-use crate::shard::metadata::log_work;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::error::ShardError;
+use crate::shard::kernel::metadata::log_work;
 
 /// Runs until the node stops. The shards serve by `image`.
 pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>, mut image: Arc<MetadataImage>) {

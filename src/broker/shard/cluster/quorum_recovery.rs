@@ -12,8 +12,8 @@ use crate::controller::Controller;
 use crate::io::{Disk, Reactor};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use crate::quorum::{Quorum, QuorumOptions, QuorumSecurity, salvage};
-use crate::shard::directories::METADATA_DIRECTORY;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::directories::METADATA_DIRECTORY;
+use crate::shard::kernel::error::ShardError;
 use crate::shard::startup::prepare::{self, DirectoryLocks, Purpose};
 use crate::types::NodeId;
 

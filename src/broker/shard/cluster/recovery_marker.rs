@@ -7,8 +7,8 @@
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use crate::shard::core::Core;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::error::ShardError;
 
 const NAME: &str = ".ringlog-recovering";
 

@@ -11,13 +11,14 @@ use crate::config::{AckClass, DynamicBrokerConfig, Overrides, TopicSettings};
 use crate::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
 use crate::log::{LogDirectory, LogError};
 use crate::metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, RegisterBroker};
-use crate::shard::core::Core;
-use crate::shard::error::ShardError;
-use crate::shard::metadata::descriptors;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::error::ShardError;
+use crate::shard::kernel::metadata::descriptors;
+use crate::shard::startup::absent::find_absent;
 use crate::shard::startup::identity::KnownTopics;
 use crate::shard::startup::offline::continue_without;
 use crate::shard::startup::prepare::Prepared;
-use crate::shard::startup::survey::Survey;
+use crate::shard::startup::survey::{Survey, survey_directories};
 use crate::types::{DirectoryId, Monotonic, NodeId, TopicIdPartition, TopicPartition};
 
 /// The metadata by which a node opens its logs.
@@ -40,7 +41,7 @@ pub(super) async fn register(
     let (node_id, mut image) = (core.config.node_id, node.loader.image());
     descriptors::check_start(core, &image)?;
     let mut survey = survey_by(core, &image).await?;
-    let offline = core.find_absent(&survey, &image).await;
+    let offline = find_absent(core, &survey, &image).await;
     let mut request = registration(core, prepared, (&image, &survey), endpoints)?;
     for (partition, fault) in &mut request.faults {
         if offline.contains(partition) {
@@ -93,9 +94,15 @@ pub(super) async fn register(
 /// Finds the replicas on disk, and deletes those that were reassigned while the broker was down.
 async fn survey_by(core: &Rc<Core>, image: &MetadataImage) -> Result<Survey, ShardError> {
     let deleted = &image.deleted_topics();
-    let mut survey = core
-        .survey_directories(&KnownTopics { image, deleted })
-        .await?;
+    let mut survey = survey_directories(
+        core,
+        &KnownTopics {
+            image,
+            deleted,
+            is_cluster: true,
+        },
+    )
+    .await?;
     let unassigned: Vec<_> = survey.unassigned(image, core.config.node_id).collect();
     for (partition, directory_id) in unassigned {
         let (topic, directory) = (

@@ -3,15 +3,14 @@
 //! The record is valid only for the registration that wrote it. A backup that is restored after
 //! the broker has run again has an older broker epoch, and a restored partition a shorter log.
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::controller::LogEndReport;
 use crate::metadata::MetadataImage;
-use crate::shard::core::{Core, Shard};
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::replication::status::RecordedEnds;
 use crate::types::{Offset, TopicIdPartition};
 
 const NAME: &str = ".ringlog-shutdown";
@@ -21,26 +20,6 @@ const SIZE_MAX: usize = 128 << 20;
 struct Record {
     broker_epoch: i64,
     log_ends: Vec<(TopicIdPartition, Offset)>,
-}
-
-/// The ends of the verified logs of the broker's previous process. It lives on shard 0.
-#[derive(Default)]
-pub(in crate::shard) struct RecordedEnds(BTreeMap<TopicIdPartition, Offset>);
-
-impl RecordedEnds {
-    fn accounts_for(&self, partition: TopicIdPartition, end: Offset) -> bool {
-        self.0
-            .get(&partition)
-            .is_some_and(|recorded| end >= *recorded)
-    }
-
-    pub(super) fn verify(&self, reports: &mut [LogEndReport]) {
-        for report in reports {
-            if let Some((_, end)) = report.end {
-                report.evidence.is_unverified &= !self.accounts_for(report.partition, end);
-            }
-        }
-    }
 }
 
 fn path(core: &Core) -> PathBuf {

@@ -8,23 +8,24 @@ use std::time::Duration;
 
 use futures_lite::future;
 
-use super::conversion::QUORUM_FILE;
+use super::conversion::{self, QUORUM_FILE};
 use super::forward::{NodeReply, NodeRequest};
 use super::loader::Loader;
-use super::node::ClusterNode;
+use super::node::{ClusterMember, ClusterNode, leave_cluster};
 use super::registration::{Registered, register};
-use super::{active, conversion, health, heartbeat, publisher, recovery_marker};
+use super::{active, health, heartbeat, publisher, recovery_marker};
 use crate::client::ClientSecurity;
 use crate::config::BrokerConfig;
 use crate::controller::{ClusterReply, ClusterRequest};
 use crate::io::{Devices, Listener, OneshotSender, Reactor, StopSignal};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
 use crate::quorum::{Quorum, QuorumOptions, QuorumSecurity};
-use crate::shard::core::Core;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::error::ShardError;
+use crate::shard::kernel::features::Feature;
 use crate::shard::mirror::restore;
 use crate::shard::startup::bootstrap;
-use crate::shard::startup::lifecycle::open_on_all_shards;
+use crate::shard::startup::logs::open_on_all_shards;
 use crate::shard::startup::prepare::{self, Prepared};
 
 /// When a waiting node first logs why it waits, and how often it repeats that.
@@ -148,7 +149,8 @@ impl Starting<'_> {
             return Ok(0);
         }
         // The broker is still fenced, so it has copied nothing.
-        if opened.has_outdated_mirror && restore::must_pause(core, &node.loader.image(), true).await
+        if opened.has_newer_reserved_log
+            && restore::must_pause(core, &node.loader.image(), true).await
         {
             self.control(ClusterRequest::PauseRestoredMirrors).await?;
         }
@@ -197,7 +199,7 @@ pub(in crate::shard) async fn start(
     let (node, registered) = match registered.await {
         Ok(both) => both,
         Err(error) => {
-            core.leave_cluster().await;
+            leave_cluster(core).await;
             restore_markers(core, prepared).await;
             return Err(error);
         }
@@ -209,7 +211,7 @@ pub(in crate::shard) async fn start(
     };
     let opened = starting.open_logs(registered, sockets.must_listen).await;
     if opened.is_err() {
-        core.leave_cluster().await;
+        leave_cluster(core).await;
     }
     opened
 }
@@ -263,7 +265,7 @@ async fn join_quorum(
         quorum.map_err(ShardError::cluster)?,
         loader,
     ));
-    *core.cluster.borrow_mut() = Some(Rc::clone(&node));
+    *ClusterMember::of(core).node.borrow_mut() = Some(Rc::clone(&node));
     core.reactor
         .spawn(active::run(
             Rc::clone(core),

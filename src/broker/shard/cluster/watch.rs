@@ -19,7 +19,7 @@ use super::node::ClusterNode;
 use crate::controller::ClusterRequest;
 use crate::io::{OneshotSender, Stream, oneshot};
 use crate::metadata::BrokerImage;
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 use crate::types::NodeId;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

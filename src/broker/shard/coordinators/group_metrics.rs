@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::metrics::{GroupScrape, ShardGauge};
-use crate::shard::core::{Core, Shard};
-use crate::shard::gauges::gauge;
+use super::groups::GroupCoordinators;
+use crate::metrics::GroupScrape;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
 use crate::types::{Offset, TopicIdPartition};
 
 pub(in crate::shard) type HighWatermarks = BTreeMap<TopicIdPartition, Offset>;
@@ -18,7 +19,7 @@ impl Shard {
             return scrape;
         }
         let mut high_watermarks = HighWatermarks::new();
-        for reply in self.core.ask_all(async |core| core.high_watermarks()) {
+        for reply in self.core.ask_all(async |core| high_watermarks_of(&core)) {
             if let Some(of_shard) = reply.await {
                 high_watermarks.extend(of_shard);
             }
@@ -26,7 +27,7 @@ impl Shard {
         let high_watermarks = Arc::new(high_watermarks);
         for reply in self
             .core
-            .ask_all(async move |core| core.scrape_groups(&high_watermarks).await)
+            .ask_all(async move |core| scrape_groups(&core, &high_watermarks).await)
         {
             if let Some(of_shard) = reply.await {
                 scrape.merge(of_shard);
@@ -36,34 +37,18 @@ impl Shard {
     }
 }
 
-impl Core {
-    pub(in crate::shard) fn high_watermarks(&self) -> HighWatermarks {
-        let replicas = self.replicas.all().into_iter();
-        replicas
-            .map(|replica| (replica.partition(), replica.high_watermark()))
-            .collect()
-    }
+pub(in crate::shard) fn high_watermarks_of(core: &Core) -> HighWatermarks {
+    let replicas = core.replicas.all().into_iter();
+    replicas
+        .map(|replica| (replica.partition(), replica.high_watermark()))
+        .collect()
+}
 
-    pub(in crate::shard) async fn scrape_groups(&self, ends: &HighWatermarks) -> GroupScrape {
-        let mut scrape = GroupScrape::default();
-        for host in self.groups.hosts.all() {
-            host.inspect(|coordinator| scrape.extend(coordinator.metrics(ends)));
-            self.reactor.yield_now().await;
-        }
-        scrape
+pub(in crate::shard) async fn scrape_groups(core: &Core, ends: &HighWatermarks) -> GroupScrape {
+    let mut scrape = GroupScrape::default();
+    for host in GroupCoordinators::of(core).hosts.all() {
+        host.inspect(|coordinator| scrape.extend(coordinator.metrics(ends)));
+        core.reactor.yield_now().await;
     }
-
-    pub(in crate::shard) fn set_group_gauges(&self) {
-        let (mut memory_size, mut unavailable_count) = (0, 0);
-        for host in self.groups.hosts.all() {
-            match host.inspect(|coordinator| coordinator.memory_size()) {
-                Some(size) => memory_size += size,
-                None => unavailable_count += 1,
-            }
-        }
-        self.metrics
-            .set_gauge(ShardGauge::GroupMemoryBytes, gauge(memory_size));
-        self.metrics
-            .set_gauge(ShardGauge::UnavailableCoordinators, unavailable_count);
-    }
+    scrape
 }

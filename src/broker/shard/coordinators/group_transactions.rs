@@ -7,6 +7,7 @@ use std::future::Future;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 
+use super::groups::GroupCoordinators;
 use super::host::{Caller, Host, Outcome};
 use crate::batch::TransactionMarker;
 use crate::coordinator::Failure;
@@ -15,9 +16,10 @@ use crate::coordinator::groups::{
 };
 use crate::log_state::TransactionStatus;
 use crate::protocol::StrBytes;
-use crate::shard::calls::ReplyTo;
-use crate::shard::core::{Core, Shard};
-use crate::shard::replicas::enlistment::{Transaction, TransactionalWrite};
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::replicas::enlistment::{Transaction, TransactionalWrite};
 use crate::types::{KafkaErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
 
 type GroupHost = Host<GroupCoordinator>;
@@ -101,7 +103,7 @@ pub(in crate::shard) fn commit(
     partition: TopicIdPartition,
     (transaction, request): (Transaction, GroupRequest),
 ) {
-    let Some(host) = core.groups.hosts.get(&partition) else {
+    let Some(host) = GroupCoordinators::of(core).hosts.get(&partition) else {
         return fail(core, to, KafkaErrorCode::NOT_COORDINATOR);
     };
     let replica = Rc::clone(&host.replica);
@@ -122,7 +124,7 @@ pub(in crate::shard) fn end(
     partition: TopicIdPartition,
     marker: TransactionMarker,
 ) {
-    let host = core.groups.hosts.get(&partition);
+    let host = GroupCoordinators::of(core).hosts.get(&partition);
     let status = (host.as_ref()).and_then(|host| status(core, host, marker.producer_id).ok());
     let Some((host, status)) = host.zip(status) else {
         return core.answer(to, Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER));

@@ -13,8 +13,11 @@ use crate::config::{BrokerConfig, GroupSettings};
 use crate::coordinator::groups::{GroupCoordinator, GroupLoader, GroupRequest, GroupResponse};
 use crate::coordinator::{Failure, MemoryBudget};
 use crate::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
-use crate::shard::calls::ReplyTo;
-use crate::shard::core::{Core, Shard};
+use crate::metrics::ShardGauge;
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::gauges::gauge;
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 pub(in crate::shard) struct GroupCoordinators {
@@ -38,61 +41,62 @@ impl GroupCoordinators {
     }
 }
 
-impl Core {
-    /// Loads a coordinator for each partition of an internal topic that this shard has begun to
-    /// lead. Only the shard's current image counts: a coordinator deletes the offsets of topics
-    /// that its image lacks.
-    pub(in crate::shard) fn load_coordinators(self: &Rc<Core>) {
-        self.load_transaction_coordinators();
-        self.load_share_coordinators();
-        let groups = &self.groups;
-        for host in groups.hosts.add_newly_led(self) {
-            let seed = [self.reactor.random(), self.reactor.random()];
-            let loader =
-                GroupLoader::new(Arc::clone(&groups.settings), groups.memory.clone(), seed);
-            let (core, options) = (Rc::clone(self), groups.load_options.clone());
+impl Feature for GroupCoordinators {
+    fn image_applied(&self, core: &Core, delta: &MetadataDelta) {
+        self.hosts.on_metadata(core, delta);
+    }
+
+    /// Only the shard's current image counts: a coordinator deletes the offsets of topics that its
+    /// image lacks.
+    fn leadership_gained(&self, core: &Rc<Core>) {
+        let reactor = &core.reactor;
+        for host in self.hosts.add_newly_led(core) {
+            let seed = [core.reactor.random(), core.reactor.random()];
+            let loader = GroupLoader::new(Arc::clone(&self.settings), self.memory.clone(), seed);
+            let (core, options) = (Rc::clone(core), self.load_options.clone());
             let run = async move {
                 load(Rc::clone(&core), Rc::clone(&host), loader, options).await;
                 share_calls::run_tasks(Shard { core }, host).await;
             };
-            self.reactor.spawn(run).detach();
+            reactor.spawn(run).detach();
         }
     }
 
-    /// Unloads the coordinator of a partition that this shard no longer leads, if it has one.
-    pub(in crate::shard) fn unload_coordinator(&self, partition: &TopicIdPartition) {
-        self.transactions.unload(self, partition);
-        self.share_states.unload(self, partition);
-        self.groups.hosts.remove(self, partition);
+    fn leadership_lost(&self, core: &Core, partition: &TopicIdPartition) {
+        self.hosts.remove(core, partition);
     }
 
-    /// Gives the coordinators the shard's new image.
-    pub(in crate::shard) fn update_coordinators(self: &Rc<Core>, delta: &MetadataDelta) {
-        self.groups.hosts.on_metadata(self, delta);
-        self.share_states.on_metadata(self, delta);
-        self.load_coordinators();
-    }
-
-    /// Ends the requests that wait for a rebalance, so that connections can close at shutdown.
-    pub(in crate::shard) fn drain_coordinators(&self) {
-        self.groups.is_draining.set(true);
-        for host in self.groups.hosts.all() {
-            host.reject_callers(self, |caller| caller.waits_for_clients);
+    /// A JoinGroup could otherwise wait for minutes.
+    fn redirect_clients(&self, core: &Core) {
+        for host in self.hosts.all() {
+            host.reject_callers(core, |_| core.redirects_clients(&host.replica.partition()));
         }
     }
 
-    /// Fails the waiting requests of an isolated node's groups. A JoinGroup could wait for minutes.
-    pub(in crate::shard) fn redirect_group_members(&self) {
-        for host in self.groups.hosts.all() {
-            host.reject_callers(self, |_| self.redirects_clients(&host.replica.partition()));
+    fn set_gauges(&self, core: &Core) {
+        let (mut memory_size, mut unavailable_count) = (0, 0);
+        for host in self.hosts.all() {
+            match host.inspect(|coordinator| coordinator.memory_size()) {
+                Some(size) => memory_size += size,
+                None => unavailable_count += 1,
+            }
+        }
+        core.metrics
+            .set_gauge(ShardGauge::GroupMemoryBytes, gauge(memory_size));
+        core.metrics
+            .set_gauge(ShardGauge::UnavailableCoordinators, unavailable_count);
+    }
+
+    /// Ends the requests that wait for a rebalance.
+    fn drain(&self, core: &Core) {
+        self.is_draining.set(true);
+        for host in self.hosts.all() {
+            host.reject_callers(core, |caller| caller.waits_for_clients);
         }
     }
 
-    /// Stops the coordinators' timers and appends before the logs close.
-    pub(in crate::shard) fn stop_coordinators(&self) {
-        self.transactions.stop(self);
-        self.share_states.stop(self);
-        self.groups.hosts.stop(self);
+    fn stop(&self, core: &Core) {
+        self.hosts.stop(core);
     }
 }
 
@@ -104,8 +108,8 @@ pub(in crate::shard) fn start(
     request: GroupRequest,
 ) {
     let waits_for_clients = request.call.waits_for_members();
-    let host = core.groups.hosts.get(&partition);
-    match host.filter(|_| !(waits_for_clients && core.groups.is_draining.get())) {
+    let host = GroupCoordinators::of(core).hosts.get(&partition);
+    match host.filter(|_| !(waits_for_clients && GroupCoordinators::of(core).is_draining.get())) {
         Some(host) => host.handle(
             core,
             Caller {

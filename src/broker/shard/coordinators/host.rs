@@ -9,10 +9,10 @@ use crate::coordinator::{Failure, Now, Runtime, StateMachine, Token};
 use crate::io::Notify;
 use crate::metadata::MetadataDelta;
 use crate::partition::ProduceResult;
-use crate::shard::calls::ReplyTo;
-use crate::shard::core::Core;
-use crate::shard::replicas::append::{Append, Completion, Origin};
-use crate::shard::replicas::replica::Replica;
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::replicas::append::{Append, Completion, Origin};
+use crate::shard::kernel::replicas::replica::Replica;
 use crate::types::{KafkaErrorCode, Monotonic};
 
 /// The pause before a batch is offered again to a disk that is full or has a backlog.

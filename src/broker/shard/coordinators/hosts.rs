@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::host::{Caller, Host, Outcome};
+use super::placement::partitions_of;
 use crate::coordinator::StateMachine;
 use crate::metadata::MetadataDelta;
-use crate::shard::calls::ReplyTo;
-use crate::shard::core::Core;
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::Core;
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 pub(in crate::shard) struct Hosts<M: StateMachine> {
@@ -35,7 +36,7 @@ impl<M: StateMachine> Hosts<M> {
     /// Adds a host for each partition that this shard has begun to lead. The caller loads them.
     pub(in crate::shard) fn add_newly_led(&self, core: &Core) -> Vec<Rc<Host<M>>> {
         let (mut hosts, mut added) = (self.hosts.borrow_mut(), Vec::new());
-        for partition in core.partitions_of(self.topic) {
+        for partition in partitions_of(core, self.topic) {
             if !hosts.contains_key(&partition)
                 && let Some(replica) = core.replica(&partition).filter(|it| it.is_leader())
             {

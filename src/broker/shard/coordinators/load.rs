@@ -11,7 +11,7 @@ use crate::batch::{BatchError, BatchIter, BatchView, Codec, CrcCheck, Decompress
 use crate::coordinator::{Loader, Replay, Runtime, StateMachine};
 use crate::io::{Reactor, Semaphore};
 use crate::log::{LogError, ReadRequest};
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 use crate::types::Offset;
 
 /// How often a failed read is repeated, and the pause before each attempt.

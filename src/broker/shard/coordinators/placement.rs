@@ -1,23 +1,21 @@
 //! Which partition of an internal topic coordinates a key, and which of them a shard leads.
 
 use crate::protocol::coordinator_partition;
-use crate::shard::core::{Core, Shard};
+use crate::shard::kernel::core::{Core, Shard};
 use crate::types::TopicIdPartition;
 
-impl Core {
-    pub(in crate::shard) fn partitions_of(
-        &self,
-        topic: &str,
-    ) -> impl Iterator<Item = TopicIdPartition> + use<> {
-        let topic = self.image().topic_by_name(topic).cloned();
-        topic.into_iter().flat_map(|topic| {
-            let topic_id = topic.topic_id;
-            (0..topic.partitions.len() as i32).map(move |partition| TopicIdPartition {
-                topic_id,
-                partition,
-            })
+pub(in crate::shard) fn partitions_of(
+    core: &Core,
+    topic: &str,
+) -> impl Iterator<Item = TopicIdPartition> + use<> {
+    let topic = core.image().topic_by_name(topic).cloned();
+    topic.into_iter().flat_map(|topic| {
+        let topic_id = topic.topic_id;
+        (0..topic.partitions.len() as i32).map(move |partition| TopicIdPartition {
+            topic_id,
+            partition,
         })
-    }
+    })
 }
 
 impl Shard {
@@ -26,7 +24,7 @@ impl Shard {
         &self,
         topic: &str,
     ) -> impl Iterator<Item = TopicIdPartition> + use<> {
-        self.core.partitions_of(topic)
+        partitions_of(&self.core, topic)
     }
 
     /// Returns the partition of an internal topic whose leader coordinates a key.

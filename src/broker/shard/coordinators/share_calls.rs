@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::host::{Host, now};
+use super::share_states::ShareStates;
 use crate::client::{Backoff, Connection};
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{GroupCoordinator, GroupResponse, ShareTask};
@@ -24,9 +25,10 @@ use crate::protocol::latest::{ReadShareGroupStateSummaryRequest, WriteShareGroup
 use crate::protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
 };
-use crate::shard::broker_connection::BrokerCallError;
-use crate::shard::core::Shard;
-use crate::shard::transactions::links::{LinkCall, Links};
+use crate::shard::kernel::broker_connection::BrokerCallError;
+use crate::shard::kernel::core::Shard;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::links::{LinkCall, Links};
 use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, TopicIdPartition};
 
 /// A call is not attempted again after this time. It covers a coordinator's failover.
@@ -153,7 +155,7 @@ impl Shard {
     }
 
     async fn call_until(self, request: ShareStateRequest, limit: RetryLimit) -> StateOutcome {
-        let (reactor, calls) = (&self.core.reactor, &self.core.share_states.calls);
+        let (reactor, calls) = (&self.core.reactor, &ShareStates::of(&self.core).calls);
         let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let retriable = [
             KafkaErrorCode::NOT_COORDINATOR,
@@ -198,7 +200,7 @@ impl Shard {
                 self.ask_share_coordinator(Some(partition), request).await
             }
             Some((node @ 0.., _)) if core.is_cluster() => {
-                let called = core.share_states.calls.links.call(core, node, request);
+                let called = ShareStates::of(core).calls.links.call(core, node, request);
                 called
                     .await
                     .ok_or(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE)?
@@ -209,7 +211,7 @@ impl Shard {
 
     /// Asks the controller for the topic, unless another call is asking or has just asked.
     async fn create_state_topic(&self) {
-        let (reactor, calls) = (&self.core.reactor, &self.core.share_states.calls);
+        let (reactor, calls) = (&self.core.reactor, &ShareStates::of(&self.core).calls);
         if let Some(_turn) = calls.creation.try_acquire(1)
             && reactor.now() >= calls.next_creation.get()
         {

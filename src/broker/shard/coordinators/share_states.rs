@@ -15,9 +15,10 @@ use crate::coordinator::share::{
     StateOutcome,
 };
 use crate::metadata::{MetadataDelta, SHARE_GROUP_STATE_TOPIC};
-use crate::shard::core::{Core, Shard};
-use crate::shard::message::DeleteRecordsItem;
-use crate::shard::replicas::delete_records::DEFAULT_TIMEOUT;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::items::DeleteRecordsItem;
+use crate::shard::kernel::replicas::delete_records::DEFAULT_TIMEOUT;
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 type ShareHost = Host<ShareCoordinator>;
@@ -41,45 +42,40 @@ impl ShareStates {
             settings,
         }
     }
+}
 
-    pub(super) fn on_metadata(&self, core: &Core, delta: &MetadataDelta) {
+impl Feature for ShareStates {
+    fn image_applied(&self, core: &Core, delta: &MetadataDelta) {
         self.hosts.on_metadata(core, delta);
     }
 
-    /// Unloads the coordinator of a partition, if it has one.
-    pub(super) fn unload(&self, core: &Core, partition: &TopicIdPartition) {
+    fn leadership_gained(&self, core: &Rc<Core>) {
+        let reactor = &core.reactor;
+        for host in self.hosts.add_newly_led(core) {
+            let core = Rc::clone(core);
+            reactor.spawn(run(Shard { core }, host)).detach();
+        }
+    }
+
+    fn leadership_lost(&self, core: &Core, partition: &TopicIdPartition) {
         self.hosts.remove(core, partition);
     }
 
-    /// Ends the coordinators and the connections to other brokers.
-    pub(super) fn stop(&self, core: &Core) {
+    fn stop(&self, core: &Core) {
         self.hosts.stop(core);
         self.calls.stop();
-        core.shares.stop();
     }
 }
 
-impl Core {
-    pub(in crate::shard) fn share_group_settings(&self, group_id: &str) -> ShareGroupSettings {
-        let settings = &self.share_states.settings;
-        settings.of_group(self.image().group_config(group_id))
-    }
-
-    /// Loads a coordinator for each partition of `__share_group_state` that this shard has begun to
-    /// lead.
-    pub(super) fn load_share_coordinators(self: &Rc<Core>) {
-        let states = &self.share_states;
-        for host in states.hosts.add_newly_led(self) {
-            let core = Rc::clone(self);
-            self.reactor.spawn(run(Shard { core }, host)).detach();
-        }
-    }
+pub(in crate::shard) fn share_group_settings(core: &Core, group_id: &str) -> ShareGroupSettings {
+    let settings = &ShareStates::of(core).settings;
+    settings.of_group(core.image().group_config(group_id))
 }
 
 /// Loads a coordinator, then prunes its log until it is unloaded.
 async fn run(shard: Shard, host: Rc<ShareHost>) {
     let (core, log) = (&shard.core, host.replica.log());
-    let states = &core.share_states;
+    let states = ShareStates::of(core);
     let (settings, end) = (Arc::clone(&states.settings), log.state().log_end_offset);
     let loader = ShareLoader::new(settings, states.memory.clone(), end);
     load(
@@ -113,7 +109,7 @@ async fn run(shard: Shard, host: Rc<ShareHost>) {
 impl Shard {
     /// Returns the effective settings of a share group.
     pub(crate) fn share_group_settings(&self, group_id: &str) -> ShareGroupSettings {
-        self.core.share_group_settings(group_id)
+        share_group_settings(&self.core, group_id)
     }
 
     /// Returns the partition whose leader coordinates a share partition.
@@ -133,7 +129,9 @@ impl Shard {
     ) -> impl Future<Output = StateOutcome> + use<> {
         let asked = partition.map(|partition| {
             self.core.ask(self.core.owner(partition), move |core, to| {
-                core.share_states.hosts.handle(core, to, partition, request)
+                ShareStates::of(core)
+                    .hosts
+                    .handle(core, to, partition, request)
             })
         });
         async move {

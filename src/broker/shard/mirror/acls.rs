@@ -4,8 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use super::round::Problems;
-use super::round::Round;
+use super::round::{Problems, Round};
 use super::source::{SourceError, call};
 use crate::controller::{MirrorStep, SECURITY_NAME_SIZE_MAX};
 use crate::protocol::messages::DescribeAclsRequest;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 
 use super::source::call;
+use super::supervisor::{Supervisor, mirror_report};
 use crate::client::Connection;
 use crate::controller::MirrorRejection;
 use crate::protocol::messages::{
@@ -15,8 +16,9 @@ use crate::protocol::mirror::{
     BrokerReport, CommitReport, MirrorQuery, MirrorUpdate, MirroredCommit, SupervisorReport,
     from_tags, to_tags,
 };
-use crate::shard::broker_connection::BrokerCallError;
-use crate::shard::core::Shard;
+use crate::shard::kernel::broker_connection::BrokerCallError;
+use crate::shard::kernel::core::Shard;
+use crate::shard::kernel::features::Feature;
 use crate::types::{CopyStatus, KafkaErrorCode, NodeId, TopicIdPartition};
 
 const REPORT_TIME_MAX: Duration = Duration::from_secs(3);
@@ -32,7 +34,7 @@ impl Shard {
     /// Returns what all shards of this broker report.
     pub(crate) async fn mirror_report(&self) -> BrokerReport {
         let mut all = BrokerReport::default();
-        for reply in self.core.ask_all(async |core| core.mirror_report()) {
+        for reply in self.core.ask_all(async |core| mirror_report(&core)) {
             if let Some(report) = reply.await {
                 all.partitions.extend(report.partitions);
                 all.mirrors.extend(report.mirrors);
@@ -125,7 +127,7 @@ impl Shard {
     }
 
     async fn mirror_link(&self, node: NodeId) -> Result<Connection, BrokerCallError> {
-        let (core, links) = (&self.core, &self.core.supervisor.links);
+        let (core, links) = (&self.core, &Supervisor::of(&self.core).links);
         links.borrow_mut().retain(|&node, link| {
             link.ended().is_none() && core.broker_epoch_of(node) == Some(link.features_epoch())
         });

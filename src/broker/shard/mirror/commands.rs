@@ -11,7 +11,7 @@ use crate::controller::{
 };
 use crate::metadata::MirrorImage;
 use crate::protocol::mirror::{MirrorAction, MirrorCommand};
-use crate::shard::core::{Core, Shard};
+use crate::shard::kernel::core::{Core, Shard};
 use crate::types::{KafkaErrorCode, MirrorPhase, MirrorStop, TopicIdPartition};
 
 /// How long a command may check the source. Clients wait 30 s by default.
@@ -20,47 +20,44 @@ pub(super) const CHECK_TIME_MAX: Duration = Duration::from_secs(20);
 /// How long a command spends on work that it can do without.
 pub(super) const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(3);
 
-impl Core {
-    /// Stores that a partition is no longer copied. Returns false if the caller must try again.
-    pub(super) async fn stop_mirroring(
-        self: &Rc<Core>,
-        of: TopicIdPartition,
-        stop: MirrorStop,
-    ) -> bool {
-        let image = self.image();
-        let Some(mirror) = image.mirror_of(of.topic_id) else {
-            return false;
-        };
-        self.submit_mirror_step(mirror, MirrorStep::Stop(of, stop))
-            .await
-            .is_ok()
-    }
+/// Stores that a partition is no longer copied. Returns false if the caller must try again.
+pub(super) async fn stop_mirroring(
+    core: &Rc<Core>,
+    of: TopicIdPartition,
+    stop: MirrorStop,
+) -> bool {
+    let image = core.image();
+    let Some(mirror) = image.mirror_of(of.topic_id) else {
+        return false;
+    };
+    submit_mirror_step(core, mirror, MirrorStep::Stop(of, stop))
+        .await
+        .is_ok()
+}
 
-    pub(super) async fn submit_mirror_step(
-        self: &Rc<Core>,
-        mirror: &MirrorImage,
-        step: MirrorStep,
-    ) -> Result<(), MirrorRejection> {
-        self.change_mirror(&mirror.name, MirrorChange::Step(mirror.epoch, step))
-            .await
-    }
+pub(super) async fn submit_mirror_step(
+    core: &Rc<Core>,
+    mirror: &MirrorImage,
+    step: MirrorStep,
+) -> Result<(), MirrorRejection> {
+    change_mirror(core, &mirror.name, MirrorChange::Step(mirror.epoch, step)).await
+}
 
-    pub(super) async fn change_mirror(
-        self: &Rc<Core>,
-        name: &str,
-        change: MirrorChange,
-    ) -> Result<(), MirrorRejection> {
-        let name = name.to_owned();
-        let request = ClusterRequest::Mirror(MirrorRequest { name, change });
-        let reply = self.control_cluster(request).await;
-        match reply.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?? {
-            ClusterReply::Done => Ok(()),
-            ClusterReply::Rejected { code, message } => Err(MirrorRejection::new(
-                KafkaErrorCode::from_code(code),
-                message,
-            )),
-            _ => Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR.into()),
-        }
+pub(super) async fn change_mirror(
+    core: &Rc<Core>,
+    name: &str,
+    change: MirrorChange,
+) -> Result<(), MirrorRejection> {
+    let name = name.to_owned();
+    let request = ClusterRequest::Mirror(MirrorRequest { name, change });
+    let reply = core.control_cluster(request).await;
+    match reply.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?? {
+        ClusterReply::Done => Ok(()),
+        ClusterReply::Rejected { code, message } => Err(MirrorRejection::new(
+            KafkaErrorCode::from_code(code),
+            message,
+        )),
+        _ => Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR.into()),
     }
 }
 
@@ -117,7 +114,7 @@ impl Shard {
             },
             MirrorAction::Delete => MirrorChange::Delete,
         };
-        self.core.change_mirror(name, change).await.map(|()| None)
+        change_mirror(&self.core, name, change).await.map(|()| None)
     }
 
     /// Returns a mirror after this node has applied all earlier changes.
@@ -126,7 +123,7 @@ impl Shard {
         cluster_id: &str,
         name: &str,
     ) -> Result<Followed, MirrorRejection> {
-        self.core.change_mirror(name, MirrorChange::Barrier).await?;
+        change_mirror(&self.core, name, MirrorChange::Barrier).await?;
         self.followed(cluster_id, name)
     }
 
@@ -154,9 +151,7 @@ impl Followed {
                     .timeout(OPTIONAL_TIME_MAX, self.copy_offsets())
                     .await;
             }
-            return core
-                .change_mirror(&self.mirror.name, MirrorChange::ForcePromotion)
-                .await;
+            return change_mirror(core, &self.mirror.name, MirrorChange::ForcePromotion).await;
         }
         match phase {
             MirrorPhase::Running => {

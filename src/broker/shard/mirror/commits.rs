@@ -23,7 +23,7 @@ use crate::metadata::MetadataImage;
 use crate::protocol::messages::DescribeProducersRequest;
 use crate::protocol::messages::describe_producers_response::ProducerState;
 use crate::protocol::messages::describe_transactions_response::TransactionState;
-use crate::shard::core::Shard;
+use crate::shard::kernel::core::Shard;
 use crate::types::{
     CopyState, CopyStatus, Offset, ProducerEpoch, ProducerId, Release, SourceCommit, Timestamp,
     TopicId, TopicIdPartition, TopicPartition,

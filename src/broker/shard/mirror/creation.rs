@@ -1,6 +1,6 @@
 //! Checks that a source can be copied, and creates or changes its mirror.
 
-use super::commands::{CHECK_TIME_MAX, OPTIONAL_TIME_MAX};
+use super::commands::{CHECK_TIME_MAX, OPTIONAL_TIME_MAX, change_mirror};
 use super::listing::{Listing, Lookup};
 use super::round::Round;
 use super::source::{FETCH_BY_NAME, Source, SourceError, fetch_version};
@@ -9,7 +9,7 @@ use crate::config::Overrides;
 use crate::controller::{MirrorChange, MirrorRejection, check_mirror_spec};
 use crate::metadata::TopicSelection;
 use crate::protocol::mirror::{MirrorSpec, MirrorStart};
-use crate::shard::core::Shard;
+use crate::shard::kernel::core::Shard;
 use crate::types::{NodeId, Offset, TopicId, TopicIdPartition};
 
 impl Shard {
@@ -43,7 +43,7 @@ impl Shard {
         let checked = reactor.timeout(CHECK_TIME_MAX, check).await;
         let checked = checked.unwrap_or_else(|| Err(SourceError::TimedOut.into()));
         let (source, change) = checked.map_err(MirrorRejection::invalid)?;
-        self.core.change_mirror(name, change).await?;
+        change_mirror(&self.core, name, change).await?;
         // A client that asks for a topic before the supervisor's first round could auto-create it.
         let create_topics = async {
             let followed = self.followed(cluster_id, name).ok()?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::metrics::{MirrorMetrics, mirrors_text};
-use crate::shard::core::Shard;
+use crate::shard::kernel::core::Shard;
 use crate::types::MirrorPhase;
 
 impl Shard {

@@ -10,7 +10,7 @@ use crate::coordinator::transactions::{TransactionCall, TransactionResponse};
 use crate::metadata::TRANSACTION_STATE_TOPIC;
 use crate::protocol::StrBytes;
 use crate::protocol::mirror::{LocalWriters, MirrorUpdate};
-use crate::shard::core::Shard;
+use crate::shard::kernel::core::Shard;
 use crate::types::{KafkaErrorCode, NodeId, TopicIdPartition};
 
 impl Shard {

@@ -33,3 +33,4 @@ mod status;
 pub(super) mod supervisor;
 mod topics;
 mod waivers;
+pub(super) mod writer;

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use super::listing::DescribedTopic;
-use super::round::Problems;
-use super::round::{REPORTED_MAX, Round};
+use super::round::{Problems, REPORTED_MAX, Round};
 use super::source_groups::{OFFSET_SIZE, SourceGroups, SourceOffset};
 use crate::controller::MirrorRejection;
 use crate::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse};
 use crate::metadata::GROUP_METADATA_TOPIC;
 use crate::protocol::StrBytes;
 use crate::protocol::mirror::{CommitReport, MirroredCommit, MirroredOffset, UncopiedOffset};
-use crate::shard::core::Shard;
+use crate::shard::kernel::core::Shard;
 use crate::types::{CopyState, CopyStatus, KafkaErrorCode, NodeId, TopicId, TopicIdPartition};
 
 /// A request to a coordinator's broker is closed once it has this estimated size.

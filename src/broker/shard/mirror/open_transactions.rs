@@ -6,7 +6,7 @@ use super::commands::OPTIONAL_TIME_MAX;
 use super::round::REPORTED_MAX;
 use super::source::SourceError;
 use crate::controller::MirrorRejection;
-use crate::shard::core::Shard;
+use crate::shard::kernel::core::Shard;
 
 impl Shard {
     /// Returns a sentence about each transaction, also if the source does not name it.

@@ -7,8 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::listing::Lookup;
-use super::round::Problems;
-use super::round::{Followed, Round};
+use super::round::{Followed, Problems, Round};
 use super::source::SourceError;
 use super::status::partition_view;
 use crate::controller::{MirrorRejection, MirrorStep};

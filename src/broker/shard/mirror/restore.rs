@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 
 const FILE: &str = "ringlog-mirror-origin";
 const SIZE_MAX: usize = 4096;
@@ -62,17 +62,6 @@ async fn is_copy(core: &Core) -> bool {
         .into_iter()
         .flatten()
         .any(|(recorded, current)| recorded != current)
-}
-
-/// At startup: returns whether one of this shard's mirrored logs was written after `image`.
-pub(in crate::shard) fn has_newer_log(core: &Core, image: &MetadataImage) -> bool {
-    core.replicas.all().into_iter().any(|replica| {
-        let of = replica.partition();
-        let known = image.mirrored_topic(of.topic_id).and(image.partition(of));
-        // A single node's registration has just begun an epoch, which cannot have records yet.
-        let latest = known.map(|it| it.leader_epoch - i32::from(!core.is_cluster()));
-        latest.is_some() && replica.log().last_record_epoch() > latest
-    })
 }
 
 /// At startup: returns whether mirrors must be paused before they copy anything, and logs

@@ -5,12 +5,13 @@ use std::fmt::Display;
 
 use regex_lite::Regex;
 
+use super::commands::submit_mirror_step;
 use super::listing::Listing;
 use super::source::{Source, SourceError};
 use crate::controller::{MirrorRejection, MirrorStep};
 use crate::metadata::{MirrorImage, TopicSelection, mirror_pattern};
 use crate::protocol::mirror::{SupervisorReport, UncopiedOffset};
-use crate::shard::core::Shard;
+use crate::shard::kernel::core::Shard;
 use crate::types::NodeId;
 
 /// The length of each list in a report.
@@ -59,7 +60,7 @@ impl Followed {
     }
 
     pub(super) async fn submit(&self, step: MirrorStep) -> Result<(), MirrorRejection> {
-        self.shard.core.submit_mirror_step(&self.mirror, step).await
+        submit_mirror_step(&self.shard.core, &self.mirror, step).await
     }
 }
 

@@ -15,7 +15,7 @@ use crate::client::{
 use crate::metadata::MirrorImage;
 use crate::protocol::messages::MetadataRequest;
 use crate::protocol::{Api, MirrorSpec};
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 use crate::types::{KafkaErrorCode, MirrorStop, NodeId};
 
 const FILE_SIZE_MAX: usize = 1 << 20;

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::round::Problems;
-use super::round::{REPORTED_MAX, Round};
+use super::round::{Problems, REPORTED_MAX, Round};
 use super::source::{GROUPS_PER_ROUND_TRIP, SourceError, call};
 use crate::protocol::messages::list_groups_response::ListedGroup;
 use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;

@@ -5,7 +5,7 @@ use super::restore::{COMPARING, RESTORED};
 use super::round::Problems;
 use crate::metadata::{MetadataImage, MirrorImage};
 use crate::protocol::mirror::{MirrorOrigin, MirrorPartitionView, MirrorView};
-use crate::shard::core::Shard;
+use crate::shard::kernel::core::Shard;
 use crate::types::{CopyState, CopyStatus, MirrorPhase, TopicIdPartition};
 
 impl Shard {

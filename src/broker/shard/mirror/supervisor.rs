@@ -9,17 +9,19 @@ use std::time::Duration;
 
 use futures_lite::future;
 
+use super::commands::change_mirror;
+use super::copy::copy_statuses;
 use super::promotion::Statuses;
 use super::restore;
-use super::round::Problems;
-use super::round::{Followed, Round};
+use super::round::{Followed, Problems, Round};
 use super::source::{Source, SourceError};
 use crate::client::Connection;
 use crate::controller::{MirrorChange, MirrorRejection, MirrorStep, SealedMirror};
 use crate::io::Notify;
 use crate::metadata::MirrorImage;
 use crate::protocol::mirror::{BrokerReport, SupervisorReport};
-use crate::shard::core::{Core, Shard};
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
 use crate::types::{CopyState, MirrorPhase, Monotonic, NodeId};
 
 /// The default pause between two rounds.
@@ -35,11 +37,17 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(in crate::shard) struct Supervisor {
     /// Notified when an image is published, and when a task ends.
-    pub(in crate::shard) changed: Notify,
+    changed: Notify,
     pub(super) links: RefCell<BTreeMap<NodeId, Connection>>,
     /// The mirrors that have a task.
     tasks: RefCell<BTreeMap<Arc<str>, Progress>>,
-    pub(in crate::shard) is_stopped: Cell<bool>,
+    is_stopped: Cell<bool>,
+}
+
+impl Feature for Supervisor {
+    fn image_published(&self) {
+        self.changed.notify_all();
+    }
 }
 
 #[derive(Default)]
@@ -50,12 +58,12 @@ struct Progress {
 }
 
 pub(in crate::shard) async fn run(shard: Shard, cluster_id: Arc<str>) {
-    let (core, state) = (&shard.core, &shard.core.supervisor);
+    let (core, state) = (&shard.core, Supervisor::of(&shard.core));
     let mut has_recorded_origin = false;
     while !state.is_stopped.get() {
         let changed = state.changed.notified();
         let image = core.published_image();
-        for mirror in image.mirrors().filter(|it| core.supervises(it)) {
+        for mirror in image.mirrors().filter(|it| supervises(core, it)) {
             if !state.tasks.borrow().contains_key(&mirror.name) {
                 state
                     .tasks
@@ -75,16 +83,16 @@ pub(in crate::shard) async fn run(shard: Shard, cluster_id: Arc<str>) {
 }
 
 async fn supervise(shard: Shard, cluster_id: Arc<str>, mirror: MirrorImage) {
-    let (core, state) = (&shard.core, &shard.core.supervisor);
+    let (core, state) = (&shard.core, Supervisor::of(&shard.core));
     let superseded = async {
-        while core.supervises(&mirror) {
+        while supervises(core, &mirror) {
             state.changed.notified().await;
         }
     };
     match Followed::new(&shard, &cluster_id, &mirror) {
         Ok(followed) => future::or(superseded, followed.run_rounds()).await,
         Err(error) => {
-            core.record_round(&mirror, Err(error));
+            record_round(core, &mirror, Err(error));
             superseded.await;
         }
     }
@@ -103,7 +111,7 @@ impl Followed {
         loop {
             if mirror.phase == MirrorPhase::Running {
                 let outcome = self.run_round(&mut source, None).await;
-                core.record_round(mirror, outcome.map(|it| it.0).map_err(Into::into));
+                record_round(core, mirror, outcome.map(|it| it.0).map_err(Into::into));
                 if mirror.is_restored && self.all_in(CopyState::Copying).await.is_ok() {
                     // The next round repeats it after a failure.
                     self.submit(MirrorStep::ConfirmCopies).await.ok();
@@ -111,7 +119,7 @@ impl Followed {
                 core.reactor.sleep(interval).await;
             } else {
                 core.reactor.sleep(pause).await;
-                core.record_round(mirror, self.finish_promotion(&mut source).await);
+                record_round(core, mirror, self.finish_promotion(&mut source).await);
                 pause = (pause * 2).min(SYNC_INTERVAL);
             }
         }
@@ -169,67 +177,65 @@ impl Followed {
     }
 }
 
-impl Core {
-    fn supervises(&self, mirror: &MirrorImage) -> bool {
-        let image = self.published_image();
-        let first = image
-            .brokers()
-            .map(|it| it.node_id)
-            .find(|it| image.is_active(*it));
-        (!self.is_cluster() || first == Some(self.config.node_id))
-            && !self.supervisor.is_stopped.get()
-            && matches!(mirror.phase, MirrorPhase::Running | MirrorPhase::Promoting)
-            && image.mirror(&mirror.name) == Some(mirror)
-    }
+fn supervises(core: &Core, mirror: &MirrorImage) -> bool {
+    let image = core.published_image();
+    let first = image
+        .brokers()
+        .map(|it| it.node_id)
+        .find(|it| image.is_active(*it));
+    (!core.is_cluster() || first == Some(core.config.node_id))
+        && !Supervisor::of(core).is_stopped.get()
+        && matches!(mirror.phase, MirrorPhase::Running | MirrorPhase::Promoting)
+        && image.mirror(&mirror.name) == Some(mirror)
+}
 
-    fn record_round(
-        &self,
-        mirror: &MirrorImage,
-        outcome: Result<SupervisorReport, MirrorRejection>,
-    ) {
-        let mut failed = SupervisorReport::default();
-        let mut report = failed.check(outcome).unwrap_or(failed);
-        report.mirror_epoch = mirror.epoch;
-        let (now, mut tasks) = (self.reactor.now(), self.supervisor.tasks.borrow_mut());
-        let progress = tasks.get_mut(&mirror.name).expect("the task has an entry");
-        if report.offsets_age_ms.is_some() {
-            progress.offsets_copied_at = Some(now);
-        }
-        let lasting = report
-            .problems
-            .iter()
-            .find(|it| progress.report.problems.contains(it));
-        let is_expected = mirror.phase == MirrorPhase::Promoting && !report.needs_force;
-        if let Some(problem) = lasting.filter(|_| now >= progress.warn_at && !is_expected) {
-            logging::warn!(mirror = %mirror.name, ?problem, "a mirror cannot follow its source");
-            progress.warn_at = now + WARNING_INTERVAL;
-        }
-        progress.report = report;
+fn record_round(
+    core: &Core,
+    mirror: &MirrorImage,
+    outcome: Result<SupervisorReport, MirrorRejection>,
+) {
+    let mut failed = SupervisorReport::default();
+    let mut report = failed.check(outcome).unwrap_or(failed);
+    report.mirror_epoch = mirror.epoch;
+    let (now, mut tasks) = (core.reactor.now(), Supervisor::of(core).tasks.borrow_mut());
+    let progress = tasks.get_mut(&mirror.name).expect("the task has an entry");
+    if report.offsets_age_ms.is_some() {
+        progress.offsets_copied_at = Some(now);
     }
-
-    /// Returns this shard's part of the broker's report.
-    pub(in crate::shard) fn mirror_report(self: &Rc<Core>) -> BrokerReport {
-        let tasks = self.supervisor.tasks.borrow();
-        let mirrors = tasks.iter().map(|(name, progress)| {
-            let age = progress
-                .offsets_copied_at
-                .map(|it| self.reactor.now().since(it));
-            let mut report = progress.report.clone();
-            report.offsets_age_ms = age.map(|it| it.as_millis() as u64);
-            (name.to_string(), report)
-        });
-        BrokerReport {
-            partitions: self.copy_statuses(),
-            mirrors: mirrors.collect(),
-        }
+    let lasting = report
+        .problems
+        .iter()
+        .find(|it| progress.report.problems.contains(it));
+    let is_expected = mirror.phase == MirrorPhase::Promoting && !report.needs_force;
+    if let Some(problem) = lasting.filter(|_| now >= progress.warn_at && !is_expected) {
+        logging::warn!(mirror = %mirror.name, ?problem, "a mirror cannot follow its source");
+        progress.warn_at = now + WARNING_INTERVAL;
     }
+    progress.report = report;
+}
 
-    /// Ends the tasks at shutdown. A single node must finish their changes before its logs close.
-    pub(in crate::shard) async fn stop_supervising(self: &Rc<Core>) {
-        self.supervisor.is_stopped.set(true);
-        self.supervisor.changed.notify_all();
-        if !self.is_cluster() && self.published_image().mirrors().len() > 0 {
-            let _ = self.change_mirror("", MirrorChange::Barrier).await;
-        }
+/// Returns this shard's part of the broker's report.
+pub(in crate::shard) fn mirror_report(core: &Rc<Core>) -> BrokerReport {
+    let tasks = Supervisor::of(core).tasks.borrow();
+    let mirrors = tasks.iter().map(|(name, progress)| {
+        let age = progress
+            .offsets_copied_at
+            .map(|it| core.reactor.now().since(it));
+        let mut report = progress.report.clone();
+        report.offsets_age_ms = age.map(|it| it.as_millis() as u64);
+        (name.to_string(), report)
+    });
+    BrokerReport {
+        partitions: copy_statuses(core),
+        mirrors: mirrors.collect(),
+    }
+}
+
+/// Ends the tasks at shutdown. A single node must finish their changes before its logs close.
+pub(in crate::shard) async fn stop_supervising(core: &Rc<Core>) {
+    Supervisor::of(core).is_stopped.set(true);
+    Supervisor::of(core).changed.notify_all();
+    if !core.is_cluster() && core.published_image().mirrors().len() > 0 {
+        let _ = change_mirror(core, "", MirrorChange::Barrier).await;
     }
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::listing::DescribedTopic;
-use super::round::Problems;
-use super::round::Round;
+use super::round::{Problems, Round};
 use crate::client::BrokerAddress;
 use crate::config::Overrides;
 use crate::controller::{MirrorRejection, MirrorStep};

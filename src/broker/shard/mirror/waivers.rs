@@ -1,6 +1,6 @@
 //! Resumes a mirror with waivers for single partitions, and says which offsets they give up.
 
-use super::commands::CHECK_TIME_MAX;
+use super::commands::{CHECK_TIME_MAX, change_mirror};
 use super::listing::Lookup;
 use super::round::{Followed, Round};
 use super::source::SourceError;
@@ -25,7 +25,7 @@ impl Followed {
             .reactor
             .timeout(CHECK_TIME_MAX, self.describe_skips(&resumed.skipped));
         let skips = skips.await.ok_or(SourceError::TimedOut)??;
-        core.change_mirror(&self.mirror.name, change).await?;
+        change_mirror(core, &self.mirror.name, change).await?;
         Ok(skips)
     }
 

@@ -7,12 +7,13 @@ use bytes::Bytes;
 
 use super::message::{AcquireQuery, Acquired, AcquiredRecords, Capacity};
 use super::read::{Batch, Found, View, has_bytes};
-use super::registry::{self, Hosted, HostedState, Waiter, Watcher, limits_of};
+use super::registry::{self, Hosted, HostedState, Shares, Waiter, Watcher, limits_of};
 use crate::coordinator::Failure;
-use crate::shard::core::Core;
-use crate::shard::fetch::partition_reads::count_bytes;
-use crate::shard::fetch::query::DeferredRange;
-use crate::shard::replicas::replica::Replica;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::fetch::partition_reads::count_bytes;
+use crate::shard::kernel::fetch::query::DeferredRange;
+use crate::shard::kernel::replicas::replica::Replica;
 use crate::share_partition::{Acquisition, Lock, SharePartition};
 use crate::types::{Offset, ShardId, TopicIdPartition};
 
@@ -25,7 +26,7 @@ pub(super) fn acquire(core: &Rc<Core>, from: ShardId, query: &AcquireQuery) -> A
         shard: from,
         fetch: query.fetch,
     };
-    core.shares.unwatch(watcher);
+    Shares::of(core).unwatch(watcher);
     let mut acquired = Acquired {
         partitions: Vec::new(),
         capacity: query.terms.capacity,
@@ -72,7 +73,7 @@ pub(super) fn acquire(core: &Rc<Core>, from: ShardId, query: &AcquireQuery) -> A
                 min_bytes: query.terms.min_bytes,
                 awaits_load: query.terms.awaits_load,
             };
-            core.shares.watch(waiter, visited);
+            Shares::of(core).watch(waiter, visited);
             interrupted
         }
         false => visited,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::dead_letter_batch::{Context, Form, Originals, build};
-use super::registry::{Hosted, HostedState, lead};
+use super::registry::{Hosted, HostedState, Shares, lead};
 use super::scrape::REFRESH_AGE;
 use super::{persist, read};
 use crate::batch::{Decompressor, ProduceLimits, ValidatedBatch, validate_within};
@@ -26,12 +26,13 @@ use crate::metrics::{ShardCounter, StageClock};
 use crate::protocol::messages::ProduceRequest;
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::to_uuid;
-use crate::shard::TopicView;
-use crate::shard::broker_connection::BrokerCallError;
-use crate::shard::core::{Core, Shard};
-use crate::shard::hanging_disk::HANGS_AFTER;
-use crate::shard::message::ProduceItem;
-use crate::shard::transactions::links::{LinkCall, Links};
+use crate::shard::kernel::broker_connection::BrokerCallError;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::hanging_disk::HANGS_AFTER;
+use crate::shard::kernel::items::ProduceItem;
+use crate::shard::kernel::links::{LinkCall, Links};
+use crate::shard::kernel::metadata::state::TopicView;
 use crate::share_partition::DeadRange;
 use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, PartitionIndex, TopicIdPartition};
 
@@ -196,7 +197,7 @@ async fn write(
     ranges: Vec<DeadRange>,
 ) -> Result<Offset, WriteError> {
     let (core, source) = (&shard.core, hosted.key.partition);
-    let _permit = core.shares.dead_letters.writes.acquire(1).await;
+    let _permit = Shares::of(core).dead_letters.writes.acquire(1).await;
     let view = find_or_create(shard, &topic.name).await?;
     let offset = ranges[0].offsets.start;
     let originals = if topic.copies_records {
@@ -272,7 +273,7 @@ enum Failure {
 
 async fn write_as(shard: &Shard, job: Arc<Job>, form: Form) -> Result<Offset, Failure> {
     let (core, partition) = (&shard.core, job.target);
-    let building = core.shares.dead_letters.building.acquire(1).await;
+    let building = Shares::of(core).dead_letters.building.acquire(1).await;
     let built = core.reactor.beside(move || {
         let built = build(&job.context, &job.ranges, &job.originals, form);
         let (records, end_offset) = built.map_err(|_| Failure::Corrupt)?;
@@ -414,7 +415,11 @@ async fn produce(
             Ok(outcomes[0].error.code())
         }
         Some((node @ 0.., _)) if core.is_cluster() => {
-            let code = core.shares.dead_letters.links.call(core, node, call).await;
+            let code = Shares::of(core)
+                .dead_letters
+                .links
+                .call(core, node, call)
+                .await;
             code.ok_or(WriteError::NoResponse(node))
         }
         _ => Err(WriteError::NoLeader(partition.partition)),

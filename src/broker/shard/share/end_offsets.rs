@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::registry::Shares;
 use crate::client::Connection;
 use crate::io::Reactor;
 use crate::partition::{Isolation, OffsetSpec};
 use crate::protocol::StrBytes;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
-use crate::shard::broker_connection::BrokerCallError;
-use crate::shard::core::Shard;
-use crate::shard::message::ListOffsetsItem;
-use crate::shard::transactions::links::LinkCall;
+use crate::shard::kernel::broker_connection::BrokerCallError;
+use crate::shard::kernel::core::Shard;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::items::ListOffsetsItem;
+use crate::shard::kernel::links::LinkCall;
 use crate::types::{Offset, PartitionIndex, TopicIdPartition};
 
 const LIST_OFFSETS_VERSION: i16 = 7;
@@ -42,7 +44,10 @@ impl Shard {
                 Some(((node @ 0.., _), topic)) if core.is_cluster() => {
                     let partition = key.partition;
                     let call = EndOffsetCall { topic, partition };
-                    remote.push((key, core.shares.end_offset_links.call(core, node, call)));
+                    remote.push((
+                        key,
+                        Shares::of(core).end_offset_links.call(core, node, call),
+                    ));
                 }
                 _ => {}
             }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::persist;
-use super::registry::{self, Watcher};
+use super::registry::{self, Shares, Watcher};
 use super::watch::SessionWatch;
 use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
-use crate::shard::core::Core;
-use crate::shard::fetch::query::DeferredRange;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::fetch::query::DeferredRange;
 use crate::share_partition::{Acknowledgement, AcquiredRange, Holder, SessionEnd};
 use crate::types::{ShardId, TopicIdPartition};
 
@@ -113,9 +114,9 @@ pub(super) fn receive(core: &Rc<Core>, from: ShardId, notice: ShareNotice) {
         ShareNotice::Closed(group_id, holder, end) => {
             registry::release(core, &group_id, holder, end)
         }
-        ShareNotice::Wake(fetch) => core.shares.wake(fetch, from),
+        ShareNotice::Wake(fetch) => Shares::of(core).wake(fetch, from),
         ShareNotice::Unwatch(fetch) => {
-            for hosted in core.shares.unwatch(Watcher { shard: from, fetch }) {
+            for hosted in Shares::of(core).unwatch(Watcher { shard: from, fetch }) {
                 hosted.wake_next(core);
             }
         }

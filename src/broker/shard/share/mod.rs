@@ -23,6 +23,7 @@ mod acquire;
 mod dead_letter_batch;
 mod dead_letters;
 mod end_offsets;
+mod events;
 pub(super) mod message;
 mod persist;
 mod read;

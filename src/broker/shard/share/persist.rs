@@ -15,9 +15,10 @@ use crate::coordinator::Failure;
 use crate::coordinator::share::{ShareState, StateBatch};
 use crate::metrics::ShardCounter;
 use crate::partition::{Isolation, OffsetSpec};
-use crate::shard::calls::ReplyTo;
-use crate::shard::core::{Core, Shard};
-use crate::shard::message::ListOffsetsItem;
+use crate::shard::coordinators::share_states::share_group_settings;
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::items::ListOffsetsItem;
 use crate::share_partition::{
     Acknowledgement, Limits, RecordState, SharePartition, StoredRange, StoredState,
 };
@@ -87,7 +88,7 @@ pub(super) fn acknowledge(core: &Rc<Core>, to: ReplyTo<Acknowledged>, items: &[A
 fn apply(core: &Rc<Core>, item: &AcknowledgeItem) -> Result<Rc<Hosted>, Failure> {
     let (replica, hosted) = registry::find(core, &item.group_id, item.partition)?;
     let hosted = hosted.ok_or(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-    let settings = core.share_group_settings(&item.group_id);
+    let settings = share_group_settings(core, &item.group_id);
     if !settings.allows_renewal
         && item
             .acknowledgements
@@ -199,7 +200,7 @@ async fn read(shard: &Shard, hosted: &Hosted) {
     }
     match stored {
         Ok((stored, is_new)) => {
-            let limits = limits_of(core.share_group_settings(&hosted.key.group_id));
+            let limits = limits_of(share_group_settings(core, &hosted.key.group_id));
             let lost = hosted.with(|state| install(state, limits, &stored, is_new));
             let result = Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER.into());
             confirm_all(core, lost, &result);

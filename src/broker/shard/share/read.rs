@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::registry::Hosted;
+use super::registry::{Hosted, Shares};
 use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::io::Permit;
 use crate::log::{
     COLD_READ_SIZE, COLD_READ_SIZE_MIN, Log, LogError, ReadBatches, ReadOutcome, ReadRequest,
 };
 use crate::log_state::AbortedTransaction;
-use crate::shard::core::Core;
-use crate::shard::fetch::partition_reads::{Source, read_in_turn};
-use crate::shard::fetch::ranges::copied;
-use crate::shard::hanging_disk::{HANGS_AFTER, unless_it_hangs};
-use crate::shard::tiering;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::fetch::partition_reads::{Source, read_in_turn};
+use crate::shard::kernel::fetch::ranges::copied;
+use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 
 /// Bytes of all read-ahead buffers of a shard. Further share partitions wait for their turn.
@@ -259,7 +259,10 @@ async fn load(
         });
         has_arrived = !matches!(first_batch.await, Ok(None));
     }
-    let mut memory = core.shares.read_ahead_memory.acquire(COLD_READ_SIZE).await;
+    let mut memory = Shares::of(&core)
+        .read_ahead_memory
+        .acquire(COLD_READ_SIZE)
+        .await;
     let found = match has_arrived {
         true => read(request).await,
         false => Ok(None),
@@ -309,7 +312,7 @@ pub(super) async fn read(
     is_read_committed: bool,
 ) -> Result<Option<Found>, KafkaErrorCode> {
     if let Some(replica) = (core.replica(&partition)).filter(|it| it.is_remote(request.offset)) {
-        let batches = tiering::read(core, &replica, request).await?;
+        let batches = replica.history().read(core, &replica, request).await?;
         return Ok(batches.map(|batches| {
             Found {
                 // A slice would keep its whole block alive.

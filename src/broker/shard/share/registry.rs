@@ -22,9 +22,11 @@ use crate::io::{Notify, Semaphore};
 use crate::metrics::ShareCounts;
 use crate::partition::Isolation;
 use crate::protocol::StrBytes;
-use crate::shard::core::Core;
-use crate::shard::replicas::replica::Replica;
-use crate::shard::transactions::links::Links;
+use crate::shard::coordinators::share_states::share_group_settings;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::links::Links;
+use crate::shard::kernel::replicas::replica::Replica;
 use crate::share_partition::{Holder, Limits, SessionEnd, SharePartition};
 use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, ShardId, TopicIdPartition};
 
@@ -124,12 +126,6 @@ impl Shares {
             has_changed: Notify::new(),
             has_tasks: Cell::new(false),
         }
-    }
-
-    /// Ends the connections to other brokers.
-    pub(in crate::shard) fn stop(&self) {
-        self.dead_letters.stop();
-        self.end_offset_links.stop();
     }
 
     /// Notes a new high watermark or role. A task reacts, because the caller is inside the replica.
@@ -280,8 +276,7 @@ impl Hosted {
         let parked = self.with(|state| std::mem::take(&mut state.parked));
         for watch in parked.iter().filter_map(Weak::upgrade) {
             if let Some(waiter) = watch.activate(core.reactor.shard(), self.key.partition) {
-                core.shares
-                    .watch(waiter, Vec::from_iter(self.this.upgrade()));
+                Shares::of(core).watch(waiter, Vec::from_iter(self.this.upgrade()));
             }
         }
     }
@@ -325,7 +320,7 @@ impl Hosted {
 
 fn wake(core: &Core, Watcher { shard, fetch }: Watcher) {
     match shard == core.reactor.shard() {
-        true => core.shares.wake(fetch, shard),
+        true => Shares::of(core).wake(fetch, shard),
         false => core
             .peers
             .tell(shard, ShareNotice::Wake(fetch).sent_by(core)),
@@ -362,7 +357,7 @@ pub(super) fn find(
     partition: TopicIdPartition,
 ) -> Result<(Rc<Replica>, Option<Rc<Hosted>>), Failure> {
     let led = lead(core, partition).map_err(Failure::from);
-    let mut hosted = core.shares.get(group_id, partition);
+    let mut hosted = Shares::of(core).get(group_id, partition);
     let leader_epoch = led.as_ref().ok().map(|(_, epoch)| *epoch);
     let outdated = hosted.take_if(|it| Some(it.leader_epoch) != leader_epoch);
     if let Some(outdated) = &outdated {
@@ -386,7 +381,7 @@ pub(super) fn load(
     partition: TopicIdPartition,
     leader_epoch: LeaderEpoch,
 ) -> Result<Rc<Hosted>, Failure> {
-    let shares = &core.shares;
+    let shares = Shares::of(core);
     while shares.used_slots.get() + slots_of(group_id) > SHARE_PARTITIONS_MAX {
         let idle = shares.all().into_iter();
         let idle = idle.filter(|it| it.with(|state| state.is_idle()));
@@ -422,7 +417,7 @@ fn insert(
         leader_epoch,
         state: RefCell::new(state),
     });
-    let (shares, group_id) = (&core.shares, hosted.key.group_id.as_str());
+    let (shares, group_id) = (Shares::of(core), hosted.key.group_id.as_str());
     shares.used_slots.update(|used| used + slots_of(group_id));
     let mut all = shares.hosted.borrow_mut();
     let groups = all.entry(hosted.key.partition).or_default();
@@ -436,7 +431,7 @@ fn insert(
 }
 
 fn unload(core: &Core, hosted: &Hosted) {
-    let (shares, key) = (&core.shares, &hosted.key);
+    let (shares, key) = (Shares::of(core), &hosted.key);
     let mut all = shares.hosted.borrow_mut();
     if let Some(groups) = all.get_mut(&key.partition) {
         groups.remove(key.group_id.as_str());
@@ -465,8 +460,8 @@ fn unload(core: &Core, hosted: &Hosted) {
 
 /// Releases the records of a closed session.
 pub(super) fn release(core: &Core, group_id: &str, holder: Holder, end: SessionEnd) {
-    let limits = limits_of(core.share_group_settings(group_id));
-    let all = core.shares.hosted.borrow();
+    let limits = limits_of(share_group_settings(core, group_id));
+    let all = Shares::of(core).hosted.borrow();
     for hosted in all.values().filter_map(|groups| groups.get(group_id)) {
         hosted.with(|state| {
             if let Some(machine) = &mut state.machine {
@@ -481,21 +476,21 @@ pub(super) fn release(core: &Core, group_id: &str, holder: Holder, end: SessionE
 /// Runs while the shard has share partitions.
 async fn run_tasks(core: Rc<Core>) {
     let ticks = async {
-        while !core.shares.hosted.borrow().is_empty() {
+        while !Shares::of(&core).hosted.borrow().is_empty() {
             core.reactor.sleep(TICK_INTERVAL).await;
-            for hosted in core.shares.all() {
+            for hosted in Shares::of(&core).all() {
                 tick(&core, &hosted);
             }
         }
     };
     futures_lite::future::or(ticks, follow_changes(&core)).await;
-    core.shares.has_tasks.set(false);
+    Shares::of(&core).has_tasks.set(false);
 }
 
 async fn follow_changes(core: &Rc<Core>) {
     loop {
-        for partition in core.shares.changed.take() {
-            let all = core.shares.hosted.borrow();
+        for partition in Shares::of(core).changed.take() {
+            let all = Shares::of(core).hosted.borrow();
             let groups = all.get(&partition).into_iter().flat_map(Groups::values);
             let groups: Vec<Rc<Hosted>> = groups.cloned().collect();
             drop(all);
@@ -505,7 +500,7 @@ async fn follow_changes(core: &Rc<Core>) {
                 }
             }
         }
-        core.shares.has_changed.notified().await;
+        Shares::of(core).has_changed.notified().await;
     }
 }
 
@@ -514,7 +509,7 @@ fn tick(core: &Rc<Core>, hosted: &Hosted) {
         return;
     };
     let (now, log_start_offset) = (core.reactor.now(), replica.known_start());
-    let settings = core.share_group_settings(&hosted.key.group_id);
+    let settings = share_group_settings(core, &hosted.key.group_id);
     let has_failed = hosted.with(|state| {
         state.is_read_committed = settings.is_read_committed;
         state.parked.retain(|it| it.strong_count() > 0);
@@ -523,7 +518,7 @@ fn tick(core: &Rc<Core>, hosted: &Hosted) {
             machine.advance_to(log_start_offset);
             machine.expire(now);
         }
-        let is_memory_wanted = core.shares.read_ahead_memory.waiter_count() > 0;
+        let is_memory_wanted = Shares::of(core).read_ahead_memory.waiter_count() > 0;
         state.reader.drop_unused(now, is_memory_wanted);
         state.wants_read |= state.should_repeat_read();
         state.failure.is_some()

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::persist;
-use super::registry::{Hosted, lead};
+use super::registry::{Hosted, Shares, lead};
 use crate::metrics::{ShardCounter, ShardGauge, SharePartitionMetrics, ShareScrape};
-use crate::shard::core::{Core, Shard};
-use crate::shard::gauges::gauge;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::gauges::gauge;
 
 /// A scrape rereads the stored state of a share partition that has been neither fetched nor read
 /// for this long. Later scrapes then show an offset reset or the deletion of an empty group.
@@ -34,7 +35,7 @@ impl Shard {
 pub(super) fn scrape(core: &Rc<Core>, group_id: Option<&str>) -> ShareScrape {
     let (image, now) = (core.image(), core.reactor.now());
     let mut scrape = ShareScrape::default();
-    for hosted in core.shares.all() {
+    for hosted in Shares::of(core).all() {
         let key = &hosted.key;
         if group_id.is_some_and(|it| it != key.group_id.as_str()) {
             continue;
@@ -76,41 +77,39 @@ fn figures(core: &Core, hosted: &Hosted) -> Option<SharePartitionMetrics> {
     })
 }
 
-impl Core {
-    pub(in crate::shard) fn set_share_gauges(&self) {
-        let all = self.shares.all();
-        let (mut counts, mut backlog, mut in_flight) = (self.shares.unloaded_counts.get(), 0, 0);
-        let mut pending = 0;
-        for figures in all.iter().filter_map(|hosted| figures(self, hosted)) {
-            counts += figures.counts;
-            backlog += figures.backlog;
-            in_flight += figures.in_flight;
-            pending += figures.dead_letters_pending;
-        }
-        let metrics = &self.metrics;
-        metrics.set_gauge(ShardGauge::SharePartitions, gauge(all.len()));
-        metrics.set_gauge(ShardGauge::ShareBacklog, gauge(backlog));
-        metrics.set_gauge(ShardGauge::ShareInFlight, gauge(in_flight));
-        metrics.set_gauge(ShardGauge::ShareDeadLettersPending, gauge(pending));
-        if self.reactor.shard().index() == 0 {
-            let session_count = self.shares.sessions.count();
-            metrics.set_gauge(ShardGauge::ShareSessions, gauge(session_count));
-        }
-        for (counter, total) in [
-            (ShardCounter::ShareDelivered, counts.delivered),
-            (ShardCounter::ShareRedelivered, counts.redelivered),
-            (ShardCounter::ShareAccepted, counts.accepted),
-            (ShardCounter::ShareReleased, counts.released),
-            (ShardCounter::ShareRejected, counts.rejected),
-            (ShardCounter::ShareGaps, counts.gaps),
-            (ShardCounter::ShareDeadLettered, counts.dead_lettered),
-            (ShardCounter::ShareLockExpired, counts.lock_expired),
-            (
-                ShardCounter::ShareLimitReached,
-                counts.delivery_limit_reached,
-            ),
-        ] {
-            metrics.raise(counter, total);
-        }
+pub(in crate::shard) fn set_share_gauges(core: &Core) {
+    let all = Shares::of(core).all();
+    let (mut counts, mut backlog, mut in_flight) = (Shares::of(core).unloaded_counts.get(), 0, 0);
+    let mut pending = 0;
+    for figures in all.iter().filter_map(|hosted| figures(core, hosted)) {
+        counts += figures.counts;
+        backlog += figures.backlog;
+        in_flight += figures.in_flight;
+        pending += figures.dead_letters_pending;
+    }
+    let metrics = &core.metrics;
+    metrics.set_gauge(ShardGauge::SharePartitions, gauge(all.len()));
+    metrics.set_gauge(ShardGauge::ShareBacklog, gauge(backlog));
+    metrics.set_gauge(ShardGauge::ShareInFlight, gauge(in_flight));
+    metrics.set_gauge(ShardGauge::ShareDeadLettersPending, gauge(pending));
+    if core.reactor.shard().index() == 0 {
+        let session_count = Shares::of(core).sessions.count();
+        metrics.set_gauge(ShardGauge::ShareSessions, gauge(session_count));
+    }
+    for (counter, total) in [
+        (ShardCounter::ShareDelivered, counts.delivered),
+        (ShardCounter::ShareRedelivered, counts.redelivered),
+        (ShardCounter::ShareAccepted, counts.accepted),
+        (ShardCounter::ShareReleased, counts.released),
+        (ShardCounter::ShareRejected, counts.rejected),
+        (ShardCounter::ShareGaps, counts.gaps),
+        (ShardCounter::ShareDeadLettered, counts.dead_lettered),
+        (ShardCounter::ShareLockExpired, counts.lock_expired),
+        (
+            ShardCounter::ShareLimitReached,
+            counts.delivery_limit_reached,
+        ),
+    ] {
+        metrics.raise(counter, total);
     }
 }

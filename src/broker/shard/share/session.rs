@@ -6,15 +6,15 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
-use super::acquire;
 use super::message::{self, AcknowledgeItem, AcquireQuery, AcquireTerms, Acquired, ShareNotice};
-use super::persist;
-use super::registry::{Waiter, Watcher};
+use super::registry::{Shares, Waiter, Watcher};
 use super::watch::SessionWatch;
+use super::{acquire, persist};
 use crate::coordinator::Failure;
 use crate::io::Notify;
 use crate::metadata::MetadataImage;
-use crate::shard::core::{Core, Shard};
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
 use crate::share_partition::{
     Acknowledgement, Holder, SessionEnd, SessionIds, SessionKey, SessionRequest, ShareSessions,
 };
@@ -108,7 +108,7 @@ impl Shard {
         request: &SessionRequest,
     ) -> Result<ShareSession, KafkaErrorCode> {
         let core = &self.core;
-        let mut table = core.shares.sessions.lock();
+        let mut table = Shares::of(core).sessions.lock();
         let id = connection
             .0
             .get()
@@ -140,9 +140,13 @@ impl Shard {
     /// Closes the sessions that a connection has opened, and releases their records.
     pub(crate) fn close_share_sessions(&self, connection: &ShareConnection) {
         if let Some(id) = connection.0.take() {
-            let closed = self.core.shares.sessions.lock().sessions.disconnect(id);
+            let closed = Shares::of(&self.core)
+                .sessions
+                .lock()
+                .sessions
+                .disconnect(id);
             for (group_id, holder) in closed {
-                self.core.shares.sessions.lock().plans.remove(&holder);
+                Shares::of(&self.core).sessions.lock().plans.remove(&holder);
                 announce_closed(&self.core, &group_id, holder, SessionEnd::Lost);
             }
         }
@@ -163,7 +167,7 @@ impl ShareSession {
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        let table = self.core.shares.sessions.lock();
+        let table = Shares::of(&self.core).sessions.lock();
         table.sessions.partitions(&self.key, self.ids).is_some()
     }
 
@@ -200,7 +204,7 @@ impl ShareSession {
     ) -> Option<ShareWait<'_>> {
         let core = &self.core;
         let image = Arc::downgrade(&core.image());
-        let mut table = core.shares.sessions.lock();
+        let mut table = Shares::of(core).sessions.lock();
         let Table { sessions, plans } = &mut *table;
         let partitions = sessions.partitions(&self.key, self.ids)?;
         let (subject, count) = (partitions.first().copied(), partitions.len());
@@ -228,7 +232,7 @@ impl ShareSession {
         let partition_count = count - plan.rejected.get_or_init(|| rejected).len();
         let active = readable.into_iter().map(|it| (core.owner(it), it));
         plan.watch.lock().active.extend(active);
-        let (fetch, wakeups) = core.shares.register_fetch();
+        let (fetch, wakeups) = Shares::of(core).register_fetch();
         Some(ShareWait {
             session: self,
             fetch,
@@ -319,7 +323,7 @@ impl ShareWait<'_> {
 impl Drop for ShareWait<'_> {
     fn drop(&mut self) {
         let core = &self.session.core;
-        core.shares.forget_fetch(self.fetch);
+        Shares::of(core).forget_fetch(self.fetch);
         let mut state = self.watch.lock();
         state.fetch = None;
         self.watched.append(&mut state.queued_by);

@@ -10,124 +10,122 @@ use crate::io::Disk;
 use crate::log::{LogDirectory, extension, parse_segment_name};
 use crate::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
 use crate::metadata::MetadataImage;
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 use crate::types::{TopicIdPartition, TopicPartition};
 
 const ABSENT_FILE_SIZE_MAX: usize = 64 << 20;
 
-impl Core {
-    /// On shard 0: returns the partitions that must stay offline, and logs those that start empty.
-    pub(in crate::shard) async fn find_absent(
-        &self,
-        survey: &Survey,
-        image: &MetadataImage,
-    ) -> BTreeSet<TopicIdPartition> {
-        let has_list = self.load_sole_replicas(image).await;
-        let missing = survey.missing(image, self.config.node_id);
-        if self.misses_directories() || (missing.is_empty() && !survey.had_absent) {
-            return missing;
-        }
-        let absent = self.select_absent(&missing, image, has_list).await;
-        if absent.is_empty() && !survey.had_absent {
-            return absent;
-        }
-        for (id, directory) in self.online_directories() {
-            let name_of = |of: &TopicIdPartition| {
-                let is_here = image.partition(*of)?.directory_of(self.config.node_id) == id;
-                let topic = image.topic(of.topic_id).filter(|_| is_here)?;
-                Some(format!("{}-{}", topic.name, of.partition))
-            };
-            let missing: BTreeSet<String> = missing.iter().filter_map(name_of).collect();
-            let names: Vec<String> = absent.iter().filter_map(name_of).collect();
-            if let Err(error) = self.list_absent(&directory, &names, &missing).await {
-                logging::warn!(directory = %directory.path().display(), %error,
-                    "failed to update {ABSENT_FILE}, which `ringlog log accept-loss` needs; the \
-                     next startup will retry");
-            }
-        }
-        absent
+/// On shard 0: returns the partitions that must stay offline, and logs those that start empty.
+pub(in crate::shard) async fn find_absent(
+    core: &Core,
+    survey: &Survey,
+    image: &MetadataImage,
+) -> BTreeSet<TopicIdPartition> {
+    let has_list = core.load_sole_replicas(image).await;
+    let missing = survey.missing(image, core.config.node_id);
+    if core.misses_directories() || (missing.is_empty() && !survey.had_absent) {
+        return missing;
     }
-
-    /// Replaces a directory's [`ABSENT_FILE`] with `names`. It first withdraws the accepted loss of
-    /// each partition that is no longer `missing`, which must not apply to a later absence.
-    async fn list_absent(
-        &self,
-        directory: &LogDirectory,
-        names: &[String],
-        missing: &BTreeSet<String>,
-    ) -> Result<()> {
-        let (disk, path) = (self.reactor.disk(), directory.path().join(ABSENT_FILE));
-        let listed = match disk.read_file(&path, ABSENT_FILE_SIZE_MAX).await {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            read => read?,
+    let absent = select_absent(core, &missing, image, has_list).await;
+    if absent.is_empty() && !survey.had_absent {
+        return absent;
+    }
+    for (id, directory) in core.online_directories() {
+        let name_of = |of: &TopicIdPartition| {
+            let is_here = image.partition(*of)?.directory_of(core.config.node_id) == id;
+            let topic = image.topic(of.topic_id).filter(|_| is_here)?;
+            Some(format!("{}-{}", topic.name, of.partition))
         };
-        let listed = String::from_utf8_lossy(&listed);
-        let found = listed.lines().filter(|it| !missing.contains(*it));
-        withdraw_acceptances(&disk, directory.path(), &found.collect()).await?;
-        let text = names.join("\n");
-        if text == *listed {
-            Ok(())
-        } else if text.is_empty() {
-            disk.remove_file(&path).await
-        } else {
-            let written = directory.replace_file(ABSENT_FILE, text).await;
-            written.map_err(|error| std::io::Error::other(error.to_string()))
+        let missing: BTreeSet<String> = missing.iter().filter_map(name_of).collect();
+        let names: Vec<String> = absent.iter().filter_map(name_of).collect();
+        if let Err(error) = list_absent(core, &directory, &names, &missing).await {
+            logging::warn!(directory = %directory.path().display(), %error,
+                "failed to update {ABSENT_FILE}, which `ringlog log accept-loss` needs; the \
+                 next startup will retry");
         }
     }
+    absent
+}
 
-    /// Returns the `missing` partitions that had their only replica here.
-    async fn select_absent(
-        &self,
-        missing: &BTreeSet<TopicIdPartition>,
-        image: &MetadataImage,
-        has_list: bool,
-    ) -> BTreeSet<TopicIdPartition> {
-        let (mut absent, mut checkpoints) = (BTreeSet::new(), BTreeMap::new());
-        for (_, directory) in self.online_directories() {
-            checkpoints.extend(directory.read_checkpoints().await);
-        }
-        for &of in missing {
-            let id = image
-                .partition(of)
-                .map(|it| it.directory_of(self.config.node_id));
-            let directory = id.and_then(|it| self.log_directory(it));
-            let Some((topic, directory)) = image.topic(of.topic_id).zip(directory) else {
-                continue;
-            };
-            let partition = TopicPartition::new(Arc::clone(&topic.name), of.partition);
-            let path = directory.path().join(partition.to_string());
-            let entries = self
-                .reactor
-                .disk()
-                .list_dir(&path)
-                .await
-                .unwrap_or_default();
-            let mut kinds = entries.iter().filter_map(|it| parse_segment_name(&it.name));
-            if kinds.any(|(_, kind)| kind == extension::LOG) {
-                // It is not recreated, and opening it reports the cause.
-                continue;
-            }
-            let had_records = checkpoints.get(&partition).is_some_and(|it| it.end > 0)
-                || self.journals.has_frames(directory.path(), of);
-            if !self.is_sole_replica(image, of) {
-                if had_records {
-                    logging::warn!(%partition, directory = %path.display(),
-                        "the replica's directory is missing or empty; copying it from its leader");
-                }
-            } else if entries.iter().any(|it| it.name == UNREPLAYED_FILE) {
-                logging::warn!(%partition,
-                    "the loss of the partition's directory was accepted; it restarts at offset 0");
-            } else if self.sole_replicas().contains(of) || (had_records && !has_list) {
-                // Earlier releases keep no list, and the next checkpoint files omit the partition.
-                self.sole_replicas().insert(of);
-                absent.insert(of);
-            } else {
-                logging::warn!(%partition, directory = %path.display(),
-                    "creating a partition that this broker has no record of having created");
-            }
-        }
-        absent
+/// Replaces a directory's [`ABSENT_FILE`] with `names`. It first withdraws the accepted loss of
+/// each partition that is no longer `missing`, which must not apply to a later absence.
+async fn list_absent(
+    core: &Core,
+    directory: &LogDirectory,
+    names: &[String],
+    missing: &BTreeSet<String>,
+) -> Result<()> {
+    let (disk, path) = (core.reactor.disk(), directory.path().join(ABSENT_FILE));
+    let listed = match disk.read_file(&path, ABSENT_FILE_SIZE_MAX).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        read => read?,
+    };
+    let listed = String::from_utf8_lossy(&listed);
+    let found = listed.lines().filter(|it| !missing.contains(*it));
+    withdraw_acceptances(&disk, directory.path(), &found.collect()).await?;
+    let text = names.join("\n");
+    if text == *listed {
+        Ok(())
+    } else if text.is_empty() {
+        disk.remove_file(&path).await
+    } else {
+        let written = directory.replace_file(ABSENT_FILE, text).await;
+        written.map_err(|error| std::io::Error::other(error.to_string()))
     }
+}
+
+/// Returns the `missing` partitions that had their only replica here.
+async fn select_absent(
+    core: &Core,
+    missing: &BTreeSet<TopicIdPartition>,
+    image: &MetadataImage,
+    has_list: bool,
+) -> BTreeSet<TopicIdPartition> {
+    let (mut absent, mut checkpoints) = (BTreeSet::new(), BTreeMap::new());
+    for (_, directory) in core.online_directories() {
+        checkpoints.extend(directory.read_checkpoints().await);
+    }
+    for &of in missing {
+        let id = image
+            .partition(of)
+            .map(|it| it.directory_of(core.config.node_id));
+        let directory = id.and_then(|it| core.log_directory(it));
+        let Some((topic, directory)) = image.topic(of.topic_id).zip(directory) else {
+            continue;
+        };
+        let partition = TopicPartition::new(Arc::clone(&topic.name), of.partition);
+        let path = directory.path().join(partition.to_string());
+        let entries = core
+            .reactor
+            .disk()
+            .list_dir(&path)
+            .await
+            .unwrap_or_default();
+        let mut kinds = entries.iter().filter_map(|it| parse_segment_name(&it.name));
+        if kinds.any(|(_, kind)| kind == extension::LOG) {
+            // It is not recreated, and opening it reports the cause.
+            continue;
+        }
+        let had_records = checkpoints.get(&partition).is_some_and(|it| it.end > 0)
+            || core.journals.has_frames(directory.path(), of);
+        if !core.is_sole_replica(image, of) {
+            if had_records {
+                logging::warn!(%partition, directory = %path.display(),
+                    "the replica's directory is missing or empty; copying it from its leader");
+            }
+        } else if entries.iter().any(|it| it.name == UNREPLAYED_FILE) {
+            logging::warn!(%partition,
+                "the loss of the partition's directory was accepted; it restarts at offset 0");
+        } else if core.sole_replicas().contains(of) || (had_records && !has_list) {
+            // Earlier releases keep no list, and the next checkpoint files omit the partition.
+            core.sole_replicas().insert(of);
+            absent.insert(of);
+        } else {
+            logging::warn!(%partition, directory = %path.display(),
+                "creating a partition that this broker has no record of having created");
+        }
+    }
+    absent
 }
 
 /// Removes the partition directories in `names` that hold nothing but an accepted loss. The names

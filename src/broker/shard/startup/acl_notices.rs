@@ -3,7 +3,7 @@
 use crate::config::BrokerConfig;
 use crate::security::acl::{Acls, AddressRange};
 
-pub(super) fn log(config: &BrokerConfig, acls: &Acls) {
+pub(in crate::shard) fn log(config: &BrokerConfig, acls: &Acls) {
     if acls.count() > 0 && config.authorizer().is_none() {
         logging::warn!(
             acls = acls.count(),

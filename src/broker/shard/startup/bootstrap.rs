@@ -9,8 +9,8 @@ use std::path::Path;
 use crate::io::Disk;
 use crate::metadata::{AnyRecord, SecurityRecord, encode_entry, split_entry};
 use crate::security::scram::{ITERATIONS_MIN, ScramCredential, ScramMechanism};
-use crate::shard::core::Core;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::error::ShardError;
 
 const FILE: &str = "ringlog-bootstrap";
 const SIZE_MAX: usize = 8 << 20;

@@ -7,7 +7,7 @@ use super::takeover::KAFKAS_META_PROPERTIES;
 use crate::io::Disk;
 use crate::log_state::{FORMAT_VERSION, format_version};
 use crate::metadata::CLUSTER_METADATA_TOPIC;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::error::ShardError;
 
 pub(super) const META_PROPERTIES: &str = "meta.properties";
 

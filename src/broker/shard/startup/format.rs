@@ -1,18 +1,17 @@
 //! Formats log directories without starting a node.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::bootstrap;
 use super::directory_format::{META_PROPERTIES, Origin, origin, read_meta_properties};
-use super::lifecycle::Formatted;
 use super::prepare::{self, DirectoryLocks, Purpose};
 use crate::config::BrokerConfig;
 use crate::io::{Disk, Reactor};
 use crate::log_state::{FirstQuorum, MetaProperties};
 use crate::metadata::SecurityRecord;
-use crate::shard::core::Shard;
-use crate::shard::directories::METADATA_DIRECTORY;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::core::Shard;
+use crate::shard::kernel::directories::METADATA_DIRECTORY;
+use crate::shard::kernel::error::ShardError;
 use crate::types::Release;
 
 /// The result of [`Shard::format_as`].
@@ -26,6 +25,13 @@ pub struct FormatOutcome {
     pub has_started: bool,
     /// The release with whose feature levels new metadata would start.
     pub first_release: Release,
+}
+
+/// What was formatted.
+pub struct Formatted {
+    pub cluster_id: String,
+    /// In the order of `log.dirs`, and whether each had been formatted before.
+    pub directories: Vec<(PathBuf, bool)>,
 }
 
 impl Shard {

@@ -24,6 +24,7 @@ pub(in crate::shard) struct KnownTopics<'a> {
     pub(in crate::shard) image: &'a MetadataImage,
     /// The ids of all that were ever deleted.
     pub(in crate::shard) deleted: &'a BTreeSet<TopicId>,
+    pub(in crate::shard) is_cluster: bool,
 }
 
 /// What a directory holds.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::identity::KnownTopics;
 use crate::log::{LogDirectory, LogError};
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 use crate::types::{DirectoryId, TopicIdPartition, TopicPartition};
 
 /// A log that was renamed out of use so that its copy could take over.

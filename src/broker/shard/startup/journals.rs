@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::log::JournalOptions;
-use crate::shard::core::Core;
-use crate::shard::directories::{DirectoryPlan, storage};
-use crate::shard::error::ShardError;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::directories::{DirectoryPlan, storage};
+use crate::shard::kernel::error::ShardError;
 
 fn options(core: &Core) -> JournalOptions {
     let settings = &core.config.settings;
@@ -17,7 +17,7 @@ fn options(core: &Core) -> JournalOptions {
 }
 
 /// On shard 0: lets every shard open the log directories and read its share of the old journals.
-pub(super) async fn load_on_all_shards(
+pub(in crate::shard) async fn load_on_all_shards(
     core: &Rc<Core>,
     plans: Arc<[DirectoryPlan]>,
 ) -> Result<(), ShardError> {

@@ -16,13 +16,13 @@ use crate::log_state::{
     CLUSTER_FORMAT_VERSION, FirstQuorum, MetaProperties, data_format_version, first_release,
     has_journal,
 };
-use crate::shard::core::Core;
-use crate::shard::directories::METADATA_DIRECTORY;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::directories::METADATA_DIRECTORY;
+use crate::shard::kernel::error::ShardError;
 use crate::types::Release;
 
 /// The mode of a node. See the fields of `Prepared`.
-pub(super) struct Membership {
+pub(in crate::shard) struct Membership {
     pub(super) is_cluster: bool,
     pub(super) has_cluster_format: bool,
     pub(super) first_quorum: FirstQuorum,

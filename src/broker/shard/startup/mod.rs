@@ -1,19 +1,17 @@
-//! Startup and shutdown: checking and scanning the log directories, and ordering the shards.
+//! Checks, formats and scans the log directories, and opens their logs.
 
-mod absent;
-mod acl_notices;
+pub(in crate::shard) mod absent;
+pub(in crate::shard) mod acl_notices;
 pub(super) mod bootstrap;
 mod directory_format;
 pub(super) mod format;
 pub(super) mod identity;
 mod interrupted_moves;
-mod journals;
-pub(super) mod lifecycle;
-mod membership;
+pub(in crate::shard) mod journals;
+pub(super) mod logs;
+pub(in crate::shard) mod membership;
 pub(super) mod offline;
 pub(super) mod prepare;
-pub(super) mod progress;
 mod room;
-pub(super) mod state;
 pub(super) mod survey;
 mod takeover;

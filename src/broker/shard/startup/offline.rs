@@ -1,9 +1,9 @@
 //! Decides whether an error in an open log directory ends the startup.
 
 use crate::log::{LogDirectory, LogError};
-use crate::shard::core::Core;
-use crate::shard::directories::storage;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::directories::storage;
+use crate::shard::kernel::error::ShardError;
 
 /// Takes a directory offline after an I/O error. Returns any other error, and every error of the
 /// directory with the metadata log.

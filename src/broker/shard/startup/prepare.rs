@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};
-pub(in crate::shard) use super::membership::raise_to_cluster_format;
 use super::membership::{self, Membership};
 use super::room;
 use super::takeover::{self, TakeOverError};
@@ -15,9 +14,11 @@ use crate::config::BrokerConfig;
 use crate::io::{Disk, DiskFacts, FileLock, FileSystem, Reactor, WriteCache};
 use crate::log::is_foreign_entry;
 use crate::log_state::{FirstQuorum, MetaProperties};
-use crate::shard::directories::METADATA_DIRECTORY;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::directories::{METADATA_DIRECTORY, PreparedDirectory};
+use crate::shard::kernel::error::ShardError;
 use crate::types::{DirectoryId, Release, TopicId};
+
+pub(in crate::shard) use super::membership::raise_to_cluster_format;
 
 const LOCK_FILE: &str = ".lock";
 
@@ -44,17 +45,6 @@ impl DirectoryLocks {
         let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         locks.push(lock);
     }
-}
-
-/// A log directory that is this process's.
-pub(in crate::shard) struct PreparedDirectory {
-    pub(in crate::shard) path: PathBuf,
-    /// `None` while it is unformatted, and when it cannot be read.
-    pub(in crate::shard) directory_id: Option<DirectoryId>,
-    pub(in crate::shard) facts: Option<DiskFacts>,
-    /// Why it cannot be used; never the metadata's.
-    pub(in crate::shard) refused: Option<String>,
-    pub(in crate::shard) was_stopped_cleanly: bool,
 }
 
 /// All of `log.dirs`, in their order.

@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::survey::parse_partition;
 use crate::io::{Disk, DiskFacts};
 use crate::log::{
     LEADER_EPOCH_CHECKPOINT, RESERVE_FILE, extension, is_deleted_name, is_rewritten_file,
     may_be_of_flush, note_failed_flush, parse_segment_name,
 };
 use crate::metadata::CLUSTER_METADATA_TOPIC;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::error::ShardError;
+use crate::shard::kernel::metadata::partition_file::parse_partition;
 
 /// Space for the metadata log, the first segments and the reserve.
 const NEW_DIRECTORY_FREE_MIN: u64 = 16 << 20;

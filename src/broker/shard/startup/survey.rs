@@ -13,16 +13,20 @@ use super::identity::{Identity, KnownTopics};
 use super::interrupted_moves::MovedSource;
 use super::offline::continue_without;
 use crate::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
+use crate::log::PARTITION_METADATA;
 use crate::log::{
     FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension, is_deleted_name,
     is_foreign_entry, is_future_name, move_by_entry, parse_moved_name, parse_segment_name,
 };
+use crate::log_state::encode_partition_metadata;
 use crate::log_state::journal::ABSENT_FILE;
-use crate::log_state::{decode_partition_metadata, encode_partition_metadata};
 use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
-use crate::shard::core::Core;
-use crate::shard::directories::storage;
-use crate::shard::error::ShardError;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::directories::storage;
+use crate::shard::kernel::error::ShardError;
+use crate::shard::kernel::metadata::partition_file::identify;
+use crate::shard::kernel::metadata::partition_file::parse_partition;
+use crate::shard::kernel::metadata::partition_file::read_metadata;
 use crate::types::{
     DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition, TopicPartition,
 };
@@ -30,9 +34,6 @@ use crate::types::{
 /// What the name of a directory ends with that belongs to no partition (Kafka's name for it). It is
 /// kept: whoever is sure may remove it.
 const STRAY_SUFFIX: &str = "-stray";
-
-const PARTITION_METADATA: &str = "partition.metadata";
-const PARTITION_METADATA_SIZE_MAX: usize = 4096;
 
 /// Where the partitions of this node are.
 #[derive(Default)]
@@ -177,442 +178,380 @@ fn own_partitions(
     })
 }
 
-impl Core {
-    /// On shard 0, before any log is opened: removes what deletions have put aside, puts aside what
-    /// the metadata does not know, so that a new topic of the same name finds its place free, and
-    /// says where the other partitions are. A directory that cannot be looked through is offline.
-    pub(in crate::shard) async fn survey_directories(
-        self: &Rc<Core>,
-        known: &KnownTopics<'_>,
-    ) -> Result<Survey, ShardError> {
-        let mut survey = Survey::default();
-        let metadata_path = self.metadata_directory().path().to_owned();
-        for (directory_id, directory) in self.online_directories() {
-            let surveyed = self
-                .survey_directory(directory_id, &directory, known, &mut survey)
-                .await;
-            match surveyed {
-                Ok(()) => {}
-                Err(Trouble::Mistake(error)) => return Err(error),
-                Err(Trouble::Disk(error)) => {
-                    directory.fail(&error);
-                    if directory.path() == metadata_path {
-                        return Err(storage(error));
-                    }
-                    survey.found.retain(|_, (found, _)| *found != directory_id);
-                    survey
-                        .moved_sources
-                        .retain(|it| it.directory_id != directory_id);
-                    survey.unclear.retain(|(_, (at, _))| *at != directory_id);
-                    let path = directory.path();
-                    survey.unknown.retain(|below| !below.starts_with(path));
+/// On shard 0, before any log is opened: removes what deletions have put aside, puts aside what
+/// the metadata does not know, so that a new topic of the same name finds its place free, and
+/// says where the other partitions are. A directory that cannot be looked through is offline.
+pub(in crate::shard) async fn survey_directories(
+    core: &Rc<Core>,
+    known: &KnownTopics<'_>,
+) -> Result<Survey, ShardError> {
+    let mut survey = Survey::default();
+    let metadata_path = core.metadata_directory().path().to_owned();
+    for (directory_id, directory) in core.online_directories() {
+        let surveyed = survey_directory(core, directory_id, &directory, known, &mut survey).await;
+        match surveyed {
+            Ok(()) => {}
+            Err(Trouble::Mistake(error)) => return Err(error),
+            Err(Trouble::Disk(error)) => {
+                directory.fail(&error);
+                if directory.path() == metadata_path {
+                    return Err(storage(error));
                 }
-            }
-        }
-        if let [first, others @ ..] = &survey.unknown[..] {
-            return Err(is_unknown(first, others.len()));
-        }
-        // What has the name of a partition that is nowhere else is that partition: its log says
-        // what is wrong, and nothing is made in its place.
-        for (partition, place) in std::mem::take(&mut survey.unclear) {
-            survey.found.entry(partition).or_insert(place);
-        }
-        for source in std::mem::take(&mut survey.moved_sources) {
-            let found_in = survey.found.get(&source.partition).map(|(id, _)| *id);
-            let settled = source.settle(self, known, found_in).await;
-            let fail = |error| continue_without(self, &source.directory, error).map(|()| None);
-            if let Some(name) = settled.or_else(fail)? {
-                let path = source.directory.path().join(name.to_string());
+                survey.found.retain(|_, (found, _)| *found != directory_id);
                 survey
-                    .found
-                    .insert(source.partition, (source.directory_id, path));
+                    .moved_sources
+                    .retain(|it| it.directory_id != directory_id);
+                survey.unclear.retain(|(_, (at, _))| *at != directory_id);
+                let path = directory.path();
+                survey.unknown.retain(|below| !below.starts_with(path));
             }
         }
-        for (directory, name) in &survey.futures {
-            self.settle_future(directory, name, known, &survey).await;
-        }
-        survey.forget_offline(self);
-        for (partition, _) in survey.relocated(known.image, self.config.node_id) {
-            self.journals.relocated(partition);
-        }
-        Ok(survey)
     }
-
-    /// Deletes the copy of an interrupted move, unless it may be the only one with some records.
-    async fn settle_future(
-        &self,
-        directory: &LogDirectory,
-        name: &str,
-        known: &KnownTopics<'_>,
-        survey: &Survey,
-    ) {
-        if self.misses_directories() {
-            return;
-        }
-        let path = directory.path().join(name);
-        let source = name.rsplit_once('.').map_or(name, |(source, _)| source);
-        let partition = self.identify(&path, source).await.unwrap_or_default();
-        let (image, node_id) = (known.image, self.config.node_id);
-        let epoch = directory.peek_latest_epoch(&path).await;
-        let is_elsewhere = |of| is_complete_elsewhere(image, of, epoch, node_id);
-        let is_unassigned = |of| {
-            let state = image.partition(of);
-            state.is_some_and(|it| !it.replicas.contains(&node_id))
-        };
-        let is_obsolete = match partition.map(|of| (of, survey.found.get(&of))) {
-            Some((of, Some((_, source)))) => {
-                is_elsewhere(of) || matches!(directory.is_redundant(&path, source).await, Ok(true))
-            }
-            Some((of, None)) => {
-                known.deleted.contains(&of.topic_id) || (is_unassigned(of) && is_elsewhere(of))
-            }
-            None => false,
-        };
-        if is_obsolete || matches!(self.has_records(&path).await, Ok(false)) {
-            // The rename spares later scans the comparison. A full disk may reject it.
-            if directory.discard(name).await.is_err() {
-                directory.remove_leftover(path);
-            }
-            return;
-        }
-        match directory.mark_stray(name).await {
-            Ok(path) => logging::warn!(path = %path.display(),
-                "keeping the copy of an interrupted move, because its source is missing, older or \
-                 corrupt; compare the two with `ringlog log verify`"),
-            // An earlier scan of this startup is already removing it.
-            Err(error) if error.is_not_found() => {}
-            Err(error) => directory.fail(&error),
+    if let [first, others @ ..] = &survey.unknown[..] {
+        return Err(is_unknown(first, others.len()));
+    }
+    // What has the name of a partition that is nowhere else is that partition: its log says
+    // what is wrong, and nothing is made in its place.
+    for (partition, place) in std::mem::take(&mut survey.unclear) {
+        survey.found.entry(partition).or_insert(place);
+    }
+    for source in std::mem::take(&mut survey.moved_sources) {
+        let found_in = survey.found.get(&source.partition).map(|(id, _)| *id);
+        let settled = source.settle(core, known, found_in).await;
+        let fail = |error| continue_without(core, &source.directory, error).map(|()| None);
+        if let Some(name) = settled.or_else(fail)? {
+            let path = source.directory.path().join(name.to_string());
+            survey
+                .found
+                .insert(source.partition, (source.directory_id, path));
         }
     }
+    for (directory, name) in &survey.futures {
+        settle_future(core, directory, name, known, &survey).await;
+    }
+    survey.forget_offline(core);
+    for (partition, _) in survey.relocated(known.image, core.config.node_id) {
+        core.journals.relocated(partition);
+    }
+    Ok(survey)
+}
 
-    async fn survey_directory(
-        self: &Rc<Core>,
-        directory_id: DirectoryId,
-        directory: &LogDirectory,
-        known: &KnownTopics<'_>,
-        survey: &mut Survey,
-    ) -> Result<(), Trouble> {
-        let path = directory.path();
-        let fail = |error: std::io::Error| failed(path, error);
-        let (disk, mut renamed) = (directory.disk(), false);
-        let is_deleted = |it: &TopicIdPartition| known.deleted.contains(&it.topic_id);
-        directory.release_batches_where(is_deleted).await;
-        let released = directory.release_quarantines_where(is_deleted).await;
-        released.map_err(Trouble::Disk)?;
-        for entry in disk.list_dir(path).await.map_err(fail)? {
-            let below = path.join(&entry.name);
-            survey.had_absent |= entry.name == ABSENT_FILE;
-            if is_old_note(&entry, directory) {
-                disk.remove_file(&below).await.map_err(fail)?;
-            }
-            if !entry.is_dir || self.is_unused((directory_id, directory), &entry.name, survey) {
-                continue;
-            }
-            let Some(name) = parse_partition(&entry.name) else {
-                continue;
-            };
-            let text = match self.read_metadata(&below).await {
-                Ok(Some(text)) => text,
-                Ok(None) => continue,
-                Err(error) if is_unreadable_foreign(&entry, &error) => continue,
-                Err(error) => return Err(fail(error)),
-            };
-            let topic_id = match known.identify(name, &text) {
-                None => continue,
-                Some(Identity::Unclear(partition)) => {
-                    survey.unclear.push((partition, (directory_id, below)));
-                    continue;
-                }
-                Some(Identity::Known(partition)) => {
-                    self.add_found(survey, known, partition, (directory_id, below))
-                        .await?;
-                    continue;
-                }
-                Some(Identity::Flipped(partition)) => {
-                    self.mend_metadata(directory, &entry.name, partition.topic_id)
-                        .await?;
-                    self.add_found(survey, known, partition, (directory_id, below))
-                        .await?;
-                    continue;
-                }
-                Some(Identity::Unknown(id)) if self.is_in_use(&below, id, name.1).await? => {
-                    survey.unknown.push(below);
-                    continue;
-                }
-                Some(Identity::Stray(topic_id)) if self.missed_deletion(known, topic_id, &text) => {
-                    delete_replica(directory, name).await?;
-                    continue;
-                }
-                Some(Identity::Stray(topic_id) | Identity::Unknown(topic_id)) => topic_id,
-            };
-            let set_aside = self.put_aside(directory, &entry.name, topic_id, known.image);
-            renamed |= set_aside.await?;
+/// Deletes the copy of an interrupted move, unless it may be the only one with some records.
+async fn settle_future(
+    core: &Core,
+    directory: &LogDirectory,
+    name: &str,
+    known: &KnownTopics<'_>,
+    survey: &Survey,
+) {
+    if core.misses_directories() {
+        return;
+    }
+    let path = directory.path().join(name);
+    let source = name.rsplit_once('.').map_or(name, |(source, _)| source);
+    let partition = identify(core, &path, source).await.unwrap_or_default();
+    let (image, node_id) = (known.image, core.config.node_id);
+    let epoch = directory.peek_latest_epoch(&path).await;
+    let is_elsewhere = |of| is_complete_elsewhere(image, of, epoch, node_id);
+    let is_unassigned = |of| {
+        let state = image.partition(of);
+        state.is_some_and(|it| !it.replicas.contains(&node_id))
+    };
+    let is_obsolete = match partition.map(|of| (of, survey.found.get(&of))) {
+        Some((of, Some((_, source)))) => {
+            is_elsewhere(of) || matches!(directory.is_redundant(&path, source).await, Ok(true))
         }
-        if renamed {
-            let synced = disk.sync_dir(path).await.map_err(Rc::new);
-            let path = path.to_owned();
-            synced.map_err(|error| Trouble::Disk(LogError::Flush { path, error }))?;
+        Some((of, None)) => {
+            known.deleted.contains(&of.topic_id) || (is_unassigned(of) && is_elsewhere(of))
         }
-        Ok(())
-    }
-
-    /// Records where a partition is. A broker in a cluster has a second copy if the replica was
-    /// reassigned away and back while its directory was stalled or offline; that becomes a stray.
-    async fn add_found(
-        &self,
-        survey: &mut Survey,
-        known: &KnownTopics<'_>,
-        partition: TopicIdPartition,
-        mut place: (DirectoryId, PathBuf),
-    ) -> Result<(), Trouble> {
-        let Some(kept) = survey.found.get_mut(&partition) else {
-            survey.found.insert(partition, place);
-            return Ok(());
-        };
-        let twice = Trouble::Mistake(is_twice(&place.1, &kept.1));
-        let state = known
-            .image
-            .partition(partition)
-            .filter(|_| self.cluster_node().is_some());
-        match state.map(|it| it.directory_of(self.config.node_id)) {
-            Some(assigned) if assigned == place.0 => std::mem::swap(kept, &mut place),
-            Some(assigned) if assigned == kept.0 || assigned == DirectoryId::UNASSIGNED => {}
-            _ => return Err(twice),
+        None => false,
+    };
+    if is_obsolete || matches!(has_records(core, &path).await, Ok(false)) {
+        // The rename spares later scans the comparison. A full disk may reject it.
+        if directory.discard(name).await.is_err() {
+            directory.remove_leftover(path);
         }
-        let (Some(directory), Some(name)) = (self.log_directory(place.0), place.1.file_name())
-        else {
-            // The outdated copy's directory has failed.
-            return Ok(());
-        };
-        let aside = directory.path_aside(&name.to_string_lossy(), STRAY_SUFFIX);
-        logging::warn!(kept = %kept.1.display(), aside = %aside.display(),
-            "marking an outdated second copy of a replica as stray; delete it to free its space");
-        let renamed = self.reactor.disk().rename(&place.1, &aside).await;
-        renamed.map_err(Rc::new).or_else(|error| {
-            let error = LogError::Io {
-                path: place.1,
-                error,
-            };
-            continue_without(self, &directory, error).map_err(Trouble::Mistake)
-        })
+        return;
     }
-
-    /// Returns whether `text` names exactly a deleted topic, on a broker in a cluster. Such a
-    /// broker misses every deletion while it is down.
-    fn missed_deletion(&self, known: &KnownTopics<'_>, topic_id: TopicId, text: &[u8]) -> bool {
-        self.cluster_node().is_some()
-            && known.deleted.contains(&topic_id)
-            && text == encode_partition_metadata(topic_id).as_bytes()
-    }
-
-    /// Returns whether a directory's name marks it as out of use, and removes it if it is obsolete.
-    fn is_unused(
-        &self,
-        (directory_id, directory): (DirectoryId, &LogDirectory),
-        name: &str,
-        survey: &mut Survey,
-    ) -> bool {
-        if is_deleted_name(name) {
-            self.landmarks.reached(Landmark::DeletionFinishedAtStart);
-            directory.remove_leftover(directory.path().join(name));
-        } else if is_future_name(name) {
-            logging::warn!(
-                directory = name,
-                "a restart interrupted this move between log directories; request it again"
-            );
-            survey.futures.push((directory.clone(), name.to_owned()));
-        } else if let Some(partition) = parse_moved_name(name) {
-            survey.moved_sources.push(MovedSource {
-                partition,
-                directory_id,
-                directory: directory.clone(),
-                name: name.to_owned(),
-            });
-        } else {
-            return name.ends_with(STRAY_SUFFIX);
-        }
-        true
-    }
-
-    /// Renames a directory that does not hold the partition it is named after. Returns whether the
-    /// name is free now.
-    async fn put_aside(
-        &self,
-        directory: &LogDirectory,
-        name: &str,
-        topic_id: TopicId,
-        image: &MetadataImage,
-    ) -> Result<bool, Trouble> {
-        let aside = directory.path_aside(name, STRAY_SUFFIX);
-        match image.topic(topic_id) {
-            Some(topic) => logging::warn!(
-                directory = %name, aside = %aside.display(), topic = %topic.name,
-                "marking this directory as stray: it was copied or renamed, and holds a partition \
-                 of a different topic than its name says. If that topic is missing records, stop \
-                 the broker and replace the partition's directory with this one"
-            ),
-            None => logging::warn!(
-                directory = %name, aside = %aside.display(), %topic_id,
-                "marking this directory as stray: its partition is not in the metadata log"
-            ),
-        }
-        self.landmarks.reached(Landmark::StrayDirectory);
-        let below = directory.path().join(name);
-        let disk = directory.disk();
-        match disk.rename(&below, &aside).await {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == ErrorKind::CrossesDevices => {
-                let moved = move_by_entry(disk, &below, &aside).await;
-                moved.map(|()| true).map_err(Trouble::Disk)
-            }
-            // A mount point. Nothing is created in it, because it is on another file system.
-            Err(error) if error.kind() == ErrorKind::ResourceBusy => {
-                let path = below.display();
-                logging::warn!(%path, "this mount point no longer holds a partition; unmount it");
-                Ok(false)
-            }
-            Err(error) => Err(failed(&below, error)),
-        }
-    }
-
-    async fn segments(&self, directory: &Path) -> std::io::Result<Vec<PathBuf>> {
-        let entries = self.reactor.disk().list_dir(directory).await?;
-        let names = entries.into_iter().map(|entry| entry.name);
-        let segments =
-            names.filter(|name| matches!(parse_segment_name(name), Some((_, extension::LOG))));
-        Ok(segments.map(|name| directory.join(name)).collect())
-    }
-
-    /// On shard 0, of a metadata log that has nothing: that is how a broker begins, and there are
-    /// no partitions then. Otherwise all of them would be put aside.
-    pub(in crate::shard) async fn check_is_first_start(&self) -> Result<(), ShardError> {
-        for (_, directory) in self.online_directories() {
-            let path = directory.path();
-            let entries = self.reactor.disk().list_dir(path).await;
-            let entries = entries.map_err(|error| ShardError::directory(path, error))?;
-            for entry in entries.iter().filter(|entry| entry.is_dir) {
-                let below = path.join(&entry.name);
-                if parse_partition(&entry.name).is_none()
-                    || !matches!(self.read_metadata(&below).await, Ok(Some(_)))
-                {
-                    continue;
-                }
-                let metadata = self.metadata_directory();
-                return Err(ShardError::directory(
-                    metadata.path(),
-                    format!(
-                        "the metadata log {CLUSTER_METADATA_TOPIC}-0 is missing or empty, but \
-                         partitions exist ({}); restore it from a backup, or move all partitions \
-                         away to start without topics",
-                        below.display()
-                    ),
-                ));
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether a partition's directory is not there, or says that it holds another one.
-    pub(in crate::shard) async fn is_of_another(
-        &self,
-        path: &Path,
-        partition: TopicIdPartition,
-    ) -> bool {
-        let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
-            return true;
-        };
-        if self.reactor.disk().list_dir(path).await.is_err() {
-            return true;
-        }
-        // What cannot be read says nothing.
-        let found = self.identify(path, name).await.unwrap_or_default();
-        found.is_some_and(|found| found != partition)
-    }
-
-    /// The partition that a directory says it holds; `None` when it says none.
-    async fn identify(
-        &self,
-        directory: &Path,
-        name: &str,
-    ) -> std::io::Result<Option<TopicIdPartition>> {
-        let Some((_, partition)) = parse_partition(name) else {
-            return Ok(None);
-        };
-        let text = self.read_metadata(directory).await?.unwrap_or_default();
-        let topic_id: Option<TopicId> =
-            decode_partition_metadata(&String::from_utf8_lossy(&text)).ok();
-        Ok(topic_id.map(|topic_id| TopicIdPartition {
-            topic_id,
-            partition,
-        }))
-    }
-
-    /// The text in which a directory says which topic it is of; `None` when there is none: a dead
-    /// process may not have come to it, and then there is nothing in the log.
-    async fn read_metadata(&self, directory: &Path) -> std::io::Result<Option<Vec<u8>>> {
-        let path = directory.join(PARTITION_METADATA);
-        let read = self.reactor.disk();
-        match read.read_file(&path, PARTITION_METADATA_SIZE_MAX).await {
-            Ok(text) => Ok(Some(text)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Returns whether the partition in `below` has records, in its segments or in a journal.
-    async fn is_in_use(
-        &self,
-        below: &Path,
-        topic_id: TopicId,
-        partition: PartitionIndex,
-    ) -> Result<bool, Trouble> {
-        let directory = below.parent().unwrap_or(below);
-        let is_journaled = self.journals.has_frames(
-            directory,
-            TopicIdPartition {
-                topic_id,
-                partition,
-            },
-        );
-        let has_records = self.has_records(below).await;
-        Ok(has_records.map_err(|error| failed(directory, error))? || is_journaled)
-    }
-
-    /// Whether a segment does not begin with zeros.
-    async fn has_records(&self, directory: &Path) -> std::io::Result<bool> {
-        let disk = self.reactor.disk();
-        for segment in self.segments(directory).await? {
-            let file = disk.open(&segment, OpenOptions::default()).await?;
-            let head = file.read_at(0, WRITE_UNIT, IoClass::Background).await?;
-            if head.iter().any(|&byte| byte != 0) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Writes anew what some flipped bits have made wrong.
-    async fn mend_metadata(
-        &self,
-        directory: &LogDirectory,
-        partition: &str,
-        topic_id: TopicId,
-    ) -> Result<(), Trouble> {
-        let name = format!("{partition}/{PARTITION_METADATA}");
-        logging::warn!(path = %directory.path().join(&name).display(), %topic_id,
-            "rewriting this file to correct flipped bits");
-        self.landmarks.reached(Landmark::TopicIdMended);
-        let text = encode_partition_metadata(topic_id);
-        let written = directory.replace_file(&name, text).await;
-        written.map_err(Trouble::Disk)
+    match directory.mark_stray(name).await {
+        Ok(path) => logging::warn!(path = %path.display(),
+            "keeping the copy of an interrupted move, because its source is missing, older or \
+             corrupt; compare the two with `ringlog log verify`"),
+        // An earlier scan of this startup is already removing it.
+        Err(error) if error.is_not_found() => {}
+        Err(error) => directory.fail(&error),
     }
 }
 
-/// Topic and number of the partition that a directory is named after; not the metadata's own.
-pub(in crate::shard) fn parse_partition(name: &str) -> Option<(&str, PartitionIndex)> {
-    let (topic, partition) = name.rsplit_once('-')?;
-    let partition = partition.parse().ok()?;
-    (topic != CLUSTER_METADATA_TOPIC).then_some((topic, partition))
+async fn survey_directory(
+    core: &Rc<Core>,
+    directory_id: DirectoryId,
+    directory: &LogDirectory,
+    known: &KnownTopics<'_>,
+    survey: &mut Survey,
+) -> Result<(), Trouble> {
+    let path = directory.path();
+    let fail = |error: std::io::Error| failed(path, error);
+    let (disk, mut renamed) = (directory.disk(), false);
+    let is_deleted = |it: &TopicIdPartition| known.deleted.contains(&it.topic_id);
+    directory.release_batches_where(is_deleted).await;
+    let released = directory.release_quarantines_where(is_deleted).await;
+    released.map_err(Trouble::Disk)?;
+    for entry in disk.list_dir(path).await.map_err(fail)? {
+        let below = path.join(&entry.name);
+        survey.had_absent |= entry.name == ABSENT_FILE;
+        if is_old_note(&entry, directory) {
+            disk.remove_file(&below).await.map_err(fail)?;
+        }
+        if !entry.is_dir || is_unused(core, (directory_id, directory), &entry.name, survey) {
+            continue;
+        }
+        let Some(name) = parse_partition(&entry.name) else {
+            continue;
+        };
+        let text = match read_metadata(core, &below).await {
+            Ok(Some(text)) => text,
+            Ok(None) => continue,
+            Err(error) if is_unreadable_foreign(&entry, &error) => continue,
+            Err(error) => return Err(fail(error)),
+        };
+        let topic_id = match known.identify(name, &text) {
+            None => continue,
+            Some(Identity::Unclear(partition)) => {
+                survey.unclear.push((partition, (directory_id, below)));
+                continue;
+            }
+            Some(Identity::Known(partition)) => {
+                add_found(core, survey, known, partition, (directory_id, below)).await?;
+                continue;
+            }
+            Some(Identity::Flipped(partition)) => {
+                mend_metadata(core, directory, &entry.name, partition.topic_id).await?;
+                add_found(core, survey, known, partition, (directory_id, below)).await?;
+                continue;
+            }
+            Some(Identity::Unknown(id)) if is_in_use(core, &below, id, name.1).await? => {
+                survey.unknown.push(below);
+                continue;
+            }
+            Some(Identity::Stray(topic_id)) if missed_deletion(known, topic_id, &text) => {
+                delete_replica(directory, name).await?;
+                continue;
+            }
+            Some(Identity::Stray(topic_id) | Identity::Unknown(topic_id)) => topic_id,
+        };
+        let set_aside = put_aside(core, directory, &entry.name, topic_id, known.image);
+        renamed |= set_aside.await?;
+    }
+    if renamed {
+        let synced = disk.sync_dir(path).await.map_err(Rc::new);
+        let path = path.to_owned();
+        synced.map_err(|error| Trouble::Disk(LogError::Flush { path, error }))?;
+    }
+    Ok(())
+}
+
+/// Records where a partition is. A broker in a cluster has a second copy if the replica was
+/// reassigned away and back while its directory was stalled or offline; that becomes a stray.
+async fn add_found(
+    core: &Core,
+    survey: &mut Survey,
+    known: &KnownTopics<'_>,
+    partition: TopicIdPartition,
+    mut place: (DirectoryId, PathBuf),
+) -> Result<(), Trouble> {
+    let Some(kept) = survey.found.get_mut(&partition) else {
+        survey.found.insert(partition, place);
+        return Ok(());
+    };
+    let twice = Trouble::Mistake(is_twice(&place.1, &kept.1));
+    let state = known
+        .image
+        .partition(partition)
+        .filter(|_| known.is_cluster);
+    match state.map(|it| it.directory_of(core.config.node_id)) {
+        Some(assigned) if assigned == place.0 => std::mem::swap(kept, &mut place),
+        Some(assigned) if assigned == kept.0 || assigned == DirectoryId::UNASSIGNED => {}
+        _ => return Err(twice),
+    }
+    let (Some(directory), Some(name)) = (core.log_directory(place.0), place.1.file_name()) else {
+        // The outdated copy's directory has failed.
+        return Ok(());
+    };
+    let aside = directory.path_aside(&name.to_string_lossy(), STRAY_SUFFIX);
+    logging::warn!(kept = %kept.1.display(), aside = %aside.display(),
+        "marking an outdated second copy of a replica as stray; delete it to free its space");
+    let renamed = core.reactor.disk().rename(&place.1, &aside).await;
+    renamed.map_err(Rc::new).or_else(|error| {
+        let error = LogError::Io {
+            path: place.1,
+            error,
+        };
+        continue_without(core, &directory, error).map_err(Trouble::Mistake)
+    })
+}
+
+/// Returns whether `text` names exactly a deleted topic, on a broker in a cluster. Such a
+/// broker misses every deletion while it is down.
+fn missed_deletion(known: &KnownTopics<'_>, topic_id: TopicId, text: &[u8]) -> bool {
+    known.is_cluster
+        && known.deleted.contains(&topic_id)
+        && text == encode_partition_metadata(topic_id).as_bytes()
+}
+
+/// Returns whether a directory's name marks it as out of use, and removes it if it is obsolete.
+fn is_unused(
+    core: &Core,
+    (directory_id, directory): (DirectoryId, &LogDirectory),
+    name: &str,
+    survey: &mut Survey,
+) -> bool {
+    if is_deleted_name(name) {
+        core.landmarks.reached(Landmark::DeletionFinishedAtStart);
+        directory.remove_leftover(directory.path().join(name));
+    } else if is_future_name(name) {
+        logging::warn!(
+            directory = name,
+            "a restart interrupted this move between log directories; request it again"
+        );
+        survey.futures.push((directory.clone(), name.to_owned()));
+    } else if let Some(partition) = parse_moved_name(name) {
+        survey.moved_sources.push(MovedSource {
+            partition,
+            directory_id,
+            directory: directory.clone(),
+            name: name.to_owned(),
+        });
+    } else {
+        return name.ends_with(STRAY_SUFFIX);
+    }
+    true
+}
+
+/// Renames a directory that does not hold the partition it is named after. Returns whether the
+/// name is free now.
+async fn put_aside(
+    core: &Core,
+    directory: &LogDirectory,
+    name: &str,
+    topic_id: TopicId,
+    image: &MetadataImage,
+) -> Result<bool, Trouble> {
+    let aside = directory.path_aside(name, STRAY_SUFFIX);
+    match image.topic(topic_id) {
+        Some(topic) => logging::warn!(
+            directory = %name, aside = %aside.display(), topic = %topic.name,
+            "marking this directory as stray: it was copied or renamed, and holds a partition \
+             of a different topic than its name says. If that topic is missing records, stop \
+             the broker and replace the partition's directory with this one"
+        ),
+        None => logging::warn!(
+            directory = %name, aside = %aside.display(), %topic_id,
+            "marking this directory as stray: its partition is not in the metadata log"
+        ),
+    }
+    core.landmarks.reached(Landmark::StrayDirectory);
+    let below = directory.path().join(name);
+    let disk = directory.disk();
+    match disk.rename(&below, &aside).await {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::CrossesDevices => {
+            let moved = move_by_entry(disk, &below, &aside).await;
+            moved.map(|()| true).map_err(Trouble::Disk)
+        }
+        // A mount point. Nothing is created in it, because it is on another file system.
+        Err(error) if error.kind() == ErrorKind::ResourceBusy => {
+            let path = below.display();
+            logging::warn!(%path, "this mount point no longer holds a partition; unmount it");
+            Ok(false)
+        }
+        Err(error) => Err(failed(&below, error)),
+    }
+}
+
+async fn segments(core: &Core, directory: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let entries = core.reactor.disk().list_dir(directory).await?;
+    let names = entries.into_iter().map(|entry| entry.name);
+    let segments =
+        names.filter(|name| matches!(parse_segment_name(name), Some((_, extension::LOG))));
+    Ok(segments.map(|name| directory.join(name)).collect())
+}
+
+/// On shard 0, of a metadata log that has nothing: that is how a broker begins, and there are
+/// no partitions then. Otherwise all of them would be put aside.
+pub(in crate::shard) async fn check_is_first_start(core: &Core) -> Result<(), ShardError> {
+    for (_, directory) in core.online_directories() {
+        let path = directory.path();
+        let entries = core.reactor.disk().list_dir(path).await;
+        let entries = entries.map_err(|error| ShardError::directory(path, error))?;
+        for entry in entries.iter().filter(|entry| entry.is_dir) {
+            let below = path.join(&entry.name);
+            if parse_partition(&entry.name).is_none()
+                || !matches!(read_metadata(core, &below).await, Ok(Some(_)))
+            {
+                continue;
+            }
+            let metadata = core.metadata_directory();
+            return Err(ShardError::directory(
+                metadata.path(),
+                format!(
+                    "the metadata log {CLUSTER_METADATA_TOPIC}-0 is missing or empty, but \
+                     partitions exist ({}); restore it from a backup, or move all partitions \
+                     away to start without topics",
+                    below.display()
+                ),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the partition in `below` has records, in its segments or in a journal.
+async fn is_in_use(
+    core: &Core,
+    below: &Path,
+    topic_id: TopicId,
+    partition: PartitionIndex,
+) -> Result<bool, Trouble> {
+    let directory = below.parent().unwrap_or(below);
+    let is_journaled = core.journals.has_frames(
+        directory,
+        TopicIdPartition {
+            topic_id,
+            partition,
+        },
+    );
+    let has_records = has_records(core, below).await;
+    Ok(has_records.map_err(|error| failed(directory, error))? || is_journaled)
+}
+
+/// Whether a segment does not begin with zeros.
+async fn has_records(core: &Core, directory: &Path) -> std::io::Result<bool> {
+    let disk = core.reactor.disk();
+    for segment in segments(core, directory).await? {
+        let file = disk.open(&segment, OpenOptions::default()).await?;
+        let head = file.read_at(0, WRITE_UNIT, IoClass::Background).await?;
+        if head.iter().any(|&byte| byte != 0) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Writes anew what some flipped bits have made wrong.
+async fn mend_metadata(
+    core: &Core,
+    directory: &LogDirectory,
+    partition: &str,
+    topic_id: TopicId,
+) -> Result<(), Trouble> {
+    let name = format!("{partition}/{PARTITION_METADATA}");
+    logging::warn!(path = %directory.path().join(&name).display(), %topic_id,
+        "rewriting this file to correct flipped bits");
+    core.landmarks.reached(Landmark::TopicIdMended);
+    let text = encode_partition_metadata(topic_id);
+    let written = directory.replace_file(&name, text).await;
+    written.map_err(Trouble::Disk)
 }
 
 fn failed(path: &Path, error: std::io::Error) -> Trouble {

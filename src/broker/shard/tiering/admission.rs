@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use super::standing::{complete_image, tiered_topics};
 use crate::metadata::MetadataImage;
 use crate::remote::{RemoteError, Roster, Store};
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 use crate::types::DirectoryId;
 
 /// Owned by the task on shard 0 that keeps the lease.

@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use super::download::Extent;
 use super::session::{Failure, Leadership};
+use super::standing::require_no_copy;
+use super::state::{Tier, Tiering};
 use crate::batch::{BatchHeader, BatchIter, CrcCheck, checksum};
 use crate::config::{Overrides, allows_unclean_election};
 use crate::io::store::Lane;
@@ -18,6 +20,7 @@ use crate::remote::{
     Claim, Listing, Manifest, ManifestName, PartitionKeys, RemoteError, RemoteSegment, Term,
     read_manifest, read_newest, superseded,
 };
+use crate::shard::kernel::features::Feature;
 use crate::types::{LeaderEpoch, Offset};
 
 /// The newest manifest, as a new leader finds it.
@@ -108,7 +111,7 @@ impl Leadership {
             return Err(superseded(&self.store, &session.keys, generation, latest).into());
         }
         // A store that was rolled back has forgotten this replica's claims.
-        Ok(own.max(latest).max(self.replica.tier.claimed.get()))
+        Ok(own.max(latest).max(Tier::of(&self.replica).claimed.get()))
     }
 
     /// Returns false once the metadata has been current long after the term `by` appeared.
@@ -119,7 +122,7 @@ impl Leadership {
         self.session.later_term.set(Some((by, seen_at)));
         // A deposed controller may respond for a while.
         let certain_at = seen_at + core.replication.config.session_timeout;
-        core.is_cluster() && core.tiering.node.standing.current_at() < certain_at
+        core.is_cluster() && Tiering::of(core).node.standing.current_at() < certain_at
     }
 
     /// Fails unless the log continues the newest manifest, or may overrule it.
@@ -158,7 +161,7 @@ impl Leadership {
         }
         if unreadable.is_none() && self.may_be_unclean(name.term) {
             // An older backup of the cluster looks like the winner of an unclean election.
-            return self.core.require_no_copy().await;
+            return require_no_copy(&self.core).await;
         }
         let remedy = self.how_to_give_up(name);
         if let Some(error) = unreadable {

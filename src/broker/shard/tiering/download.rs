@@ -7,13 +7,14 @@ use bytes::{Bytes, BytesMut};
 
 use super::cache::Downloaded;
 use super::session::Leadership;
-use super::state::Activity;
+use super::state::{Activity, Tiering, pace};
 use crate::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
 use crate::io::SharedPermit;
 use crate::io::store::StoreErrorKind;
 use crate::log_state::AbortedTransaction;
 use crate::metrics::ShardCounter;
 use crate::remote::{Chunk, RemoteError, RemoteSegment, SegmentIndex, read_index, read_producers};
+use crate::shard::kernel::features::Feature;
 use crate::types::{KafkaErrorCode, Offset};
 
 /// Consecutive chunks of one object.
@@ -46,7 +47,9 @@ pub(super) fn overlapping(
 impl Leadership {
     pub(super) fn cached_index(&self, segment: &RemoteSegment) -> Option<Rc<SegmentIndex>> {
         let key = (self.session.id, segment.id);
-        self.core.tiering.cache.index(key, self.core.reactor.now())
+        Tiering::of(&self.core)
+            .cache
+            .index(key, self.core.reactor.now())
     }
 
     pub(super) async fn index(
@@ -64,7 +67,7 @@ impl Leadership {
         }
         let index = Rc::new(index);
         let key = (self.session.id, segment.id);
-        (self.core.tiering.cache).keep_index(key, &index, self.core.reactor.now());
+        (Tiering::of(&self.core).cache).keep_index(key, &index, self.core.reactor.now());
         Ok(index)
     }
 
@@ -85,7 +88,8 @@ impl Leadership {
             // One lost object must not make the whole history unreadable.
             Err(error) if error.is_bad_object() => {
                 (self.core.metrics).count(ShardCounter::RemoteCorruptions, 1);
-                if (self.core.tiering).may_log(Activity::Corruption, self.core.reactor.now()) {
+                if (Tiering::of(&self.core)).may_log(Activity::Corruption, self.core.reactor.now())
+                {
                     logging::error!(%error, "until the object is restored, consumers may see a \
                         part of the transactions that were open at offset {}", last.end_offset);
                 }
@@ -107,7 +111,7 @@ impl Leadership {
 
     /// Waits for the memory of a download. One that exceeds the limit takes all of it.
     pub(super) async fn memory_for(&self, extent: &Extent) -> SharedPermit {
-        let cache = &self.core.tiering.cache;
+        let cache = &Tiering::of(&self.core).cache;
         cache.make_room(extent.size());
         cache.memory().acquire(extent.size()).await
     }
@@ -143,7 +147,7 @@ impl Leadership {
         match get().await {
             Err(error) if error.kind() == Some(StoreErrorKind::Corrupt) => {
                 (self.core.metrics).count(ShardCounter::RemoteErrors, 1);
-                if (self.core.tiering).may_log(Activity::Read, self.core.reactor.now()) {
+                if (Tiering::of(&self.core)).may_log(Activity::Read, self.core.reactor.now()) {
                     logging::warn!(%error, "repeating a corrupt download");
                 }
                 get().await
@@ -154,8 +158,8 @@ impl Leadership {
 
     async fn get_verified(&self, extent: &Extent) -> Result<Bytes, RemoteError> {
         let (core, id, size) = (&self.core, extent.segment.id, extent.size());
-        let throttle = &core.tiering.node.fetch;
-        core.pace(throttle, |it| it.fetch_rate, size).await;
+        let throttle = &Tiering::of(core).node.fetch;
+        pace(core, throttle, |it| it.fetch_rate, size).await;
         let chunks = &extent.index.chunks[extent.slots.clone()];
         let (key, start) = (
             self.session.keys.part(id, chunks[0].part),
@@ -211,7 +215,7 @@ impl Leadership {
         } else {
             Activity::Read
         };
-        if core.tiering.may_log(activity, core.reactor.now()) {
+        if Tiering::of(core).may_log(activity, core.reactor.now()) {
             let (partition, from) = (self.replica.log().partition(), segment.id.base_offset);
             if is_damaged {
                 logging::error!(%partition, from, to = segment.end_offset, %error,

@@ -11,14 +11,17 @@ use futures_lite::future;
 
 use super::download::Extent;
 use super::session::{Failure, Leadership};
+use super::state::Tiering;
 use crate::batch::{
     BatchError, BatchIter, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, NO_LEADER_EPOCH,
 };
 use crate::log::{TimestampOffset, first_of_batch, latest_of_batch};
 use crate::remote::{Manifest, RemoteError, RemoteSegment, SegmentIndex};
-use crate::shard::core::Core;
-use crate::shard::message::OffsetResult;
-use crate::shard::replicas::replica::Replica;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::history::HistoryOffset;
+use crate::shard::kernel::items::OffsetResult;
+use crate::shard::kernel::replicas::replica::Replica;
 use crate::types::{KafkaErrorCode, Offset, Timestamp};
 
 /// Lookups wait for the manifest only this early in a session, because later responses on their
@@ -27,14 +30,6 @@ const MANIFEST_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// How often a waiting request checks for a shutdown or the end of the leadership.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The offsets that depend on the manifest.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::shard) enum TieredOffset {
-    Earliest,
-    LatestTiered,
-    EarliestPendingUpload,
-}
 
 /// What a search in the records looks for.
 #[derive(Clone, Copy)]
@@ -47,19 +42,19 @@ enum Wanted {
 pub(in crate::shard) async fn offset(
     core: &Rc<Core>,
     replica: &Rc<Replica>,
-    wanted: TieredOffset,
+    wanted: HistoryOffset,
 ) -> Result<OffsetResult, KafkaErrorCode> {
     let manifest = match wanted {
-        TieredOffset::Earliest if replica.local_start() == 0 => Arc::default(),
+        HistoryOffset::Earliest if replica.local_start() == 0 => Arc::default(),
         _ => opened(core, replica).await?.1,
     };
     let state = replica.log().state();
     let start = manifest.readable_start(state.log_start_offset);
     let tiered_end = manifest.segments().last().map(|it| it.end_offset);
     let offset = match (wanted, tiered_end) {
-        (TieredOffset::LatestTiered, None) => return Ok(OffsetResult::NONE),
-        (TieredOffset::LatestTiered, Some(end)) => end - 1,
-        (TieredOffset::EarliestPendingUpload, Some(end)) => end.max(state.log_start_offset),
+        (HistoryOffset::LatestTiered, None) => return Ok(OffsetResult::NONE),
+        (HistoryOffset::LatestTiered, Some(end)) => end - 1,
+        (HistoryOffset::EarliestPendingUpload, Some(end)) => end.max(state.log_start_offset),
         _ => start,
     };
     let epochs = if offset < state.log_start_offset {
@@ -94,7 +89,7 @@ pub(in crate::shard) async fn search(
         offsets,
         best: known,
     };
-    let timeout = timeout.unwrap_or(core.tiering.settings.get().lookup_timeout);
+    let timeout = timeout.unwrap_or(Tiering::of(core).settings.get().lookup_timeout);
     let searched = leadership.within(timeout, search.run(&leadership, &manifest));
     searched.await??;
     Ok(search.best)
@@ -176,7 +171,7 @@ impl Leadership {
         let ended = async {
             loop {
                 let left = timeout.saturating_sub(reactor.now().since(began));
-                if self.policy().is_err() || self.core.tiering.is_draining.get() {
+                if self.policy().is_err() || Tiering::of(&self.core).is_draining.get() {
                     return Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
                 } else if left.is_zero() {
                     return Err(KafkaErrorCode::REQUEST_TIMED_OUT);

@@ -10,22 +10,23 @@
 
 use std::rc::Rc;
 
-use super::session::{Failure, Leadership};
+use super::session::{Failure, Leadership, Session};
+use super::state::Tier;
 use crate::remote::{Listing, Manifest, RemoteError, RemoteSegment, read_quarantine};
-use crate::shard::core::Core;
-use crate::shard::replicas::replica::Replica;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::replicas::replica::Replica;
 use crate::types::Offset;
 
 /// Marks the log if the store has a manifest. A follower infers that from its local start, which
 /// only a confirmed manifest lets the leader raise.
 pub(super) fn start_if_due(core: &Core, replica: &Rc<Replica>) {
-    let tier = &replica.tier;
+    let tier = Tier::of(replica);
     // Waiting for space would delay the deletion of segments.
-    if !tier.is_enabled() || tier.is_marked.get() || replica.log().is_low_on_space() {
+    if !replica.has_history() || tier.is_marked.get() || replica.log().is_low_on_space() {
         return;
     }
     let has_manifest = if replica.is_leader() {
-        let manifest = replica.session().and_then(|it| it.confirmed());
+        let manifest = Session::of(replica).and_then(|it| it.confirmed());
         manifest.is_some_and(|it| it.end_offset() >= replica.local_start())
     } else {
         replica.local_start() > tier.first_start.get()
@@ -38,7 +39,7 @@ pub(super) fn start_if_due(core: &Core, replica: &Rc<Replica>) {
     let marking = async move {
         if let Err(error) = replica.log().mark_as_tiered(&[]).await {
             logging::debug!(%error, "failed to mark a log as tiered; retrying");
-            replica.tier.is_marked.set(false);
+            Tier::of(&replica).is_marked.set(false);
         }
     };
     core.reactor.spawn(marking).detach();
@@ -46,7 +47,7 @@ pub(super) fn start_if_due(core: &Core, replica: &Rc<Replica>) {
 
 /// Removes the mark.
 pub(super) fn start_removal(core: &Core, replica: &Replica) {
-    replica.tier.is_marked.set(false);
+    Tier::of(replica).is_marked.set(false);
     let log = replica.log().clone();
     let removing = async move {
         if let Err(error) = log.remove_tiered_mark().await

@@ -7,6 +7,7 @@
 //! | File | Contents |
 //! |---|---|
 //! | `state` | The shard's and a replica's state |
+//! | `history`, `events` | What the kernel calls |
 //! | `session` | One leadership: claiming the partition, and changing its manifest |
 //! | `standing`, `admission` | Whether this node, and not a copy of it, may change the store |
 //! | `mark` | What a log expects of the store |
@@ -31,6 +32,8 @@ mod admission;
 mod agreement;
 mod cache;
 mod download;
+mod events;
+mod history;
 mod lookup;
 mod mark;
 mod purge;
@@ -40,15 +43,11 @@ mod rounds;
 mod seed;
 mod session;
 mod shared_request;
-mod standing;
+pub(super) mod standing;
 mod state;
 mod sweep;
 mod transfer;
 mod upload;
 
-pub(super) use lookup::{TieredOffset, delete_records, offset, search};
-pub(super) use read::{read, try_read};
 pub(super) use rounds::run;
-pub(super) use seed::producers_at;
-pub(super) use state::detach::DetachedTier;
 pub(super) use state::{NodeTiering, Tier, Tiering};

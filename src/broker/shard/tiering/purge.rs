@@ -8,15 +8,18 @@ use std::sync::Arc;
 
 use super::agreement::Inheritance;
 use super::session::{Failure, Leadership};
+use super::standing::require_lease;
+use super::state::{Tier, Tiering};
 use crate::config::disable_count;
 use crate::remote::deletion::Borrowers;
 use crate::remote::{Claim, Manifest, Term};
+use crate::shard::kernel::features::Feature;
 
 impl Leadership {
     /// Returns whether the remote segments are to be given up, because tiering is or was off.
     pub(super) fn is_purging(&self) -> bool {
-        let tier = &self.replica.tier;
-        !tier.is_enabled() || tier.purged_in.get() == Some(self.session.leader_epoch)
+        let tier = Tier::of(&self.replica);
+        !self.replica.has_history() || tier.purged_in.get() == Some(self.session.leader_epoch)
     }
 
     /// Returns whether tiering was switched off after the leader of `term` wrote `stored`.
@@ -40,8 +43,8 @@ impl Leadership {
 
     /// Returns why the partition's objects must outlive its history, and the remedy.
     async fn hold(&self) -> Result<Option<String>, Failure> {
-        self.core.require_lease().await?;
-        let tiering = &self.core.tiering;
+        require_lease(&self.core).await?;
+        let tiering = Tiering::of(&self.core);
         let reading = async { Borrowers::read(&self.store).await.map(Rc::new) };
         let borrowers = tiering.borrowers.run((), reading).await?;
         let borrowed = borrowers.hold_on(&self.session.descriptor.directory);
@@ -90,7 +93,7 @@ impl Leadership {
                 logging::info!(%partition, "deleted the remote segments, because tiering is off");
             }
         }
-        let interval = self.core.tiering.settings.get().orphan_scan_interval;
+        let interval = Tiering::of(&self.core).settings.get().orphan_scan_interval;
         schedule.purge_at.set(now + interval);
         Ok(())
     }

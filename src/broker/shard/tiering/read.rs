@@ -9,12 +9,14 @@ use bytes::Bytes;
 use super::cache::{Content, Downloaded, Key, PREFETCHED_COUNT_MAX, Usage};
 use super::download::{Extent, overlapping};
 use super::session::Leadership;
+use super::state::Tiering;
 use crate::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
 use crate::log::ReadRequest;
-use crate::log_state::AbortedTransaction;
 use crate::remote::{Manifest, RemoteSegment, SegmentIndex};
-use crate::shard::core::Core;
-use crate::shard::replicas::replica::Replica;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::history::RemoteBatches;
+use crate::shard::kernel::replicas::replica::Replica;
 use crate::types::{KafkaErrorCode, Offset};
 
 /// A result below this fraction of its block is copied, so that it does not keep the block alive.
@@ -22,15 +24,6 @@ const COPIED_SHARE: usize = 8;
 
 /// How long [`read`] waits for the store.
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
-
-/// Whole batches.
-pub(in crate::shard) struct RemoteBatches {
-    /// Empty if the first batch reaches beyond the request's bound.
-    pub(in crate::shard) records: Bytes,
-    pub(in crate::shard) next_offset: Offset,
-    /// The aborted transactions that overlap the batches.
-    pub(in crate::shard) aborted: Vec<AbortedTransaction>,
-}
 
 /// Reads from an offset for which [`Replica::is_remote`] holds. Returns `None` until the records
 /// are in memory; the partition's watchers are woken then.
@@ -61,7 +54,7 @@ pub(in crate::shard) async fn read(
 ) -> Result<Option<RemoteBatches>, KafkaErrorCode> {
     let deadline = core.reactor.now() + READ_TIME_MAX;
     while replica.is_remote(request.offset) && core.reactor.now() < deadline {
-        let changed = core.tiering.cache.changed.notified();
+        let changed = Tiering::of(core).cache.changed.notified();
         if let Some(batches) = try_read(core, replica, request)? {
             return Ok(Some(batches));
         }
@@ -82,12 +75,12 @@ impl Leadership {
         let Some(segment) = segment.filter(|it| !it.is_placeholder()) else {
             return Ok(Some(self.skip_gap(manifest, request.offset)));
         };
-        let cache = &self.core.tiering.cache;
+        let cache = &Tiering::of(&self.core).cache;
         let Some((key, block)) = cache.find((self.session.id, request.offset)) else {
             self.load(
                 segment,
                 request.offset,
-                self.core.tiering.sizes.chunk,
+                Tiering::of(&self.core).sizes.chunk,
                 false,
             );
             return Ok(None);
@@ -134,7 +127,10 @@ impl Leadership {
 
     /// Starts the downloads that follow `offset`, within the partition's window and memory.
     fn read_ahead(&self, manifest: &Manifest, mut offset: Offset) {
-        let (cache, sizes) = (&self.core.tiering.cache, self.core.tiering.sizes);
+        let (cache, sizes) = (
+            &Tiering::of(&self.core).cache,
+            Tiering::of(&self.core).sizes,
+        );
         let (share, window) = (cache.share(), cache.window(self.session.id));
         let size = (share / 3).clamp(sizes.chunk, sizes.block);
         // The block that is being read is part of the share.
@@ -173,7 +169,7 @@ impl Leadership {
     /// Requests the indexes of `size` bytes from `offset` on. A window can advance by its whole
     /// length in one round trip, and stops at a segment whose index is missing.
     fn prefetch_indexes(&self, manifest: &Manifest, offset: Offset, size: usize) {
-        let (cache, mut remaining) = (&self.core.tiering.cache, size as u64);
+        let (cache, mut remaining) = (&Tiering::of(&self.core).cache, size as u64);
         let segments = manifest.segments_from(offset).iter();
         for &segment in segments.take(PREFETCHED_COUNT_MAX) {
             if remaining == 0 || segment.id.base_offset >= self.replica.local_start() {
@@ -196,11 +192,11 @@ impl Leadership {
         }
         // Until the index is here, a placeholder keeps the reader from asking again.
         let (this, segment, key) = (self.clone(), *segment, (self.session.id, offset));
-        (self.core.tiering.cache).reserve(key, offset + 1, is_ahead, self.core.reactor.now());
+        (Tiering::of(&self.core).cache).reserve(key, offset + 1, is_ahead, self.core.reactor.now());
         let loading = async move {
             match this.index(&segment).await {
                 Ok(index) => {
-                    let cache = &this.core.tiering.cache;
+                    let cache = &Tiering::of(&this.core).cache;
                     let is_awaited = cache.find(key).is_some_and(|(_, it)| it.is_awaited);
                     cache.remove(key);
                     this.load_chunks(this.extent(&segment, index, offset, size), is_ahead);
@@ -226,9 +222,7 @@ impl Leadership {
         offset: Offset,
         size_max: usize,
     ) -> Extent {
-        let next_block = self
-            .core
-            .tiering
+        let next_block = Tiering::of(&self.core)
             .cache
             .next_start((self.session.id, offset));
         let first = index.chunk_of(offset);
@@ -246,7 +240,7 @@ impl Leadership {
     }
 
     fn load_chunks(&self, extent: Extent, is_ahead: bool) {
-        let (cache, offsets) = (&self.core.tiering.cache, extent.offsets());
+        let (cache, offsets) = (&Tiering::of(&self.core).cache, extent.offsets());
         let key = (self.session.id, offsets.start);
         // Another reader's placeholder lies in the first chunk. Its download wakes this reader too.
         if !cache.clear_failures(key, offsets.end) {
@@ -274,7 +268,7 @@ impl Leadership {
     }
 
     fn complete(&self, key: Key, content: Content) {
-        (self.core.tiering.cache).complete(key, content, self.core.reactor.now());
+        (Tiering::of(&self.core).cache).complete(key, content, self.core.reactor.now());
         self.records_arrived();
     }
 }

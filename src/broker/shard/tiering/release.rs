@@ -71,7 +71,7 @@ impl Leadership {
             let uncopied_size = log.size_after(manifest.end_offset());
             // A mirror's next leader compares the last batch with the source's.
             let releasable =
-                local.start..local.end - Offset::from(self.replica.role.is_mirrored.get());
+                local.start..local.end - Offset::from(self.replica.state.role.is_reserved.get());
             start = start.max(manifest.released_end(policy.local, releasable, uncopied_size, now));
         }
         Some((start.filter(|&it| it > local.start)?, manifest))

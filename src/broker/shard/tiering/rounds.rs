@@ -6,13 +6,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::session::{Failure, Leadership};
-use super::state::Activity;
+use super::state::{Activity, Tier, Tiering};
 use super::{mark, standing, sweep};
 use crate::config::RemoteSettings;
 use crate::log::LogError;
 use crate::metrics::ShardCounter;
 use crate::remote::{Manifest, RemoteError, Scan, SegmentId};
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
 use crate::types::{Monotonic, Offset, ShardId};
 
 /// How often unused downloads are freed, at least.
@@ -40,7 +41,7 @@ pub(super) struct Schedule {
 
 impl Schedule {
     pub(super) fn new(core: &Core) -> Schedule {
-        let interval = core.tiering.settings.get().orphan_scan_interval;
+        let interval = Tiering::of(core).settings.get().orphan_scan_interval;
         Schedule {
             is_running: Cell::new(false),
             is_releasing: Cell::new(false),
@@ -81,7 +82,7 @@ pub(super) fn backoff(core: &Core, settings: RemoteSettings, failure_count: u32)
 
 /// A shard's task. It ends at once on a broker without a store.
 pub(in crate::shard) async fn run(core: Rc<Core>) {
-    let Some(store) = core.tiering.store.clone() else {
+    let Some(store) = Tiering::of(&core).store.clone() else {
         return;
     };
     // A node that is only a controller never changes the store, and no broker would admit it.
@@ -92,16 +93,16 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
         core.reactor.spawn(sweeping).detach();
     }
     let (mut polled_at, mut held_lease) = (core.reactor.now(), false);
-    while !core.tiering.is_draining.get() {
-        let interval = core.tiering.settings.get().task_interval;
+    while !Tiering::of(&core).is_draining.get() {
+        let interval = Tiering::of(&core).settings.get().task_interval;
         core.reactor.sleep(interval.min(TICK_MAX)).await;
         let now = core.reactor.now();
-        core.tiering.cache.expire(now);
+        Tiering::of(&core).cache.expire(now);
         if now.since(polled_at) < interval {
             continue;
         }
         polled_at = now;
-        let holds_lease = core.tiering.node.standing.holds_lease();
+        let holds_lease = Tiering::of(&core).node.standing.holds_lease();
         let has_new_lease = !std::mem::replace(&mut held_lease, holds_lease) && holds_lease;
         for replica in core.replicas.all() {
             mark::start_if_due(&core, &replica);
@@ -139,7 +140,7 @@ impl Leadership {
             return self.purge().await;
         }
         let schedule = &self.session.schedule;
-        if !self.core.tiering.node.standing.holds_lease() {
+        if !Tiering::of(&self.core).node.standing.holds_lease() {
             self.session.close();
         }
         if self.session.claim().is_none() {
@@ -158,7 +159,7 @@ impl Leadership {
             {
                 self.session.close_if_fenced(failure);
             }
-            if self.session.claim().is_none() || self.replica.tier.is_leaving.get() {
+            if self.session.claim().is_none() || Tier::of(&self.replica).is_leaving.get() {
                 return outcome.and(repaired);
             }
             let uploaded = self.upload().await;
@@ -215,7 +216,7 @@ impl Leadership {
         let (session, now) = (&self.session, self.core.reactor.now());
         let schedule = &session.schedule;
         if now >= schedule.full_scan_at.get() {
-            let interval = self.core.tiering.settings.get().orphan_scan_interval;
+            let interval = Tiering::of(&self.core).settings.get().orphan_scan_interval;
             schedule.full_scan_at.set(now + interval);
             schedule.orphans_from.set(Some(0));
             schedule.corrupt_segment.take();
@@ -264,7 +265,7 @@ impl Leadership {
         schedule.failure_count.update(|it| it.saturating_add(1));
         let pause = backoff(
             core,
-            core.tiering.settings.get(),
+            Tiering::of(core).settings.get(),
             schedule.failure_count.get(),
         );
         schedule.retry_at.set(now + pause);
@@ -275,7 +276,7 @@ impl Leadership {
             Failure::Blocked(_) | Failure::Held(_) | Failure::Remote(RemoteError::Conflict(_))
         );
         let is_new = is_own && *schedule.failure.borrow() != Some(error.to_string());
-        if core.tiering.may_log(Activity::Maintenance, now) || is_new {
+        if Tiering::of(core).may_log(Activity::Maintenance, now) || is_new {
             logging::warn!(%partition, store, %error,
                 "tiered storage has failed; local segments are kept until the store confirms them");
         }
@@ -285,12 +286,12 @@ impl Leadership {
     /// Names the store as the cause of a disk that fills up.
     fn explain_full_disk(&self) {
         let (core, log) = (&self.core, self.replica.log());
-        if !self.replica.tier.is_enabled() || !log.is_low_on_space() {
+        if !self.replica.has_history() || !log.is_low_on_space() {
             return;
         }
         let copied_end = self.session.confirmed().map_or(0, |it| it.end_offset());
         let waiting_bytes = log.rolled_size_after(copied_end.max(self.replica.local_start()));
-        if waiting_bytes > 0 && core.tiering.may_log(Activity::FullDisk, core.reactor.now()) {
+        if waiting_bytes > 0 && Tiering::of(core).may_log(Activity::FullDisk, core.reactor.now()) {
             let failure = self.session.schedule.failure.borrow();
             let cause = failure.as_deref().unwrap_or("uploads lag, or are paused");
             logging::error!(partition = %log.partition(), directory = %log.directory().display(),

@@ -1,22 +1,14 @@
 //! The producer state with which a replica starts at its leader's local start offset. Without it,
 //! the replica would store a retry of an earlier batch twice when it becomes the leader.
 
-use super::state::Activity;
+use super::state::{Activity, Tier, Tiering};
 use crate::log_state::ProducerState;
 use crate::metrics::ShardCounter;
 use crate::remote::{PartitionKeys, RemoteError, Store, read_newest, read_producers};
-use crate::shard::core::Core;
-use crate::shard::replicas::replica::Replica;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::replicas::replica::Replica;
 use crate::types::Offset;
-
-/// Why the producer state is unavailable.
-#[derive(Debug, thiserror::Error)]
-pub(in crate::shard) enum SeedError {
-    #[error("this broker has no store")]
-    NoStore,
-    #[error(transparent)]
-    Read(RemoteError),
-}
 
 /// Returns the producers at `offset`. There are none unless a remote segment ends there: otherwise
 /// the earlier records have been deleted, or are another cluster's.
@@ -24,20 +16,20 @@ pub(in crate::shard) async fn producers_at(
     core: &Core,
     replica: &Replica,
     offset: Offset,
-) -> Result<ProducerState, SeedError> {
-    let (store, policy) = (core.tiering.store.as_ref(), replica.tier.policy());
-    let (store, policy) = store.zip(policy).ok_or(SeedError::NoStore)?;
-    let descriptor = replica.descriptor(&policy);
+) -> Option<ProducerState> {
+    let (store, policy) = (Tiering::of(core).store.as_ref(), Tier::of(replica).policy());
+    let (store, policy) = store.zip(policy)?;
+    let descriptor = policy.descriptor(replica);
     let keys = PartitionKeys::new(&descriptor.directory, replica.partition().partition);
     let read = read(store, &keys, descriptor.generation, offset).await;
-    read.map_err(|error| {
+    read.inspect_err(|error| {
         core.metrics.count(ShardCounter::RemoteErrors, 1);
-        if core.tiering.may_log(Activity::Read, core.reactor.now()) {
+        if Tiering::of(core).may_log(Activity::Read, core.reactor.now()) {
             logging::warn!(partition = %replica.log().partition(), %error,
                 "the replica cannot start until it has read its producer state from the store");
         }
-        SeedError::Read(error)
     })
+    .ok()
 }
 
 async fn read(

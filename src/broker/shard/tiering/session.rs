@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use super::agreement::Inheritance;
 use super::rounds::Schedule;
-use super::state::Policy;
+use super::standing::{require_lease, require_no_copy};
+use super::state::{Policy, Tier, Tiering};
 use crate::config::{DISABLE_COUNT, RESTORED_FROM};
 use crate::io::store::Lane;
 use crate::io::{Notify, Semaphore};
@@ -19,8 +20,9 @@ use crate::remote::catalog::Descriptor;
 use crate::remote::{
     Claim, Listing, Manifest, PartitionKeys, RemoteError, Store, Term, TopicDescription,
 };
-use crate::shard::core::Core;
-use crate::shard::replicas::replica::Replica;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::replicas::replica::Replica;
 use crate::types::{LeaderEpoch, Monotonic, Offset};
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -69,6 +71,22 @@ pub(super) struct Session {
 }
 
 impl Session {
+    /// Returns the session of the current leadership, if it has begun.
+    pub(super) fn of(replica: &Replica) -> Option<Rc<Session>> {
+        let session = replica
+            .history_session
+            .borrow()
+            .clone()?
+            .downcast::<Session>();
+        let session = session.expect("no other feature keeps a history");
+        let is_current = replica.is_leader()
+            && replica
+                .leader()
+                .check_leadership(session.leader_epoch)
+                .is_ok();
+        is_current.then_some(session)
+    }
+
     pub(super) fn manifest(&self) -> Option<Arc<Manifest>> {
         self.manifest.borrow().clone()
     }
@@ -118,11 +136,14 @@ impl Leadership {
     /// Returns the replica's leadership, and begins its session if necessary. `None` unless the
     /// replica leads, has a policy, and the broker has a store.
     pub(super) fn of(core: &Rc<Core>, replica: &Rc<Replica>) -> Option<Leadership> {
-        let (store, policy) = (core.tiering.store.clone()?, replica.tier.policy()?);
-        let session = replica.session();
+        let (store, policy) = (
+            Tiering::of(core).store.clone()?,
+            Tier::of(replica).policy()?,
+        );
+        let session = Session::of(replica);
         let is_new = session.is_none();
         if is_new && (!replica.is_leader() || replica.leader().check_leadership(-1).is_err()) {
-            replica.tier.session.take();
+            replica.history_session.take();
             return None;
         }
         let leadership = Leadership {
@@ -138,13 +159,13 @@ impl Leadership {
     }
 
     /// Returns the topic's policy, or fails if this leadership has ended.
-    pub(super) fn policy(&self) -> Result<Rc<Policy>, Failure> {
-        let (replica, session) = (&self.replica, self.replica.session());
+    pub(super) fn policy(&self) -> Result<Arc<Policy>, Failure> {
+        let (replica, session) = (&self.replica, Session::of(&self.replica));
         let open = self.core.replica(&replica.partition());
         let is_current = session.is_some_and(|it| Rc::ptr_eq(&it, &self.session))
             && open.is_some_and(|it| Rc::ptr_eq(&it, replica))
             && !replica.log().is_closed();
-        let policy = replica.tier.policy().filter(|_| is_current);
+        let policy = Tier::of(replica).policy().filter(|_| is_current);
         policy.ok_or(Failure::Interrupted)
     }
 
@@ -180,20 +201,19 @@ impl Leadership {
         let (session, store) = (&self.session, &self.store);
         let after = self.preceding_term(&listing)?;
         self.check_log(&listing, inheritance).await?;
-        self.core.require_lease().await?;
+        require_lease(&self.core).await?;
         self.check_copy_hold(inheritance).await?;
         self.policy()?;
         let topic_id = self.replica.partition().topic_id;
         let describing = session.descriptor.ensure(store, topic_id);
-        self.core
-            .tiering
+        Tiering::of(&self.core)
             .descriptors
             .run(topic_id, describing)
             .await?;
         self.policy()?;
         let compared = listing.newest();
         let claim = Claim::acquire(store, &session.keys, after, &mut listing).await?;
-        (self.replica.tier.claimed).update(|it| it.max(claim.term()));
+        (Tier::of(&self.replica).claimed).update(|it| it.max(claim.term()));
         if listing.newest() != compared {
             *inheritance = self.inherit(&listing).await?;
             self.check_log(&listing, inheritance).await?;
@@ -221,7 +241,7 @@ impl Leadership {
             || kept.start_offset() > stored.start_offset()
             || kept.end_offset() < self.replica.local_start()
         {
-            self.core.require_no_copy().await?;
+            require_no_copy(&self.core).await?;
         }
         Ok(())
     }
@@ -259,7 +279,7 @@ impl Leadership {
         self.write(&claim, manifest).await?;
         self.policy()?;
         session.claim.replace(Some(Rc::new(claim)));
-        self.replica.tier.purged_in.take();
+        Tier::of(&self.replica).purged_in.take();
         session.changed.notify_all();
         Ok(())
     }
@@ -275,14 +295,14 @@ impl Leadership {
         let mut manifest = Manifest::clone(&current);
         change(&mut manifest);
         if manifest.start_offset() > current.start_offset() {
-            self.core.require_no_copy().await?;
+            require_no_copy(&self.core).await?;
         }
         let written = self.write(&claim, manifest).await;
         written.inspect_err(|failure| session.close_if_fenced(failure))
     }
 
     async fn write(&self, claim: &Claim, mut manifest: Manifest) -> Result<(), Failure> {
-        self.core.require_lease().await?;
+        require_lease(&self.core).await?;
         self.policy()?;
         manifest.topic = self.topic_description().ok_or(Failure::Interrupted)?;
         manifest.written_at = self.core.reactor.wall_clock();
@@ -309,7 +329,7 @@ impl Leadership {
     /// Wakes the readers that wait for the store.
     pub(super) fn records_arrived(&self) {
         self.core.wake_watchers(&self.replica);
-        self.core.tiering.cache.changed.notify_all();
+        Tiering::of(&self.core).cache.changed.notify_all();
     }
 
     /// Moves the partition's start to `offset` in the manifest. The local start and the objects
@@ -354,9 +374,9 @@ impl Leadership {
 }
 
 pub(super) fn begin(core: &Core, replica: &Replica, policy: &Policy) -> Rc<Session> {
-    let descriptor = replica.descriptor(policy);
+    let descriptor = policy.descriptor(replica);
     let session = Rc::new(Session {
-        id: core.tiering.cache.new_owner(),
+        id: Tiering::of(core).cache.new_owner(),
         leader_epoch: replica.leader().leader_epoch(),
         began_at: core.reactor.now(),
         keys: PartitionKeys::borrowing(
@@ -377,6 +397,6 @@ pub(super) fn begin(core: &Core, replica: &Replica, policy: &Policy) -> Rc<Sessi
         is_uncertain: Cell::new(false),
         committing: Semaphore::new(1),
     });
-    replica.tier.session.replace(Some(Rc::clone(&session)));
+    replica.history_session.replace(Some(session.clone()));
     session
 }

@@ -8,10 +8,12 @@ use std::time::Duration;
 use super::admission::Admission;
 use super::rounds::backoff;
 use super::session::{Failure, Leadership};
+use super::state::Tiering;
 use crate::config::is_tiered;
 use crate::metadata::{ConfigResource, MetadataImage};
 use crate::remote::{Lease, Location, RemoteError, Store, deletion};
-use crate::shard::core::{Core, Shard};
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
 use crate::types::{DirectoryId, Monotonic, Offset, Timestamp, TopicId};
 
 /// The lease is renewed after this many task intervals, within the limits below.
@@ -71,39 +73,36 @@ impl Standing {
         self.state().copy_hold.clone()
     }
 
+    pub(super) fn set_current_at(&self, time: Monotonic) {
+        self.state().current_at = time;
+    }
+
     pub(super) fn current_at(&self) -> Monotonic {
         self.state().current_at
     }
 }
 
-impl Core {
-    /// Names the cluster whose hold on deletions applies to this node.
-    pub(in crate::shard) fn set_lease_cluster(&self, cluster_id: &str) {
-        cluster_id.clone_into(&mut self.tiering.node.standing.state().cluster_id);
-    }
+/// Names the cluster whose hold on deletions applies to this node.
+pub(in crate::shard) fn set_lease_cluster(core: &Core, cluster_id: &str) {
+    cluster_id.clone_into(&mut Tiering::of(core).node.standing.state().cluster_id);
+}
 
-    /// Fails while a copy of the cluster may need the records that the caller is about to give up.
-    pub(super) async fn require_no_copy(&self) -> Result<(), Failure> {
-        self.require_lease().await?;
-        let hold = self.tiering.node.standing.copy_hold();
-        hold.map_or(Ok(()), |reason| Err(Failure::Held(reason)))
-    }
+/// Fails while a copy of the cluster may need the records that the caller is about to give up.
+pub(super) async fn require_no_copy(core: &Core) -> Result<(), Failure> {
+    require_lease(core).await?;
+    let hold = Tiering::of(core).node.standing.copy_hold();
+    hold.map_or(Ok(()), |reason| Err(Failure::Held(reason)))
+}
 
-    /// Records that the node has applied all metadata that the controller had at `time`.
-    pub(in crate::shard) fn metadata_was_current(&self, time: Monotonic) {
-        self.tiering.node.standing.state().current_at = time;
-    }
-
-    /// Fails unless the node holds its lease. Only the first attempt to get it is awaited.
-    pub(super) async fn require_lease(&self) -> Result<(), RemoteError> {
-        let standing = &self.tiering.node.standing;
-        standing.state().is_wanted = true;
-        loop {
-            let lease = standing.state().lease.clone();
-            match lease {
-                Some(result) => return result,
-                None => self.reactor.sleep(poll_interval(self)).await,
-            }
+/// Fails unless the node holds its lease. Only the first attempt to get it is awaited.
+pub(super) async fn require_lease(core: &Core) -> Result<(), RemoteError> {
+    let standing = &Tiering::of(core).node.standing;
+    standing.state().is_wanted = true;
+    loop {
+        let lease = standing.state().lease.clone();
+        match lease {
+            Some(result) => return result,
+            None => core.reactor.sleep(poll_interval(core)).await,
         }
     }
 }
@@ -111,18 +110,23 @@ impl Core {
 impl Shard {
     #[doc(hidden)]
     pub fn has_copy_hold(&self) -> bool {
-        self.core.tiering.node.standing.state().copy_hold.is_some()
+        Tiering::of(&self.core)
+            .node
+            .standing
+            .state()
+            .copy_hold
+            .is_some()
     }
 
     /// Removes the cluster's copy hold, if this node has seen one. It fails without the lease,
     /// because the other copy may then be running.
     #[doc(hidden)]
     pub async fn lift_copy_hold(&self) -> Result<(), RemoteError> {
-        let tiering = &self.core.tiering;
+        let tiering = Tiering::of(&self.core);
         let Some(store) = tiering.store.as_ref().filter(|_| self.has_copy_hold()) else {
             return Ok(());
         };
-        self.core.require_lease().await?;
+        require_lease(&self.core).await?;
         let cluster_id = tiering.node.standing.state().cluster_id.clone();
         Lease::lift_copy_hold(store, &cluster_id).await?;
         // An early renewal finds the hold gone.
@@ -145,7 +149,7 @@ impl Leadership {
             return Ok(());
         }
         let (core, durable_end) = (&self.core, self.replica.log().durable_end());
-        let standing = &core.tiering.node.standing;
+        let standing = &Tiering::of(core).node.standing;
         let renewal = Arc::clone(standing.state().requested.get_or_insert_default());
         let mut pause = POLL_INTERVAL_MIN;
         loop {
@@ -159,7 +163,7 @@ impl Leadership {
 }
 
 fn poll_interval(core: &Core) -> Duration {
-    (core.tiering.settings.get().task_interval).min(POLL_INTERVAL_MAX)
+    (Tiering::of(core).settings.get().task_interval).min(POLL_INTERVAL_MAX)
 }
 
 pub(super) fn tiered_topics(image: &MetadataImage) -> impl Iterator<Item = TopicId> {
@@ -172,7 +176,7 @@ pub(super) fn tiered_topics(image: &MetadataImage) -> impl Iterator<Item = Topic
 
 /// Waits for an image that has all topics.
 pub(super) async fn complete_image(core: &Core) -> Arc<MetadataImage> {
-    let standing = &core.tiering.node.standing;
+    let standing = &Tiering::of(core).node.standing;
     while core.image().brokers().next().is_none()
         || (core.is_cluster() && standing.current_at() == Monotonic::default())
     {
@@ -184,7 +188,7 @@ pub(super) async fn complete_image(core: &Core) -> Arc<MetadataImage> {
 /// Waits until the cluster uses the store. A node that leads nothing needs the lease too, because
 /// its copy might lead.
 async fn new_lease(core: &Core, store: Store) -> (Lease, DirectoryId) {
-    let (standing, mut seen) = (&core.tiering.node.standing, Arc::default());
+    let (standing, mut seen) = (&Tiering::of(core).node.standing, Arc::default());
     loop {
         if !Arc::ptr_eq(&seen, &core.image()) {
             seen = core.image();
@@ -219,7 +223,7 @@ async fn new_lease(core: &Core, store: Store) -> (Lease, DirectoryId) {
 /// Protects the cluster's topics from a node that may be a backup. A topic may be deleted before
 /// its leader has compared its log with the store, and then no log is left to compare.
 async fn hold_deletions(core: &Core, store: &Store) -> Result<(), RemoteError> {
-    core.tiering.node.standing.state().lease = None;
+    Tiering::of(core).node.standing.state().lease = None;
     let image = complete_image(core).await;
     let deleted = image.deleted_topics();
     deletion::hold_topics(store, |id| {
@@ -232,9 +236,9 @@ async fn hold_deletions(core: &Core, store: &Store) -> Result<(), RemoteError> {
 pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
     let (mut lease, directory_id) = new_lease(&core, store.clone()).await;
     let mut admission = Admission::new(store.clone(), directory_id);
-    let (standing, mut failure_count) = (&core.tiering.node.standing, 0_u32);
-    while !core.tiering.is_draining.get() {
-        let settings = core.tiering.settings.get();
+    let (standing, mut failure_count) = (&Tiering::of(&core).node.standing, 0_u32);
+    while !Tiering::of(&core).is_draining.get() {
+        let settings = Tiering::of(&core).settings.get();
         let pause = settings.task_interval.saturating_mul(RENEWAL_INTERVALS);
         let mut pause = pause.clamp(RENEWAL_PAUSE_MIN, RENEWAL_PAUSE_MAX);
         let requested = standing.state().requested.take();
@@ -247,7 +251,7 @@ pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
         if outcome.is_ok() && lease.has_unknown_renewal() {
             outcome = hold_deletions(&core, &store).await;
         }
-        if core.tiering.is_draining.get() && outcome.is_ok() {
+        if Tiering::of(&core).is_draining.get() && outcome.is_ok() {
             return;
         }
         // The first renewal precedes all uploads, so that an earlier backup finds it unknown.

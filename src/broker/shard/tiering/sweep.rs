@@ -5,11 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::rounds::backoff;
-use super::state::Activity;
+use super::standing::require_lease;
+use super::state::{Activity, Tiering};
 use crate::metrics::ShardCounter;
 use crate::remote::deletion::{Deletion, Evidence, delete_topic};
 use crate::remote::{RemoteError, Roster, Store, Term, catalog};
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
 use crate::types::{Monotonic, Timestamp, TopicId};
 
 /// A sweep that found something is repeated after this many task intervals, for the uploads that
@@ -37,8 +39,8 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
         ..Findings::default()
     };
     let (mut due_at, mut failure_count) = (Monotonic::MAX, 0_u32);
-    while !core.tiering.is_draining.get() {
-        let settings = core.tiering.settings.get();
+    while !Tiering::of(&core).is_draining.get() {
+        let settings = Tiering::of(&core).settings.get();
         core.reactor.sleep(settings.task_interval).await;
         let (image, now) = (core.published_image(), core.reactor.now());
         let mut active = (image.brokers().map(|it| it.node_id)).filter(|&id| image.is_active(id));
@@ -64,7 +66,7 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
             }
             Err(error) => {
                 core.metrics.count(ShardCounter::RemoteErrors, 1);
-                if core.tiering.may_log(Activity::Deletion, now) {
+                if Tiering::of(&core).may_log(Activity::Deletion, now) {
                     logging::warn!(%error, "failed to delete a deleted topic's objects; retrying");
                 }
                 failure_count = failure_count.saturating_add(1);
@@ -87,9 +89,9 @@ async fn sweep(
         if !deleted.contains(&topic_id) || findings.taken_over.contains(&topic_id) {
             continue;
         }
-        core.require_lease().await?;
+        require_lease(core).await?;
         let url = store.url();
-        let standing = &core.tiering.node.standing;
+        let standing = &Tiering::of(core).node.standing;
         let evidence = Evidence {
             started_at: findings.started_at,
             mismatch_at: standing.mismatch_at(),

@@ -8,11 +8,12 @@ use bytes::Bytes;
 
 use super::rounds::backoff;
 use super::session::{Failure, Leadership};
-use super::state::Activity;
+use super::state::{Activity, Tiering};
 use crate::io::store::{Lane, StoreErrorKind};
 use crate::io::{SharedPermit, Task};
 use crate::metrics::ShardCounter;
 use crate::remote::Claim;
+use crate::shard::kernel::features::Feature;
 use crate::types::{Monotonic, Offset};
 
 /// A put is retried for this many times the longest backoff. Retention waits meanwhile.
@@ -65,7 +66,7 @@ impl Transfer {
             self.spawn(async move { this.retry(|_| this.check_claim()).await });
             return Ok(());
         }
-        self.permit = Some(this.core.tiering.node.uploads.acquire(1).await);
+        self.permit = Some(Tiering::of(&this.core).node.uploads.acquire(1).await);
         let started_at = this.core.reactor.now();
         claim.check().await?;
         let round_trip = this.core.reactor.now().since(started_at);
@@ -140,7 +141,7 @@ impl Leadership {
         &self,
         request: impl Fn(bool) -> F,
     ) -> Result<(), Failure> {
-        let (core, settings) = (&self.core, self.core.tiering.settings.get());
+        let (core, settings) = (&self.core, Tiering::of(&self.core).settings.get());
         let time_max = settings.retry_backoff_max.saturating_mul(RETRY_TIME_FACTOR);
         let (mut failure_count, mut first_failed_at) = (0, None);
         loop {
@@ -150,13 +151,13 @@ impl Leadership {
             };
             let now = core.reactor.now();
             if now.since(*first_failed_at.get_or_insert(now)) >= time_max
-                || core.tiering.is_draining.get()
+                || Tiering::of(core).is_draining.get()
             {
                 return Err(error.into());
             }
             self.policy()?;
             core.metrics.count(ShardCounter::RemoteErrors, 1);
-            if core.tiering.may_log(Activity::Maintenance, now) {
+            if Tiering::of(core).may_log(Activity::Maintenance, now) {
                 logging::warn!(partition = %self.replica.log().partition(), %error,
                     "the store is unavailable; retrying a part of an upload");
             }

@@ -2,11 +2,13 @@
 
 use std::ops::Range;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::release::corrupt_segment;
 use super::session::{Failure, Leadership};
+use super::state::{Tiering, pace};
 use super::transfer::Transfer;
 use crate::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, checksum, empty_batch};
 use crate::log::{LogError, ReadRequest};
@@ -15,7 +17,8 @@ use crate::partition::Isolation;
 use crate::remote::{
     Chunk, Claim, INDEX_SIZE_MAX, RemoteSegment, SEGMENTS_MAX, SegmentId, SegmentIndex,
 };
-use crate::shard::fetch::partition_reads::read_in_turn;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::fetch::partition_reads::read_in_turn;
 use crate::types::{Offset, Release};
 
 /// One manifest confirms up to this many segments, and of a backlog at least this many bytes.
@@ -51,7 +54,7 @@ impl Leadership {
                 Err(failure) => outcome = Err(failure),
             }
             // A new retention may have expired the rest.
-            if !self.policy().is_ok_and(|it| Rc::ptr_eq(&it, &policy)) {
+            if !self.policy().is_ok_and(|it| Arc::ptr_eq(&it, &policy)) {
                 break;
             }
         }
@@ -204,8 +207,8 @@ impl Leadership {
         index: &mut SegmentIndex,
         transfer: &mut Transfer,
     ) -> Result<(), Failure> {
-        let (core, sizes) = (&self.core, self.core.tiering.sizes);
-        let memory = core.tiering.node.parts.acquire(1).await;
+        let (core, sizes) = (&self.core, Tiering::of(&self.core).sizes);
+        let memory = Tiering::of(core).node.parts.acquire(1).await;
         let last = index.chunks.last();
         let part = last.map_or(0, |it| it.part + 1);
         let mut offset = last.map_or(id.base_offset, |it| it.end_offset);
@@ -225,8 +228,8 @@ impl Leadership {
             (offset, size) = (next_offset, size + bytes.len());
             chunks.push(bytes);
         }
-        let throttle = &core.tiering.node.copy;
-        core.pace(throttle, |it| it.copy_rate, size).await;
+        let throttle = &Tiering::of(core).node.copy;
+        pace(core, throttle, |it| it.copy_rate, size).await;
         self.policy()?;
         transfer.check()?;
         let core = Rc::clone(core);
@@ -246,7 +249,7 @@ impl Leadership {
         let log = self.replica.log();
         let request = ReadRequest {
             offset: offsets.start,
-            size_max: self.core.tiering.sizes.chunk,
+            size_max: Tiering::of(&self.core).sizes.chunk,
             end_bound: offsets.end,
         };
         let turn = log.cold_turn(&request).await;

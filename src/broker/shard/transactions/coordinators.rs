@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::enlist::PendingEnlistments;
-use super::links::Links;
 use super::markers;
 use crate::config::{BrokerConfig, TransactionSettings};
 use crate::coordinator::MemoryBudget;
@@ -21,7 +20,9 @@ use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxn
 use crate::shard::coordinators::host::Host;
 use crate::shard::coordinators::hosts::Hosts;
 use crate::shard::coordinators::load::{LoadOptions, load};
-use crate::shard::core::{Core, Shard};
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::links::Links;
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// How long a response waits for its records to be committed.
@@ -52,34 +53,31 @@ impl Transactions {
             to_leaders: Links::default(),
         }
     }
-
-    /// Unloads the coordinator of a partition, if it has one.
-    pub(in crate::shard) fn unload(&self, core: &Core, partition: &TopicIdPartition) {
-        self.hosts.remove(core, partition);
-    }
-
-    /// Ends the coordinators and the connections to other brokers.
-    pub(in crate::shard) fn stop(&self, core: &Core) {
-        self.hosts.stop(core);
-        self.to_coordinators.stop();
-        self.to_leaders.stop();
-    }
 }
 
-impl Core {
-    /// Loads a coordinator for each partition of `__transaction_state` that this shard has begun to
-    /// lead.
-    pub(in crate::shard) fn load_transaction_coordinators(self: &Rc<Core>) {
-        let state = &self.transactions;
-        for host in state.hosts.add_newly_led(self) {
-            let loader = TransactionLoader::new(Arc::clone(&state.settings), state.memory.clone());
-            let (core, options) = (Rc::clone(self), state.load_options.clone());
+impl Feature for Transactions {
+    fn leadership_gained(&self, core: &Rc<Core>) {
+        let reactor = &core.reactor;
+        for host in self.hosts.add_newly_led(core) {
+            let loader = TransactionLoader::new(Arc::clone(&self.settings), self.memory.clone());
+            let (core, options) = (Rc::clone(core), self.load_options.clone());
             let run = async move {
                 load(Rc::clone(&core), Rc::clone(&host), loader, options).await;
                 markers::run(Shard { core }, host).await;
             };
-            self.reactor.spawn(run).detach();
+            reactor.spawn(run).detach();
         }
+    }
+
+    fn leadership_lost(&self, core: &Core, partition: &TopicIdPartition) {
+        self.hosts.remove(core, partition);
+    }
+
+    /// Ends the coordinators and the connections to other brokers.
+    fn stop(&self, core: &Core) {
+        self.hosts.stop(core);
+        self.to_coordinators.stop();
+        self.to_leaders.stop();
     }
 }
 
@@ -137,7 +135,7 @@ fn send(
     request: Box<TransactionRequest>,
 ) -> impl Future<Output = Outcome> + use<> {
     let asked = core.ask(core.owner(partition), move |core, to| {
-        core.transactions
+        Transactions::of(core)
             .hosts
             .handle(core, to, partition, *request)
     });

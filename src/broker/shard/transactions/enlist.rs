@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use super::links::PeerCall;
+use super::coordinators::Transactions;
 use crate::coordinator::transactions::{
     Partitions, Producer, TransactionCall, TransactionResponse,
 };
@@ -19,23 +19,14 @@ use crate::protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
 use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use crate::shard::core::Shard;
-use crate::types::{KafkaErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
+use crate::shard::kernel::core::Shard;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::links::PeerCall;
+use crate::shard::kernel::replicas::enlistment::Enlistment;
+use crate::types::{KafkaErrorCode, PartitionIndex};
 
 /// How long a partition waits for the coordinator.
 const ENLIST_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A partition's question before it accepts the first batch of a transaction.
-#[derive(Clone, Debug)]
-pub(crate) struct Enlistment {
-    pub(crate) transactional_id: StrBytes,
-    pub(crate) producer_id: ProducerId,
-    pub(crate) producer_epoch: ProducerEpoch,
-    pub(crate) topic: StrBytes,
-    pub(crate) partition: PartitionIndex,
-    /// In the old protocol, the producer has added the partition itself.
-    pub(crate) verify_only: bool,
-}
 
 /// The transactional ID, the producer and `verify_only`.
 type Key = (StrBytes, Producer, bool);
@@ -97,7 +88,7 @@ impl Shard {
             epoch: it.producer_epoch,
         };
         let key = (it.transactional_id, producer, it.verify_only);
-        let mut pending = self.core.transactions.pending.0.borrow_mut();
+        let mut pending = Transactions::of(&self.core).pending.0.borrow_mut();
         let waiters = pending.entry(key.clone()).or_default();
         let is_first = waiters.is_empty();
         let of_topic = waiters.entry(it.topic).or_default();
@@ -110,7 +101,7 @@ impl Shard {
     }
 
     async fn send_enlistments(self, key: Key) {
-        let state = &self.core.transactions;
+        let state = Transactions::of(&self.core);
         let waiters = state.pending.0.borrow_mut().remove(&key);
         let (waiters, (id, producer, verify_only)) = (waiters.unwrap_or_default(), key);
         let topics = waiters.iter().map(|(name, waiters)| {

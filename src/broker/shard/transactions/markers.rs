@@ -7,8 +7,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::coordinators::TransactionHost;
-use super::links::PeerCall;
+use super::coordinators::{TransactionHost, Transactions};
 use crate::batch::TransactionMarker;
 use crate::client::Backoff;
 use crate::coordinator::transactions::{Decision, Partitions, TransactionResponse};
@@ -19,7 +18,9 @@ use crate::protocol::latest::write_txn_markers_request::{
 use crate::protocol::latest::write_txn_markers_response::WritableTxnMarkerResult;
 use crate::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use crate::shard::coordinators::host::now;
-use crate::shard::core::Shard;
+use crate::shard::kernel::core::Shard;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::links::PeerCall;
 use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
 
 /// How long a coordinator waits for a marker. Long, because in the old protocol a marker that
@@ -131,7 +132,7 @@ impl Attempt<'_> {
             !indexes.is_empty()
         });
         drop(image);
-        let links = &core.transactions.to_leaders;
+        let links = &Transactions::of(core).to_leaders;
         let send = |(leader, partitions)| links.call(core, leader, to_wire(marker, partitions));
         let remote: Vec<_> = remote.into_iter().map(send).collect();
         for (topic, index, written) in local {

@@ -3,8 +3,6 @@
 
 pub(super) mod coordinators;
 mod enlist;
-pub(super) mod links;
 mod markers;
 
-pub(crate) use enlist::Enlistment;
 pub use markers::MARKER_TIMEOUT;

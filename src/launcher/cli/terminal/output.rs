@@ -10,6 +10,12 @@ pub struct Output {
     writer: BufWriter<StdoutLock<'static>>,
 }
 
+impl Default for Output {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Output {
     pub fn new() -> Output {
         Output {

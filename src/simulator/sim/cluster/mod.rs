@@ -35,6 +35,7 @@ mod majority;
 mod mirror;
 mod moves;
 mod nodes;
+mod old_format;
 mod plan;
 mod recovery;
 mod run;

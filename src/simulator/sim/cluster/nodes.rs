@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use super::checker::DataLoss;
 use super::clients::Link;
+use super::old_format::imitate_old_format;
 use super::shared::Shared;
 use crate::io::StopSignal;
 use crate::io::sim::{MachineId, ProcessId, Simulation};
@@ -149,6 +150,7 @@ impl Cluster {
         };
         let mut plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report))
             .with_broken_replication(self.broken)
+            .with_source_fault(imitate_old_format)
             .with_random_moves(self.shard_moves.0.clone())
             .with_image_log(self.shared.images.clone());
         if let Some(store) = &self.shared.store {

@@ -10,7 +10,7 @@ use super::link::RESPONSE_SIZE_MAX;
 use super::partition::PartitionCopy;
 use crate::client::replica_session::{Position, Session};
 use crate::protocol::messages::FetchRequest;
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 use crate::types::{LeaderEpoch, Monotonic, TopicIdPartition};
 
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);

@@ -16,7 +16,7 @@ use crate::protocol::messages::fetch_response::PartitionData;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, TopicName};
 use crate::protocol::{Api, StrBytes, from_uuid, to_uuid};
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
 use crate::shard::mirror::source::{FETCH_BY_NAME, fetch_version};
 use crate::types::{KafkaErrorCode, LeaderEpoch, Timestamp, TopicId, TopicIdPartition};
 

@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use super::link::Link;
 use super::partition::{PartitionCopy, Setback};
+use super::registry::Copies;
 use crate::client::{BrokerAddress, Client, ClusterView};
 use crate::controller::MirrorStep;
 use crate::metadata::MirrorImage;
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::replication::throttle::Throttle;
+use crate::shard::mirror::commands::submit_mirror_step;
 use crate::shard::mirror::source::source_client;
-use crate::shard::replication::throttle::Throttle;
 use crate::types::{KafkaErrorCode, LeaderEpoch, MirrorStop, TopicId};
 
 /// The shortest time between two lookups.
@@ -33,7 +36,7 @@ pub(super) struct Source {
 impl Source {
     pub(super) fn start(core: &Rc<Core>, mirror: MirrorImage) -> Rc<Source> {
         let source = Rc::new(Source {
-            throttle: core.replication.throttles.of_mirror(&mirror.name),
+            throttle: Copies::of(core).node.throttle(&mirror.name),
             mirror,
             rate: Cell::new(None),
             links: RefCell::default(),
@@ -65,7 +68,7 @@ impl Source {
             let is_due =
                 |it: &&Rc<PartitionCopy>| it.needs_link(now) && it.mirror == self.mirror.name;
             let due = Vec::from_iter(
-                core.copies
+                Copies::of(&core)
                     .partitions
                     .borrow()
                     .values()
@@ -86,7 +89,7 @@ impl Source {
                 it.mirror == self.mirror.name && it.has_just_caught_up(&core.image())
             };
             let done = Vec::from_iter(
-                core.copies
+                Copies::of(&core)
                     .partitions
                     .borrow()
                     .values()
@@ -95,7 +98,7 @@ impl Source {
             );
             if !done.is_empty() {
                 // The next iteration repeats it after a failure.
-                core.submit_mirror_step(&self.mirror, MirrorStep::CaughtUp(done))
+                submit_mirror_step(&core, &self.mirror, MirrorStep::CaughtUp(done))
                     .await
                     .ok();
             }

@@ -18,4 +18,4 @@ mod registry;
 mod skip;
 mod upkeep;
 
-pub(in crate::shard) use registry::Copies;
+pub(in crate::shard) use registry::{Copies, NodeCopies, copy_statuses};

@@ -9,20 +9,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::batch::{
-    BatchHeader, BatchIter, CrcCheck, HEAD_SIZE, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch,
-};
+use super::registry::Copies;
+use crate::batch::{BatchHeader, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
 use crate::client::{Backoff, ClientError};
 use crate::io::Task;
 use crate::log::ReplicateError;
 use crate::metadata::{MetadataImage, MirrorImage, MirroredTopic};
 use crate::partition::{CopyFault, CopyStep, GapPolicy, MirrorCursor, SourceFetch};
 use crate::protocol::messages::fetch_response::PartitionData;
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::replicas::replica::Replica;
+use crate::shard::kernel::replication::BrokenReplication;
 use crate::shard::mirror::round::REPORTED_MAX;
 use crate::shard::mirror::source::SourceError;
-use crate::shard::replicas::replica::Replica;
-use crate::shard::replication::BrokenReplication;
 use crate::types::{
     CopyState, CopyStatus, KafkaErrorCode, LeaderEpoch, MirrorPhase, MirrorStop, Monotonic, Offset,
     Timestamp, TopicId, TopicIdPartition, TopicPartition,
@@ -259,7 +259,7 @@ impl PartitionCopy {
         let (mut uncommitted, committed) =
             (self.uncommitted.borrow_mut(), replica.high_watermark());
         while uncommitted.pop_front_if(|it| it.0 <= committed).is_some() {}
-        let share = UNCOMMITTED_SIZE_MAX / core.copies.partitions.borrow().len().max(1);
+        let share = UNCOMMITTED_SIZE_MAX / Copies::of(core).partitions.borrow().len().max(1);
         // Producers are rejected at the whole of the request memory.
         let unwritten_max = core.config.shard_request_memory_bytes * core.reactor.shard_count() / 4;
         let is_ready = !self.is_appending.get()
@@ -295,11 +295,8 @@ impl PartitionCopy {
         sent_at: Timestamp,
     ) -> Option<Task<()>> {
         let mut records = data.records.unwrap_or_default();
-        if core
-            .replication
-            .breaks(BrokenReplication::MirrorSeesOldFormat)
-        {
-            records = imitate_old_format(&records);
+        if let Some(fault) = Copies::of(core).node.source_fault {
+            records = fault(&records);
         }
         let fetch = SourceFetch {
             records: &records,
@@ -436,17 +433,4 @@ impl PartitionCopy {
             open_producer_ids: open.take(REPORTED_MAX).collect(),
         })
     }
-}
-
-/// Gives magic 0 to the batches without timestamps.
-#[cold]
-fn imitate_old_format(records: &[u8]) -> Bytes {
-    let (mut changed, mut position) = (records.to_vec(), 0);
-    for batch in BatchIter::new(records, CrcCheck::Skip) {
-        if batch.record_count > 0 && batch.max_timestamp == NO_TIMESTAMP {
-            changed[position + HEAD_SIZE] = 0;
-        }
-        position += batch.size_in_bytes();
-    }
-    changed.into()
 }

@@ -3,21 +3,45 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+
+use bytes::Bytes;
 
 use super::locator::Source;
 use super::partition::PartitionCopy;
 use crate::io::Notify;
 use crate::metadata::{MetadataImage, MirrorImage};
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::replication::throttle::Throttle;
 use crate::types::{CopyStatus, MirrorPhase, TopicIdPartition};
 
 /// A replica can also start to lead without new metadata, for example after a move.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);
 
+/// What the shards of a node share.
+#[derive(Clone, Default)]
+pub(in crate::shard) struct NodeCopies {
+    throttles: Arc<Mutex<BTreeMap<Arc<str>, Throttle>>>,
+    /// For simulations only: changes the records that a source returns.
+    pub(in crate::shard) source_fault: Option<fn(&[u8]) -> Bytes>,
+}
+
+impl NodeCopies {
+    pub(super) fn throttle(&self, mirror: &Arc<str>) -> Throttle {
+        let mut throttles = self
+            .throttles
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        throttles.retain(|_, it| it.is_shared());
+        throttles.entry(Arc::clone(mirror)).or_default().clone()
+    }
+}
+
 #[derive(Default)]
 pub(in crate::shard) struct Copies {
+    pub(super) node: NodeCopies,
     pub(super) partitions: RefCell<BTreeMap<TopicIdPartition, Rc<PartitionCopy>>>,
     /// The running mirrors, by name.
     sources: RefCell<BTreeMap<Arc<str>, Rc<Source>>>,
@@ -25,30 +49,39 @@ pub(in crate::shard) struct Copies {
     image_changed: Notify,
 }
 
-impl Core {
-    /// Called for each new image. Without mirrored topics, no task runs.
-    pub(in crate::shard) fn review_copies(self: &Rc<Core>) {
-        self.copies.image_changed.notify_all();
-        let has_topics = self.image().mirrored_topics().next().is_some();
-        if has_topics && !self.copies.is_reviewing.replace(true) {
-            self.reactor.spawn(review(Rc::clone(self))).detach();
+impl Copies {
+    pub(in crate::shard) fn new(node: NodeCopies) -> Copies {
+        Copies {
+            node,
+            ..Copies::default()
         }
     }
+}
 
-    /// Reports on the mirrored partitions that this shard leads.
-    pub(in crate::shard) fn copy_statuses(&self) -> Vec<(TopicIdPartition, CopyStatus)> {
-        let partitions = self.copies.partitions.borrow();
-        let statuses = partitions
-            .iter()
-            .filter_map(|(&id, it)| Some((id, it.status(self)?)));
-        statuses.collect()
+impl Feature for Copies {
+    /// Without mirrored topics, no task runs.
+    fn image_changed(&self, core: &Rc<Core>) {
+        self.image_changed.notify_all();
+        let has_topics = core.image().mirrored_topics().next().is_some();
+        if has_topics && !self.is_reviewing.replace(true) {
+            core.reactor.spawn(review(Rc::clone(core))).detach();
+        }
     }
+}
+
+/// Reports on the mirrored partitions that this shard leads.
+pub(in crate::shard) fn copy_statuses(core: &Core) -> Vec<(TopicIdPartition, CopyStatus)> {
+    let partitions = Copies::of(core).partitions.borrow();
+    let statuses = partitions
+        .iter()
+        .filter_map(|(&id, it)| Some((id, it.status(core)?)));
+    statuses.collect()
 }
 
 async fn review(core: Rc<Core>) {
     let mut reviewed = Arc::default();
     while !core.has_ended() {
-        let (changed, image) = (core.copies.image_changed.notified(), core.image());
+        let (changed, image) = (Copies::of(&core).image_changed.notified(), core.image());
         if image.mirrored_topics().next().is_none() {
             break;
         }
@@ -59,21 +92,21 @@ async fn review(core: Rc<Core>) {
         reviewed = image;
         core.reactor.timeout(REVIEW_INTERVAL, changed).await;
     }
-    core.copies
+    Copies::of(&core)
         .partitions
         .take()
         .values()
         .for_each(|it| it.retire());
-    core.copies
+    Copies::of(&core)
         .sources
         .take()
         .values()
         .for_each(|it| it.retire());
-    core.copies.is_reviewing.set(false);
+    Copies::of(&core).is_reviewing.set(false);
 }
 
 fn review_partitions(core: &Rc<Core>, image: &MetadataImage) {
-    let mut partitions = core.copies.partitions.borrow_mut();
+    let mut partitions = Copies::of(core).partitions.borrow_mut();
     let outdated = partitions.extract_if(.., |_, it| !it.is_current(image));
     outdated.for_each(|(_, it)| it.retire());
     for replica in core.replicas.all() {
@@ -88,7 +121,7 @@ fn review_partitions(core: &Rc<Core>, image: &MetadataImage) {
 }
 
 fn review_sources(core: &Rc<Core>, image: &MetadataImage) {
-    let mut sources = core.copies.sources.borrow_mut();
+    let mut sources = Copies::of(core).sources.borrow_mut();
     let changed = sources.extract_if(.., |name, it| image.mirror(name) != Some(&it.mirror));
     changed.for_each(|(_, it)| it.retire());
     for mirror in image

@@ -15,8 +15,8 @@ use super::partition::{PartitionCopy, Setback};
 use super::upkeep::{STORE_WAIT_MAX, abort_markers, place};
 use crate::batch::{NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
 use crate::metadata::MetadataImage;
-use crate::shard::core::Core;
-use crate::shard::replicas::delete_records::raise_start;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::replicas::delete_records::raise_start;
 use crate::types::{MirrorPhase, Offset, Timestamp};
 
 impl PartitionCopy {

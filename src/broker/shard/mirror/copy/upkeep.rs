@@ -10,9 +10,10 @@ use crate::batch::{BatchHeader, BatchView, HEAD_SIZE, TransactionMarker, produce
 use crate::log::{LogError, ReadRequest};
 use crate::log_state::LogState;
 use crate::partition::MirrorCursor;
-use crate::shard::core::{Core, Shard};
-use crate::shard::replicas::delete_records::raise_start;
-use crate::shard::replicas::replica::Replica;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::replicas::delete_records::raise_start;
+use crate::shard::kernel::replicas::replica::Replica;
+use crate::shard::mirror::commands::stop_mirroring;
 use crate::types::{MirrorPhase, Offset, Release, Timestamp};
 
 /// How long a new log start waits for the object store.
@@ -73,7 +74,7 @@ impl PartitionCopy {
         }
         if let Some(stop) = self.lasting_stop().filter(|_| !self.is_stop_stored.get()) {
             // The next review finds it in the metadata.
-            core.stop_mirroring(self.id, stop).await;
+            stop_mirroring(core, self.id, stop).await;
         }
         Ok(())
     }

@@ -5,12 +5,13 @@ use std::rc::Rc;
 
 use super::{Groups, Hosted, HostedState, Shares, insert, unload};
 use crate::coordinator::share::SharePartitionKey;
-use crate::shard::core::Core;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
 use crate::shard::share::dead_letters::WriterState;
 use crate::share_partition::SharePartition;
 use crate::types::{LeaderEpoch, TopicIdPartition};
 
-pub(in crate::shard) struct DetachedShares(Vec<DetachedShare>);
+pub(in crate::shard::share) struct DetachedShares(Vec<DetachedShare>);
 
 struct DetachedShare {
     key: SharePartitionKey,
@@ -23,27 +24,33 @@ struct DetachedShare {
 }
 
 impl Shares {
-    fn of(&self, partition: &TopicIdPartition) -> Vec<Rc<Hosted>> {
+    fn groups_of(&self, partition: &TopicIdPartition) -> Vec<Rc<Hosted>> {
         let hosted = self.hosted.borrow();
         let groups = hosted.get(partition).into_iter();
         groups.flat_map(Groups::values).cloned().collect()
     }
 
     /// Returns whether no task works for a share partition of `partition`.
-    pub(in crate::shard) fn can_detach(&self, partition: &TopicIdPartition) -> bool {
+    pub(in crate::shard::share) fn can_detach(&self, partition: &TopicIdPartition) -> bool {
         let is_working = |it: &mut HostedState| {
             it.is_busy
                 || it.reader.is_loading
                 || it.dead_letter_writer.is_running
                 || !it.confirmations.is_empty()
         };
-        !self.of(partition).iter().any(|it| it.with(is_working))
+        !self
+            .groups_of(partition)
+            .iter()
+            .any(|it| it.with(is_working))
     }
 }
 
 impl DetachedShares {
     /// Unloads the share partitions. That wakes their fetches, which then learn the new owner.
-    pub(in crate::shard) fn take(core: &Core, partition: &TopicIdPartition) -> DetachedShares {
+    pub(in crate::shard::share) fn take(
+        core: &Core,
+        partition: &TopicIdPartition,
+    ) -> DetachedShares {
         let detach = |hosted: Rc<Hosted>| {
             let detached = hosted.with(|state| DetachedShare {
                 key: hosted.key.clone(),
@@ -57,17 +64,22 @@ impl DetachedShares {
             unload(core, &hosted);
             detached
         };
-        let mut all = Vec::from_iter(core.shares.of(partition).into_iter().map(detach));
+        let mut all = Vec::from_iter(
+            Shares::of(core)
+                .groups_of(partition)
+                .into_iter()
+                .map(detach),
+        );
         // This shard's counters must not decrease.
-        let mut counts = core.shares.unloaded_counts.get();
+        let mut counts = Shares::of(core).unloaded_counts.get();
         for machine in all.iter_mut().filter_map(|it| it.machine.as_mut()) {
             counts += take(&mut machine.counts);
         }
-        core.shares.unloaded_counts.set(counts);
+        Shares::of(core).unloaded_counts.set(counts);
         DetachedShares(all)
     }
 
-    pub(in crate::shard) fn attach(self, core: &Rc<Core>) {
+    pub(in crate::shard::share) fn attach(self, core: &Rc<Core>) {
         for share in self.0 {
             let state = HostedState {
                 machine: share.machine,

@@ -34,6 +34,7 @@ fn image() -> MetadataImage {
 
 fn identify(name: (&str, i32), text: &[u8]) -> Option<Identity> {
     let known = KnownTopics {
+        is_cluster: false,
         image: &image(),
         deleted: &BTreeSet::from([DELETED]),
     };

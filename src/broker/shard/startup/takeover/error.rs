@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::log::{AdoptionError, LogError};
 use crate::metadata::kraft::NotTranslatable;
-use crate::shard::ShardError;
+use crate::shard::kernel::error::ShardError;
 
 /// Why a directory was not taken over.
 pub(in crate::shard) enum TakeOverError {

@@ -9,8 +9,8 @@ use crate::io::{Disk, Reactor};
 use crate::log::{
     CHECKPOINT_FILE, DirectoryOptions, LogDirectory, TailBudget, adopt, move_by_entry,
 };
-use crate::shard::ShardError;
-use crate::shard::metadata::metadata_log::MetadataLog;
+use crate::shard::kernel::error::ShardError;
+use crate::shard::single_node::metadata_log::MetadataLog;
 
 /// What Kafka's `meta.properties` is called once the directory is not Kafka's any more.
 pub(in crate::shard) const KAFKAS_META_PROPERTIES: &str = "meta.properties.kafka";

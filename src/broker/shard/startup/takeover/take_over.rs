@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::plan::Plan;
-use super::{TakeOverError, plan, steps, trust};
+use super::plan::{self, Plan};
+use super::{TakeOverError, steps, trust};
 use crate::config::BrokerConfig;
 use crate::io::Reactor;
 

@@ -11,7 +11,6 @@ use super::pair::{
 use super::surprises::SURPRISES;
 use crate::io::sim::{SimOptions, Simulation};
 use crate::protocol::mirror::MirrorSpec;
-use crate::shard::BrokenReplication;
 use crate::sim::cluster::clients::Link;
 use crate::sim::cluster::{ClusterOptions, ClusterOutcome};
 use crate::types::Offset;
@@ -27,12 +26,7 @@ pub fn run_mirror_seed(options: &ClusterOptions) -> ClusterOutcome {
         keep_trace: options.keep_trace,
         ..SimOptions::with_seed(options.seed)
     }));
-    let mut pair = Pair::new(
-        &sim,
-        options
-            .broken
-            .or(Some(BrokenReplication::MirrorSeesOldFormat)),
-    );
+    let mut pair = Pair::new(&sim, options.broken);
     let verdict = pair.run(options);
     pair.destination.shard_moves.add_to(&mut pair.tally);
     ClusterOutcome {

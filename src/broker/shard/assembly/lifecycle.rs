@@ -1,0 +1,451 @@
+//! Start and stop: shard 0 leads, the others follow its requests.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::plan::ShardPlan;
+use crate::controller::{
+    Controller, ControllerRequest, ControllerResponse, RECORDS_PER_REQUEST_MAX,
+};
+use crate::io::{StopSignal, oneshot};
+use crate::metadata::{Endpoint, RegisterBroker};
+use crate::metrics::Snapshot;
+use crate::shard::balance::start_balancing;
+use crate::shard::cluster;
+use crate::shard::cluster::node::leave_cluster;
+use crate::shard::cluster::start::Sockets;
+use crate::shard::kernel::calls::{ShardMoves, command};
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::directories::{LogDirState, storage};
+use crate::shard::kernel::error::ShardError;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::items::{EntriesByDirectory, ServerEvent};
+use crate::shard::kernel::lifecycle::ServerStart;
+use crate::shard::kernel::metadata::descriptors;
+use crate::shard::kernel::replicas::{high_watermark_file, retention};
+use crate::shard::mirror::restore;
+use crate::shard::mirror::supervisor::{self, stop_supervising};
+use crate::shard::single_node::controller_log::{ControllerDriver, SingleNode};
+use crate::shard::single_node::latest_epoch;
+use crate::shard::single_node::metadata_log::MetadataLog;
+use crate::shard::startup::absent::find_absent;
+use crate::shard::startup::identity::KnownTopics;
+use crate::shard::startup::logs::open_on_all_shards;
+use crate::shard::startup::prepare::{self, Prepared};
+use crate::shard::startup::survey::{check_is_first_start, survey_directories};
+use crate::shard::startup::{acl_notices, bootstrap, journals};
+use crate::shard::tiering::standing::set_lease_cluster;
+use crate::types::{Release, TopicId, TopicIdPartition};
+
+const NOT_FINALIZED: &str =
+    "so newer features are off; when every node runs this release, run `ringlog cluster finalize`";
+
+/// How often the checkpoint files of the directories are written (Kafka's
+/// `log.flush.offset.checkpoint.interval.ms` is 60 s; ours also hold less per log).
+const CHECKPOINT_INTERVAL: std::time::Duration = std::time::Duration::from_secs(60);
+
+/// What shard 0 opened.
+pub struct Opened {
+    pub cluster_id: Arc<str>,
+    pub partition_count: usize,
+    pub log_dirs: Vec<LogDirState>,
+    /// What an operator should know of the disks, a line each.
+    pub disk: Vec<String>,
+}
+
+/// Log directories that are checked and locked, and not yet opened.
+pub struct Claimed(Prepared);
+
+impl Claimed {
+    pub fn is_cluster(&self) -> bool {
+        self.0.is_cluster
+    }
+}
+
+impl Shard {
+    /// On shard 0: prepares the log directories, replays the metadata, lets every shard open and
+    /// recover its partitions, and starts the controller. `endpoints` are the advertised addresses,
+    /// and `plan` is the one that this shard has joined with. It opens no controller listener, so
+    /// a voter of a cluster, or a node with TLS or SASL, must be started as a `Broker`.
+    pub async fn open_all(
+        &self,
+        endpoints: Vec<Endpoint>,
+        plan: &ShardPlan,
+    ) -> Result<Opened, ShardError> {
+        let (config, cluster) = (&self.core.config, self.core.config.cluster());
+        for listener in [
+            cluster.inter_broker_listener,
+            cluster.controller_listener_name,
+        ] {
+            let protocol = config.security_protocol(&listener);
+            if protocol.has_tls() || protocol.has_sasl() {
+                let reason = "Shard::open_all supports only PLAINTEXT; use Broker".to_owned();
+                return Err(ShardError::Listen { listener, reason });
+            }
+        }
+        let sockets = Sockets {
+            inter_broker: Default::default(),
+            quorum: Default::default(),
+            endpoints,
+            controller_listener: None,
+            stop: StopSignal::new(),
+            must_listen: crate::io::oneshot().0,
+        };
+        self.open(self.claim(plan).await?, sockets).await
+    }
+
+    /// On shard 0: checks and locks the log directories, which decide the node's mode.
+    pub(crate) async fn claim(&self, plan: &ShardPlan) -> Result<Claimed, ShardError> {
+        let prepared = prepare::prepare(&self.core.reactor, &self.core.config, &plan.locks);
+        prepared.await.map(Claimed)
+    }
+
+    /// On shard 0: the rest of [`Shard::open_all`].
+    #[doc(hidden)]
+    pub async fn open(&self, claimed: Claimed, sockets: Sockets) -> Result<Opened, ShardError> {
+        let opened = self.try_open(claimed.0, sockets).await;
+        if opened.is_err() {
+            self.core.failures_noted().await;
+        }
+        opened
+    }
+
+    async fn try_open(&self, prepared: Prepared, sockets: Sockets) -> Result<Opened, ShardError> {
+        let core = &self.core;
+        let cluster_id: Arc<str> = Arc::from(prepared.cluster_id.as_str());
+        set_lease_cluster(core, &prepared.cluster_id);
+        let mut disk = Vec::new();
+        let directories = prepared.directories.iter();
+        for (directory, &was_formatted) in directories.zip(&prepared.were_formatted) {
+            disk.extend(prepare::describe(directory, prepared.directories.len() > 1));
+            let is_used = was_formatted && directory.refused.is_none();
+            if is_used && !directory.was_stopped_cleanly {
+                logging::info!(
+                    directory = %directory.path.display(),
+                    "no clean shutdown marker; recovering logs from their checkpoints"
+                );
+            }
+        }
+        let directories = core.open_prepared(&prepared.directories).await?;
+        journals::load_on_all_shards(core, directories).await?;
+        let partition_count = match prepared.is_cluster {
+            true => cluster::start::start(core, &prepared, sockets).await?,
+            false => start_single_node(core, prepared.first_release, sockets.endpoints).await?,
+        };
+        let release = core.published_image().finalized_release();
+        if release < Release::CURRENT {
+            logging::info!("the metadata is still readable by release {release}, {NOT_FINALIZED}");
+        }
+        acl_notices::log(&core.config, core.published_image().acls());
+        for (index, directory) in core.opened_directories() {
+            directory.start_space_monitor().await;
+            let writing = high_watermark_file::run(Rc::clone(core), index);
+            core.reactor.spawn(writing).detach();
+            let writing = write_checkpoints(Rc::clone(core), index);
+            core.reactor.spawn(writing).detach();
+            let retaining = retention::run(Rc::clone(core), index);
+            core.reactor.spawn(retaining).detach();
+        }
+        core.lifecycle.is_open.set(true);
+        start_balancing(core);
+        let supervising = supervisor::run(self.clone(), Arc::clone(&cluster_id));
+        core.reactor.spawn(supervising).detach();
+        Ok(Opened {
+            cluster_id,
+            partition_count,
+            log_dirs: self.log_dirs().await,
+            disk,
+        })
+    }
+
+    /// On shard 0: lets the other shards serve connections, and waits until they do.
+    pub async fn start_servers(&self, start: &ServerStart) {
+        let here = self.core.reactor.shard();
+        let others = self.core.shard_ids().filter(|&shard| shard != here);
+        let asked = others.map(|shard| {
+            let start = start.clone();
+            let work = async move |core: Rc<Core>| start_server(&core, start).await;
+            self.core.ask(shard, command(ShardMoves::Wait, work))
+        });
+        for started in asked.collect::<Vec<_>>() {
+            let _ = started.await;
+        }
+    }
+
+    /// On the other shards: what to serve with; `None` when the broker ends before it serves.
+    pub async fn wait_for_server_start(&self) -> Option<ServerStart> {
+        loop {
+            let changed = self.core.lifecycle.changed.notified();
+            if let Some(start) = self.core.lifecycle.server_start.borrow().clone() {
+                return Some(start);
+            }
+            if self.core.lifecycle.has_ended.get() {
+                return None;
+            }
+            changed.await;
+        }
+    }
+
+    /// Completes when something failed that ends the broker.
+    pub async fn failed(&self) {
+        self.core.failure().await;
+    }
+
+    /// Completes when shard 0 has told this shard to end.
+    pub async fn ended(&self) {
+        loop {
+            let changed = self.core.lifecycle.changed.notified();
+            if self.core.lifecycle.has_ended.get() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// On shard 0: every connection answers what it has read, and ends.
+    pub async fn drain_connections(&self) {
+        for reply in self.core.ask_all_while(ShardMoves::End, drain) {
+            let _ = reply.await;
+        }
+    }
+
+    /// On shard 0: a clean stop of all logs; the markers if nothing had failed. One of several
+    /// directories that has failed goes without.
+    pub async fn close(&self) -> Result<(), ShardError> {
+        let core = &self.core;
+        SingleNode::of(core).is_closing.set(true);
+        stop_supervising(core).await;
+        leave_cluster(core).await;
+        let mut entries = EntriesByDirectory::new();
+        let mut failure = core.lifecycle.failure.borrow().clone();
+        for reply in core.ask_all_while(ShardMoves::End, stop_logs) {
+            match reply.await {
+                Some(Ok(of_shard)) => merge(&mut entries, of_shard),
+                Some(Err(error)) => failure = failure.or(Some(error)),
+                _ => failure = failure.or(Some(ShardError::Stopped)),
+            }
+        }
+        if let Some(error) = failure {
+            return Err(error);
+        }
+        if !core.lifecycle.is_open.take() {
+            return Ok(());
+        }
+        for (index, directory) in core.opened_directories() {
+            if directory.has_failed() && core.has_several_directories() {
+                let path = directory.path().display();
+                logging::warn!(%path, "the log directory has failed and was not shut down cleanly");
+                continue;
+            }
+            directory.close_journals().await.map_err(storage)?;
+            let entries = entries.remove(&index).unwrap_or_default();
+            let written = directory.write_checkpoints(&entries).await;
+            written.map_err(storage)?;
+            high_watermark_file::write(core, index, || true).await;
+            prepare::write_marker(directory.disk(), directory.path()).await?;
+        }
+        cluster::shutdown_record::write(self).await;
+        Ok(())
+    }
+
+    /// On shard 0: the last message to every shard.
+    pub async fn end_all(&self) {
+        for shard in self.core.shard_ids() {
+            self.core.peers.tell(shard, |core| core.end());
+        }
+        self.ended().await;
+    }
+
+    /// The metrics of each shard, in their order. `None` when the broker stops.
+    pub async fn metrics_by_shard(&self) -> Option<Vec<Snapshot>> {
+        let asked = self.core.ask_all(async |core| {
+            core.set_gauges();
+            core.metrics.snapshot()
+        });
+        let mut shards = Vec::with_capacity(asked.len());
+        for reply in asked {
+            shards.push(reply.await?);
+        }
+        Some(shards)
+    }
+}
+
+fn merge(all: &mut EntriesByDirectory, of_shard: EntriesByDirectory) {
+    for (index, entries) in of_shard {
+        all.entry(index).or_default().extend(entries);
+    }
+}
+
+/// Replays the local metadata log, opens the partitions and starts the controller. Returns the
+/// number of partitions.
+async fn start_single_node(
+    core: &Rc<Core>,
+    first_release: Release,
+    endpoints: Vec<Endpoint>,
+) -> Result<usize, ShardError> {
+    let log = MetadataLog::open(&core.metadata_directory()).await?;
+    let mut controller = Controller::new(Arc::clone(&core.config));
+    let deleted = log.replay_into(&mut controller).await?;
+    descriptors::check_start(core, controller.image())?;
+    let mut driver = ControllerDriver::new(Rc::clone(core), controller, log);
+    let image = driver.controller().image();
+    if image.configured_groups().len() > 0
+        || !image.security().is_empty()
+        || image.mirrors().len() > 0
+    {
+        // After an import, or a restore of the metadata log. The next start retries a failure.
+        let _ = driver.raise_format_version().await;
+    }
+    register(core, &mut driver, first_release, endpoints).await?;
+    let missing = place(core, &mut driver, &deleted).await?;
+    let image = Arc::new(driver.controller().image().clone());
+    let opened = open_on_all_shards(core, Arc::clone(&image), missing, None).await?;
+    core.publish(image);
+    if opened.has_newer_reserved_log {
+        let must_pause = restore::must_pause(core, driver.controller().image(), true).await;
+        driver.pause_outdated_mirrors(must_pause).await?;
+    }
+    driver.catch_up(opened.ahead).await?;
+    if let Some(epoch) = driver.controller().latest_epoch() {
+        latest_epoch::note(core, epoch).await;
+    }
+    core.reactor.spawn(driver.run()).detach();
+    Ok(opened.partition_count)
+}
+
+/// This process's registration: it bumps the leader epochs, so that what an earlier process
+/// appended is told from what this one will.
+async fn register(
+    core: &Rc<Core>,
+    driver: &mut ControllerDriver,
+    first_release: Release,
+    endpoints: Vec<Endpoint>,
+) -> Result<(), ShardError> {
+    if driver.end_offset() == 0 {
+        check_is_first_start(core).await?;
+        let directory = core.metadata_directory();
+        let mut credentials = bootstrap::read(&core.reactor.disk(), directory.path()).await?;
+        credentials.extend(bootstrap::from_variables(core).await);
+        driver.bootstrap(first_release, credentials).await?;
+    }
+    let noted = latest_epoch::noted(core).await;
+    let is_outdated = noted > driver.controller().latest_epoch();
+    if restore::must_pause(core, driver.controller().image(), is_outdated).await {
+        let records = driver.controller().pause_restored_mirrors();
+        driver.commit_any(&records).await?;
+    }
+    let is_behind = noted.is_some_and(|epoch| driver.recall_epoch(epoch));
+    let mut incarnation_id = [0; 16];
+    incarnation_id[..8].copy_from_slice(&core.reactor.random().to_be_bytes());
+    incarnation_id[8..].copy_from_slice(&core.reactor.random().to_be_bytes());
+    let request = ControllerRequest::RegisterBroker(RegisterBroker {
+        node_id: core.config.node_id,
+        incarnation_id,
+        broker_epoch: driver.end_offset(),
+        endpoints,
+        rack: None,
+    });
+    let now = core.reactor.now();
+    let outcome = driver.controller().evaluate(now, &[], request);
+    if outcome.reply != ControllerResponse::RegisterBroker(Ok(())) {
+        return Err(ShardError::Metadata(
+            "the controller rejected the broker's registration".to_owned(),
+        ));
+    }
+    driver.commit(&outcome.records).await?;
+    match is_behind {
+        true => driver.lead_all_in_latest_epoch().await,
+        false => Ok(()),
+    }
+}
+
+/// Finds out where the partitions are and records what the metadata has elsewhere; gives those that
+/// were not found and must stay offline.
+async fn place(
+    core: &Rc<Core>,
+    driver: &mut ControllerDriver,
+    deleted: &BTreeSet<TopicId>,
+) -> Result<Arc<BTreeSet<TopicIdPartition>>, ShardError> {
+    let image = driver.controller().image().clone();
+    let node_id = core.config.node_id;
+    let known = KnownTopics {
+        image: &image,
+        deleted,
+        is_cluster: false,
+    };
+    let survey = survey_directories(core, &known).await?;
+    let online = core.online_directories();
+    let Some((first, _)) = online.first() else {
+        return Err(ShardError::Stopped);
+    };
+    let moved = survey.moved(&image, node_id, *first);
+    for some in moved.chunks(RECORDS_PER_REQUEST_MAX) {
+        let request = ControllerRequest::AssignDirectories(some.to_vec());
+        let now = core.reactor.now();
+        let outcome = driver.controller().evaluate(now, &[], request);
+        driver.commit(&outcome.records).await?;
+        logging::info!(
+            partitions = some.len(),
+            "recorded the log directory assignments of partitions"
+        );
+    }
+    Ok(Arc::new(find_absent(core, &survey, &image).await))
+}
+
+/// Shard 0 writes a directory's checkpoint files from what all shards say. Each has a task of its
+/// own: a disk that hangs holds up only its own.
+async fn write_checkpoints(core: Rc<Core>, index: usize) {
+    loop {
+        core.reactor.sleep(CHECKPOINT_INTERVAL).await;
+        if !core.write_checkpoint_files(index).await {
+            return;
+        }
+        if core.lifecycle.is_open.get() {
+            core.persist_sole_replicas().await;
+        }
+    }
+}
+
+/// Lets this shard's server part start, and waits until it takes connections.
+async fn start_server(core: &Core, start: ServerStart) {
+    *core.lifecycle.server_start.borrow_mut() = Some(start);
+    core.lifecycle.changed.notify_all();
+    loop {
+        let changed = core.lifecycle.changed.notified();
+        if core.lifecycle.server.borrow().is_some() || core.lifecycle.has_ended.get() {
+            return;
+        }
+        changed.await;
+    }
+}
+
+async fn drain(core: Rc<Core>) {
+    core.features.tell(|it| it.drain(&core));
+    let server = core.lifecycle.server.borrow().clone();
+    if let Some(server) = server {
+        let (done, drained) = oneshot();
+        server(ServerEvent::Drain(done));
+        let _ = drained.await;
+    }
+}
+
+/// One of several directories that has failed has nothing to say any more.
+async fn stop_logs(core: Rc<Core>) -> Result<EntriesByDirectory, ShardError> {
+    core.features.tell(|it| it.stop(&core));
+    if core.is_cluster() {
+        core.stop_replication().await;
+    }
+    let mut entries = EntriesByDirectory::new();
+    let mut failure = None;
+    for (index, directory) in core.opened_directories() {
+        match directory.stop().await {
+            Ok(()) => {
+                entries.insert(index, directory.checkpoint_entries());
+            }
+            Err(_) if directory.has_failed() && core.can_do_without(&directory) => {}
+            Err(error) => failure = failure.or(Some(storage(error))),
+        }
+    }
+    failure.map_or(Ok(entries), Err)
+}

@@ -1,0 +1,133 @@
+//! What all shards of a broker start from.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::config::BrokerConfig;
+use crate::coordinator::MemoryBudget;
+use crate::io::MeshBuilder;
+use crate::io::store::{self, ObjectStore};
+use crate::log::{
+    BrokenCleaning, BrokenJournal, CleanerResources, Journals, Landmarks, ProducedBytes,
+};
+use crate::profile::Timelines;
+use crate::shard::balance::RandomMoves;
+use crate::shard::kernel::broken_promise::Broken;
+use crate::shard::kernel::broker_connection::InterBrokerSecurity;
+use crate::shard::kernel::calls::Message;
+use crate::shard::kernel::image_log::ImageLog;
+use crate::shard::kernel::metadata::published::Published;
+use crate::shard::kernel::progress::StartupProgress;
+use crate::shard::kernel::replicas::state::OfflinePartitions;
+use crate::shard::kernel::replication::BrokenReplication;
+use crate::shard::kernel::replication::throttle::Throttles;
+use crate::shard::mirror::copy::NodeCopies;
+use crate::shard::share::session::SessionTable;
+use crate::shard::startup::prepare::DirectoryLocks;
+use crate::shard::tiering::NodeTiering;
+
+/// Made once, cloned to each shard.
+#[derive(Clone)]
+pub struct ShardPlan {
+    pub(super) config: Arc<BrokerConfig>,
+    pub(super) produced_bytes: ProducedBytes,
+    pub(super) group_memory: MemoryBudget,
+    pub(super) share_state_memory: MemoryBudget,
+    pub(super) transaction_memory: MemoryBudget,
+    pub(super) cleaner: CleanerResources,
+    pub(super) journals: Journals,
+    pub(super) share_sessions: SessionTable,
+    pub(super) mesh: MeshBuilder<Message>,
+    pub(super) broken: Broken,
+    pub(super) broken_replication: Option<BrokenReplication>,
+    pub(super) throttles: Throttles,
+    pub(super) store: Option<ObjectStore>,
+    pub(super) tiering: NodeTiering,
+    pub(super) copies: NodeCopies,
+    pub(super) landmarks: Landmarks,
+    pub(super) image_log: Option<ImageLog>,
+    pub(crate) random_moves: Option<RandomMoves>,
+    pub(super) published: Published,
+    pub(super) offline: OfflinePartitions,
+    pub(super) timelines: Timelines,
+    pub(crate) startup: StartupProgress,
+    pub(super) locks: DirectoryLocks,
+    pub(super) inter_broker: InterBrokerSecurity,
+}
+
+impl ShardPlan {
+    pub fn new(config: Arc<BrokerConfig>, shard_count: usize) -> ShardPlan {
+        ShardPlan {
+            published: Published::new(&config),
+            group_memory: MemoryBudget::new(config.group_settings().memory_size_max),
+            share_state_memory: MemoryBudget::new(config.share_settings().memory_bytes),
+            transaction_memory: MemoryBudget::new(config.transaction_settings().memory_bytes),
+            cleaner: CleanerResources::new(shard_count * config.log_dirs.len()),
+            share_sessions: SessionTable::new(config.share_settings().sessions_max),
+            store: config.store_settings().as_ref().map(store::open),
+            tiering: NodeTiering::new(&config),
+            copies: NodeCopies::default(),
+            config,
+            produced_bytes: ProducedBytes::default(),
+            journals: Journals::default(),
+            mesh: MeshBuilder::new(shard_count),
+            broken: Broken::default(),
+            broken_replication: None,
+            throttles: Throttles::default(),
+            landmarks: Landmarks::default(),
+            image_log: None,
+            random_moves: None,
+            offline: OfflinePartitions::default(),
+            timelines: Timelines::new(shard_count),
+            startup: StartupProgress::default(),
+            locks: DirectoryLocks::default(),
+            inter_broker: InterBrokerSecurity::default(),
+        }
+    }
+
+    /// For simulations only: breaks a rule of compaction.
+    pub(crate) fn with_broken_cleaning(mut self, broken: Option<BrokenCleaning>) -> ShardPlan {
+        self.cleaner.broken = broken;
+        self
+    }
+
+    /// For simulations only: breaks a rule of the journal.
+    pub(crate) fn with_broken_journal(mut self, broken: Option<BrokenJournal>) -> ShardPlan {
+        self.journals.broken = broken;
+        self
+    }
+
+    /// For simulations only: breaks a rule of replication.
+    pub(crate) fn with_broken_replication(mut self, broken: Option<BrokenReplication>) -> Self {
+        self.broken_replication = broken;
+        self
+    }
+
+    /// For simulations only: changes the records that a mirror's source returns.
+    pub(crate) fn with_source_fault(mut self, fault: fn(&[u8]) -> Bytes) -> ShardPlan {
+        self.copies.source_fault = Some(fault);
+        self
+    }
+
+    /// For simulations only: replaces the object store.
+    pub(crate) fn with_store(mut self, store: ObjectStore) -> ShardPlan {
+        self.store = Some(store);
+        self
+    }
+
+    /// For simulations only: records every metadata image that a shard applies.
+    pub(crate) fn with_image_log(mut self, log: ImageLog) -> ShardPlan {
+        self.image_log = Some(log);
+        self
+    }
+
+    /// For simulations alone: what is done wrong, and what is counted.
+    pub fn instrumented(self, broken: Broken, landmarks: Landmarks) -> ShardPlan {
+        ShardPlan {
+            broken,
+            landmarks,
+            ..self
+        }
+    }
+}

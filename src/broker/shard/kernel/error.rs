@@ -1,0 +1,64 @@
+//! Why a shard cannot start or go on.
+
+use std::path::Path;
+
+/// One sentence that says what is wrong and what to do. `Send`: shard 0 reports for all.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum ShardError {
+    #[error(
+        "cannot resolve {host} in max.connections.per.ip.overrides: {reason}; correct the host \
+         name or use an IP address"
+    )]
+    Overrides { host: String, reason: String },
+    #[error("cannot listen on {listener}: {reason}")]
+    Listen { listener: String, reason: String },
+    /// The log directory cannot be used.
+    #[error("{0}")]
+    Directory(String),
+    /// A partition's log cannot be opened.
+    #[error("partition {partition}: {reason}")]
+    Partition { partition: String, reason: String },
+    /// More partitions than the process may open.
+    #[error(
+        "{partition_count} partitions need more open files than RLIMIT_NOFILE ({limit}) allows; \
+         raise it to at least {wanted} with `ulimit -n {wanted}`, LimitNOFILE= in the systemd \
+         unit, or `docker run --ulimit nofile={wanted}`"
+    )]
+    OpenFiles {
+        partition_count: u64,
+        limit: u64,
+        wanted: u64,
+    },
+    /// The metadata log says what cannot be.
+    #[error("metadata log: {0}")]
+    Metadata(String),
+    /// A write or flush failed while the broker ran.
+    #[error("{0}")]
+    Storage(String),
+    #[error("a shard stopped before it responded")]
+    Stopped,
+}
+
+const INTERRUPTED: &str = "the node was stopped while it waited for its cluster";
+
+impl ShardError {
+    /// The node cannot join or stay in its cluster. This enum is public and cannot grow, so it uses
+    /// the variant that shows its text unchanged.
+    pub(in crate::shard) fn cluster(reason: impl std::fmt::Display) -> ShardError {
+        ShardError::Directory(reason.to_string())
+    }
+
+    pub(in crate::shard) fn interrupted() -> ShardError {
+        ShardError::cluster(INTERRUPTED.to_owned())
+    }
+
+    /// Returns whether startup ended only because the node was told to stop.
+    #[doc(hidden)]
+    pub fn is_interrupted(&self) -> bool {
+        *self == ShardError::interrupted()
+    }
+
+    pub(in crate::shard) fn directory(path: &Path, what: impl std::fmt::Display) -> ShardError {
+        ShardError::Directory(format!("log directory {}: {what}", path.display()))
+    }
+}

@@ -1,0 +1,13 @@
+//! Fetches: reading from the owners of partitions, waiting for records, and sessions.
+
+mod aborted;
+mod access;
+pub(in crate::shard) mod delivery;
+pub(in crate::shard) mod partition_reads;
+pub(in crate::shard) mod query;
+pub(in crate::shard) mod ranges;
+pub(in crate::shard) mod released;
+pub(in crate::shard) mod sessions;
+pub(in crate::shard) mod state;
+pub(in crate::shard) mod subscription;
+pub(in crate::shard) mod watch;

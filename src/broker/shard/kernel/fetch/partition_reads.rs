@@ -1,0 +1,550 @@
+//! Reading the partitions of a fetch on the shard that owns them.
+//!
+//! Each partition takes the first path that has its records: the tail cache, verified pages in the
+//! page cache, a load into the page cache, a direct read. Records below the local log come from
+//! the object store.
+
+use std::cell::{Cell, OnceCell};
+use std::rc::Rc;
+
+use bytes::Bytes;
+use futures_lite::future;
+
+use super::aborted::AbortLookup;
+use super::access::{Access, access};
+use super::query::{DeferredRange, DiskPath, FetchQuery, PartitionQuery, PartitionRead};
+use super::ranges::{COPIED_SIZE_MAX, copied};
+use super::watch::WatcherHandle;
+use crate::io::{Notify, Task};
+use crate::log::{
+    COLD_READ_SIZE, COLD_READ_SIZE_MIN, FileRecords, Log, LogError, ReadBatches, ReadOutcome,
+    ReadRequest, ReadSource, Rest, Turn,
+};
+use crate::metrics::{ShardCounter, TrafficCounter};
+use crate::partition::Isolation;
+use crate::shard::kernel::broken_promise::{self, BrokenPromise};
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
+use crate::shard::kernel::replicas::replica::Replica;
+use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
+
+/// The state of one partition after everything that needs no waiting.
+enum Started {
+    Done(PartitionRead),
+    Cold(ColdFetch),
+    /// It has its records, but its aborted transactions are on disk.
+    Unlisted(PartitionRead, AbortLookup),
+}
+
+/// A partition that is being read from disk.
+struct ColdFetch {
+    target: Target,
+    log: Log,
+    reading: Task<Result<Records, KafkaErrorCode>>,
+}
+
+enum Records {
+    Batches(ReadBatches),
+    File(FileRecords),
+}
+
+/// A partition's result before it has records.
+struct Target {
+    partition: TopicIdPartition,
+    bounds: PartitionRead,
+    /// The offset up to which this client may read.
+    end_bound: Offset,
+    generation: u64,
+    /// The records count against `leader.replication.throttled.rate`.
+    is_throttled: bool,
+    is_for_follower: bool,
+    /// The fetch offset of a `read_committed` consumer.
+    committed_from: Option<Offset>,
+    traffic: Rc<TrafficCounter>,
+    /// Bytes that an earlier read of the same fetch has added to `traffic`.
+    counted_size: usize,
+    /// Records that leave the local log are still in the object store.
+    has_history: bool,
+}
+
+/// Reads the items that this shard owns. Partitions on disk are read concurrently. Those on a disk
+/// that hangs get no records, so that the others are still served.
+pub(in crate::shard) fn start(
+    core: &Rc<Core>,
+    to: ReplyTo<Vec<PartitionRead>>,
+    query: FetchQuery,
+    watcher: Option<WatcherHandle>,
+) {
+    core.metrics
+        .count(ShardCounter::FetchPartitionReads, query.items.len() as u64);
+    let mut fetch = Fetch::new(core, &query, watcher);
+    let started: Vec<Started> = query.items.iter().map(|it| fetch.read(it)).collect();
+    let Some(answered) = fetch.answered else {
+        let reads = started.into_iter().map(|one| match one {
+            Started::Done(read) => read,
+            Started::Cold(_) | Started::Unlisted(..) => unreachable!("nothing waits for the disk"),
+        });
+        core.answer(to, reads.collect());
+        return;
+    };
+    let (waiting, began) = (Rc::clone(core), core.reactor.now());
+    let finish = async move {
+        let mut reads = Vec::with_capacity(started.len());
+        for one in started {
+            reads.push(match one {
+                Started::Done(read) => read,
+                Started::Cold(cold) => finish_cold(&waiting, began, cold).await,
+                Started::Unlisted(mut read, lookup) => {
+                    lookup.complete(&waiting, &mut read).await;
+                    read
+                }
+            });
+        }
+        waiting.answer(to, reads);
+        answered.notify_all();
+    };
+    core.reactor.spawn(finish).detach();
+}
+
+async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> PartitionRead {
+    match unless_it_hangs(&core.reactor, &cold.log, (began, cold.reading)).await {
+        Some(Ok(records)) => {
+            let lookup = cold.target.abort_lookup(&cold.log, &records);
+            let mut read = cold.target.filled(core, records);
+            if let Some(lookup) = lookup {
+                lookup.complete(core, &mut read).await;
+            }
+            read
+        }
+        // The local start has passed the offset during the read. The next fetch finds the records.
+        Some(Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE)) if cold.target.has_history => {
+            cold.target.skipped()
+        }
+        Some(Err(error)) => cold.target.failed(error),
+        None => cold.target.bounds,
+    }
+}
+
+/// One query, and what its response may still take.
+struct Fetch<'a> {
+    core: &'a Rc<Core>,
+    query: &'a FetchQuery,
+    watcher: Option<WatcherHandle>,
+    /// Bytes of records; `None` once earlier partitions have used them up.
+    size_left: Option<usize>,
+    /// Bytes of records from the tail cache that the response may hold.
+    taken_left: usize,
+    /// Bytes that direct reads may be started for.
+    direct_left: Option<usize>,
+    /// Bytes from direct reads that the response may hold.
+    held_left: Rc<Cell<usize>>,
+    /// Present once a partition is read from disk. Cancels the reads that still wait for their turn
+    /// when the response is complete.
+    answered: Option<Notify>,
+    fits_page_cache: OnceCell<bool>,
+}
+
+/// Subtracts `size`; `None` when nothing is left.
+fn spend(left: usize, size: usize) -> Option<usize> {
+    left.checked_sub(size).filter(|&left| left > 0)
+}
+
+impl<'a> Fetch<'a> {
+    fn new(core: &'a Rc<Core>, query: &'a FetchQuery, watcher: Option<WatcherHandle>) -> Fetch<'a> {
+        Fetch {
+            core,
+            query,
+            watcher,
+            size_left: Some(query.size_max),
+            taken_left: query.taken_size_max,
+            direct_left: Some(query.cold_size_max),
+            held_left: Rc::new(Cell::new(query.cold_size_max)),
+            answered: None,
+            fits_page_cache: OnceCell::new(),
+        }
+    }
+
+    fn read(&mut self, item: &PartitionQuery) -> Started {
+        let core = self.core;
+        let served = match self.query.reader.replica {
+            Some(_) => core.serving_followers(&item.partition),
+            None => core.serving(&item.partition),
+        };
+        let replica = match served {
+            Ok(replica) => replica,
+            Err(error) => return Started::Done(PartitionRead::failed(error)),
+        };
+        let Access {
+            bounds,
+            end_bound,
+            throttled_size_max,
+        } = access(core, &replica, &self.query.reader, item);
+        self.watch(&replica, item, &bounds);
+        if bounds.ends_the_wait() || item.fetch_offset >= end_bound {
+            return Started::Done(bounds);
+        }
+        let log = replica.log();
+        let is_committed = self.query.reader.isolation == Isolation::ReadCommitted;
+        let target = Target {
+            partition: item.partition,
+            bounds,
+            end_bound,
+            generation: log.generation(),
+            is_throttled: throttled_size_max.is_some(),
+            is_for_follower: self.query.reader.replica.is_some(),
+            committed_from: is_committed.then_some(item.fetch_offset),
+            traffic: Rc::clone(&replica.traffic),
+            counted_size: item.earlier_size,
+            has_history: replica.has_history(),
+        };
+        let Some(size_left) = self.size_left else {
+            return Started::Done(target.skipped());
+        };
+        let request = ReadRequest {
+            offset: item.fetch_offset,
+            size_max: item
+                .size_max
+                .min(size_left)
+                .min(throttled_size_max.unwrap_or(usize::MAX)),
+            end_bound,
+        };
+        if target.bounds.is_remote {
+            return Started::Done(self.read_remote(target, &replica, request));
+        }
+        match log.read_taking(request, self.taken_left) {
+            Ok(ReadOutcome::Batches(batches)) => {
+                self.consumer_reached(
+                    log,
+                    batches
+                        .rest
+                        .as_ref()
+                        .map_or(batches.next_offset, |it| it.offset),
+                );
+                self.done(target, log, Records::Batches(batches))
+            }
+            Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, request),
+            Err(error) => Started::Done(target.failed(error.kafka_code())),
+        }
+    }
+
+    fn watch(&self, replica: &Replica, item: &PartitionQuery, bounds: &PartitionRead) {
+        if let Some(watcher) = &self.watcher {
+            let is_follower = self.query.reader.replica.is_some() && self.core.is_cluster();
+            let watches = if is_follower {
+                &replica.follower_watches
+            } else {
+                &replica.consumer_watches
+            };
+            watches.add(watcher, item.slot, bounds.quiet_from);
+        }
+        if !bounds.ends_the_wait() {
+            self.consumer_reached(replica.log(), item.fetch_offset);
+        }
+    }
+
+    /// A follower needs no position: the high watermark stands for it, also while it is pushed to.
+    fn consumer_reached(&self, log: &Log, next_offset: Offset) {
+        if let Some(watcher) = &self.watcher
+            && self.query.reader.replica.is_none()
+        {
+            watcher.reached(log, next_offset);
+        }
+    }
+
+    /// Returns records that have been downloaded. Otherwise the download's end wakes the fetch.
+    fn read_remote(
+        &mut self,
+        target: Target,
+        replica: &Rc<Replica>,
+        mut request: ReadRequest,
+    ) -> PartitionRead {
+        let allowance = self.taken_left + self.held_left.get();
+        request.size_max = request.size_max.min(allowance);
+        if allowance == 0 {
+            return target.skipped();
+        }
+        let batches = match replica.history().try_read(self.core, replica, request) {
+            Ok(Some(batches)) if !batches.records.is_empty() => batches,
+            Ok(_) => return target.bounds,
+            Err(error) => return target.failed(error),
+        };
+        let size = batches.records.len();
+        self.spend(size);
+        let beyond_taken = size.saturating_sub(self.taken_left);
+        self.held_left.update(|it| it.saturating_sub(beyond_taken));
+        self.taken_left = self.taken_left.saturating_sub(size);
+        count_bytes(
+            self.core,
+            Source::Remote,
+            std::slice::from_ref(&batches.records),
+        );
+        (target.traffic).add_out(size.saturating_sub(target.counted_size));
+        PartitionRead {
+            records: vec![batches.records],
+            aborted: target
+                .committed_from
+                .map_or(Vec::new(), |_| batches.aborted),
+            is_cut_short: true,
+            ..target.bounds
+        }
+    }
+
+    fn done(&mut self, target: Target, log: &Log, records: Records) -> Started {
+        let lookup = target.abort_lookup(log, &records);
+        let mut read = target.filled(self.core, records);
+        self.spend(read.size_in_bytes());
+        self.taken_left = self.taken_left.saturating_sub(read.taken_size());
+        match lookup.filter(|lookup| !lookup.try_complete(&mut read)) {
+            None => Started::Done(read),
+            Some(lookup) => {
+                self.answered.get_or_insert_default();
+                Started::Unlisted(read, lookup)
+            }
+        }
+    }
+
+    fn spend(&mut self, size: usize) {
+        self.size_left = self.size_left.and_then(|left| spend(left, size));
+    }
+
+    fn read_from_disk(&mut self, target: Target, log: &Log, mut request: ReadRequest) -> Started {
+        // Sockets keep the pages that they are given, so only records that no truncation removes
+        // are sent without a copy.
+        let high_watermark = target.bounds.high_watermark;
+        let is_allowed = matches!(self.query.disk_path, DiskPath::PageCache { .. });
+        let is_zero_copy = is_allowed && request.offset < high_watermark;
+        if is_zero_copy && let Some(records) = log.read_resident(&below(request, high_watermark)) {
+            return self.done(target, log, Records::File(records));
+        }
+        if !log.may_read_cold(HANGS_AFTER) {
+            return Started::Done(target.bounds);
+        }
+        let is_loaded = is_zero_copy && self.fits_page_cache();
+        if !is_loaded {
+            let Some(direct_left) = self.direct_left else {
+                return Started::Done(target.skipped());
+            };
+            request.size_max = request.size_max.min(direct_left.max(COLD_READ_SIZE_MIN));
+            self.direct_left = spend(direct_left, request.size_max.min(COLD_READ_SIZE));
+        }
+        request.size_max = request.size_max.min(COLD_READ_SIZE);
+        self.spend(request.size_max);
+        Started::Cold(ColdFetch {
+            target,
+            log: log.clone(),
+            reading: self.spawn_read(log.clone(), request, is_loaded.then_some(high_watermark)),
+        })
+    }
+
+    /// Returns whether the unread records of the query's partitions fit into the page cache. Pages
+    /// of a larger backlog would be evicted before another client could read them.
+    fn fits_page_cache(&self) -> bool {
+        let DiskPath::PageCache {
+            backlog_size_max: Some(size_max),
+        } = self.query.disk_path
+        else {
+            return true;
+        };
+        *self.fits_page_cache.get_or_init(|| {
+            let left = self.query.items.iter().try_fold(size_max, |left, item| {
+                let replica = self.core.replica(&item.partition);
+                let backlog =
+                    replica.map(|replica| replica.log().backlog_size(item.fetch_offset, left));
+                left.checked_sub(backlog.unwrap_or(0))
+            });
+            left.is_some()
+        })
+    }
+
+    /// Loads the records below `loaded_end` into the page cache. Reads directly without it, or if
+    /// that finds none: compaction may have left a follower's next batch above the high watermark.
+    fn spawn_read(
+        &mut self,
+        log: Log,
+        request: ReadRequest,
+        loaded_end: Option<Offset>,
+    ) -> Task<Result<Records, KafkaErrorCode>> {
+        let (core, held_left) = (Rc::clone(self.core), Rc::clone(&self.held_left));
+        let answered = self.answered.get_or_insert_default().notified();
+        self.core.reactor.spawn(async move {
+            if core.breaks(BrokenPromise::NeverReadsCold) {
+                std::future::pending::<()>().await;
+            }
+            let turn = async { Some(log.cold_turn(&request).await) };
+            let unwanted = async {
+                answered.await;
+                None
+            };
+            // After a cancellation no client sees the error.
+            let turn = future::or(turn, unwanted).await;
+            let turn = turn.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
+            if let Some(end) = loaded_end
+                && let Some(records) = log.read_through_cache(&below(request, end)).await
+            {
+                return Ok(Records::File(records));
+            }
+            let hold = |batches| held_or_deferred(batches, request.offset, &held_left);
+            let read = read_in_turn(&log, request, turn, hold).await;
+            read.map(Records::Batches).map_err(|error| {
+                // Corruption is logged once, where it is found.
+                if !matches!(
+                    error,
+                    LogError::Corrupt { .. } | LogError::OffsetOutOfRange { .. }
+                ) {
+                    let partition = log.partition();
+                    logging::warn!(%partition, %error, "failed to read from the log");
+                }
+                core.report_unreadable(&error);
+                error.kafka_code()
+            })
+        })
+    }
+}
+
+fn below(request: ReadRequest, end: Offset) -> ReadRequest {
+    ReadRequest {
+        end_bound: request.end_bound.min(end),
+        ..request
+    }
+}
+
+impl Target {
+    fn abort_lookup(&self, log: &Log, records: &Records) -> Option<AbortLookup> {
+        let start = self.committed_from?;
+        let end = match records {
+            Records::Batches(batches) if batches.size == 0 => return None,
+            Records::Batches(batches) => batches.next_offset,
+            Records::File(records) => records.next_offset,
+        };
+        Some(AbortLookup {
+            log: log.clone(),
+            offsets: start..end,
+        })
+    }
+
+    /// The partition has more records, but the response has no room for them.
+    fn skipped(self) -> PartitionRead {
+        PartitionRead {
+            is_cut_short: true,
+            ..self.bounds
+        }
+    }
+
+    fn failed(self, error: KafkaErrorCode) -> PartitionRead {
+        PartitionRead {
+            error,
+            ..self.bounds
+        }
+    }
+
+    fn filled(self, core: &Core, records: Records) -> PartitionRead {
+        let mut read = self.bounds;
+        read.generation = self.generation;
+        match records {
+            Records::File(records) => {
+                count_bytes(core, Source::Disk, std::slice::from_ref(&records.tail));
+                read.is_from_disk = true;
+                read.is_cut_short = records.next_offset < self.end_bound;
+                read.file = Some(Box::new(records));
+            }
+            Records::Batches(batches) => {
+                count_bytes(core, batches.source.into(), &batches.pieces);
+                let is_from_disk = batches.source == ReadSource::Disk;
+                read.is_from_disk = is_from_disk;
+                read.is_cut_short = batches.size > 0 && batches.next_offset < self.end_bound;
+                read.records = batches.pieces;
+                let rest = batches.rest.map(|rest| DeferredRange {
+                    partition: self.partition,
+                    offset: rest.offset,
+                    skipped_size: 0,
+                    end_offset: batches.next_offset,
+                    size: rest.size,
+                    // A direct read exceeds its usual size only for a single large batch.
+                    preferred_size: if is_from_disk { rest.size } else { 0 },
+                    generation: Some(self.generation),
+                });
+                read.rest = rest.map(Box::new);
+            }
+        }
+        if core.broken.promise.is_some() {
+            broken_promise::at_fetch(core, &mut read);
+        }
+        let new_size = read.size_in_bytes().saturating_sub(self.counted_size);
+        if self.is_for_follower {
+            self.traffic.add_replicated(new_size);
+        } else {
+            self.traffic.add_out(new_size);
+        }
+        if self.is_throttled {
+            core.replication
+                .throttles
+                .leader
+                .charge(read.size_in_bytes());
+        }
+        read
+    }
+}
+
+/// Reads directly from disk within a turn. `keep` takes the part that another budget accounts for;
+/// the rest is freed before the next read starts.
+pub(in crate::shard) async fn read_in_turn<T>(
+    log: &Log,
+    request: ReadRequest,
+    turn: Turn<'_>,
+    keep: impl FnOnce(ReadBatches) -> T,
+) -> Result<T, LogError> {
+    let (batches, _permit) = log.read_cold_in_turn(request, turn).await?;
+    Ok(keep(batches))
+}
+
+/// Drops the bytes of a direct read if the response may not hold them. They are read again when the
+/// response reaches them.
+fn held_or_deferred(batches: ReadBatches, offset: Offset, left: &Cell<usize>) -> ReadBatches {
+    let size = batches.size;
+    if size == 0 {
+        return batches;
+    }
+    let Some(after) = left.get().checked_sub(size) else {
+        return ReadBatches {
+            pieces: Vec::new(),
+            rest: Some(Rest { offset, size }),
+            ..batches
+        };
+    };
+    left.set(after);
+    ReadBatches {
+        pieces: match size <= COPIED_SIZE_MAX {
+            true => vec![copied(&batches.pieces, 0, size)],
+            false => batches.pieces,
+        },
+        ..batches
+    }
+}
+
+/// Where batches were read. The private successor of [`ReadSource`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::shard) enum Source {
+    Memory,
+    Disk,
+    Remote,
+}
+
+impl From<ReadSource> for Source {
+    fn from(source: ReadSource) -> Source {
+        match source {
+            ReadSource::Memory => Source::Memory,
+            ReadSource::Disk => Source::Disk,
+        }
+    }
+}
+
+/// Counts bytes that are sent from memory by the path that read them.
+pub(in crate::shard) fn count_bytes(core: &Core, source: Source, pieces: &[Bytes]) {
+    let size = pieces.iter().map(Bytes::len).sum::<usize>() as u64;
+    match source {
+        Source::Memory => core.metrics.count(ShardCounter::FetchedBytesMemory, size),
+        Source::Disk => core.metrics.count(ShardCounter::FetchedBytesDirect, size),
+        Source::Remote => (core.metrics).count(ShardCounter::FetchedBytesRemote, size),
+    }
+}

@@ -1,0 +1,209 @@
+//! What a fetch asks of the shard that owns its partitions, and what it gets back.
+//!
+//! The public fetch types in `message` cannot gain fields. `released` converts them to these.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::watch::Slot;
+use crate::log::FileRecords;
+use crate::log_state::AbortedTransaction;
+use crate::partition::Isolation;
+use crate::shard::kernel::items::DivergingEpoch;
+use crate::shard::kernel::replication::push::access::FollowerAccess;
+use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+
+/// A read of partitions that one shard owns.
+pub(crate) struct FetchQuery {
+    pub(crate) items: Vec<PartitionQuery>,
+    /// Bytes of records that this owner may add to the response.
+    pub(crate) size_max: usize,
+    /// Bytes from the tail cache that the response may hold. Further records are deferred.
+    pub(crate) taken_size_max: usize,
+    /// Bytes from direct reads that the response may hold. A read that turns out larger is
+    /// deferred, and further partitions that are on disk return no records.
+    pub(crate) cold_size_max: usize,
+    pub(crate) reader: FetchReader,
+    pub(crate) disk_path: DiskPath,
+}
+
+/// A read of one partition.
+#[derive(Clone, Copy)]
+pub struct PartitionQuery {
+    pub partition: TopicIdPartition,
+    pub fetch_offset: Offset,
+    /// -1 if the client does not know it.
+    pub current_leader_epoch: LeaderEpoch,
+    /// -1 if the client does not know it.
+    pub last_fetched_epoch: LeaderEpoch,
+    /// A follower's log start offset; ignored for a consumer.
+    pub log_start_offset: Offset,
+    /// Bytes of records. A larger first batch is still returned.
+    pub size_max: usize,
+    /// Bytes that a waiting fetch has already read of this partition.
+    pub earlier_size: usize,
+    /// What the partition's watch marks.
+    pub slot: Slot,
+}
+
+/// The client of a fetch, which decides how far it may read.
+#[derive(Clone, PartialEq, Debug)]
+pub struct FetchReader {
+    /// The broker that the request names as its sender, and its broker epoch. Only a follower of a
+    /// partition reads above the high watermark.
+    pub replica: Option<(NodeId, i64)>,
+    pub access: Option<Arc<FollowerAccess>>,
+    /// The isolation level that the request asks for.
+    pub isolation: Isolation,
+    /// The rack of a consumer that can read from followers (KIP-392), which may be empty.
+    pub rack: Option<Arc<str>>,
+}
+
+/// How records that are not in the tail cache are read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DiskPath {
+    /// Into memory, with direct I/O.
+    Direct,
+    /// As ranges of files in the page cache. If the query's partitions together have more than
+    /// `backlog_size_max` unread bytes, ranges that are not resident are read directly instead.
+    PageCache { backlog_size_max: Option<u64> },
+}
+
+/// The result for one partition. Large parts are boxed, because most results have no records.
+pub struct PartitionRead {
+    pub error: KafkaErrorCode,
+    /// -1 with most errors, as are the next two.
+    pub high_watermark: Offset,
+    pub last_stable_offset: Offset,
+    pub log_start_offset: Offset,
+    /// Where the client's log diverges from the leader's.
+    pub diverging_epoch: Option<DivergingEpoch>,
+    /// Whole batches.
+    pub records: Vec<Bytes>,
+    /// Whole batches after `records`.
+    pub(in crate::shard) rest: Option<Box<DeferredRange>>,
+    pub is_from_disk: bool,
+    /// The records are from the object store, or the partition has none because it waits for that.
+    pub is_remote: bool,
+    /// The read ended at a limit, not at the end of the log, so waiting would add nothing.
+    pub is_cut_short: bool,
+    /// The log's generation before it was read.
+    pub(in crate::shard) generation: u64,
+    /// If present, `records` and `rest` are empty.
+    pub(in crate::shard) file: Option<Box<FileRecords>>,
+    /// The follower from which the consumer should read instead.
+    pub preferred_replica: Option<NodeId>,
+    /// For `read_committed`: the aborted transactions that overlap the records.
+    pub aborted: Vec<AbortedTransaction>,
+    /// Until the watch fires, a fetch at this offset gets the same offsets and no records.
+    pub(in crate::shard) quiet_from: Option<Offset>,
+}
+
+/// Records that a response has announced and reads or sends later.
+pub(crate) enum DeferredRecords {
+    Range(DeferredRange),
+    File(FileRecords),
+}
+
+/// Batches by offset. They can be read until truncation or compaction changes them.
+#[derive(Clone, Copy)]
+pub(crate) struct DeferredRange {
+    pub(crate) partition: TopicIdPartition,
+    /// The offset of the first batch.
+    pub(crate) offset: Offset,
+    /// Bytes of the first batch that were already read.
+    pub(crate) skipped_size: usize,
+    /// The offset after the last batch.
+    pub(crate) end_offset: Offset,
+    /// Bytes of all batches, less `skipped_size`; never 0.
+    pub(crate) size: usize,
+    /// Bytes that are best read at once: the first batch, if it is known to be large.
+    pub(crate) preferred_size: usize,
+    /// The log's generation since which the batches must be unchanged; `None` accepts any.
+    pub(crate) generation: Option<u64>,
+}
+
+/// A read of the beginning of a range.
+pub(crate) struct RangeQuery {
+    pub(crate) range: DeferredRange,
+    /// Bytes. A larger first batch is split.
+    pub(crate) size_max: usize,
+}
+
+/// The bytes that were read from the beginning of a range.
+pub(crate) struct RangeChunk {
+    pub(crate) pieces: Vec<Bytes>,
+    /// The unread part of the range.
+    pub(crate) rest: Option<DeferredRange>,
+}
+
+impl PartitionRead {
+    /// Returns a result without offsets and records.
+    pub fn failed(error: KafkaErrorCode) -> PartitionRead {
+        PartitionRead {
+            error,
+            high_watermark: -1,
+            last_stable_offset: -1,
+            log_start_offset: -1,
+            diverging_epoch: None,
+            records: Vec::new(),
+            rest: None,
+            is_from_disk: false,
+            is_remote: false,
+            is_cut_short: false,
+            generation: 0,
+            file: None,
+            preferred_replica: None,
+            aborted: Vec::new(),
+            quiet_from: None,
+        }
+    }
+
+    /// Returns whether a waiting fetch must respond at once.
+    pub(crate) fn ends_the_wait(&self) -> bool {
+        self.error.is_error() || self.diverging_epoch.is_some()
+    }
+
+    /// Returns the size of all records, deferred ones included.
+    pub fn size_in_bytes(&self) -> usize {
+        let rest_size = self.rest.as_ref().map_or(0, |rest| rest.size);
+        self.records_size() + rest_size + self.file.as_deref().map_or(0, FileRecords::size)
+    }
+
+    /// Returns the size of the records that are held in memory.
+    pub(crate) fn taken_size(&self) -> usize {
+        self.records_size() + self.file.as_ref().map_or(0, |file| file.tail.len())
+    }
+
+    fn records_size(&self) -> usize {
+        self.records.iter().map(Bytes::len).sum()
+    }
+
+    /// Drops the records because the response has no room for them.
+    pub fn leave_out(&mut self) {
+        self.is_cut_short |= self.file.take().is_some();
+        if self.size_in_bytes() > 0 {
+            self.records = Vec::new();
+            self.rest = None;
+            self.is_cut_short = true;
+        }
+        self.aborted = Vec::new();
+    }
+
+    /// Takes the records that follow `records` in the response.
+    pub(crate) fn take_deferred(&mut self) -> Option<DeferredRecords> {
+        let range = self.rest.take().map(|it| DeferredRecords::Range(*it));
+        range.or_else(|| self.file.take().map(|it| DeferredRecords::File(*it)))
+    }
+}
+
+impl DeferredRecords {
+    /// Size in bytes.
+    pub(crate) fn size(&self) -> usize {
+        match self {
+            DeferredRecords::Range(range) => range.size,
+            DeferredRecords::File(file) => file.size(),
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! Reading what an answer has promised, when it comes to it: an answer that a client reads slowly
+//! pins only what is being sent.
+//!
+//! # Non-obvious
+//! - A batch that is larger than what may be sent at once goes in parts. Each time all of it is
+//!   read and checked, and the part copied: between two parts nothing is held, not even a place in
+//!   a file, which may become another segment's meanwhile.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::rc::Rc;
+
+use bytes::{Bytes, BytesMut};
+
+use super::partition_reads::{Source, count_bytes, read_in_turn};
+use super::query::{DeferredRange, RangeChunk, RangeQuery};
+use crate::log::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::replicas::replica::Replica;
+use crate::types::{KafkaErrorCode, ShardId};
+
+/// Up to this size, bytes, what is returned is a copy: a slice keeps all that was read with it.
+pub(in crate::shard) const COPIED_SIZE_MAX: usize = 64 << 10;
+
+impl Shard {
+    /// Reads the beginning of each range from its owner: at least one byte of each, in order. An
+    /// error means that the batches of the range's generation can no longer be read. The future
+    /// yields `None` if the broker stops.
+    pub(crate) fn query_ranges(
+        &self,
+        queries: Vec<RangeQuery>,
+    ) -> impl Future<Output = Option<Vec<Result<RangeChunk, KafkaErrorCode>>>> + use<> {
+        let count = queries.len();
+        let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<RangeQuery>)> = BTreeMap::new();
+        for (index, query) in queries.into_iter().enumerate() {
+            let owner = self.core.route(query.range.partition);
+            let (indexes, queries) = by_owner.entry(owner).or_default();
+            indexes.push(index);
+            queries.push(query);
+        }
+        let asked: Vec<_> = by_owner
+            .into_iter()
+            .map(|(owner, (indexes, queries))| {
+                (
+                    indexes,
+                    self.core.ask(owner, |core, to| start(core, to, queries)),
+                )
+            })
+            .collect();
+        async move {
+            let mut reads: Vec<Option<_>> = (0..count).map(|_| None).collect();
+            for (indexes, reply) in asked {
+                let of_owner = reply.await?;
+                for (index, read) in indexes.into_iter().zip(of_owner) {
+                    reads[index] = Some(read);
+                }
+            }
+            reads.into_iter().collect()
+        }
+    }
+}
+
+/// Reads ranges of partitions that this shard owns.
+pub(in crate::shard) fn start(
+    core: &Rc<Core>,
+    to: ReplyTo<Vec<Result<RangeChunk, KafkaErrorCode>>>,
+    queries: Vec<RangeQuery>,
+) {
+    let waiting = Rc::clone(core);
+    let reads: Vec<_> = queries
+        .into_iter()
+        .map(|query| {
+            let replica = core.serving(&query.range.partition);
+            core.reactor.spawn(read(Rc::clone(core), replica, query))
+        })
+        .collect();
+    let finish = async move {
+        let mut outcomes = Vec::with_capacity(reads.len());
+        for read in reads {
+            outcomes.push(read.await);
+        }
+        waiting.answer(to, outcomes);
+    };
+    core.reactor.spawn(finish).detach();
+}
+
+async fn read(
+    core: Rc<Core>,
+    replica: Result<Rc<Replica>, KafkaErrorCode>,
+    query: RangeQuery,
+) -> Result<RangeChunk, KafkaErrorCode> {
+    let replica = replica?;
+    let log = replica.log();
+    let RangeQuery { range, size_max } = query;
+    let request = ReadRequest {
+        offset: range.offset,
+        size_max: range.skipped_size + size_max.min(range.size),
+        end_bound: range.end_offset,
+    };
+    let failed = |error: crate::log::LogError| error.kafka_code();
+    let changed_since = || {
+        let offsets = range.offset..range.end_offset;
+        let generation = range.generation;
+        generation.filter(|&generation| !log.is_unchanged_since(generation, offsets))
+    };
+    if replica.is_remote(range.offset) && changed_since().is_none() {
+        let batches = replica.history().read(&core, &replica, request).await?;
+        let batches = batches.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
+        let batches = ReadBatches {
+            size: batches.records.len(),
+            pieces: vec![batches.records],
+            rest: None,
+            source: ReadSource::Disk,
+            next_offset: batches.next_offset,
+        };
+        return taken(&core, Source::Remote, batches, &range, size_max);
+    }
+    let take = |batches: ReadBatches| match changed_since() {
+        Some(generation) => Err(generation),
+        None => Ok(taken(
+            &core,
+            batches.source.into(),
+            batches,
+            &range,
+            size_max,
+        )),
+    };
+    let current = match (changed_since(), log.read(request).map_err(failed)?) {
+        (Some(generation), _) => Err(generation),
+        (None, ReadOutcome::Batches(batches)) => take(batches),
+        (None, ReadOutcome::Cold) => {
+            let turn = log.cold_turn(&request).await;
+            let read = read_in_turn(log, request, turn, take).await;
+            read.map_err(failed)?
+        }
+    };
+    let generation = match current {
+        Ok(read) => return read,
+        Err(generation) => generation,
+    };
+    let earlier = log.read_as_of(generation, request).await.map_err(failed)?;
+    let (batches, _permit) = earlier.ok_or(KafkaErrorCode::OFFSET_OUT_OF_RANGE)?;
+    taken(&core, batches.source.into(), batches, &range, size_max)
+}
+
+/// What is given of batches that were read from the beginning of a range on.
+fn taken(
+    core: &Core,
+    source: Source,
+    batches: ReadBatches,
+    range: &DeferredRange,
+    size_max: usize,
+) -> Result<RangeChunk, KafkaErrorCode> {
+    // Within one generation, the measured batches are either unchanged or deleted.
+    let size = batches.size.saturating_sub(range.skipped_size);
+    if size == 0 || size > range.size {
+        return Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    let read = cut(batches, range, size_max);
+    count_bytes(core, source, &read.pieces);
+    Ok(read)
+}
+
+/// What is taken of batches that were read from the beginning of a range on: at most `size_max`
+/// bytes behind those that it skips.
+fn cut(batches: ReadBatches, range: &DeferredRange, size_max: usize) -> RangeChunk {
+    let available = batches.size - range.skipped_size;
+    let taken = available.min(size_max);
+    let is_cut = taken < available;
+    let pieces = match is_cut || range.skipped_size > 0 || taken <= COPIED_SIZE_MAX {
+        true => vec![copied(&batches.pieces, range.skipped_size, taken)],
+        false => batches.pieces,
+    };
+    let size = range.size - taken;
+    let rest = match is_cut {
+        true => DeferredRange {
+            skipped_size: range.skipped_size + taken,
+            size,
+            // From disk the whole batch is read for every part of it: the fewer the better.
+            preferred_size: match batches.source {
+                ReadSource::Disk => available - taken,
+                ReadSource::Memory => 0,
+            },
+            ..*range
+        },
+        false => DeferredRange {
+            offset: batches.next_offset,
+            skipped_size: 0,
+            size,
+            preferred_size: 0,
+            ..*range
+        },
+    };
+    RangeChunk {
+        pieces,
+        rest: (size > 0).then_some(rest),
+    }
+}
+
+/// `size` bytes of the pieces behind those that are skipped.
+pub(in crate::shard) fn copied(pieces: &[Bytes], mut skipped_size: usize, size: usize) -> Bytes {
+    let mut copy = BytesMut::with_capacity(size);
+    for piece in pieces {
+        let skipped = skipped_size.min(piece.len());
+        skipped_size -= skipped;
+        let left = size - copy.len();
+        let part = &piece[skipped..];
+        copy.extend_from_slice(&part[..part.len().min(left)]);
+    }
+    assert_eq!(copy.len(), size, "there are as many bytes as were measured");
+    copy.freeze()
+}
+
+#[cfg(test)]
+mod tests;

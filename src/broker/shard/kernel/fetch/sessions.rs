@@ -1,0 +1,97 @@
+//! Fetch sessions: each lives on the shard whose connection used it last. A connection that comes
+//! with a session of another shard, as a client does that was idle for long and connected again,
+//! gets it moved.
+
+use std::rc::Rc;
+
+use crate::fetch_session::{
+    FINAL_EPOCH, FetchContext, FetchSession, INITIAL_EPOCH, PartitionAnswer,
+};
+use crate::protocol::messages::FetchRequest;
+use crate::protocol::messages::fetch_request::FetchTopic;
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::types::KafkaErrorCode;
+
+impl Shard {
+    /// Begins a Fetch request, see [`SessionCache::begin_request`]. A request without a session
+    /// costs nothing.
+    ///
+    /// [`SessionCache::begin_request`]: crate::fetch_session::SessionCache::begin_request
+    pub(crate) async fn begin_fetch_request(
+        &self,
+        is_follower: bool,
+        api_version: i16,
+        request: &FetchRequest,
+    ) -> Result<FetchContext, KafkaErrorCode> {
+        let core = &self.core;
+        let is_elsewhere = core.fetches.sessions(is_follower).borrow().lacks(request);
+        if is_elsewhere {
+            self.bring_session(is_follower, request).await;
+        }
+        let now = core.reactor.now();
+        let mut sessions = core.fetches.sessions(is_follower).borrow_mut();
+        sessions.begin_request(now, api_version, request)
+    }
+
+    /// Makes a session of a full request that was answered; its id, or 0.
+    pub(crate) fn open_session(
+        &self,
+        is_follower: bool,
+        api_version: i16,
+        topics: &[FetchTopic],
+        answers: impl Iterator<Item = PartitionAnswer>,
+    ) -> i32 {
+        let core = &self.core;
+        let (now, random) = (core.reactor.now(), core.reactor.random());
+        let mut sessions = core.fetches.sessions(is_follower).borrow_mut();
+        sessions.open(now, random, api_version, topics, answers)
+    }
+
+    /// Closes a session for want of room.
+    pub(crate) fn evict_session(&self, is_follower: bool, id: i32) {
+        self.core
+            .fetches
+            .sessions(is_follower)
+            .borrow_mut()
+            .evict(id);
+    }
+
+    /// Asks the other shards for a session; whoever has it gives it away. One that the request
+    /// closes is gone then.
+    async fn bring_session(&self, is_follower: bool, request: &FetchRequest) {
+        let id = request.session_id;
+        let is_closed = matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH);
+        let here = self.core.reactor.shard();
+        let others = self.core.shard_ids().filter(|&shard| shard != here);
+        let asked: Vec<_> = others
+            .map(|shard| {
+                self.core
+                    .ask(shard, move |core, to| give(core, to, id, is_follower))
+            })
+            .collect();
+        for reply in asked {
+            if let Some(Some(session)) = reply.await
+                && !is_closed
+            {
+                let now = self.core.reactor.now();
+                let mut sessions = self.core.fetches.sessions(is_follower).borrow_mut();
+                sessions.take_in(now, id, *session);
+            }
+        }
+    }
+}
+
+pub(in crate::shard) fn give(
+    core: &Rc<Core>,
+    to: ReplyTo<Option<Box<FetchSession>>>,
+    id: i32,
+    is_follower: bool,
+) {
+    let session = core
+        .fetches
+        .sessions(is_follower)
+        .borrow_mut()
+        .give_away(id);
+    core.answer(to, session.map(Box::new));
+}

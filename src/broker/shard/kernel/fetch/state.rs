@@ -1,0 +1,109 @@
+//! The fetches, sessions and subscriptions of a shard's connections.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::partition_reads;
+use super::query::{FetchQuery, PartitionRead};
+use super::subscription::Subscriptions;
+use super::watch::Watcher;
+use crate::config::BrokerConfig;
+use crate::fetch_session::SessionCache;
+use crate::io::{Notify, Reactor};
+use crate::metrics::{ShardCounter, ShardGauge, ShardMetrics};
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::gauges::gauge;
+use crate::shard::kernel::replicas::replica::Replica;
+use crate::types::{Monotonic, ShardId};
+
+/// Sessions that each shard reserves for followers.
+const FOLLOWER_SESSION_COUNT_MAX: usize = 256;
+
+pub(in crate::shard) struct Fetches {
+    /// The fetches that wait, by watcher.
+    pub(super) waits: RefCell<BTreeMap<u64, Notify>>,
+    pub(super) watcher_count: Cell<u64>,
+    pub(super) subscriptions: RefCell<Subscriptions>,
+    consumer_sessions: RefCell<SessionCache>,
+    follower_sessions: RefCell<SessionCache>,
+}
+
+impl Fetches {
+    pub(in crate::shard) fn new(config: &BrokerConfig, reactor: &Reactor) -> Fetches {
+        let (shard, count) = (reactor.shard().index(), reactor.shard_count());
+        let cache = |slots| RefCell::new(SessionCache::of_shard(slots, shard, count));
+        Fetches {
+            waits: RefCell::default(),
+            watcher_count: Cell::new(0),
+            subscriptions: RefCell::default(),
+            consumer_sessions: cache(config.max_incremental_fetch_session_cache_slots),
+            follower_sessions: cache(FOLLOWER_SESSION_COUNT_MAX * count),
+        }
+    }
+
+    pub(super) fn sessions(&self, is_follower: bool) -> &RefCell<SessionCache> {
+        if is_follower {
+            &self.follower_sessions
+        } else {
+            &self.consumer_sessions
+        }
+    }
+
+    pub(in crate::shard) fn wake(&self, watcher: u64) {
+        if let Some(waiting) = self.waits.borrow().get(&watcher) {
+            waiting.notify_all();
+        }
+    }
+
+    /// Lets go of the tail cache's memory that paused consumers keep.
+    pub(in crate::shard) fn release_memory(&self, now: Monotonic) {
+        self.subscriptions.borrow_mut().unshare_if_due(now);
+    }
+
+    pub(in crate::shard) fn set_gauges(&self, metrics: &ShardMetrics) {
+        metrics.set_gauge(ShardGauge::ParkedFetches, gauge(self.waits.borrow().len()));
+        let (mut session_count, mut partition_count) = (0, 0);
+        for sessions in [&self.consumer_sessions, &self.follower_sessions] {
+            let mut sessions = sessions.borrow_mut();
+            metrics.count(
+                ShardCounter::FetchSessionEvictions,
+                sessions.take_evictions(),
+            );
+            session_count += sessions.session_count();
+            partition_count += sessions.partition_count();
+        }
+        metrics.set_gauge(ShardGauge::FetchSessions, gauge(session_count));
+        metrics.set_gauge(ShardGauge::FetchSessionPartitions, gauge(partition_count));
+    }
+}
+
+impl Core {
+    /// Must be called whenever a consumer at the end of the partition would get another result.
+    pub(in crate::shard) fn wake_watchers(&self, replica: &Replica) {
+        replica.consumer_watches.fire(self);
+        (self.seams.wake_readers)(self, &replica.partition());
+    }
+
+    /// Like [`Core::wake_watchers`], when nothing but the high watermark has changed.
+    pub(in crate::shard) fn deliver_to_watchers(&self, replica: &Replica) {
+        if !replica.is_leader() || self.broken.promise.is_some() {
+            return self.wake_watchers(replica);
+        }
+        replica.consumer_watches.deliver(self, Some(replica));
+        (self.seams.wake_readers)(self, &replica.partition());
+    }
+
+    pub(super) fn ask_to_read(
+        self: &Rc<Core>,
+        owner: ShardId,
+        query: FetchQuery,
+        watcher: Option<&Watcher>,
+    ) -> impl Future<Output = Option<Vec<PartitionRead>>> + use<> {
+        let watch = watcher.map(Watcher::handle);
+        self.ask(owner, |core, to| {
+            core.recorder.tick(core.reactor.now());
+            partition_reads::start(core, to, query, watch);
+        })
+    }
+}

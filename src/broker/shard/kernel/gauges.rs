@@ -1,0 +1,93 @@
+//! Gauges that are looked up when somebody asks, rather than kept up at each change.
+
+use std::rc::Rc;
+
+use super::core::{Core, Shard};
+use crate::metrics::{ShardCounter, ShardGauge, ShardMetrics};
+
+/// Sets gauges of what the shard's server part owns.
+pub(in crate::shard) type Probe = Rc<dyn Fn(&ShardMetrics)>;
+
+impl Shard {
+    /// Registers who sets the gauges of the server part before each snapshot.
+    pub fn on_snapshot(&self, probe: Probe) {
+        *self.core.probe.borrow_mut() = Some(probe);
+    }
+}
+
+impl Core {
+    /// Makes the gauges those of now.
+    pub(in crate::shard) fn set_gauges(&self) {
+        let mut log_size = 0;
+        let mut offsets = 0;
+        let mut unwritten = 0;
+        let mut unflushed = 0;
+        let mut parked_produces = 0;
+        let replicas = self.replicas.all();
+        for replica in &replicas {
+            let log = replica.log();
+            log_size += log.size_in_bytes();
+            unwritten += log.unwritten_bytes();
+            unflushed += log.unflushed_bytes();
+            parked_produces += replica.waiting_count();
+            let state = log.state();
+            offsets += state.log_end_offset - state.log_start_offset;
+        }
+        let tail_bytes = self.tail_budget.used();
+        let metrics = &self.metrics;
+        metrics.set_gauge(ShardGauge::Partitions, gauge(replicas.len()));
+        metrics.set_gauge(
+            ShardGauge::OfflinePartitions,
+            gauge(self.replicas.offline_count()),
+        );
+        metrics.set_gauge(ShardGauge::LogSizeBytes, gauge(log_size));
+        metrics.set_gauge(ShardGauge::LogOffsets, offsets);
+        metrics.set_gauge(ShardGauge::UnwrittenBytes, gauge(unwritten));
+        metrics.set_gauge(ShardGauge::UnflushedBytes, gauge(unflushed));
+        metrics.set_gauge(ShardGauge::TailCacheBytes, gauge(tail_bytes));
+        metrics.set_gauge(ShardGauge::ParkedProduces, gauge(parked_produces));
+        self.fetches.set_gauges(metrics);
+        self.replication.set_gauges(metrics);
+
+        self.set_stable_offset_gauges();
+        self.features.tell(|it| it.set_gauges(self));
+        super::replicas::cleaner::set_gauges(self);
+        if let Some(load) = self.reactor.load() {
+            metrics.set_gauge(ShardGauge::ReactorTasks, gauge(load.tasks));
+            metrics.set_gauge(ShardGauge::ReactorOperations, gauge(load.operations));
+            metrics.set_gauge(ShardGauge::ReactorTimers, gauge(load.timers));
+        }
+        self.read_thread_usage();
+        if let Some(probe) = &*self.probe.borrow() {
+            probe(metrics);
+        }
+    }
+
+    /// Updates the counters that the kernel keeps for this shard's thread.
+    pub(in crate::shard) fn read_thread_usage(&self) {
+        if let Some(usage) = self.reactor.thread_usage() {
+            let cpu_time = u64::try_from(usage.cpu_time.as_nanos()).unwrap_or(u64::MAX);
+            let metrics = &self.metrics;
+            metrics.raise(ShardCounter::ShardCpuTime, cpu_time);
+            metrics.raise(ShardCounter::ShardWakeups, usage.wakeups);
+        }
+    }
+
+    fn set_stable_offset_gauges(&self) {
+        let (now, mut age_max, mut lag_max) = (self.reactor.now(), 0, 0);
+        for replica in self.replicas.all() {
+            let (high_watermark, state) = (replica.high_watermark(), replica.log().state());
+            lag_max = lag_max.max(high_watermark - state.last_stable_offset(high_watermark));
+            if let Some(since) = state.producers.transactions.open_since() {
+                age_max = age_max.max(now.since(since).as_secs());
+            }
+        }
+        let metrics = &self.metrics;
+        metrics.set_gauge(ShardGauge::OldestTransactionAge, gauge(age_max));
+        metrics.set_gauge(ShardGauge::StableOffsetLag, lag_max);
+    }
+}
+
+pub(in crate::shard) fn gauge<T: TryInto<i64>>(value: T) -> i64 {
+    value.try_into().unwrap_or(i64::MAX)
+}

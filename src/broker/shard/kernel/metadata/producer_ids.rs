@@ -1,0 +1,79 @@
+//! Ids for new idempotent producers: each shard has a block of them from the controller.
+//!
+//! # Non-obvious
+//! - Nobody polls the answer of a client that does not read those before it. So a block is fetched
+//!   by a task of the shard, and who waits for it holds nothing that others wait for.
+
+use std::cell::RefCell;
+use std::ops::Range;
+
+use crate::controller::{ControllerRequest, ControllerResponse};
+use crate::io::{OneshotSender, oneshot};
+use crate::shard::kernel::core::Shard;
+use crate::types::{KafkaErrorCode, ProducerId};
+
+/// The ids that a shard has left, and who waits for more.
+///
+/// **Invariant:** while somebody waits there are none left, and one task fetches some.
+#[derive(Default)]
+pub(in crate::shard) struct ProducerIds {
+    left: RefCell<Range<ProducerId>>,
+    /// Bounded by the requests that were admitted.
+    waiting: RefCell<Vec<OneshotSender<Result<ProducerId, KafkaErrorCode>>>>,
+}
+
+impl Shard {
+    /// An id that no producer has had.
+    pub(crate) async fn allocate_producer_id(&self) -> Result<ProducerId, KafkaErrorCode> {
+        let ids = &self.core.metadata.producer_ids;
+        if let Some(id) = ids.left.borrow_mut().next() {
+            return Ok(id);
+        }
+        let (waiter, given) = oneshot();
+        ids.waiting.borrow_mut().push(waiter);
+        if ids.waiting.borrow().len() == 1 {
+            let fetching = self.clone().fetch_producer_ids();
+            self.core.reactor.spawn(fetching).detach();
+        }
+        given
+            .await
+            .unwrap_or(Err(KafkaErrorCode::KAFKA_STORAGE_ERROR))
+    }
+
+    /// Until nobody waits. Those who come meanwhile share the block, since each costs a flush, and
+    /// its error.
+    async fn fetch_producer_ids(self) {
+        let ids = &self.core.metadata.producer_ids;
+        while !ids.waiting.borrow().is_empty() {
+            let fetched = self.producer_id_block().await;
+            let waiting = ids.waiting.take();
+            match fetched {
+                Ok(block) => *ids.left.borrow_mut() = block,
+                Err(error) => {
+                    waiting.into_iter().for_each(|one| one.send(Err(error)));
+                    return;
+                }
+            }
+            for waiter in waiting {
+                let id = ids.left.borrow_mut().next();
+                match id {
+                    Some(id) => waiter.send(Ok(id)),
+                    None => ids.waiting.borrow_mut().push(waiter),
+                }
+            }
+        }
+    }
+
+    async fn producer_id_block(&self) -> Result<Range<ProducerId>, KafkaErrorCode> {
+        let now = self.core.reactor.wall_clock();
+        let request = ControllerRequest::AllocateProducerIds(now);
+        let reply = self.control(request).await;
+        // Not COORDINATOR_NOT_AVAILABLE: Kafka's producer would look for that of no transaction.
+        match reply.ok_or(KafkaErrorCode::KAFKA_STORAGE_ERROR)?? {
+            ControllerResponse::AllocateProducerIds(block) => {
+                block.map(|block| block.first..block.first + block.count)
+            }
+            other => panic!("AllocateProducerIds was answered with {other:?}"),
+        }
+    }
+}

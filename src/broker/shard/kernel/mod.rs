@@ -1,0 +1,29 @@
+//! Replicas, appends, local reads, watches and replication. It names no feature.
+//!
+//! Features call the kernel directly. The kernel reaches them only through [`features`], [`seams`]
+//! and [`history`], and other shards only through [`calls`].
+
+pub(super) mod activity;
+pub(super) mod broken_promise;
+pub(super) mod broker_connection;
+pub(super) mod calls;
+pub(super) mod core;
+pub(super) mod directories;
+pub(super) mod error;
+pub(super) mod features;
+pub(super) mod fetch;
+pub(super) mod gauges;
+pub(super) mod hanging_disk;
+pub(super) mod history;
+pub(super) mod image_log;
+pub(super) mod items;
+pub(super) mod lifecycle;
+pub(super) mod links;
+pub(super) mod metadata;
+pub(super) mod profiling;
+pub(super) mod progress;
+pub(super) mod released;
+pub(super) mod replicas;
+pub(super) mod replication;
+pub(super) mod routing;
+pub(super) mod seams;

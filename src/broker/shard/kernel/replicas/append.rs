@@ -1,0 +1,208 @@
+//! The append path of a partition, for batches of clients and of the broker's coordinators.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::replica::{ProduceResult, Replica};
+use crate::batch::ValidatedBatch;
+use crate::log::Log;
+use crate::log_state::TransactionStatus;
+use crate::metrics::ShardCounter;
+use crate::partition::Acks;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::hanging_disk::HANGS_AFTER;
+use crate::types::{KafkaErrorCode, Monotonic, NodeId};
+
+/// Says that nothing was stored, which REQUEST_TIMED_OUT does not: after a timeout, librdkafka
+/// treats an out-of-order error for the next batch as fatal.
+const BACKLOG: Rejection = (
+    KafkaErrorCode::NOT_ENOUGH_REPLICAS,
+    "The log directory's disk has too many pending writes; retry later.",
+);
+
+const DISK_FULL: Rejection = (
+    KafkaErrorCode::KAFKA_STORAGE_ERROR,
+    "The log directory's disk is full. Writes resume when space is freed: delete topics or \
+     records, shorten retention, or add disk space.",
+);
+
+const AFTER_REJECTED: Rejection = (
+    KafkaErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+    "An earlier batch of this producer was rejected; send that batch again first.",
+);
+
+const UNDER_MIN_ISR: Rejection = (
+    KafkaErrorCode::NOT_ENOUGH_REPLICAS,
+    "The partition has fewer in-sync replicas than min.insync.replicas requires.",
+);
+
+const NOT_LEADER: Rejection = (
+    KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
+    "This broker does not lead the partition.",
+);
+
+const DRAINING: Rejection = (
+    KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
+    "The partition is closing for a shutdown or a move to another log directory; retry.",
+);
+
+const NEW_LEADER: Rejection = (
+    KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
+    "This broker has just become the leader and has no earlier batch of this producer; retry.",
+);
+
+/// For this long, a new leader accepts an unknown producer only from sequence 0. The producer's
+/// first batch may have arrived a moment before the broker led the partition; accepting the second
+/// would lose it (KAFKA-15591).
+const NEW_LEADER_TIME: Duration = Duration::from_secs(5);
+
+/// A retriable error and its message.
+pub(in crate::shard) type Rejection = (KafkaErrorCode, &'static str);
+
+/// Who appends a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::shard) enum Origin {
+    /// A Produce request, which times out at `deadline`.
+    Client { acks: Acks, deadline: Monotonic },
+    /// A coordinator. It waits for the high watermark without a timeout, because its state already
+    /// includes the batch.
+    Coordinator,
+    /// A transaction marker, which waits for the high watermark until `deadline`.
+    Marker { deadline: Monotonic },
+}
+
+impl Origin {
+    /// Returns whether the batch's producer epoch and sequence must be checked.
+    pub(super) fn is_client(self) -> bool {
+        matches!(self, Origin::Client { .. })
+    }
+}
+
+/// Receives the progress of appended batches. It must not append from these calls.
+pub(in crate::shard) trait Completion {
+    /// A batch has been assigned offsets and queued for the disk.
+    fn appended(&self) {}
+
+    /// A batch has been written, and perhaps flushed in the same step.
+    fn written(&self, _core: &Core, _is_durable: bool) {}
+
+    /// Returns whether it measures the wait for followers, and so needs [`Completion::flushed`].
+    fn waits_for_followers(&self) -> bool {
+        false
+    }
+
+    /// A batch is flushed on the leader, or written if its topic is kill-safe.
+    fn flushed(&self, _core: &Core) {}
+
+    /// A batch is about to complete, and this follower was the last one that it waited for.
+    fn waited_for(&self, _follower: Option<NodeId>) {}
+
+    /// A batch has stopped waiting for this log directory, an index into `log.dirs`.
+    fn waited_for_disk(&self, _log_dir: Option<u16>) {}
+
+    /// The batch appended with `slot` is acknowledged or has failed.
+    fn complete(&self, core: &Core, slot: usize, outcome: ProduceResult);
+}
+
+/// A batch to append, and who waits for it.
+pub(in crate::shard) struct Append {
+    pub(in crate::shard) batch: ValidatedBatch,
+    pub(in crate::shard) origin: Origin,
+    pub(in crate::shard) completion: Rc<dyn Completion>,
+    /// Tells the batches of one completion apart.
+    pub(in crate::shard) slot: usize,
+}
+
+impl Core {
+    /// Appends a batch, or returns why the disk cannot take it now. The completion is called
+    /// exactly once, possibly before this returns, unless the batch is rejected here.
+    pub(in crate::shard) fn append(
+        &self,
+        replica: &Replica,
+        append: Append,
+    ) -> Result<(), Rejection> {
+        // Not even a roll may touch a follower's log, which may be in the middle of a truncation.
+        if !replica.is_leader() {
+            return Err(NOT_LEADER);
+        }
+        if let Some(rejection) = self.refusal(replica, &append) {
+            return Err(rejection);
+        }
+        replica.append(self, append);
+        Ok(())
+    }
+
+    /// Returns why a batch cannot be appended now, if it cannot.
+    fn refusal(&self, replica: &Replica, append: &Append) -> Option<Rejection> {
+        let (log, batch) = (replica.log(), &append.batch);
+        // `markers` decides which of them a reserved log takes.
+        let is_marker = matches!(append.origin, Origin::Marker { .. });
+        // The leader rejects batches for a log that is closed or has failed.
+        let rejection = if replica.state.role.is_reserved.get() && !is_marker {
+            Some(self.seams.sole_writer.rejection(self, replica))
+        } else if let Some(rejection) = self.cluster_refusal(replica, append) {
+            Some(rejection)
+        } else if replica.is_draining.get() && append.origin.is_client() {
+            Some(DRAINING)
+        } else if !has_room(log, batch) && log.takes_batches() {
+            Some(DISK_FULL)
+        } else if self.has_too_much_unwritten(replica) {
+            self.metrics.count_one(ShardCounter::ProducesExpired);
+            Some(BACKLOG)
+        } else {
+            None
+        };
+        if !append.origin.is_client() {
+            return rejection;
+        }
+        let (known, refused) = (&log.state().producers, &replica.state.refused_producers);
+        // A batch that skips its predecessor is not the producer's first.
+        let is_first_rejected = rejection.is_some_and(|it| it != NEW_LEADER);
+        let has_gap = refused.has_gap(batch.producer(), known, is_first_rejected);
+        rejection.or(has_gap.then_some(AFTER_REJECTED))
+    }
+
+    fn cluster_refusal(&self, replica: &Replica, append: &Append) -> Option<Rejection> {
+        let led_since = replica.state.role.led_since()?;
+        let needs_isr = match append.origin {
+            Origin::Client { acks, .. } => acks == Acks::All,
+            Origin::Coordinator | Origin::Marker { .. } => true,
+        };
+        if needs_isr && replica.leader().is_under_min_isr() {
+            return Some(UNDER_MIN_ISR);
+        }
+        let producer = append.batch.producer()?;
+        let may_skip_a_batch = append.origin.is_client()
+            && producer.base_sequence != 0
+            && replica.log().state().producers.get(producer.id).is_none()
+            && self.reactor.now().since(led_since) < NEW_LEADER_TIME;
+        may_skip_a_batch.then_some(NEW_LEADER)
+    }
+
+    /// Whether the disk of a partition owes more than all requests in flight can be, those of all
+    /// shards: then some have timed out, whose batches are held still. Another would not be in time
+    /// either, and without this a disk that hangs would let those that come again and again take
+    /// all memory.
+    ///
+    /// A disk that hangs is given nothing more while it owes anything: whoever writes to others as
+    /// well would wait for it each time until the time of the request is up. What it owes shows
+    /// when it goes on.
+    pub(in crate::shard) fn has_too_much_unwritten(&self, replica: &Replica) -> bool {
+        let log = replica.log();
+        if !log.takes_batches() {
+            // Its disk is full or has failed, and owes what it does for good: the leader says so.
+            return false;
+        }
+        let own_max = self.config.shard_request_memory_bytes as u64;
+        let requests_max = own_max * self.reactor.shard_count() as u64;
+        log.unwritten_bytes_of_directory() > requests_max || log.is_directory_stuck(HANGS_AFTER)
+    }
+}
+
+/// A marker that ends an open transaction may use the disk's reserve, or `read_committed` consumers
+/// would stall until space is freed. A full disk opens no transactions, so these markers are few.
+fn has_room(log: &Log, batch: &ValidatedBatch) -> bool {
+    let header = batch.header();
+    let is_open = || TransactionStatus::of(&log.state().producers, header.producer_id).is_open;
+    (header.is_control() && is_open()) || log.admit(batch.size_in_bytes())
+}

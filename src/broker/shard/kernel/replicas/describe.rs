@@ -1,0 +1,138 @@
+//! What the shards know of their logs, for those who administrate: sizes and producers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::log_state::ProducerEntry;
+use crate::protocol::RemoteLog;
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::directories::LogDirState;
+use crate::types::{KafkaErrorCode, Offset, TopicIdPartition, TopicPartition};
+
+/// A log and what it takes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LogSize {
+    pub partition: TopicPartition,
+    /// The place in `log.dirs` of the directory that it is in.
+    pub directory: usize,
+    /// Of its records, bytes.
+    pub size: u64,
+    /// By how much its end is behind the high watermark: 0 for a leader.
+    pub offset_lag: Offset,
+}
+
+/// A log directory with what lies in it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct DescribedLogDir {
+    pub state: LogDirState,
+    pub logs: Vec<LogSize>,
+}
+
+/// The replicas of tiered topics.
+pub(crate) type RemoteLogs = BTreeMap<TopicPartition, RemoteLog>;
+
+/// Of one partition: its producers, or why it is not served.
+pub(in crate::shard) type Producers = Result<Vec<ProducerEntry>, KafkaErrorCode>;
+
+impl Shard {
+    /// The log directories in the order of `log.dirs`, with all logs of the broker (`None`) or with
+    /// those of these partitions that are here. `None` when the broker stops.
+    pub fn describe_log_dirs(
+        &self,
+        asked: Option<BTreeSet<TopicIdPartition>>,
+    ) -> impl Future<Output = Option<Vec<DescribedLogDir>>> + use<> {
+        let described = self.describe_local_and_remote_logs(asked);
+        async move { Some(described.await?.0) }
+    }
+
+    /// As [`Shard::describe_log_dirs`]. Also returns the remote sizes of tiered partitions.
+    #[doc(hidden)]
+    pub fn describe_local_and_remote_logs(
+        &self,
+        asked: Option<BTreeSet<TopicIdPartition>>,
+    ) -> impl Future<Output = Option<(Vec<DescribedLogDir>, RemoteLogs)>> + use<> {
+        let asked = asked.map(Arc::new);
+        let replies = self.core.shard_ids().map(|shard| {
+            let asked = asked.clone();
+            self.core
+                .ask_between_moves(shard, move |core, to| log_sizes(core, to, asked.as_deref()))
+        });
+        let replies: Vec<_> = replies.collect();
+        let shard = self.clone();
+        async move {
+            let states = shard.log_dirs().await.into_iter();
+            let described = states.map(|state| DescribedLogDir {
+                state,
+                logs: Vec::new(),
+            });
+            let mut described: Vec<_> = described.collect();
+            let mut remote_logs = RemoteLogs::new();
+            for reply in replies {
+                let (sizes, remote) = reply.await?;
+                remote_logs.extend(remote);
+                for log in sizes {
+                    described[log.directory].logs.push(log);
+                }
+            }
+            Some((described, remote_logs))
+        }
+    }
+
+    /// The producers of each of these partitions, in their order. `None` when the broker stops.
+    pub(crate) fn query_producers(
+        &self,
+        partitions: Vec<TopicIdPartition>,
+    ) -> impl Future<Output = Option<Vec<Result<Vec<ProducerEntry>, KafkaErrorCode>>>> + use<> {
+        self.core.ask_owners(partitions, |it| *it, producers)
+    }
+}
+
+pub(in crate::shard) fn log_sizes(
+    core: &Rc<Core>,
+    to: ReplyTo<(Vec<LogSize>, RemoteLogs)>,
+    asked: Option<&BTreeSet<TopicIdPartition>>,
+) {
+    let directories = core.opened_directories();
+    let (mut sizes, mut remote_logs) = (Vec::new(), RemoteLogs::new());
+    for replica in core.replicas.open.borrow().values() {
+        let log = replica.log();
+        if asked.is_some_and(|asked| !asked.contains(&replica.partition())) {
+            continue;
+        }
+        let mut opened = directories.iter();
+        let found = opened.find(|(_, directory)| directory.path() == log.directory());
+        let (directory, _) = found.expect("a log is in a directory that was opened");
+        let high_watermark = replica.leader_high_watermark();
+        sizes.push(LogSize {
+            partition: log.partition().clone(),
+            directory: *directory,
+            size: log.size_in_bytes(),
+            offset_lag: (high_watermark - log.state().log_end_offset).max(0),
+        });
+        let settings = core.topic_config(replica.partition().topic_id);
+        if settings.is_some_and(|it| it.has_history()) {
+            let size = replica.remote_size();
+            let mut remote = RemoteLog::default();
+            remote.size = size;
+            remote_logs.insert(log.partition().clone(), remote);
+        }
+    }
+    core.answer(to, (sizes, remote_logs));
+}
+
+pub(in crate::shard) fn producers(
+    core: &Rc<Core>,
+    to: ReplyTo<Vec<Producers>>,
+    partitions: Vec<TopicIdPartition>,
+) {
+    let described = partitions.iter().map(|partition| -> Producers {
+        let replica = core.serving(partition)?;
+        let state = replica.log().state();
+        Ok(state.producers.iter().cloned().collect())
+    });
+    let described = described.collect();
+    core.answer(to, described);
+}

@@ -1,0 +1,606 @@
+//! A partition that this shard owns: its log and its state machine, stepped together.
+
+pub(in crate::shard) mod detach;
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use super::append::{Append, Completion, Origin};
+use super::enlistment::Gate;
+use super::follower_write::FollowerWrite;
+use super::refused_producers::RefusedProducers;
+use super::role::Role;
+use crate::batch::{Producer, TimestampType, ValidatedBatch};
+use crate::config::{AckClass, TopicSettings};
+use crate::io::Notify;
+use crate::log::{AppendPlan, BatchToAppend, Log, LogError, LogProgress};
+use crate::log_state::{LogState, ProducerBatch};
+use crate::metadata::PartitionImage;
+use crate::metrics::{ShardCounter, TrafficCounter};
+use crate::partition::{
+    Acks, BatchSummary, Event, Isolation, Leader, LeaderEffect, LeaderPolicy, Progress, Ticket,
+};
+use crate::shard::kernel::broken_promise;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::fetch::delivery::FetchedDeliveries;
+use crate::shard::kernel::fetch::query::{PartitionQuery, PartitionRead};
+use crate::shard::kernel::fetch::watch::Watches;
+use crate::shard::kernel::hanging_disk::HANGS_AFTER;
+use crate::shard::kernel::history::History;
+use crate::shard::kernel::items::DivergingEpoch;
+use crate::shard::kernel::replication::push::follower::IncomingLane;
+use crate::shard::kernel::replication::push::sender::OutgoingLanes;
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition, prefetch};
+
+pub(crate) use crate::partition::ProduceResult;
+
+/// A completion, and the slot of its batch.
+type Waiter = (Rc<dyn Completion>, usize);
+
+/// What a replica knows besides its log. A move sends it to another shard as it is.
+pub(in crate::shard) struct ReplicaState {
+    partition: TopicIdPartition,
+    /// The index of the log's directory in `log.dirs`.
+    pub(super) log_dir: Option<u16>,
+    /// Rejects all requests while the replica does not lead.
+    pub(super) leader: RefCell<Leader>,
+    pub(in crate::shard) role: Role,
+    pub(in crate::shard) refused_producers: RefusedProducers,
+    /// When the machine wants [`Event::Timer`].
+    timer: Cell<Option<Monotonic>>,
+    /// Where the log started when a round of retention last looked: no segment at or behind it goes
+    /// before the directory's file has a start that is not below.
+    pub(in crate::shard) noted_start: Cell<Offset>,
+    pub(in crate::shard) fetched_deliveries: FetchedDeliveries,
+    pub(in crate::shard) has_history: Cell<bool>,
+    pub(in crate::shard) history: Box<dyn History>,
+}
+
+/// One partition on its owner shard.
+///
+/// **Invariant:** the machine steps and its effects are carried out without an await in between.
+pub(in crate::shard) struct Replica {
+    pub(in crate::shard) state: ReplicaState,
+    log: Log,
+    pub(super) follower_write: Cell<Option<FollowerWrite>>,
+    pub(in crate::shard) outgoing_lanes: OutgoingLanes,
+    pub(in crate::shard) incoming_lane: IncomingLane,
+    /// The fetches that wait for the high watermark.
+    pub(in crate::shard) consumer_watches: Watches,
+    /// The fetches that wait for writes.
+    pub(in crate::shard) follower_watches: Watches,
+    /// Notified in a cluster when the role, the high watermark or a follower's log changes.
+    pub(in crate::shard) changed: Notify,
+    /// Who is told of which ticket's outcome.
+    pub(super) waiting: RefCell<BTreeMap<Ticket, Waiter>>,
+    /// Appended and not yet written: where the batch ends, and whose it is.
+    unwritten: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
+    /// Only in a cluster: the same for batches that are written and not yet flushed.
+    unflushed: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
+    pub(super) transaction_gate: RefCell<Gate>,
+    /// The follower whose fetch the leader is counting at this moment.
+    pub(super) fetching_follower: Cell<Option<NodeId>>,
+    /// Whether it stands in the shard's list of logs that have come further.
+    pub(in crate::shard) is_noted: Cell<bool>,
+    /// A retention step is running, possibly from an earlier round.
+    pub(in crate::shard) is_in_retention: Cell<bool>,
+    /// It rejects the batches of clients, because it is about to close.
+    pub(super) is_draining: Cell<bool>,
+    /// Shared with the reads that wait for the disk.
+    pub(in crate::shard) traffic: Rc<TrafficCounter>,
+    /// The follower is reading its producer state from the history.
+    pub(in crate::shard) is_seeding: Cell<bool>,
+    /// The part of the history that cannot leave this shard.
+    pub(in crate::shard) history_session: RefCell<Option<Rc<dyn Any>>>,
+}
+
+impl Replica {
+    pub(super) fn new(
+        core: &Core,
+        partition: TopicIdPartition,
+        log: Log,
+        config: &TopicSettings,
+    ) -> Replica {
+        let progress = ends(&log.progress());
+        let leader = Leader::new(core.config.node_id, policy(config), progress, &log.state());
+        let state = ReplicaState {
+            partition,
+            log_dir: core.log_dir_index(log.directory()),
+            leader: RefCell::new(leader),
+            role: Role::new(policy(config)),
+            refused_producers: RefusedProducers::default(),
+            timer: Cell::new(None),
+            noted_start: Cell::new(0),
+            fetched_deliveries: FetchedDeliveries::default(),
+            has_history: Cell::new(false),
+            history: (core.seams.new_history)(),
+        };
+        let replica = Replica::idle(state, log, TrafficCounter::default());
+        replica.configure_seams(core, config);
+        replica
+    }
+
+    /// A replica for which no request, lane or task waits.
+    fn idle(state: ReplicaState, log: Log, traffic: TrafficCounter) -> Replica {
+        Replica {
+            state,
+            follower_write: Cell::new(None),
+            log,
+            outgoing_lanes: OutgoingLanes::default(),
+            incoming_lane: IncomingLane::default(),
+            consumer_watches: Watches::default(),
+            follower_watches: Watches::default(),
+            changed: Notify::new(),
+            waiting: RefCell::new(BTreeMap::new()),
+            unwritten: RefCell::new(VecDeque::new()),
+            unflushed: RefCell::new(VecDeque::new()),
+            transaction_gate: RefCell::default(),
+            fetching_follower: Cell::new(None),
+            is_noted: Cell::new(false),
+            is_in_retention: Cell::new(false),
+            is_draining: Cell::new(false),
+            traffic: Rc::new(traffic),
+            is_seeding: Cell::new(false),
+            history_session: RefCell::default(),
+        }
+    }
+
+    fn configure_seams(&self, core: &Core, config: &TopicSettings) {
+        self.set_reserved(core, config);
+        self.history().configure(core, self, config);
+        self.state.has_history.set(config.has_history());
+    }
+
+    /// Leads a partition of a single node, in the metadata's epoch. If the metadata was restored
+    /// from a backup, the log may be ahead of it, and the epoch is then the log's next one. In a
+    /// cluster only the controller assigns epochs.
+    pub(in crate::shard) fn lead(
+        core: &Core,
+        partition: TopicIdPartition,
+        log: Log,
+        image: &PartitionImage,
+        config: &TopicSettings,
+    ) -> Rc<Replica> {
+        let latest = log.state().epochs.latest_epoch();
+        // A log that is reopened after a move continues in its epoch.
+        let next_epoch = latest.and_then(|it| it.checked_add(i32::from(!core.is_running())));
+        let replica = Rc::new(Replica::new(core, partition, log, config));
+        replica.step(
+            core,
+            Event::BecomeLeader {
+                leader_epoch: image.leader_epoch.max(next_epoch.unwrap_or(0)),
+                replicas: image.replicas.clone(),
+                isr: image.isr.clone(),
+            },
+        );
+        replica
+    }
+
+    pub(in crate::shard) fn log(&self) -> &Log {
+        &self.log
+    }
+
+    /// Prefetches the separate allocations that an append uses.
+    fn prefetch_parts(&self) {
+        self.log.prefetch();
+        prefetch(Rc::as_ptr(&self.traffic));
+        self.changed.prefetch();
+        if self.is_leader() {
+            prefetch(self.unwritten.borrow().as_slices().0.as_ptr());
+            prefetch(self.leader().followers().as_ptr());
+        }
+    }
+
+    /// Prefetches for appends. Each pass follows pointers that the last has loaded.
+    pub(in crate::shard) fn prefetch_all<'a>(
+        replicas: impl Iterator<Item = &'a Rc<Replica>> + Clone,
+    ) {
+        replicas.clone().for_each(|it| prefetch(Rc::as_ptr(it)));
+        replicas.clone().for_each(|it| it.prefetch_parts());
+        replicas.for_each(|it| it.log().prefetch_end());
+    }
+
+    pub(in crate::shard) fn partition(&self) -> TopicIdPartition {
+        self.state.partition
+    }
+
+    pub(in crate::shard) fn leader(&self) -> std::cell::Ref<'_, Leader> {
+        self.state.leader.borrow()
+    }
+
+    pub(in crate::shard) fn current_traffic(&self) -> &TrafficCounter {
+        self.traffic
+            .add_out(self.state.fetched_deliveries.take_size());
+        &self.traffic
+    }
+
+    pub(in crate::shard) fn timer(&self) -> Option<Monotonic> {
+        self.state.timer.get()
+    }
+
+    pub(in crate::shard) fn set_config(&self, core: &Core, config: &TopicSettings) {
+        self.state.role.policy.set(policy(config));
+        self.configure_seams(core, config);
+        self.step(core, Event::PolicyChanged(policy(config)));
+        self.incoming_lane.report(core);
+        core.wake_watchers(self);
+    }
+
+    /// Appends a batch and remembers who waits for it.
+    pub(super) fn append(&self, core: &Core, append: Append) {
+        let Append {
+            batch,
+            origin,
+            completion,
+            slot,
+        } = append;
+        let (acks, deadline) = match origin {
+            Origin::Client { acks, deadline } => (acks, deadline),
+            Origin::Coordinator => (Acks::All, Monotonic::MAX),
+            Origin::Marker { deadline } => (Acks::All, deadline),
+        };
+        let mut summary = summary(&batch);
+        // The broker's own batches have no sequence. The log updates their producer's state.
+        summary.producer = summary.producer.filter(|_| origin.is_client());
+        if core.broken.promise.is_some()
+            && origin.is_client()
+            && let Some(outcome) = broken_promise::at_produce(core, &self.log, &mut summary)
+        {
+            return completion.complete(core, slot, outcome);
+        }
+        if !self.log.takes_batches() {
+            self.log_ended(core);
+        }
+        self.log
+            .prepare_append(&AppendPlan::of(&batch), core.reactor.recent_wall_clock());
+        let ticket = core.ticket();
+        self.waiting.borrow_mut().insert(ticket, (completion, slot));
+        let event = Event::Produce {
+            ticket,
+            batch: summary,
+            acks,
+            deadline,
+        };
+        self.step_with(core, event, Some((ticket, &batch)));
+        // A follower that fetches gets only written records.
+        if acks == Acks::Leader || self.outgoing_lanes.count() < self.leader().followers().len() {
+            self.log.hurry_write();
+        }
+    }
+
+    /// Tells the machine that the log appends nothing any more, before a task of its own does: its
+    /// state must not get ahead of the log.
+    fn log_ended(&self, core: &Core) {
+        match self.log.is_closed() {
+            true => self.step(core, Event::Resign),
+            false => self.log_progressed(core),
+        }
+    }
+
+    /// Tells the machine how far the log has come.
+    pub(in crate::shard) fn log_progressed(&self, core: &Core) {
+        if !self.is_leader() {
+            return self.follower_progressed(core);
+        }
+        let progress = self.log.progress();
+        let event = match progress.failed {
+            None => {
+                let written_before = self.leader().read_bound(Isolation::LogEnd);
+                self.tell_written(core, &progress);
+                self.tell_flushed(core, &progress);
+                self.step(core, Event::Progress(ends(&progress)));
+                if progress.written_end > written_before {
+                    // Followers copy the records while the leader flushes them.
+                    self.follower_watches.fire(core);
+                }
+                return;
+            }
+            Some(LogError::Full { .. }) => Event::LogFull,
+            Some(_) => Event::LogFailed,
+        };
+        self.forget_pending_writes();
+        self.step(core, event);
+        core.wake_watchers(self);
+    }
+
+    pub(super) fn forget_pending_writes(&self) {
+        self.unwritten.borrow_mut().clear();
+        self.unflushed.borrow_mut().clear();
+    }
+
+    fn tell_flushed(&self, core: &Core, progress: &LogProgress) {
+        let flushed_end = match self.state.role.policy.get().ack_class {
+            AckClass::PowerSafe => progress.durable_end,
+            AckClass::KillSafe => progress.written_end,
+        };
+        let mut unflushed = self.unflushed.borrow_mut();
+        while let Some((_, call)) = unflushed.pop_front_if(|(end, _)| *end <= flushed_end) {
+            call.waited_for_disk(self.state.log_dir);
+            call.flushed(core);
+        }
+    }
+
+    fn tell_written(&self, core: &Core, progress: &LogProgress) {
+        let mut unwritten = self.unwritten.borrow_mut();
+        while unwritten
+            .front()
+            .is_some_and(|(end, _)| *end <= progress.written_end)
+        {
+            let (end, call) = unwritten.pop_front().expect("there is a front");
+            call.written(core, end <= progress.durable_end);
+            if call.waits_for_followers() {
+                self.unflushed.borrow_mut().push_back((end, call));
+            }
+        }
+    }
+
+    pub(in crate::shard) fn step(&self, core: &Core, event: Event) {
+        self.step_with(core, event, None);
+    }
+
+    /// Calls the leader with the time and the log's state, and carries out its effects.
+    pub(super) fn with_leader(
+        &self,
+        core: &Core,
+        call: impl FnOnce(&mut Leader, Monotonic, &mut LogState, &mut Vec<LeaderEffect>),
+    ) {
+        let (now, mut effects) = (core.reactor.recent(), core.replicas.effects.take());
+        call(
+            &mut self.state.leader.borrow_mut(),
+            now,
+            &mut self.log.state(),
+            &mut effects,
+        );
+        for effect in effects.drain(..) {
+            self.carry_out(core, effect, None);
+        }
+        core.replicas.effects.set(effects);
+        self.check_invariants(core);
+    }
+
+    fn step_with(&self, core: &Core, event: Event, batch: Option<(Ticket, &ValidatedBatch)>) {
+        let mut effects = core.replicas.effects.take();
+        {
+            let mut state = self.log.state();
+            let now = core.reactor.recent();
+            self.state
+                .leader
+                .borrow_mut()
+                .handle(now, event, &mut state, &mut effects);
+        }
+        if batch.is_some() && is_duplicate(&effects) {
+            core.metrics.count_one(ShardCounter::DuplicateBatches);
+        }
+        for effect in effects.drain(..) {
+            self.carry_out(core, effect, batch);
+        }
+        core.replicas.effects.set(effects);
+        self.check_invariants(core);
+    }
+
+    #[inline]
+    pub(super) fn check_invariants(&self, core: &Core) {
+        if core.reactor.is_simulated() && !self.state.role.is_busy() {
+            let log = self.log.state();
+            match self.state.role.follower() {
+                Some(follower) => follower.check_invariants(&log),
+                None => self.leader().check_invariants(&log),
+            }
+        }
+    }
+
+    fn carry_out(
+        &self,
+        core: &Core,
+        effect: LeaderEffect,
+        batch: Option<(Ticket, &ValidatedBatch)>,
+    ) {
+        match effect {
+            // The log writes the checkpoint of its epochs by itself.
+            LeaderEffect::EpochStarted { .. } => {}
+            LeaderEffect::Append {
+                ticket,
+                base_offset,
+                last_offset,
+                leader_epoch,
+            } => {
+                let (of, batch) = batch.expect("only a produce step appends");
+                assert_eq!(
+                    of, ticket,
+                    "the batch that is appended is the one that was stepped"
+                );
+                core.metrics.count_one(ShardCounter::ProducedBatches);
+                core.metrics
+                    .count(ShardCounter::ProducedBytes, batch.size_in_bytes() as u64);
+                let record_count = batch.offset_count().unsigned_abs();
+                core.metrics
+                    .count(ShardCounter::ProducedRecords, record_count);
+                self.traffic.add_in(batch.size_in_bytes(), record_count);
+                if let Some((call, _)) = self.waiting.borrow().get(&ticket) {
+                    call.appended();
+                    let unwritten = (last_offset + 1, Rc::clone(call));
+                    self.unwritten.borrow_mut().push_back(unwritten);
+                }
+                // First, so that the followers work while this shard writes.
+                self.outgoing_lanes.wake();
+                self.log
+                    .append(BatchToAppend::of(batch, base_offset, leader_epoch));
+            }
+            LeaderEffect::Complete {
+                ticket,
+                mut outcome,
+            } => {
+                if core.broken.promise.is_some() {
+                    broken_promise::at_acknowledgement(core, &mut outcome);
+                }
+                if self.has_history() && outcome.log_start_offset > 0 {
+                    outcome.log_start_offset = self.readable_start().unwrap_or(-1);
+                }
+                let waiting = self.waiting.borrow_mut().remove(&ticket);
+                let (call, slot) = waiting.expect("each ticket is answered once");
+                if outcome.error == KafkaErrorCode::REQUEST_TIMED_OUT {
+                    core.metrics.count_one(ShardCounter::ProducesExpired);
+                }
+                if call.waits_for_followers() {
+                    call.waited_for(self.awaited_follower(&outcome));
+                } else {
+                    call.waited_for_disk(self.state.log_dir);
+                }
+                call.complete(core, slot, outcome);
+            }
+            LeaderEffect::HighWatermark(offset) => self.high_watermark_moved(core, offset),
+            LeaderEffect::SetTimer(at) => {
+                self.state.timer.set(Some(at));
+                core.replicas.timer_set(at);
+            }
+        }
+    }
+
+    /// Returns the follower that a completing batch waited for longest.
+    fn awaited_follower(&self, outcome: &ProduceResult) -> Option<NodeId> {
+        self.fetching_follower.get().or_else(|| {
+            let leader = self.leader();
+            let followers = leader.followers().iter();
+            let awaited = match outcome.error.is_error() {
+                // A timeout: the member of the ISR that holds the high watermark back.
+                true => followers.filter(|it| it.is_in_sync).min_by_key(|it| it.end),
+                // The ISR has shrunk: the follower that stopped last before the batch.
+                false => followers
+                    .filter(|it| it.end <= Some(outcome.base_offset))
+                    .max_by_key(|it| it.end),
+            };
+            awaited.map(|it| it.node_id)
+        })
+    }
+
+    /// Batches that wait for the high watermark.
+    pub(in crate::shard) fn waiting_count(&self) -> usize {
+        self.waiting.borrow().len()
+    }
+
+    /// Gives the machine its timer if it is due.
+    pub(in crate::shard) fn fire_timer(&self, core: &Core, now: Monotonic) {
+        if self.state.timer.get().is_some_and(|at| at <= now) {
+            self.state.timer.set(None);
+            let is_disk_hanging = self.log.is_directory_stuck(HANGS_AFTER);
+            self.step(core, Event::Timer { is_disk_hanging });
+        }
+    }
+
+    /// A Fetch result without records.
+    pub(in crate::shard) fn offsets(&self, state: &LogState) -> PartitionRead {
+        let high_watermark = self.high_watermark();
+        PartitionRead {
+            high_watermark,
+            last_stable_offset: state.last_stable_offset(high_watermark),
+            log_start_offset: state.log_start_offset,
+            ..PartitionRead::failed(KafkaErrorCode::NONE)
+        }
+    }
+
+    pub(in crate::shard) fn high_watermark(&self) -> Offset {
+        self.read_bound(Isolation::ReadUncommitted)
+    }
+
+    /// What a fetch is told before anything is read: bounds, or why it may not read.
+    pub(in crate::shard) fn fetch_bounds(&self, item: &PartitionQuery) -> PartitionRead {
+        let leader = self.state.leader.borrow();
+        let state = self.log.state();
+        if let Err(error) = leader.check_leadership(item.current_leader_epoch) {
+            return PartitionRead::failed(error);
+        }
+        let bounds = self.offsets(&state);
+        let diverging_epoch = match divergence(item, &state) {
+            Ok(diverging_epoch) => diverging_epoch,
+            Err(error) => return PartitionRead::failed(error),
+        };
+        if diverging_epoch.is_some() {
+            return PartitionRead {
+                diverging_epoch,
+                ..bounds
+            };
+        }
+        let checked = leader.fetch_bound(item.fetch_offset, Isolation::ReadUncommitted, &state);
+        match checked {
+            Ok(_) => bounds,
+            // Kafka leaves the offsets out of an error's answer.
+            Err(error) => PartitionRead::failed(error),
+        }
+    }
+
+    /// Returns the offset up to which a reader with this isolation may read. For `ReadCommitted` it
+    /// borrows the log's state.
+    pub(in crate::shard) fn read_bound(&self, isolation: Isolation) -> Offset {
+        if isolation == Isolation::ReadCommitted {
+            return self.log.state().last_stable_offset(self.high_watermark());
+        }
+        match self.state.role.follower() {
+            Some(follower) => follower.high_watermark(),
+            None => self.state.leader.borrow().read_bound(isolation),
+        }
+    }
+}
+
+/// Where the reader's log parts from ours, if it does (KIP-595), as Kafka's
+/// `Partition.readRecords`: `OFFSET_OUT_OF_RANGE` where the log does not know of the reader's
+/// epoch, and below the log's start in any case.
+pub(in crate::shard) fn divergence(
+    item: &PartitionQuery,
+    state: &LogState,
+) -> Result<Option<DivergingEpoch>, KafkaErrorCode> {
+    if item.last_fetched_epoch < 0 {
+        return Ok(None);
+    }
+    let end = state
+        .epochs
+        .end_offset_for(item.last_fetched_epoch, state.log_end_offset);
+    let (epoch, end_offset) = end.ok_or(KafkaErrorCode::OFFSET_OUT_OF_RANGE)?;
+    if item.fetch_offset < state.log_start_offset {
+        return Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    let diverges = epoch < item.last_fetched_epoch || end_offset < item.fetch_offset;
+    Ok(diverges.then_some(DivergingEpoch { epoch, end_offset }))
+}
+
+/// Whether a step that was given a batch has taken it without appending it.
+fn is_duplicate(effects: &[LeaderEffect]) -> bool {
+    !effects.iter().any(|effect| match effect {
+        LeaderEffect::Append { .. } => true,
+        LeaderEffect::Complete { outcome, .. } => outcome.error.is_error(),
+        _ => false,
+    })
+}
+
+fn policy(config: &TopicSettings) -> LeaderPolicy {
+    LeaderPolicy {
+        ack_class: config.ack_class(),
+        min_insync_replicas: config.min_insync_replicas,
+    }
+}
+
+pub(super) fn ends(progress: &LogProgress) -> Progress {
+    Progress {
+        written_end: progress.written_end,
+        durable_end: progress.durable_end,
+    }
+}
+
+fn summary(batch: &ValidatedBatch) -> BatchSummary {
+    let header = batch.header();
+    let producer = batch.producer().map(|producer: Producer| ProducerBatch {
+        producer_id: producer.id,
+        producer_epoch: producer.epoch,
+        base_sequence: producer.base_sequence,
+        last_offset_delta: header.last_offset_delta,
+        is_transactional: header.is_transactional(),
+    });
+    let is_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
+    BatchSummary {
+        last_offset_delta: header.last_offset_delta,
+        producer,
+        max_timestamp: batch.max_timestamp(),
+        log_append_time: is_append_time.then_some(batch.max_timestamp()),
+    }
+}

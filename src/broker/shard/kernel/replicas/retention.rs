@@ -1,0 +1,162 @@
+//! Retention in the background: shard 0 keeps the time, every shard looks after its own logs.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::replica::Replica;
+use crate::io::{Reactor, Semaphore};
+use crate::log::{LogDirectory, LogError};
+use crate::shard::kernel::calls::ShardMoves;
+use crate::shard::kernel::core::Core;
+
+/// The first round comes no later than this after the start (Kafka's `log.initial.task.delay.ms`).
+const FIRST_ROUND: Duration = Duration::from_secs(30);
+
+/// The time between rounds while disk space is low.
+const LOW_SPACE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Logs of a shard whose starts move at the same time, in each directory.
+const LOGS_AT_ONCE_MAX: usize = 32;
+
+/// On shard 0: a round every `log.retention.check.interval.ms`, until the broker stops. Each log
+/// directory, named by its place in `log.dirs`, has rounds of its own: a disk that hangs must not
+/// let the others fill up.
+pub(in crate::shard) async fn run(core: Rc<Core>, directory: usize) {
+    let interval = core.config.log_retention_check_interval;
+    pause(&core, directory, interval.min(FIRST_ROUND)).await;
+    while round(&core, directory).await {
+        pause(&core, directory, interval).await;
+    }
+}
+
+/// Sleeps for `time`, or until the directory is low on space.
+async fn pause(core: &Core, directory: usize, time: Duration) {
+    let (directory, began) = (core.directory_at(directory), core.reactor.now());
+    loop {
+        let left = time.saturating_sub(core.reactor.now().since(began));
+        core.reactor.sleep(left.min(LOW_SPACE_INTERVAL)).await;
+        let is_low = directory
+            .as_ref()
+            .is_some_and(LogDirectory::is_low_on_space);
+        if is_low || left <= LOW_SPACE_INTERVAL {
+            return;
+        }
+    }
+}
+
+/// First the starts of the logs move, in their own checkpoints and in the directory's file, and
+/// only then does anything go. `false` when the broker stops.
+async fn round(core: &Rc<Core>, directory: usize) -> bool {
+    let mut moved_count = 0;
+    let work = async move |core: Rc<Core>| apply(&core, directory).await;
+    for reply in core.ask_all_while(ShardMoves::Continue, work) {
+        match reply.await {
+            Some(moved) => moved_count += moved,
+            _ => return false,
+        }
+    }
+    if moved_count > 0 && !core.write_checkpoint_files(directory).await {
+        return false;
+    }
+    let work = async move |core: Rc<Core>| drop_old_segments(&core, directory).await;
+    for reply in core.ask_all_while(ShardMoves::Continue, work) {
+        if reply.await.is_none() {
+            return false;
+        }
+    }
+    true
+}
+
+/// Moves the starts of this shard's logs in a directory; how many have moved since the last round,
+/// those that a client has moved among them. One that is written fast takes its time: its
+/// checkpoint waits for what is being sealed. The others do not wait for it.
+pub(in crate::shard) async fn apply(core: &Core, directory: usize) -> usize {
+    let turns = Semaphore::new(LOGS_AT_ONCE_MAX);
+    let mut applying = Vec::new();
+    for replica in replicas(core, directory) {
+        let turn = turns.acquire(1).await;
+        let reactor = core.reactor.clone();
+        applying.push(core.reactor.spawn(async move {
+            let moved = apply_to(&reactor, &replica).await;
+            drop(turn);
+            moved.then_some(replica)
+        }));
+    }
+    let mut moved_count = 0;
+    for moved in applying {
+        if let Some(replica) = moved.await {
+            replica.log_start_moved(core);
+            moved_count += 1;
+        }
+    }
+    moved_count
+}
+
+async fn apply_to(reactor: &Reactor, replica: &Rc<Replica>) -> bool {
+    let (log, now) = (replica.log().clone(), reactor.wall_clock());
+    let high_watermark = replica.high_watermark();
+    let step = async move { log.apply_retention(high_watermark, now).await.map(drop) };
+    run_step(reactor, replica, step).await;
+    let start = replica.log().state().log_start_offset;
+    replica.state.noted_start.replace(start) < start
+}
+
+pub(in crate::shard) async fn drop_old_segments(core: &Core, directory: usize) {
+    for replica in replicas(core, directory) {
+        // The start may have moved since: the directory's file does not say so yet.
+        let noted_start = replica.state.noted_start.get();
+        let log = replica.log().clone();
+        let step = async move {
+            log.drop_old_segments(noted_start).await?;
+            log.trim_if_needed().await
+        };
+        run_step(&core.reactor, &replica, step).await;
+    }
+}
+
+/// Runs a retention step on one log. If the step waits for disk space, the round continues without
+/// it, because the other logs may free that space.
+async fn run_step(
+    reactor: &Reactor,
+    replica: &Rc<Replica>,
+    step: impl Future<Output = Result<(), LogError>> + 'static,
+) {
+    if replica.is_in_retention.replace(true) {
+        return;
+    }
+    let stepping = Rc::clone(replica);
+    let mut task = reactor.spawn(async move {
+        if let Err(error) = step.await {
+            report(&stepping, &error);
+        }
+        stepping.is_in_retention.set(false);
+    });
+    while reactor
+        .timeout(LOW_SPACE_INTERVAL, &mut task)
+        .await
+        .is_none()
+    {
+        if replica.log().is_directory_out_of_space() {
+            return task.detach();
+        }
+    }
+}
+
+fn replicas(core: &Core, directory: usize) -> Vec<Rc<Replica>> {
+    let path = core.config.log_dirs[directory].as_path();
+    let replicas = core.replicas.open.borrow();
+    let replicas = replicas.values();
+    let in_it = replicas.filter(|replica| replica.log().directory() == path);
+    in_it.cloned().collect()
+}
+
+/// A log that is deleted or stopped meanwhile, or whose directory has failed, needs no words.
+fn report(replica: &Replica, error: &LogError) {
+    if !matches!(
+        error,
+        LogError::Closed | LogError::Failed { .. } | LogError::Full { .. }
+    ) {
+        let partition = replica.log().partition();
+        logging::warn!(%partition, %error, "failed to apply retention; the next round will retry");
+    }
+}

@@ -1,0 +1,202 @@
+//! The set of partitions that a shard owns.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use super::handover::Handovers;
+use super::moves::Moves;
+use super::partition_map::PartitionMap;
+use super::replica::Replica;
+use crate::io::Notify;
+use crate::metrics::{Baseline, Traffic};
+use crate::partition::LeaderEffect;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
+
+/// The state of more partitions would displace that of the first from the CPU's caches.
+const PREFETCHED_COUNT_MAX: usize = 32;
+
+/// The offline partitions of all shards, because any shard responds to Metadata requests.
+pub(in crate::shard) type OfflinePartitions = Arc<RwLock<BTreeSet<TopicIdPartition>>>;
+
+#[derive(Default)]
+pub(in crate::shard) struct Replicas {
+    pub(super) open: RefCell<PartitionMap<Rc<Replica>>>,
+    /// Partitions whose log cannot be opened or whose directory has failed.
+    offline: RefCell<BTreeSet<TopicIdPartition>>,
+    offline_on_node: OfflinePartitions,
+    /// Partitions whose log has progressed since their leader last stepped.
+    pub(super) progressed: RefCell<Vec<TopicIdPartition>>,
+    pub(super) progress: Notify,
+    pub(super) moves: Moves,
+    pub(super) handovers: Handovers,
+    /// Empty between steps, which reuse its memory.
+    pub(super) effects: Cell<Vec<LeaderEffect>>,
+    next_ticket: Cell<u64>,
+    /// No open partition has a timer before this.
+    earliest_timer: Cell<Option<Monotonic>>,
+}
+
+impl Shard {
+    /// Returns whether this node's replica cannot be opened, or its directory has failed.
+    pub(crate) fn is_offline(&self, partition: TopicIdPartition) -> bool {
+        let offline = self.core.replicas.offline_on_node.read();
+        offline
+            .unwrap_or_else(PoisonError::into_inner)
+            .contains(&partition)
+    }
+}
+
+impl Replicas {
+    pub(in crate::shard) fn new(offline_on_node: OfflinePartitions) -> Replicas {
+        Replicas {
+            offline_on_node,
+            ..Replicas::default()
+        }
+    }
+
+    /// Prepares the CPU's caches for appends.
+    pub(super) fn prefetch<'a>(&self, partitions: impl Iterator<Item = &'a TopicIdPartition>) {
+        let open = self.open.borrow();
+        let mut found = [None; PREFETCHED_COUNT_MAX];
+        for (slot, partition) in found.iter_mut().zip(partitions) {
+            *slot = open.get(partition);
+        }
+        Replica::prefetch_all(found.iter().flatten().copied());
+    }
+
+    /// The open partitions, in order.
+    pub(in crate::shard) fn all(&self) -> Vec<Rc<Replica>> {
+        self.open.borrow().values().cloned().collect()
+    }
+
+    pub(in crate::shard) fn traffic_baseline(&self) -> Baseline<TopicIdPartition> {
+        let open = self.open.borrow();
+        Baseline::new(
+            open.values()
+                .map(|it| (it.partition(), it.current_traffic())),
+        )
+    }
+
+    pub(in crate::shard) fn busiest_since(
+        &self,
+        baseline: Baseline<TopicIdPartition>,
+    ) -> Vec<(TopicIdPartition, Traffic)> {
+        let open = self.open.borrow();
+        baseline.busiest(
+            open.values()
+                .map(|it| (it.partition(), it.current_traffic())),
+        )
+    }
+
+    pub(in crate::shard) fn insert(&self, replica: Rc<Replica>) {
+        if let Some(at) = replica.timer() {
+            self.timer_set(at);
+        }
+        self.open.borrow_mut().insert(replica.partition(), replica);
+    }
+
+    pub(super) fn timer_set(&self, at: Monotonic) {
+        let earliest = self.earliest_timer.get().map_or(at, |it| it.min(at));
+        self.earliest_timer.set(Some(earliest));
+    }
+
+    /// The partitions whose timers are due. The caller must fire them.
+    pub(super) fn take_due(&self, now: Monotonic) -> Vec<Rc<Replica>> {
+        if self.earliest_timer.get().is_none_or(|at| at > now) {
+            return Vec::new();
+        }
+        self.earliest_timer.set(None);
+        let mut due = Vec::new();
+        for replica in self.open.borrow().values() {
+            match replica.timer() {
+                Some(at) if at <= now => due.push(Rc::clone(replica)),
+                Some(at) => self.timer_set(at),
+                None => {}
+            }
+        }
+        due
+    }
+
+    pub(in crate::shard) fn remove(&self, partition: &TopicIdPartition) -> Option<Rc<Replica>> {
+        self.open.borrow_mut().remove(partition)
+    }
+
+    pub(in crate::shard) fn mark_offline(&self, partition: TopicIdPartition) {
+        let shared = self.offline_on_node.write();
+        shared
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(partition);
+        self.offline.borrow_mut().insert(partition);
+    }
+
+    /// Forgets a deleted partition, and returns whether it was offline.
+    pub(in crate::shard) fn forget_offline(&self, partition: &TopicIdPartition) -> bool {
+        let shared = self.offline_on_node.write();
+        shared
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(partition);
+        self.offline.borrow_mut().remove(partition)
+    }
+
+    pub(in crate::shard) fn is_offline(&self, partition: &TopicIdPartition) -> bool {
+        self.offline.borrow().contains(partition)
+    }
+
+    pub(in crate::shard) fn offline_count(&self) -> usize {
+        self.offline.borrow().len()
+    }
+}
+
+impl Core {
+    pub(in crate::shard) fn replica(&self, partition: &TopicIdPartition) -> Option<Rc<Replica>> {
+        self.replicas.open.borrow().get(partition).cloned()
+    }
+
+    /// The partition, or why this shard does not serve it to clients.
+    pub(in crate::shard) fn serving(
+        &self,
+        partition: &TopicIdPartition,
+    ) -> Result<Rc<Replica>, KafkaErrorCode> {
+        if self.redirects_clients(partition) {
+            return Err(KafkaErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        self.serving_followers(partition)
+    }
+
+    /// As [`Core::serving`], but also on an isolated node: fetches show that it can commit again.
+    pub(in crate::shard) fn serving_followers(
+        &self,
+        partition: &TopicIdPartition,
+    ) -> Result<Rc<Replica>, KafkaErrorCode> {
+        self.replica(partition).ok_or_else(|| {
+            if self.replicas.offline.borrow().contains(partition) {
+                KafkaErrorCode::KAFKA_STORAGE_ERROR
+            } else if self.image().partition(*partition).is_some() {
+                KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
+            } else {
+                // It was deleted after the request had found it.
+                KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            }
+        })
+    }
+
+    pub(super) fn ticket(&self) -> u64 {
+        let ticket = self.replicas.next_ticket.get();
+        self.replicas.next_ticket.set(ticket + 1);
+        ticket
+    }
+
+    /// Called from the log's own task: the machine steps in the shard's.
+    pub(in crate::shard) fn note_progress(&self, partition: TopicIdPartition) {
+        if self
+            .replica(&partition)
+            .is_some_and(|replica| !replica.is_noted.replace(true))
+        {
+            self.replicas.progressed.borrow_mut().push(partition);
+            self.replicas.progress.notify_all();
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Connects a shard to every other broker before it needs to.
+//!
+//! New connections fail in ordinary situations that leave the open ones working: a full listener,
+//! failed DNS, an expired certificate. A new topic, a new leader or a fallback must not need one.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use futures_lite::future;
+
+use super::fetcher::{self, backoff};
+use super::push::sender;
+use super::standing::StandingConnection;
+use crate::client::Connection;
+use crate::io::Notify;
+use crate::shard::kernel::core::Core;
+use crate::types::{NodeId, ShardId};
+
+/// The other registered brokers, as one shard sees them.
+#[derive(Default)]
+pub(in crate::shard) struct Brokers {
+    known: RefCell<BTreeMap<NodeId, Rc<Broker>>>,
+    /// The shard has a new image, or is stopping.
+    pub(in crate::shard) changed: Notify,
+}
+
+/// One process of another broker.
+pub(super) struct Broker {
+    pub(super) node_id: NodeId,
+    pub(super) broker_epoch: i64,
+    pub(super) for_fetches: StandingConnection,
+    /// For calls that get no connection of their own. They may wait for replication, so fetches
+    /// must not queue behind them.
+    spare: StandingConnection,
+}
+
+/// A broker that does not respond on a shard's connection for fetches.
+#[derive(Clone, Copy)]
+pub(in crate::shard) struct SilentBroker {
+    pub(in crate::shard) node_id: NodeId,
+    /// The connection watches the broker for the whole node, or partitions depend on it.
+    pub(in crate::shard) is_suspect: bool,
+}
+
+/// One shard's frequent pings are enough to notice a blocked port.
+fn is_watching(core: &Core) -> bool {
+    core.reactor.shard() == ShardId(0)
+}
+
+impl Brokers {
+    pub(super) fn silent(&self, core: &Core) -> Vec<SilentBroker> {
+        let known = self.known.borrow();
+        let silent = known.values().filter(|it| it.for_fetches.is_silent(core));
+        let report = |it: &Rc<Broker>| SilentBroker {
+            node_id: it.node_id,
+            is_suspect: is_watching(core) || core.replication.fetchers.has_partitions(it.node_id),
+        };
+        silent.map(report).collect()
+    }
+
+    /// Returns the brokers that respond on this shard's connections for fetches.
+    pub(in crate::shard) fn connected(&self, core: &Core) -> Vec<NodeId> {
+        let known = self.known.borrow();
+        let open = known
+            .values()
+            .filter(|it| it.for_fetches.current().is_some());
+        open.filter(|it| !it.for_fetches.is_silent(core))
+            .map(|it| it.node_id)
+            .collect()
+    }
+
+    pub(in crate::shard) fn spare_connection(&self, node_id: NodeId) -> Option<Connection> {
+        self.known.borrow().get(&node_id)?.spare.current()
+    }
+}
+
+impl Broker {
+    fn start(core: &Rc<Core>, node_id: NodeId, broker_epoch: i64) -> Rc<Broker> {
+        let silence_max = core.replication.silence_max();
+        let (often, rarely) = (silence_max / 3, silence_max * 4);
+        let interval = if is_watching(core) { often } else { rarely };
+        let broker = Rc::new(Broker {
+            node_id,
+            broker_epoch,
+            for_fetches: StandingConnection::new(core, node_id, interval),
+            spare: StandingConnection::new(core, node_id, rarely),
+        });
+        sender::start(core, &broker);
+        let (reactor, core, own) = (&core.reactor, Rc::clone(core), Rc::clone(&broker));
+        let running = async move {
+            let work = future::or(fetcher::run(&core, &own), own.keep_spare(&core));
+            future::or(own.obsolete(&core), work).await;
+        };
+        reactor.spawn(running).detach();
+        broker
+    }
+
+    pub(super) fn is_obsolete(&self, core: &Core) -> bool {
+        core.replication.is_stopping()
+            || core.broker_epoch_of(self.node_id) != Some(self.broker_epoch)
+    }
+
+    /// Waits until the process has been replaced or unregistered, or this node stops.
+    pub(super) async fn obsolete(&self, core: &Core) {
+        while !self.is_obsolete(core) {
+            core.replication.brokers.changed.notified().await;
+        }
+    }
+
+    async fn keep_spare(&self, core: &Core) {
+        let mut failure_count = 0_u32;
+        loop {
+            if let Ok(connection) = self.spare.open(core).await
+                && self
+                    .spare
+                    .idle(core, &connection, future::pending())
+                    .await
+                    .is_ok()
+            {
+                failure_count = 0;
+            } else {
+                failure_count = failure_count.saturating_add(1);
+                core.reactor.sleep(backoff(core, failure_count)).await;
+            }
+        }
+    }
+}
+
+pub(super) async fn unfenced(core: &Core, node_id: NodeId) {
+    while !core.image().is_unfenced(node_id) {
+        core.replication.brokers.changed.notified().await;
+    }
+}
+
+/// Follows the brokers' registrations until the shard stops.
+pub(super) async fn run(core: Rc<Core>) {
+    let brokers = &core.replication.brokers;
+    while !core.replication.is_stopping() {
+        review(&core);
+        brokers.changed.notified().await;
+    }
+    brokers.known.take();
+}
+
+fn review(core: &Rc<Core>) {
+    let mut known = core.replication.brokers.known.borrow_mut();
+    known.retain(|_, broker| !broker.is_obsolete(core));
+    for other in core
+        .image()
+        .brokers()
+        .filter(|it| it.node_id != core.config.node_id)
+    {
+        let start = || Broker::start(core, other.node_id, other.broker_epoch);
+        known.entry(other.node_id).or_insert_with(start);
+    }
+}

@@ -1,0 +1,592 @@
+//! Fetches a shard's partitions from one leader.
+//!
+//! A fetch offset acknowledges the records below it, so each round stores its records before the
+//! next one starts. One flush covers all partitions of the round. A partition whose disk is slow,
+//! or that has an error, is left out so that the others continue.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future;
+
+use super::brokers::Broker;
+use super::response::{self, Fetched};
+use super::standing::StandingConnection;
+use super::state::BrokenReplication;
+use super::throttle::{CopyLimit, Reservation};
+use crate::client::replica_session::{Position, Session};
+use crate::client::{ClientError, Connection};
+use crate::io::Notify;
+use crate::partition::JOIN_TIME_MAX;
+use crate::protocol::messages::fetch_request::ReplicaState;
+use crate::protocol::messages::{FetchRequest, FetchResponse};
+use crate::protocol::{Api, from_uuid};
+use crate::shard::kernel::broker_connection::BrokerCallError;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::replicas::replica::Replica;
+use crate::types::{
+    KafkaErrorCode, Monotonic, MoveReason, NodeId, Offset, RecentBytes, TopicIdPartition,
+};
+
+/// The first version of Fetch with the follower's broker epoch, and the last that followers use.
+const FETCH_VERSION_MIN: i16 = 15;
+const FETCH_VERSION_MAX: i16 = 17;
+
+/// A response may be this much larger than the recent ones together. Nothing in it is acknowledged
+/// until all has arrived, so a slow link needs small ones.
+const RESPONSE_SIZE_STEP: usize = 16 << 10;
+
+/// How long a round waits for its records to be stored before it leaves partitions out.
+const STORE_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// How often partitions that are being stored or throttled are looked at again.
+const LEFT_OUT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long copies leave the rounds to a partition that producers have begun to wait for. It has
+/// usually joined the ISR and got a lane by then.
+const PRECEDENCE_TIME: Duration = Duration::from_millis(100);
+
+/// A transfer says little about the speed if it is below this size and half of its reservation.
+const TIMED_SIZE_MIN: usize = 128 << 10;
+
+/// How long a partition that has lost its lane waits for a running request to end by itself.
+const RETURN_WAIT_MAX: Duration = Duration::from_millis(20);
+/// How long it then declines a new lane, so that it does not switch back and forth.
+const PUSH_PAUSE: Duration = Duration::from_millis(250);
+/// The first pause after an error. It doubles up to `replica.fetch.backoff.ms`. Most errors only
+/// mean that the leader applies a metadata change a moment later than its follower.
+const BACKOFF_MIN: Duration = Duration::from_millis(2);
+
+/// An error is logged when it has occurred this many times in a row.
+const LOGGED_FAILURE: u32 = 30;
+
+/// Why a whole Fetch request failed.
+#[derive(Debug, thiserror::Error)]
+enum RoundError {
+    #[error(transparent)]
+    Connect(#[from] BrokerCallError),
+    #[error(transparent)]
+    Call(#[from] ClientError),
+    #[error("{peer} does not support Fetch v{FETCH_VERSION_MIN}")]
+    OldLeader { peer: String },
+    #[error("{0}")]
+    Rejected(KafkaErrorCode),
+}
+
+/// A shard's fetchers, by leader. They outlast the processes of their leaders.
+#[derive(Default)]
+pub(super) struct Fetchers(RefCell<BTreeMap<NodeId, Rc<Fetcher>>>);
+
+impl Fetchers {
+    fn of(&self, leader_id: NodeId) -> Rc<Fetcher> {
+        Rc::clone(self.0.borrow_mut().entry(leader_id).or_default())
+    }
+
+    pub(super) fn partition_count(&self) -> usize {
+        let fetchers = self.0.borrow();
+        fetchers
+            .values()
+            .map(|it| it.partitions.borrow().len())
+            .sum()
+    }
+
+    pub(super) fn has_partitions(&self, leader_id: NodeId) -> bool {
+        !self.of(leader_id).partitions.borrow().is_empty()
+    }
+
+    pub(super) fn followed(
+        &self,
+        leader_id: NodeId,
+        of: &TopicIdPartition,
+    ) -> Option<Rc<Followed>> {
+        self.of(leader_id).partitions.borrow().get(of).cloned()
+    }
+
+    /// Takes back a follower whose lane has closed.
+    pub(super) fn resume(&self, now: Monotonic, followed: &Rc<Followed>, leader_id: NodeId) {
+        followed.pushable_at.set(now + PUSH_PAUSE);
+        self.add(now, followed, leader_id).returned.notify_all();
+    }
+
+    fn add(&self, now: Monotonic, followed: &Rc<Followed>, leader_id: NodeId) -> Rc<Fetcher> {
+        let (replica, fetcher) = (&followed.replica, self.of(leader_id));
+        assert!(
+            !replica.incoming_lane.is_open(),
+            "a follower has one source"
+        );
+        followed.added_at.set(now);
+        fetcher
+            .partitions
+            .borrow_mut()
+            .insert(replica.partition(), Rc::clone(followed));
+        fetcher
+    }
+}
+
+#[derive(Default)]
+struct Fetcher {
+    received: RefCell<RecentBytes>,
+    partitions: RefCell<BTreeMap<TopicIdPartition, Rc<Followed>>>,
+    /// A partition was added or has a new leader epoch, or the last one was removed.
+    changed: Notify,
+    /// A partition has lost its lane.
+    returned: Notify,
+    /// The shortest round with a copy of the balancer, which stands for the idle link's latency.
+    copy_time_min: Cell<Option<Duration>>,
+}
+
+impl Fetcher {
+    /// Adjusts the pace of the balancer's copies after a round that has stored `size` bytes.
+    fn time_copy(&self, core: &Core, began: Monotonic, size: usize, reserved_size: usize) {
+        let time = core.reactor.now().since(began);
+        let time_min = self.copy_time_min.get().map_or(time, |it| it.min(time));
+        self.copy_time_min.set(Some(time_min));
+        if size >= TIMED_SIZE_MIN.min(reserved_size / 2) {
+            core.replication
+                .throttles
+                .pace()
+                .record(size, time - time_min);
+        }
+    }
+}
+
+/// A partition in one leader epoch.
+pub(super) struct Followed {
+    pub(super) replica: Rc<Replica>,
+    failure_count: Cell<u32>,
+    /// The error that was logged, until a fetch succeeds.
+    pub(super) error: RefCell<Option<String>>,
+    retry_at: Cell<Monotonic>,
+    pushable_at: Cell<Monotonic>,
+    /// When it last entered a fetcher.
+    added_at: Cell<Monotonic>,
+    /// The leader's high watermark at two times at least [`JOIN_TIME_MAX`] apart, older first. Both
+    /// begin as that of the first response.
+    leader_marks: Cell<Option<[(Monotonic, Offset); 2]>>,
+    /// When it last had a share of the balancer's throttle.
+    copied_at: Cell<Monotonic>,
+    /// When it was first fetched without a throttle.
+    unthrottled_at: OnceCell<Monotonic>,
+}
+
+impl Followed {
+    pub(super) fn new(replica: &Rc<Replica>) -> Rc<Followed> {
+        Rc::new(Followed {
+            replica: Rc::clone(replica),
+            failure_count: Cell::new(0),
+            error: RefCell::default(),
+            retry_at: Cell::default(),
+            pushable_at: Cell::default(),
+            added_at: Cell::default(),
+            leader_marks: Cell::new(None),
+            copied_at: Cell::default(),
+            unthrottled_at: OnceCell::new(),
+        })
+    }
+
+    pub(super) fn can_be_pushed(&self, core: &Core) -> bool {
+        self.failure_count.get() == 0 && self.pushable_at.get() <= core.reactor.recent()
+    }
+
+    /// Returns whether it lacks only the last moments' records. Its leader may then hold the high
+    /// watermark back until it joins the ISR, so a throttle would delay producers.
+    fn has_caught_up(&self) -> bool {
+        let end = self.replica.log().state().log_end_offset;
+        self.leader_marks
+            .get()
+            .is_some_and(|[older, _]| older.1 <= end)
+    }
+
+    fn record_high_watermark(&self, now: Monotonic, offset: Offset) {
+        self.leader_marks.update(|marks| match marks {
+            None => Some([(now, offset); 2]),
+            Some([_, newer]) if now.since(newer.0) >= JOIN_TIME_MAX => Some([newer, (now, offset)]),
+            recent => recent,
+        });
+    }
+
+    pub(super) fn succeeded(&self) {
+        self.failure_count.set(0);
+        self.error.take();
+    }
+
+    /// Ends a pause after failures.
+    pub(super) fn resume(&self) {
+        self.succeeded();
+        self.retry_at.take();
+    }
+
+    /// Leaves the partition out for a while. Logs the reason once if it persists.
+    pub(super) fn failed(&self, core: &Core, reason: impl std::fmt::Display) {
+        let count = self.failure_count.get().saturating_add(1);
+        self.failure_count.set(count);
+        // Partitions that have failed at different times share their retries.
+        let pause = backoff(core, count);
+        let earliest = core.reactor.now() + pause / 2;
+        self.retry_at.set(Monotonic(
+            earliest.0.next_multiple_of(pause.as_nanos() as u64 / 2),
+        ));
+        let partition = self.replica.log().partition();
+        if count == LOGGED_FAILURE {
+            self.error.replace(Some(reason.to_string()));
+            logging::warn!(%partition, %reason, "cannot replicate the partition; retrying");
+        } else {
+            logging::debug!(%partition, %reason, "cannot replicate the partition; retrying");
+        }
+    }
+}
+
+pub(super) fn backoff(core: &Core, failure_count: u32) -> Duration {
+    let longest = core.replication.config.replica_fetch_backoff;
+    (BACKOFF_MIN * (1 << failure_count.min(16))).min(longest.max(BACKOFF_MIN))
+}
+
+impl Core {
+    /// Moves a follower to the fetcher of its new leader, or starts it over in a new epoch.
+    pub(in crate::shard) fn change_source(
+        self: &Rc<Core>,
+        replica: &Rc<Replica>,
+        before: Option<NodeId>,
+        source: Option<NodeId>,
+    ) {
+        self.stop_following(replica, before);
+        let Some(leader_id) = source else { return };
+        let (followed, fetchers) = (Followed::new(replica), &self.replication.fetchers);
+        let fetcher = fetchers.add(self.reactor.now(), &followed, leader_id);
+        fetcher.changed.notify_all();
+        if self
+            .replication
+            .breaks(BrokenReplication::TruncatesToHighWatermark)
+        {
+            response::truncate_to_high_watermark(self, followed);
+        }
+    }
+
+    /// Closes a follower's lane, or removes it from the fetcher for `source`.
+    pub(in crate::shard) fn stop_following(&self, replica: &Replica, source: Option<NodeId>) {
+        replica.incoming_lane.close(self);
+        if let Some(fetcher) = source.map(|id| self.replication.fetchers.of(id)) {
+            let mut partitions = fetcher.partitions.borrow_mut();
+            if partitions.remove(&replica.partition()).is_some() && partitions.is_empty() {
+                fetcher.changed.notify_all();
+            }
+        }
+    }
+}
+
+/// Fetches from one process of a leader until the future is dropped.
+pub(super) async fn run(core: &Rc<Core>, leader: &Broker) {
+    let fetcher = core.replication.fetchers.of(leader.node_id);
+    let (mut session, mut failure_count) = (Session::default(), 0_u32);
+    loop {
+        let Err(reason) = round(core, &fetcher, &leader.for_fetches, &mut session).await else {
+            failure_count = 0;
+            continue;
+        };
+        session.restart();
+        failure_count = failure_count.saturating_add(1);
+        if failure_count == LOGGED_FAILURE {
+            let broker = leader.node_id;
+            logging::warn!(broker, %reason, "cannot fetch from the broker; retrying");
+        }
+        let pause = backoff(core, failure_count);
+        core.reactor
+            .timeout(pause, fetcher.changed.notified())
+            .await;
+    }
+}
+
+async fn round(
+    core: &Rc<Core>,
+    fetcher: &Fetcher,
+    standing: &StandingConnection,
+    session: &mut Session,
+) -> Result<(), RoundError> {
+    let connection = standing.open(core).await?;
+    let (changed, returned) = (fetcher.changed.notified(), fetcher.returned.notified());
+    if fetcher.partitions.borrow().is_empty() {
+        session.restart();
+        return Ok(standing
+            .idle(core, &connection, future::or(changed, returned))
+            .await?);
+    }
+    let changed = future::or(changed, async {
+        returned.await;
+        core.reactor.sleep(RETURN_WAIT_MAX).await;
+    });
+    let Selection {
+        wanted,
+        wait,
+        reservation,
+    } = select(core, fetcher);
+    if wanted.is_empty() {
+        let due = future::or(changed, core.reactor.sleep(wait));
+        return Ok(standing.idle(core, &connection, due).await?);
+    }
+    let began = core.reactor.recent();
+    let size_max = RESPONSE_SIZE_STEP + fetcher.received.borrow_mut().get(began);
+    let request = complete(core, session.request(&wanted), wait, size_max);
+    let timeout = wait + core.replication.config.replica_socket_timeout;
+    let call = connection.call_within(fetch_version(&connection)?, &request, timeout);
+    let responded = async { standing.watch(core, call).await.map(Some) };
+    // A new partition cannot wait for the long poll, which ends when another request arrives.
+    let replaced = async {
+        changed.await;
+        standing.ping(core, &connection).await.map(|()| None)
+    };
+    let Some(response) = future::or(responded, replaced).await? else {
+        session.restart();
+        return Ok(());
+    };
+    match KafkaErrorCode::from_code(response.error_code) {
+        KafkaErrorCode::NONE => session.responded(response.session_id),
+        error => return Err(RoundError::Rejected(error)),
+    }
+    let size = records_size(&response);
+    fetcher
+        .received
+        .borrow_mut()
+        .add(began, core.reactor.recent(), size);
+    let appended = apply(core, fetcher, session, response);
+    let reserved_size = reservation.map(|it| it.size);
+    if !appended.is_empty() {
+        core.reactor
+            .timeout(STORE_WAIT_MAX, stored(core, &appended))
+            .await;
+    }
+    if let Some(reserved_size) = reserved_size.filter(|_| size > 0) {
+        fetcher.time_copy(core, began, size, reserved_size);
+    }
+    Ok(())
+}
+
+fn records_size(response: &FetchResponse) -> usize {
+    let partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    partitions
+        .flat_map(|it| &it.records)
+        .map(|it| it.len())
+        .sum()
+}
+
+fn fetch_version(connection: &Connection) -> Result<i16, RoundError> {
+    match connection.api_version(Api::Fetch, FETCH_VERSION_MAX) {
+        Ok(version @ FETCH_VERSION_MIN..) => Ok(version),
+        _ => Err(RoundError::OldLeader {
+            peer: connection.peer().to_string(),
+        }),
+    }
+}
+
+/// The partitions of one request.
+struct Selection<'a> {
+    /// In the order of the partitions.
+    wanted: Vec<(TopicIdPartition, Position)>,
+    /// How long the partitions that are left out allow a poll to wait.
+    wait: Duration,
+    reservation: Option<Reservation<'a>>,
+}
+
+fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
+    let (replication, now) = (&core.replication, core.reactor.now());
+    let partitions = fetcher.partitions.borrow();
+    let mut selection = Selection {
+        wanted: Vec::with_capacity(partitions.len()),
+        wait: replication.config.replica_fetch_wait_max,
+        reservation: None,
+    };
+    let (mut copies, mut copy_limit, mut is_awaited) = (Vec::new(), None::<CopyLimit>, false);
+    for followed in partitions.values() {
+        let (replica, retry_at) = (&followed.replica, followed.retry_at.get());
+        if retry_at > now {
+            selection.wait_at_most(retry_at.since(now));
+            continue;
+        }
+        let size_max = match limit_of(core, replica) {
+            _ if !replica.has_stored_all(core) => {
+                // One that has just lost its lane needs a single flush, and producers wait for it.
+                selection.wait_at_most(now.since(followed.added_at.get()) / 4);
+                None
+            }
+            Some(Limit::Operator(rate)) => replication.throttles.follower.allowance(now, rate),
+            Some(Limit::Balancer(limit)) if !followed.has_caught_up() => {
+                copies.push(&**followed);
+                copy_limit = copy_limit.filter(|it| it.is_urgent).or(Some(limit));
+                None
+            }
+            _ => {
+                let since = followed.unthrottled_at.get_or_init(|| now);
+                is_awaited |= now.since(*since) < PRECEDENCE_TIME;
+                Some(usize::MAX)
+            }
+        };
+        match size_max {
+            Some(size_max) => selection.add(core, replica, size_max),
+            None => selection.wait_at_most(LEFT_OUT_INTERVAL),
+        }
+    }
+    if let Some(limit) = copy_limit.filter(|it| it.is_urgent || !is_awaited) {
+        selection.add_copies(core, copies, limit);
+    }
+    selection.wait = selection.wait.max(Duration::from_millis(1));
+    selection
+}
+
+impl<'a> Selection<'a> {
+    fn wait_at_most(&mut self, time: Duration) {
+        self.wait = self.wait.min(time);
+    }
+
+    fn add(&mut self, core: &Core, replica: &Replica, size_max: usize) {
+        let follower = replica
+            .state
+            .role
+            .follower()
+            .expect("a leader has no fetcher");
+        let last_epoch = replica.log().last_record_epoch().unwrap_or(-1);
+        let (partition, state) = (replica.partition(), replica.log().state());
+        let size_max = i32::try_from(size_max).unwrap_or(i32::MAX);
+        let position = Position {
+            leader_epoch: follower.leader_epoch,
+            offset: state.log_end_offset,
+            last_epoch,
+            // A leader adds a follower to the ISR only if it knows its log start.
+            log_start_offset: if core.stays_out_of_isr(partition) {
+                -1
+            } else {
+                state.log_start_offset
+            },
+            size_max: size_max.min(core.replication.config.replica_fetch_size_max),
+        };
+        self.wanted.push((partition, position));
+    }
+
+    /// Gives one reservation to the balancer's copies that have waited longest. Each gets as much
+    /// as it can take, because every file costs a flush.
+    fn add_copies(&mut self, core: &'a Core, mut copies: Vec<&Followed>, limit: CopyLimit) {
+        let (replication, now) = (&core.replication, core.reactor.now());
+        let share = replication.config.replica_fetch_size_max.max(1) as usize;
+        let throttles = &replication.throttles;
+        let reservation = match throttles.reserve_copy(now, limit, share * copies.len()) {
+            Ok(reservation) => reservation,
+            Err(time) => return self.wait_at_most(time),
+        };
+        copies.sort_by_key(|it| it.copied_at.get());
+        for copy in copies.iter().take((reservation.size / share).max(1)) {
+            copy.copied_at.set(now);
+            self.add(core, &copy.replica, reservation.size);
+        }
+        self.wanted.sort_by_key(|(partition, _)| *partition);
+        self.reservation = Some(reservation);
+    }
+}
+
+/// The throttle of a replica, with its bytes per second.
+enum Limit {
+    Operator(u64),
+    Balancer(CopyLimit),
+}
+
+/// Returns a replica's throttle. An operator's replaces the balancer's. An in-sync replica is never
+/// throttled, because producers wait for it.
+fn limit_of(core: &Core, replica: &Replica) -> Option<Limit> {
+    if replica.state.role.follower()?.is_in_sync {
+        return None;
+    }
+    let rates = core.replication.rates();
+    if let Some(rate) = rates
+        .follower
+        .filter(|_| replica.state.role.throttled().as_follower)
+    {
+        return Some(Limit::Operator(rate));
+    }
+    let image = core.image();
+    let extra = image.partition_extra(replica.partition());
+    let is_moving = extra.move_reason.is_some() && extra.adding.contains(&core.config.node_id);
+    let rate = rates.balancer.filter(|_| is_moving)?;
+    let state = image.partition(replica.partition())?;
+    let is_missing = |id| !state.isr.contains(id) && !extra.adding.contains(id);
+    let is_urgent =
+        extra.move_reason == Some(MoveReason::Disk) || state.replicas.iter().any(is_missing);
+    Some(Limit::Balancer(CopyLimit { rate, is_urgent }))
+}
+
+fn complete(core: &Core, request: FetchRequest, wait: Duration, size_max: usize) -> FetchRequest {
+    let size_max = i32::try_from(size_max).unwrap_or(i32::MAX);
+    let sender = ReplicaState::default()
+        .with_replica_id(core.config.node_id.into())
+        .with_replica_epoch(core.replication.broker_epoch());
+    request
+        .with_replica_state(sender)
+        .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
+        .with_min_bytes(1)
+        .with_max_bytes(size_max.min(core.replication.config.replica_fetch_response_size_max))
+}
+
+/// Hands each partition its part of a response, and returns those that have something to store.
+fn apply(
+    core: &Rc<Core>,
+    fetcher: &Fetcher,
+    session: &mut Session,
+    response: FetchResponse,
+) -> Vec<Rc<Replica>> {
+    let (mut storing, mut has_ignored_offsets) = (Vec::new(), false);
+    for topic in response.responses {
+        let topic_id = from_uuid(topic.topic_id);
+        for data in topic.partitions {
+            let partition = TopicIdPartition {
+                topic_id,
+                partition: data.partition_index,
+            };
+            let followed = fetcher.partitions.borrow().get(&partition).cloned();
+            let (Some(followed), Some(position)) = (followed, session.position(&partition)) else {
+                has_ignored_offsets = true;
+                continue;
+            };
+            let replica = Rc::clone(&followed.replica);
+            let size = data.records.as_ref().map_or(0, |it| it.len());
+            match limit_of(core, &replica) {
+                Some(Limit::Operator(_)) => core.replication.throttles.follower.charge(size),
+                Some(Limit::Balancer(_)) => core.replication.throttles.balancer.charge(size),
+                None => {}
+            }
+            if data.error_code == 0 && data.high_watermark >= 0 {
+                followed.record_high_watermark(core.reactor.recent(), data.high_watermark);
+            }
+            has_ignored_offsets |=
+                data.diverging_epoch.end_offset >= 0 || !response::is_at(&replica, position);
+            response::apply(
+                core,
+                Fetched {
+                    followed,
+                    position,
+                    data,
+                },
+            );
+            if !replica.has_stored_all(core) {
+                storing.push(replica);
+            }
+        }
+    }
+    if has_ignored_offsets {
+        // The session would not repeat them.
+        session.restart();
+    }
+    storing
+}
+
+async fn stored(core: &Core, replicas: &[Rc<Replica>]) {
+    for replica in replicas {
+        let follows = || {
+            replica
+                .state
+                .role
+                .follower()
+                .is_some_and(|it| it.source.is_some())
+        };
+        while follows() && !replica.incoming_lane.is_open() && !replica.has_stored_all(core) {
+            replica.changed.notified().await;
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! A connection to another broker that stays open while it is idle.
+//!
+//! **Invariant:** a connection is given up only when it has ended, or its replacement is open.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use futures_lite::future;
+
+use crate::client::{ClientError, Connection};
+use crate::protocol::messages::ApiVersionsRequest;
+use crate::shard::kernel::broker_connection::BrokerCallError;
+use crate::shard::kernel::core::Core;
+use crate::types::{Monotonic, NodeId};
+
+/// Also keeps the state of firewalls and address translators alive.
+const PING_INTERVAL_MAX: Duration = Duration::from_secs(20);
+const PING_INTERVAL_MIN: Duration = Duration::from_millis(10);
+
+pub(super) struct StandingConnection {
+    node_id: NodeId,
+    ping_interval: Duration,
+    connection: RefCell<Option<Connection>>,
+    /// When the first of the requests and dials began that have had no response.
+    waiting_since: Cell<Option<Monotonic>>,
+}
+
+impl StandingConnection {
+    pub(super) fn new(core: &Core, node_id: NodeId, ping_interval: Duration) -> Self {
+        let idle_max = core.config.connections_max_idle.unwrap_or(Duration::MAX);
+        StandingConnection {
+            node_id,
+            ping_interval: ping_interval
+                .min(idle_max / 3)
+                .clamp(PING_INTERVAL_MIN, PING_INTERVAL_MAX),
+            connection: RefCell::new(None),
+            waiting_since: Cell::new(None),
+        }
+    }
+
+    pub(super) fn current(&self) -> Option<Connection> {
+        self.connection
+            .borrow()
+            .clone()
+            .filter(|it| it.ended().is_none())
+    }
+
+    /// Returns whether a request or a dial has gone without a byte for too long.
+    pub(super) fn is_silent(&self, core: &Core) -> bool {
+        self.waiting_since.get().is_some_and(|since| {
+            let heard_at = self
+                .current()
+                .map_or(since, |it| it.received_at().max(since));
+            core.reactor.now().since(heard_at) > core.replication.silence_max()
+        })
+    }
+
+    /// Returns the connection. If there is none, dials as soon as the broker is unfenced.
+    pub(super) async fn open(&self, core: &Core) -> Result<Connection, BrokerCallError> {
+        if let Some(connection) = self.current() {
+            return Ok(connection);
+        }
+        self.connection.take();
+        super::brokers::unfenced(core, self.node_id).await;
+        self.dial(core).await
+    }
+
+    async fn dial(&self, core: &Core) -> Result<Connection, BrokerCallError> {
+        let dialling = Box::pin(core.connect_to_broker(self.node_id));
+        let connection = self.watch(core, dialling).await?;
+        self.connection.replace(Some(connection.clone()));
+        Ok(connection)
+    }
+
+    /// Awaits a call. Until one succeeds, the time without bytes counts as silence.
+    pub(super) async fn watch<T, E>(
+        &self,
+        core: &Core,
+        call: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        self.waiting_since
+            .update(|since| since.or(Some(core.reactor.recent())));
+        call.await.inspect(|_| self.waiting_since.set(None))
+    }
+
+    /// Waits until the broker responds, or a new connection has replaced this silent one.
+    pub(super) async fn ping(
+        &self,
+        core: &Core,
+        connection: &Connection,
+    ) -> Result<(), ClientError> {
+        let (request, replication) = (ApiVersionsRequest::default(), &core.replication);
+        let timeout = replication.config.replica_socket_timeout;
+        let responded = async { connection.call_within(0, &request, timeout).await.map(drop) };
+        let replaced = async {
+            loop {
+                core.reactor.sleep(replication.silence_max() / 4).await;
+                if self.is_silent(core) && self.dial(core).await.is_ok() {
+                    return Ok(());
+                }
+            }
+        };
+        future::or(self.watch(core, responded), replaced).await
+    }
+
+    /// Sends a ping if one is due, and otherwise waits for that time or for `wanted`.
+    pub(super) async fn idle(
+        &self,
+        core: &Core,
+        connection: &Connection,
+        wanted: impl Future<Output = ()>,
+    ) -> Result<(), ClientError> {
+        let left = (connection.received_at() + self.ping_interval).since(core.reactor.now());
+        if left.is_zero() {
+            return self.ping(core, connection).await;
+        }
+        let waited = async {
+            core.reactor.timeout(left, wanted).await;
+            Ok(())
+        };
+        future::or(waited, async { Err(connection.closed().await) }).await
+    }
+}

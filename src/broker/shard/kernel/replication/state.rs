@@ -1,0 +1,197 @@
+//! A shard's replication state, and its start and stop.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::brokers::{self, Brokers};
+use super::condition::NodeCondition;
+use super::fetcher::Fetchers;
+use super::isr_changes::{self, IsrChanges};
+use super::push::follower::{self, IncomingLanes};
+use super::push::receiver::Receivers;
+use super::push::sender::Senders;
+use super::repair::{self, Repairs};
+use super::status::RecordedEnds;
+use super::throttle::Throttles;
+use crate::config::{BrokerConfig, ClusterConfig, ReplicationRates};
+use crate::metrics::{ShardGauge, ShardMetrics};
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::gauges::gauge;
+use crate::types::NodeId;
+
+/// The longest pause between two checks of followers' lag and of logs' faults.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
+
+/// A rule of replication that a simulation breaks to show that its checks notice.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BrokenReplication {
+    /// A follower truncates to its high watermark when the leader changes (KIP-101).
+    TruncatesToHighWatermark,
+    /// The high watermark does not wait for followers.
+    AcknowledgesBeforeIsr,
+    /// A follower of a power-safe topic acknowledges before its flush.
+    ReportsBeforeFlush,
+    /// A leader takes what it has pushed to be stored.
+    CountsPushedAsStored,
+    /// A mirror continues after its source has truncated.
+    MirrorTrustsSource,
+}
+
+pub(in crate::shard) struct Replication {
+    pub(in crate::shard) config: ClusterConfig,
+    pub(in crate::shard) throttles: Throttles,
+    pub(in crate::shard) recorded_ends: RefCell<RecordedEnds>,
+    rates: Cell<ReplicationRates>,
+    broken: Option<BrokenReplication>,
+    /// `None` on a single node; -1 on a node that is only a controller.
+    broker_epoch: Cell<Option<i64>>,
+    is_stopping: Cell<bool>,
+    pub(super) condition: RefCell<NodeCondition>,
+    pub(in crate::shard) brokers: Brokers,
+    pub(super) fetchers: Fetchers,
+    pub(in crate::shard) senders: Senders,
+    pub(in crate::shard) receivers: Receivers,
+    pub(super) incoming_lanes: IncomingLanes,
+    pub(super) isr_changes: IsrChanges,
+    pub(super) repairs: Repairs,
+}
+
+impl Replication {
+    pub(in crate::shard) fn new(
+        config: &BrokerConfig,
+        throttles: Throttles,
+        broken: Option<BrokenReplication>,
+    ) -> Replication {
+        Replication {
+            config: config.cluster(),
+            throttles,
+            recorded_ends: RefCell::default(),
+            rates: Cell::default(),
+            broken,
+            broker_epoch: Cell::new(None),
+            is_stopping: Cell::new(false),
+            condition: RefCell::default(),
+            brokers: Brokers::default(),
+            fetchers: Fetchers::default(),
+            senders: Senders::default(),
+            receivers: Receivers::default(),
+            incoming_lanes: IncomingLanes::default(),
+            isr_changes: IsrChanges::default(),
+            repairs: Repairs::default(),
+        }
+    }
+
+    pub(in crate::shard) fn broker_epoch(&self) -> i64 {
+        self.broker_epoch.get().unwrap_or(-1)
+    }
+
+    /// A peer that sends nothing for longer than this counts as unreachable.
+    pub(super) fn silence_max(&self) -> Duration {
+        (self.config.session_timeout / 2).max(self.config.replica_fetch_wait_max * 2)
+    }
+
+    /// Returns whether this node reports to the controller that it cannot connect to a broker.
+    pub(in crate::shard) fn cannot_reach(&self, node_id: NodeId) -> bool {
+        self.condition.borrow().unreachable.contains(&node_id)
+    }
+
+    pub(in crate::shard) fn set_gauges(&self, metrics: &ShardMetrics) {
+        metrics.set_gauge(
+            ShardGauge::PushedReplicas,
+            gauge(self.incoming_lanes.count()),
+        );
+        metrics.set_gauge(
+            ShardGauge::FetchedReplicas,
+            gauge(self.fetchers.partition_count()),
+        );
+    }
+
+    pub(in crate::shard) fn rates(&self) -> ReplicationRates {
+        self.rates.get()
+    }
+
+    pub(in crate::shard) fn set_rates(&self, rates: ReplicationRates) {
+        self.rates.set(rates);
+    }
+
+    pub(in crate::shard) fn breaks(&self, rule: BrokenReplication) -> bool {
+        self.broken == Some(rule)
+    }
+
+    pub(in crate::shard) fn is_stopping(&self) -> bool {
+        self.is_stopping.get()
+    }
+}
+
+impl Shard {
+    /// Returns whether this node is a member of a cluster, as opposed to a single node.
+    #[doc(hidden)]
+    pub fn is_cluster(&self) -> bool {
+        self.core.is_cluster()
+    }
+
+    pub(crate) fn replica_lag_time_max(&self) -> Duration {
+        self.core.replication.config.replica_lag_time_max
+    }
+}
+
+impl Core {
+    pub(in crate::shard) fn is_cluster(&self) -> bool {
+        self.replication.broker_epoch.get().is_some()
+    }
+
+    /// Puts the shard into cluster mode, before it opens its logs.
+    pub(in crate::shard) fn join_cluster(&self, broker_epoch: i64) {
+        self.replication.broker_epoch.set(Some(broker_epoch));
+    }
+
+    /// Starts the background tasks once the logs are open.
+    pub(in crate::shard) fn start_replication(self: &Rc<Core>) {
+        self.reactor
+            .spawn(isr_changes::run(Rc::clone(self)))
+            .detach();
+        self.reactor
+            .spawn(follower::forward_messages(Rc::clone(self)))
+            .detach();
+        self.reactor.spawn(repair::run(Rc::clone(self))).detach();
+        self.reactor.spawn(check_replicas(Rc::clone(self))).detach();
+        if self.replication.config.is_broker {
+            self.reactor.spawn(brokers::run(Rc::clone(self))).detach();
+        }
+        if self.has_several_directories() {
+            let correcting = super::directories::run(Rc::clone(self));
+            self.reactor.spawn(correcting).detach();
+        }
+    }
+
+    /// Stops fetching, and waits until no operation is changing a log.
+    pub(in crate::shard) async fn stop_replication(&self) {
+        self.replication.is_stopping.set(true);
+        self.replication.brokers.changed.notify_all();
+        self.stop_handovers();
+        self.replication.repairs.ended().await;
+        let replicas = self.replicas.all();
+        for replica in &replicas {
+            replica.withdraw(self);
+        }
+        for replica in &replicas {
+            replica.operation_ended().await;
+        }
+    }
+}
+
+async fn check_replicas(core: Rc<Core>) {
+    let interval = CHECK_INTERVAL_MAX.min(core.replication.config.replica_lag_time_max / 2);
+    while !core.replication.is_stopping() {
+        for replica in core.replicas.all() {
+            if replica.is_leader() {
+                replica.check_followers(&core);
+            }
+            core.check_for_faults(&replica);
+        }
+        core.reactor
+            .sleep(interval.max(Duration::from_millis(1)))
+            .await;
+    }
+}

@@ -1,0 +1,565 @@
+//! The controller of a single node, on shard 0. Each change is durable and applied by every shard
+//! before it is answered. Later requests do not wait for a disk that hangs.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::latest_epoch;
+use super::metadata_log::MetadataLog;
+use crate::controller::{
+    ClusterReply, ClusterRequest, ConfigAlteration, Controller, ControllerRequest,
+    ControllerResponse, DirectorySpace, LogsAhead, MirrorRejection, MirrorRequest,
+    RECORDS_PER_REQUEST_MAX, SecurityRequest, bootstrap_records_at,
+};
+use crate::io::Notify;
+use crate::log::LogError;
+use crate::metadata::{
+    AnyRecord, CLIENT_METRICS_RESOURCE_TYPE, ConfigResource, ConfigResourceType,
+    GROUP_METADATA_TOPIC, GROUP_RESOURCE_TYPE, MetadataDelta, MetadataImage, MetadataRecord,
+    SHARE_GROUP_STATE_TOPIC, SecurityRecord, is_internal_topic,
+};
+use crate::shard::kernel::broken_promise::BrokenPromise;
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::Core;
+use crate::shard::kernel::error::ShardError;
+use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::metadata::control::{Decided, Settling};
+use crate::shard::kernel::metadata::descriptors::{coordinator_partitions_left, partitions_left};
+use crate::shard::kernel::metadata::log_work;
+use crate::types::{KafkaErrorCode, LeaderEpoch, Release};
+
+/// Bytes of the records of one request, hence of one batch of the metadata log: what one read of it
+/// at a start must hold. Kafka's is 8 MiB too (`MAX_BATCH_SIZE_BYTES`).
+pub(in crate::shard) const RECORDS_SIZE_MAX: usize = 8 << 20;
+
+type Job = (ReplyTo<Decided>, ClusterRequest);
+
+/// Used on shard 0 of a single node.
+#[derive(Default)]
+pub(in crate::shard) struct SingleNode {
+    /// Set while the controller runs.
+    controller: RefCell<Option<ControllerQueue>>,
+    /// The end offset of the metadata log.
+    pub(in crate::shard) log_end: Cell<i64>,
+    /// The logs are about to close.
+    pub(in crate::shard) is_closing: Cell<bool>,
+}
+
+impl Feature for SingleNode {}
+
+/// Requests that wait for the controller. Each belongs to a request of a connection, of which each
+/// has a bounded number.
+#[derive(Clone, Default)]
+pub(in crate::shard) struct ControllerQueue {
+    waiting: Rc<RefCell<VecDeque<Job>>>,
+    changed: Notify,
+}
+
+impl ControllerQueue {
+    async fn filled(&self) {
+        while self.waiting.borrow().is_empty() {
+            self.changed.notified().await;
+        }
+    }
+
+    async fn next(&self) -> Job {
+        self.filled().await;
+        self.waiting.borrow_mut().pop_front().expect("it is filled")
+    }
+}
+
+pub(in crate::shard) fn enqueue(core: &Rc<Core>, to: ReplyTo<Decided>, request: ClusterRequest) {
+    let queue = SingleNode::of(core).controller.borrow().clone();
+    match queue {
+        Some(queue) => {
+            queue.waiting.borrow_mut().push_back((to, request));
+            queue.changed.notify_all();
+        }
+        // As those were told who waited: clients ask again, and the broker may be back by then.
+        None if core.is_cluster() => core.answer(to, Err(KafkaErrorCode::REQUEST_TIMED_OUT)),
+        None => core.answer(to, Err(KafkaErrorCode::KAFKA_STORAGE_ERROR)),
+    }
+}
+
+/// Answers everything that waits for a controller that has ended, and lets nothing more wait: the
+/// end of the broker waits for what its connections have asked.
+fn refuse_all(core: &Core) {
+    let queue = SingleNode::of(core).controller.take().unwrap_or_default();
+    for (to, _) in queue.waiting.take() {
+        core.answer(to, Err(KafkaErrorCode::KAFKA_STORAGE_ERROR));
+    }
+}
+
+/// What a request is answered, or why it is not served.
+type Answer = Result<ControllerResponse, KafkaErrorCode>;
+
+/// The controller with its log, before it serves requests.
+pub(in crate::shard) struct ControllerDriver {
+    core: Rc<Core>,
+    controller: Controller,
+    log: MetadataLog,
+    /// The result of the last attempt to create `__consumer_offsets`.
+    offsets_topic_error: KafkaErrorCode,
+    /// The same for `__transaction_state`.
+    transaction_topic_error: KafkaErrorCode,
+    /// The same for `__share_group_state`.
+    share_topic_error: KafkaErrorCode,
+}
+
+impl ControllerDriver {
+    pub(in crate::shard) fn new(core: Rc<Core>, controller: Controller, log: MetadataLog) -> Self {
+        ControllerDriver {
+            core,
+            controller,
+            log,
+            offsets_topic_error: KafkaErrorCode::NONE,
+            transaction_topic_error: KafkaErrorCode::NONE,
+            share_topic_error: KafkaErrorCode::NONE,
+        }
+    }
+
+    pub(in crate::shard) fn controller(&self) -> &Controller {
+        &self.controller
+    }
+
+    /// Where the next record goes: the epoch of a broker that registers now.
+    pub(in crate::shard) fn end_offset(&self) -> i64 {
+        self.log.end_offset()
+    }
+
+    /// Has the next registration pass an epoch that an earlier start has noted; `true` if the
+    /// metadata say something else.
+    pub(in crate::shard) fn recall_epoch(&mut self, epoch: LeaderEpoch) -> bool {
+        self.controller.recall_epoch(epoch)
+    }
+
+    /// Before any partition is opened.
+    pub(in crate::shard) async fn lead_all_in_latest_epoch(&mut self) -> Result<(), ShardError> {
+        let records = self.controller.lead_all_in_latest_epoch();
+        if !records.is_empty() {
+            logging::warn!(
+                partitions = records.len(),
+                "raising leader epochs above those in the metadata log, which may have been \
+                 restored from an older backup; clients may have seen later epochs"
+            );
+        }
+        for some in records.chunks(RECORDS_PER_REQUEST_MAX) {
+            self.commit(some).await?;
+        }
+        Ok(())
+    }
+
+    /// Pauses the mirrors after the logs have opened, and always publishes an image.
+    pub(in crate::shard) async fn pause_outdated_mirrors(
+        &mut self,
+        must_pause: bool,
+    ) -> Result<(), ShardError> {
+        let mut delta = MetadataDelta::default();
+        if must_pause {
+            delta = self
+                .commit_any(&self.controller.pause_restored_mirrors())
+                .await?;
+        }
+        self.publish(delta).await.ended().await;
+        Ok(())
+    }
+
+    /// Has the metadata know, before anybody is served, what the logs have seen given out: they may
+    /// have been restored from a copy that is older.
+    pub(in crate::shard) async fn catch_up(&mut self, ahead: LogsAhead) -> Result<(), ShardError> {
+        let request = ControllerRequest::CatchUp(ahead);
+        let now = self.core.reactor.now();
+        let outcome = self.controller.evaluate(now, &[], request);
+        for some in outcome.records.chunks(RECORDS_PER_REQUEST_MAX) {
+            let delta = self.commit(some).await?;
+            self.publish(delta).await.ended().await;
+        }
+        Ok(())
+    }
+
+    /// Serves requests until the broker stops or the metadata log fails. If the log's directory
+    /// is read-only for lack of space, only requests that change nothing succeed.
+    pub(in crate::shard) async fn run(mut self) {
+        let queue = ControllerQueue::default();
+        *SingleNode::of(&self.core).controller.borrow_mut() = Some(queue.clone());
+        let untrimmed_size_max = self.core.replication.config.snapshot_bytes;
+        loop {
+            self.log
+                .trim_if_due(&self.controller, untrimmed_size_max)
+                .await;
+            let (to, job) = queue.next().await;
+            let failed = Err(KafkaErrorCode::KAFKA_STORAGE_ERROR);
+            let core = Rc::clone(&self.core);
+            match log_work::with_successor(&core, self.serve_job(job), queue.filled()).await {
+                Ok((reply, None)) => self.core.answer(to, reply),
+                Ok((reply, Some(settling))) => {
+                    let answered = self.core.reactor.spawn(async move {
+                        settling.ended().await;
+                        core.answer(to, reply);
+                    });
+                    let answered = log_work::briefly(&self.core, answered);
+                    log_work::with_successor(&self.core, answered, queue.filled()).await;
+                }
+                Err(error) => {
+                    self.core.answer(to, failed);
+                    let is_stopped = matches!(error, ShardError::Stopped);
+                    if is_stopped || !self.core.metadata_directory().is_full() {
+                        refuse_all(&self.core);
+                        if !is_stopped {
+                            self.core.fail(error);
+                        }
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the reply, and the shards that it must wait for.
+    async fn serve_job(
+        &mut self,
+        job: ClusterRequest,
+    ) -> Result<(Decided, Option<Settling>), ShardError> {
+        let request = match job {
+            ClusterRequest::Base(request) => request,
+            ClusterRequest::Security(request) => return self.serve_security(request).await,
+            ClusterRequest::Mirror(request) => return self.serve_mirror(request).await,
+            ClusterRequest::FinalizeUpgrade { .. } | ClusterRequest::FinalizeRelease { .. } => {
+                return self.finalize_upgrade(job).await;
+            }
+            _ => return Ok((Ok(self.decide_alone(job)), None)),
+        };
+        let is_for_coordinator = creates_coordinator_topic(&request);
+        let (reply, settling) = self.serve(request).await?;
+        if is_for_coordinator {
+            self.report_coordinator_topic(&reply);
+        }
+        Ok((reply.map(ClusterReply::Base), Some(settling)))
+    }
+
+    async fn serve_security(
+        &mut self,
+        request: SecurityRequest,
+    ) -> Result<(Decided, Option<Settling>), ShardError> {
+        let (records, results) = self.controller.decide_security(request);
+        let reply = Ok(ClusterReply::Security(results));
+        if records.is_empty() {
+            return Ok((reply, None));
+        }
+        if self.raise_format_version().await.is_err() {
+            return Ok((Err(KafkaErrorCode::KAFKA_STORAGE_ERROR), None));
+        }
+        let delta = self.commit_any(&records).await?;
+        Ok((reply, Some(self.publish(delta).await)))
+    }
+
+    async fn serve_mirror(
+        &mut self,
+        request: MirrorRequest,
+    ) -> Result<(Decided, Option<Settling>), ShardError> {
+        let respond = |reply: ClusterReply| Ok((Ok(reply), None));
+        // Leaders on other shards send steps until their logs close.
+        if SingleNode::of(&self.core).is_closing.get() {
+            return respond(MirrorRejection::not_ready("The broker is stopping.").into());
+        }
+        let cordoned = self.core.cordoned_directories();
+        let directories = self.core.directory_spaces(&cordoned).await;
+        let index = self.end_offset().unsigned_abs();
+        let records = match self.controller.decide_mirror(index, &directories, request) {
+            Ok(records) if records.is_empty() => return respond(ClusterReply::Done),
+            Ok(records) => records,
+            Err(rejection) => return respond(rejection.into()),
+        };
+        if let Some((code, message)) = self.capacity_refusal(&records, &directories, false) {
+            return respond(MirrorRejection { code, message }.into());
+        }
+        if self.raise_format_version().await.is_err() {
+            return respond(MirrorRejection::from(KafkaErrorCode::KAFKA_STORAGE_ERROR).into());
+        }
+        let before = self.controller.latest_epoch();
+        let delta = self.commit_any(&records).await?;
+        // A promotion raises leader epochs.
+        if let Some(epoch) = self
+            .controller
+            .latest_epoch()
+            .filter(|it| Some(*it) != before)
+        {
+            latest_epoch::note(&self.core, epoch).await;
+        }
+        Ok((Ok(ClusterReply::Done), Some(self.publish(delta).await)))
+    }
+
+    async fn finalize_upgrade(
+        &mut self,
+        request: ClusterRequest,
+    ) -> Result<(Decided, Option<Settling>), ShardError> {
+        let (now, index) = (self.core.reactor.now(), self.end_offset().unsigned_abs());
+        let decision = self.controller.decide_cluster(now, index, request);
+        let reply = Ok(decision.reply);
+        if decision.records.is_empty() {
+            return Ok((reply, None));
+        }
+        let delta = self.commit_any(&decision.records).await?;
+        for notice in decision.notices {
+            logging::warn!("{notice}");
+        }
+        Ok((reply, Some(self.publish(delta).await)))
+    }
+
+    /// Writes the first batch of an empty metadata log.
+    pub(in crate::shard) async fn bootstrap(
+        &mut self,
+        release: Release,
+        credentials: Vec<SecurityRecord>,
+    ) -> Result<(), ShardError> {
+        if !credentials.is_empty() {
+            let raised = self.raise_format_version().await;
+            raised.map_err(|error| ShardError::Storage(error.to_string()))?;
+        }
+        let mut records = AnyRecord::from_base(bootstrap_records_at(release));
+        records.extend(credentials.into_iter().map(AnyRecord::Security));
+        self.commit_any(&records).await.map(drop)
+    }
+
+    /// Decides a request about the cluster. With one broker, none of them has anything to change.
+    fn decide_alone(&mut self, request: ClusterRequest) -> ClusterReply {
+        let rejected = ClusterReply::Rejected {
+            code: KafkaErrorCode::INVALID_REQUEST.code(),
+            message: "This broker runs as a single node, not in a cluster.".to_owned(),
+        };
+        let node_id = self.core.config.node_id;
+        match request {
+            ClusterRequest::ElectLeaders { .. } | ClusterRequest::AlterReassignments { .. } => {}
+            ClusterRequest::UnregisterBroker { node_id: other } if other != node_id => {}
+            _ => return rejected,
+        }
+        let (now, index) = (self.core.reactor.now(), self.end_offset().unsigned_abs());
+        let decision = self.controller.decide_cluster(now, index, request);
+        match decision.records.is_empty() {
+            true => decision.reply,
+            false => rejected,
+        }
+    }
+
+    async fn serve(
+        &mut self,
+        request: ControllerRequest,
+    ) -> Result<(Answer, Settling), ShardError> {
+        let done = |answer| Ok((answer, Settling::default()));
+        let directories = match request {
+            ControllerRequest::CreateTopics(_)
+            | ControllerRequest::AutoCreateTopics(_)
+            | ControllerRequest::CreatePartitions(_) => {
+                let cordoned = self.core.cordoned_directories();
+                self.core.directory_spaces(&cordoned).await
+            }
+            _ => Vec::new(),
+        };
+        let now = self.core.reactor.now();
+        let is_forgotten = self.is_forgotten(&request);
+        let is_tried = is_tried(&request);
+        let is_for_coordinator = creates_coordinator_topic(&request);
+        let outcome = self.controller.decide(now, &directories, request);
+        if is_forgotten {
+            return done(Ok(outcome.reply));
+        }
+        if let Some((code, message)) =
+            self.capacity_refusal(&outcome.records, &directories, is_for_coordinator)
+        {
+            return done(Ok(outcome.reply.refused(code, &message)));
+        }
+        let size: usize = outcome.records.iter().map(|r| r.encode().len()).sum();
+        if size > RECORDS_SIZE_MAX {
+            return done(Err(KafkaErrorCode::POLICY_VIOLATION));
+        }
+        let needs_format_2 = outcome.records.iter().any(|r| r.as_base().is_none());
+        if needs_format_2 && self.raise_format_version().await.is_err() {
+            return done(Err(KafkaErrorCode::KAFKA_STORAGE_ERROR));
+        }
+        let altered = match is_tried {
+            true => Vec::new(),
+            false => altered(&outcome.reply),
+        };
+        let mut delta = match outcome.records.is_empty() {
+            true if altered.is_empty() => return done(Ok(outcome.reply)),
+            true => MetadataDelta::default(),
+            false => self.commit_any(&outcome.records).await?,
+        };
+        delta.configs_changed.extend(altered);
+        Ok((Ok(outcome.reply), self.publish(delta).await))
+    }
+
+    /// Returns why this node cannot hold the partitions that `records` add, if it cannot.
+    fn capacity_refusal(
+        &self,
+        records: &[AnyRecord],
+        directories: &[DirectorySpace],
+        is_for_coordinator: bool,
+    ) -> Option<(KafkaErrorCode, String)> {
+        let image = self.controller.image();
+        let made = partitions_made(image, records);
+        if made as u64 > self.core.partitions_that_fit(directories) {
+            let message = "No log directory can hold the new partitions: each is offline, is \
+                           cordoned or has too little free space. Free disk space, or check the \
+                           broker's log.";
+            return Some((KafkaErrorCode::KAFKA_STORAGE_ERROR, message.to_owned()));
+        }
+        let message = descriptor_refusal(&self.core, image, made, is_for_coordinator)?;
+        Some((KafkaErrorCode::POLICY_VIOLATION, message))
+    }
+
+    /// Logs why a coordinator's topic was not created, once per error: clients only see
+    /// COORDINATOR_NOT_AVAILABLE and retry.
+    fn report_coordinator_topic(&mut self, answer: &Answer) {
+        let Ok(ControllerResponse::CreateTopics(results)) = answer else {
+            return;
+        };
+        for result in results {
+            let (last_error, feature, prefix) = match result.name.as_str() {
+                GROUP_METADATA_TOPIC => (
+                    &mut self.offsets_topic_error,
+                    "consumer groups",
+                    "offsets.topic",
+                ),
+                SHARE_GROUP_STATE_TOPIC => (
+                    &mut self.share_topic_error,
+                    "share groups",
+                    "share.coordinator.state.topic",
+                ),
+                _ => (
+                    &mut self.transaction_topic_error,
+                    "transactions",
+                    "transaction.state.log",
+                ),
+            };
+            let previous = std::mem::replace(last_error, result.error);
+            if result.error.is_error() && result.error != previous {
+                logging::warn!(
+                    "{feature} are unavailable because {} cannot be created with the configured \
+                     {prefix}.num.partitions: {}",
+                    result.name,
+                    result.message.as_deref().unwrap_or_default()
+                );
+            }
+        }
+    }
+
+    /// Whether a simulation has it acknowledged and not carried out.
+    fn is_forgotten(&self, request: &ControllerRequest) -> bool {
+        match request {
+            ControllerRequest::DeleteTopics(_) => {
+                self.core.breaks(BrokenPromise::KeepsDeletedTopics)
+            }
+            ControllerRequest::AlterConfigs(_) => self.core.breaks(BrokenPromise::ForgetsSettings),
+            _ => false,
+        }
+    }
+
+    /// Makes records durable as one batch and replays them.
+    pub(in crate::shard) async fn commit(
+        &mut self,
+        records: &[MetadataRecord],
+    ) -> Result<MetadataDelta, ShardError> {
+        let records = AnyRecord::from_base(records.iter().cloned());
+        self.commit_any(&records).await
+    }
+
+    /// Makes older releases refuse the directory, which they could not replay. Logs a failure.
+    pub(in crate::shard) async fn raise_format_version(&self) -> Result<(), LogError> {
+        let raised = self.core.metadata_directory().raise_format_version().await;
+        raised.inspect_err(|error| {
+            logging::error!(%error, "cannot raise the format version for new metadata records");
+        })
+    }
+
+    pub(in crate::shard) async fn commit_any(
+        &mut self,
+        records: &[AnyRecord],
+    ) -> Result<MetadataDelta, ShardError> {
+        self.log.append(&self.core.reactor, records).await?;
+        SingleNode::of(&self.core)
+            .log_end
+            .set(self.log.end_offset());
+        let mut delta = MetadataDelta::default();
+        for record in records {
+            self.controller
+                .replay_any(record, &mut delta)
+                .map_err(|error| ShardError::Metadata(error.to_string()))?;
+        }
+        Ok(delta)
+    }
+
+    async fn publish(&self, delta: MetadataDelta) -> Settling {
+        let image = Arc::new(self.controller.image().clone());
+        self.core.distribute(image, delta).await
+    }
+}
+
+/// Returns why this node cannot open `count` more partitions, if it cannot.
+pub(in crate::shard) fn descriptor_refusal(
+    core: &Core,
+    image: &MetadataImage,
+    count: usize,
+    is_for_coordinator: bool,
+) -> Option<String> {
+    let left = match is_for_coordinator {
+        _ if count == 0 => return None,
+        true => coordinator_partitions_left(core, image)?,
+        false => partitions_left(core, image)?,
+    };
+    (left < count).then(|| {
+        format!(
+            "The broker's open file limit allows only {left} more partitions; raise RLIMIT_NOFILE."
+        )
+    })
+}
+
+fn creates_coordinator_topic(request: &ControllerRequest) -> bool {
+    let ControllerRequest::AutoCreateTopics(topics) = request else {
+        return false;
+    };
+    matches!(topics.as_slice(), [(name, _)] if is_internal_topic(name))
+}
+
+/// Whether a request wants only to know what would become of a change of settings.
+fn is_tried(request: &ControllerRequest) -> bool {
+    matches!(request, ControllerRequest::AlterConfigs(asked) if asked.validate_only)
+}
+
+/// What has the settings that a request wants, changed or not: an earlier one that wanted the same
+/// may still be made true, and its client have given up waiting.
+fn altered(reply: &ControllerResponse) -> Vec<ConfigResource> {
+    let ControllerResponse::AlterConfigs(results) = reply else {
+        return Vec::new();
+    };
+    let altered = results.iter().filter(|result| !result.error.is_error());
+    // The settings of a group or of client metrics take effect with the image.
+    let altered = altered.filter(|result| {
+        !matches!(
+            result.resource_type,
+            GROUP_RESOURCE_TYPE | CLIENT_METRICS_RESOURCE_TYPE
+        )
+    });
+    let is_topic =
+        |result: &ConfigAlteration| result.resource_type == ConfigResourceType::Topic as i8;
+    let resources = altered.map(|result| match is_topic(result) {
+        true => ConfigResource::topic(result.name.as_str()),
+        false => ConfigResource::cluster(),
+    });
+    resources.collect()
+}
+
+/// Counts the partitions that `records` add to `image`.
+fn partitions_made(image: &MetadataImage, records: &[AnyRecord]) -> usize {
+    let is_new = |record: &&MetadataRecord| match record {
+        MetadataRecord::Partition(it) => {
+            let topic = image.topic(it.topic_id);
+            topic.is_none_or(|topic| it.partition as usize >= topic.partitions.len())
+        }
+        _ => false,
+    };
+    let records = records.iter().filter_map(AnyRecord::as_base);
+    records.filter(is_new).count()
+}
