@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::catalog::{Descriptor, descriptor_key, directories, ownership, partitions};
 use super::claim::{Claim, Listing};
-use super::keys::{ManifestName, PartitionKeys, SegmentId, Term};
+use super::keys::{PartitionKeys, Term};
+use super::rules::may_be_foreign;
 use super::store::{RemoteError, Store};
 use crate::io::store::Lane;
 use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId};
@@ -60,22 +61,6 @@ impl Evidence<'_> {
         Ok(newest.map(|it| it.1) < self.mismatch_at || listing.has_earlier_claim())
     }
 
-    /// Like [`Evidence::doubts`], for objects that have arrived since their topic was deleted.
-    async fn doubts_arrivals(
-        &self,
-        store: &Store,
-        keys: &PartitionKeys,
-    ) -> Result<bool, RemoteError> {
-        let page = store.list(&keys.prefix, None).await?;
-        let mut terms = page.keys.iter().filter_map(|key| {
-            let manifest = ManifestName::parse(key).filter(|it| it.sequence.is_some());
-            manifest
-                .map(|it| it.term)
-                .or(SegmentId::parse(key).map(|it| it.term))
-        });
-        Ok(!page.is_last || terms.any(|it| !self.last_terms.contains(&it)))
-    }
-
     /// Holds back the deletion if any partition is in doubt. Returns the key of the hold.
     async fn hold_if_in_doubt(
         &mut self,
@@ -91,7 +76,7 @@ impl Evidence<'_> {
         for &partition in partitions.iter().chain(partitions.is_empty().then_some(&0)) {
             let keys = PartitionKeys::new(directory, partition);
             let is_in_doubt = if was_deleted {
-                self.doubts_arrivals(store, &keys).await?
+                may_be_foreign(&store.list(&keys.prefix, None).await?, self.last_terms)
             } else {
                 self.doubts(store, &keys).await?
             };

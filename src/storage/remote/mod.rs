@@ -36,6 +36,7 @@ mod manifest;
 mod orphans;
 mod retention;
 mod roster;
+mod rules;
 mod store;
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,7 @@ use super::claim::{Claim, read_manifest};
 use super::index::{INDEX_SIZE_MAX, SegmentIndex};
 use super::keys::{ManifestName, PartitionKeys, SegmentId, parse_gap};
 use super::manifest::Manifest;
+use super::rules::{Collector, Fate};
 use super::store::{RemoteError, Store};
 use crate::io::store::{Lane, StoreError, StoreErrorKind};
 use crate::types::Offset;
@@ -54,7 +55,11 @@ impl Claim {
             Scan::From(offset) => (Some(self.keys.before_segments(offset)), None),
         };
         let is_beyond = |id: SegmentId| end.is_some_and(|end| id.base_offset >= end);
-        let is_orphan = |id: &SegmentId| id.term <= self.term && !manifest.contains(*id);
+        let collector = Collector {
+            term: self.term,
+            manifest,
+            is_purging,
+        };
         let (mut protected, mut previous, mut first_kept) = (None, None, None);
         // A segment may continue on the next page, after its index has been deleted.
         let mut is_deleted = false;
@@ -63,7 +68,7 @@ impl Claim {
             start_after = page.keys.last().cloned();
             let last = start_after.as_deref().and_then(SegmentId::parse);
             for key in std::mem::take(&mut page.keys) {
-                let Some(id) = SegmentId::parse(&key).filter(is_orphan) else {
+                let Some(id) = SegmentId::parse(&key).filter(|it| collector.is_orphan(*it)) else {
                     continue;
                 };
                 if protected.is_none() {
@@ -73,10 +78,10 @@ impl Claim {
                     continue;
                 };
                 if previous.replace(id) != Some(id) {
-                    is_deleted = is_purging
-                        || id.term == self.term
-                        || (!listing.is_in_gap(id.base_offset)
-                            && self.has_expired(manifest, id).await?);
+                    is_deleted = match collector.fate(id, listing.is_in_gap(id.base_offset)) {
+                        Fate::ByIndex => self.ends_by(id, manifest.start_offset()).await?,
+                        fate => fate == Fate::Deleted,
+                    };
                 }
                 if is_deleted {
                     page.keys.push(key);
@@ -102,18 +107,8 @@ impl Claim {
         Ok(())
     }
 
-    /// Returns whether the manifest's start has passed all records of an unlisted segment.
-    async fn has_expired(&self, manifest: &Manifest, id: SegmentId) -> Result<bool, RemoteError> {
-        let start = manifest.start_offset();
-        if id.base_offset >= start {
-            return Ok(false);
-        }
-        // An interrupted upload has no index, but its records precede those of later leaders.
-        let uploader = (id.term.generation, id.term.leader_epoch);
-        let expired_epoch = manifest.epochs.epoch_for_offset(start - 1);
-        if expired_epoch.is_some_and(|epoch| (self.term.generation, epoch) > uploader) {
-            return Ok(true);
-        }
+    /// Returns whether a segment's index shows that it has no record from `start` on.
+    async fn ends_by(&self, id: SegmentId, start: Offset) -> Result<bool, RemoteError> {
         let key = self.keys.index(id);
         match self.store.get(Lane::Metadata, &key, INDEX_SIZE_MAX).await {
             Err(error) if error.is_bad_object() => Ok(false),

@@ -3,7 +3,7 @@
 //! Each leader copies its own partitions (`copy`). One broker's `supervisor` follows everything
 //! else in `round`s: `topics` with their `settings`, groups' `offsets`, and `acls`. It also
 //! finishes a `promotion`, which records the source's `commits`. Any broker serves an operator's
-//! `commands` and the `status`.
+//! `commands` and the `status`. The `rules` decide without I/O.
 //!
 //! # Non-obvious
 //! - The supervisor keeps no state that matters, and two may run for a moment. The controller and
@@ -25,6 +25,7 @@ mod open_transactions;
 mod promotion;
 pub(super) mod restore;
 mod round;
+mod rules;
 mod settings;
 mod source;
 mod source_groups;

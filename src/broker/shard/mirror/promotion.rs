@@ -4,18 +4,15 @@
 //! second finds what the source accepted meanwhile; the topics then stay read-only until the
 //! operator forces the promotion.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::listing::Lookup;
 use super::round::{Followed, Problems, Round};
+use super::rules::{self, Ends, Statuses};
 use super::source::SourceError;
 use super::status::partition_view;
 use crate::controller::{MirrorRejection, MirrorStep};
-use crate::types::{
-    CopyState, CopyStatus, KafkaErrorCode, Offset, SourceCommit, TopicIdPartition, TopicPartition,
-};
-
-pub(super) type Statuses = BTreeMap<TopicPartition, (TopicIdPartition, CopyStatus)>;
+use crate::types::{CopyState, KafkaErrorCode, SourceCommit, TopicPartition};
 
 /// The groups that a rejection names.
 const NAMED_GROUPS_MAX: usize = 20;
@@ -31,7 +28,7 @@ impl From<SourceError> for MirrorRejection {
     }
 }
 
-fn sum(ends: &BTreeMap<TopicPartition, Offset>) -> u64 {
+fn sum(ends: &Ends) -> u64 {
     ends.values()
         .fold(0, |sum, &end| sum.wrapping_add_signed(end))
 }
@@ -86,7 +83,8 @@ impl Followed {
         }
         // Offsets are capped at the copy's end, so this holds only if the ends match afterwards.
         round.compare_groups(waived_groups).await?;
-        let ends = round.matching_ends(&statuses).await?;
+        let ends = round.confirmed_ends().await?;
+        rules::check_complete(&ends, &statuses).map_err(MirrorRejection::not_ready)?;
 
         let mut verified: Vec<_> = statuses.values().map(|(of, _)| *of).collect();
         verified.sort_unstable();
@@ -136,30 +134,7 @@ impl Round<'_> {
         ))
     }
 
-    /// Returns the source's end offsets, or fails unless they are the copies'.
-    async fn matching_ends(
-        &self,
-        statuses: &Statuses,
-    ) -> Result<BTreeMap<TopicPartition, Offset>, MirrorRejection> {
-        let ends = self.confirmed_ends().await?;
-        if !ends.keys().eq(statuses.keys()) {
-            let message = "the source's partitions differ from those that are mirrored";
-            return Err(MirrorRejection::not_ready(message));
-        }
-        if let Some((key, (_, status))) = statuses.iter().find(|(key, it)| it.1.end != ends[*key]) {
-            let hint = match status.source_end == Some(status.end) {
-                true => "; if that lasts, check the source's in-sync replicas",
-                false => "",
-            };
-            return Err(MirrorRejection::not_ready(format!(
-                "{key} ends at offset {} here and at {} at the source{hint}",
-                status.end, ends[key]
-            )));
-        }
-        Ok(ends)
-    }
-
-    async fn confirmed_ends(&self) -> Result<BTreeMap<TopicPartition, Offset>, SourceError> {
+    async fn confirmed_ends(&self) -> Result<Ends, SourceError> {
         let ends = self.source.offsets(&self.listing, Lookup::LogEnd).await?;
         self.source
             .confirm(&self.listing, &|it| self.followed.follows(it))
@@ -192,10 +167,7 @@ impl Round<'_> {
             .followed
             .mirror
             .has_verified_ends(ends.values().copied())
-            && ends.keys().eq(sealed.keys())
-            && sealed
-                .iter()
-                .all(|(key, (_, status))| status.end >= ends[key]);
+            && rules::covers(&ends, sealed);
         if !is_unchanged {
             self.report.needs_force = true;
             let alternative = if self.followed.mirror.is_restored {

@@ -11,9 +11,9 @@ use futures_lite::future;
 
 use super::commands::change_mirror;
 use super::copy::copy_statuses;
-use super::promotion::Statuses;
 use super::restore;
 use super::round::{Followed, Problems, Round};
+use super::rules::Statuses;
 use super::source::{Source, SourceError};
 use crate::client::Connection;
 use crate::controller::{MirrorChange, MirrorRejection, MirrorStep, SealedMirror};

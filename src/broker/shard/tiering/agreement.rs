@@ -8,31 +8,21 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::download::Extent;
+use super::rules::{self, Inheritance, Rival, contradict};
 use super::session::{Failure, Leadership};
 use super::standing::require_no_copy;
 use super::state::{Tier, Tiering};
-use crate::batch::{BatchHeader, BatchIter, CrcCheck, checksum};
+use crate::batch::{BatchIter, CrcCheck, checksum};
 use crate::config::{Overrides, allows_unclean_election};
 use crate::io::store::Lane;
 use crate::log::LogError;
 use crate::metadata::ConfigResource;
 use crate::remote::{
-    Claim, Listing, Manifest, ManifestName, PartitionKeys, RemoteError, RemoteSegment, Term,
-    read_manifest, read_newest, superseded,
+    Claim, Listing, Manifest, ManifestName, PartitionKeys, RemoteError, Term, read_manifest,
+    read_newest, superseded,
 };
 use crate::shard::kernel::features::Feature;
-use crate::types::{LeaderEpoch, Offset};
-
-/// The newest manifest, as a new leader finds it.
-pub(super) struct Inheritance {
-    pub(super) stored: Manifest,
-    /// The part that the log agrees with.
-    pub(super) kept: Manifest,
-    /// Tiering was switched off since, so the records below the local start are deleted.
-    pub(super) was_disabled: bool,
-    /// The stored segments are not kept, although the log has all of their records.
-    pub(super) is_redundant: bool,
-}
+use crate::types::Offset;
 
 impl Leadership {
     /// Reads the newest manifest. Fails if the store is behind the log.
@@ -56,18 +46,9 @@ impl Leadership {
         }
         self.policy()?;
         let (term, stored) = newest.unwrap_or_default();
-        let mut kept = stored.clone();
-        if term.generation < self.session.descriptor.generation {
-            // Another cluster's leader epochs mean nothing here.
-            kept.epochs = Default::default();
-        }
-        kept.reconcile(&self.replica.log().state());
-        Ok(Inheritance {
-            stored,
-            kept,
-            was_disabled,
-            is_redundant: false,
-        })
+        let is_foreign = term.generation < self.session.descriptor.generation;
+        let log = self.replica.log().state();
+        Ok(Inheritance::new(stored, is_foreign, was_disabled, &log))
     }
 
     /// Returns the end of the partition's restored records, if it has any.
@@ -105,9 +86,8 @@ impl Leadership {
             claim: 0,
         };
         let latest = listing.latest_term().unwrap_or(own);
-        let is_later = Term { claim: 0, ..latest } > own;
-        let is_final = latest.generation > generation || latest.leader_epoch == LeaderEpoch::MAX;
-        if is_later && (is_final || self.may_be_deposed(latest)) {
+        let rival = rules::rival(own, latest);
+        if rival == Rival::Final || (rival == Rival::LaterEpoch && self.may_be_deposed(latest)) {
             return Err(superseded(&self.store, &session.keys, generation, latest).into());
         }
         // A store that was rolled back has forgotten this replica's claims.
@@ -129,12 +109,7 @@ impl Leadership {
     pub(super) async fn check_log(
         &self,
         listing: &Listing,
-        Inheritance {
-            stored,
-            kept,
-            was_disabled,
-            ..
-        }: &mut Inheritance,
+        inheritance: &mut Inheritance,
     ) -> Result<(), Failure> {
         let (store, keys) = (&self.store, &self.session.keys);
         // A restore has chosen where an earlier generation ends.
@@ -145,17 +120,15 @@ impl Leadership {
         else {
             return Ok(());
         };
-        let (is_same, unreadable) = match self.has_same_records(kept).await {
+        let (is_same, unreadable) = match self.has_same_records(&inheritance.kept).await {
             Err(Failure::Remote(error)) if error.is_bad_object() => (false, Some(error)),
             is_same => (is_same?, None),
         };
         if !is_same {
-            kept.truncate(self.replica.local_start());
+            inheritance.kept.truncate(self.replica.local_start());
         }
         self.policy()?;
-        // With tiering off, the log may have moved past the offsets that it disagreed on.
-        let agrees = kept.segments().len() == stored.segments().len()
-            && !(listing.is_disputed && (self.is_purging() || *was_disabled));
+        let agrees = inheritance.is_agreed(listing.is_disputed, self.is_purging());
         if agrees || self.is_given_up(name).await? {
             return Ok(());
         }
@@ -181,7 +154,7 @@ impl Leadership {
              or a new disk, and the store is only read. To continue from the store, run `ringlog \
              topic restore {topic} --url {url} --as NEW_NAME`. To continue from the local log, \
              {remedy}",
-            stored.end_offset()
+            inheritance.stored.end_offset()
         ))))
     }
 
@@ -293,14 +266,7 @@ impl Leadership {
         current: &Manifest,
         stray: &Manifest,
     ) -> Result<Option<Offset>, Failure> {
-        let is_unlisted = |it: &&RemoteSegment| {
-            let listed = current.segment_of(it.end_offset - 1);
-            !it.is_placeholder() && listed.map(RemoteSegment::fingerprint) != Some(it.fingerprint())
-        };
-        let live = stray.segments().iter().filter(|it| {
-            it.end_offset > current.start_offset() || listing.is_in_gap(it.end_offset - 1)
-        });
-        let mut unlisted = live.filter(is_unlisted).peekable();
+        let mut unlisted = rules::unlisted(stray, current, |it| listing.is_in_gap(it)).peekable();
         if unlisted.peek().is_none() {
             return Ok(None);
         }
@@ -314,22 +280,4 @@ impl Leadership {
             && first.id.base_offset >= self.replica.local_start();
         Ok((!is_same).then_some(first.id.base_offset))
     }
-}
-
-/// Returns whether two runs of batches have different records at some offset. Compaction, before or
-/// after tiering, may have removed records from either.
-fn contradict(ours: &[u8], theirs: &[u8]) -> bool {
-    let [ours, theirs] = [ours, theirs].map(|bytes| {
-        let headers = BatchIter::new(bytes, CrcCheck::Skip).map(|it| *it.header());
-        Vec::from_iter(headers.filter(|it| it.record_count > 0))
-    });
-    let differ = |a: &BatchHeader, b: &BatchHeader| {
-        let is_comparable = (a.record_count, a.attributes) == (b.record_count, b.attributes);
-        (a.base_offset, a.next_offset()) != (b.base_offset, b.next_offset())
-            || (is_comparable && a.crc != b.crc)
-    };
-    ours.iter().any(|a| {
-        let overlapping = theirs.get(theirs.partition_point(|b| b.next_offset() <= a.base_offset));
-        overlapping.is_some_and(|b| b.base_offset < a.next_offset() && differ(a, b))
-    })
 }

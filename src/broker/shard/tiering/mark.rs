@@ -10,6 +10,7 @@
 
 use std::rc::Rc;
 
+use super::rules::{mark_of, shortfall};
 use super::session::{Failure, Leadership, Session};
 use super::state::Tier;
 use crate::remote::{Listing, Manifest, RemoteError, RemoteSegment, read_quarantine};
@@ -60,25 +61,6 @@ pub(super) fn start_removal(core: &Core, replica: &Replica) {
     core.reactor.spawn(removing).detach();
 }
 
-fn text_of(segment: &RemoteSegment) -> String {
-    let [end_offset, size, max_timestamp] = segment.fingerprint();
-    format!("{end_offset} {size} {max_timestamp}\n")
-}
-
-/// Describes what a stored manifest lacks, for a log that expects records up to `end`.
-fn shortfall(stored: &Manifest, end: Offset, mark: &[u8]) -> Option<String> {
-    if stored.end_offset() < end {
-        let from = stored.end_offset();
-        return Some(format!(
-            "it ends at offset {from}, but had confirmed offsets up to {end}"
-        ));
-    }
-    let last = stored.segment_of(end - 1)?;
-    let is_current = mark.starts_with(format!("{end} ").as_bytes());
-    (is_current && mark != text_of(last).as_bytes())
-        .then(|| format!("its records before offset {end} are not those that it had confirmed"))
-}
-
 impl Leadership {
     /// Records the segment to whose end the local start is about to move.
     pub(super) async fn mark_released(&self, segment: &RemoteSegment) -> Result<(), Failure> {
@@ -88,7 +70,7 @@ impl Leadership {
         if log.is_low_on_space() {
             return Ok(());
         }
-        match log.mark_as_tiered(text_of(segment).as_bytes()).await {
+        match log.mark_as_tiered(mark_of(segment).as_bytes()).await {
             Err(error) if !error.is_no_space() => Err(error.into()),
             _ => Ok(()),
         }

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `state` | The shard's and a replica's state |
 //! | `history`, `events` | What the kernel calls |
+//! | `rules` | What is deleted, kept or distrusted, without I/O |
 //! | `session` | One leadership: claiming the partition, and changing its manifest |
 //! | `standing`, `admission` | Whether this node, and not a copy of it, may change the store |
 //! | `mark` | What a log expects of the store |
@@ -40,6 +41,7 @@ mod purge;
 mod read;
 mod release;
 mod rounds;
+mod rules;
 mod seed;
 mod session;
 mod shared_request;

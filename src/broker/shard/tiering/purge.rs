@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::agreement::Inheritance;
+use super::rules::Inheritance;
 use super::session::{Failure, Leadership};
 use super::standing::require_lease;
 use super::state::{Tier, Tiering};

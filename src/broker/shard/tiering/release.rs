@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use super::rules;
 use super::session::{Failure, Leadership};
 use crate::log::LogError;
 use crate::remote::{Manifest, RemoteSegment, find_fault};
@@ -63,18 +64,18 @@ impl Leadership {
         let (policy, log) = (self.policy().ok()?, self.replica.log());
         let manifest = (self.session.confirmed()).filter(|_| policy.config.is_enabled)?;
         let now = self.core.reactor.wall_clock();
-        let local = self.replica.local_start()..self.replica.high_watermark();
-        let mut start = Some(manifest.start_offset()).filter(|&it| it <= local.end);
-        if !policy.config.is_copy_disabled {
-            log.roll_if_idle(now, |appended_at| policy.local.is_too_old(appended_at, now));
-            // A segment that is uploaded in part counts in full, since it takes that much disk.
-            let uncopied_size = log.size_after(manifest.end_offset());
-            // A mirror's next leader compares the last batch with the source's.
-            let releasable =
-                local.start..local.end - Offset::from(self.replica.state.role.is_reserved.get());
-            start = start.max(manifest.released_end(policy.local, releasable, uncopied_size, now));
+        let limits = Some(policy.local).filter(|_| !policy.config.is_copy_disabled);
+        if let Some(limits) = limits {
+            log.roll_if_idle(now, |appended_at| limits.is_too_old(appended_at, now));
         }
-        Some((start.filter(|&it| it > local.start)?, manifest))
+        let local = rules::LocalLog {
+            offsets: self.replica.local_start()..self.replica.high_watermark(),
+            // A segment that is uploaded in part counts in full, since it takes that much disk.
+            uncopied_size: log.size_after(manifest.end_offset()),
+            keeps_last_batch: self.replica.state.role.is_reserved.get(),
+        };
+        let start = rules::next_local_start(&manifest, &local, limits, now)?;
+        Some((start, manifest))
     }
 
     /// Releases the segments that are due, up to the first that the store lacks.

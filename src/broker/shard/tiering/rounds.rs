@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::rules;
 use super::session::{Failure, Leadership};
 use super::state::{Activity, Tier, Tiering};
 use super::{mark, standing, sweep};
@@ -195,16 +196,11 @@ impl Leadership {
             self.replica.high_watermark(),
         );
         let mut end = manifest.expired_end(policy.total, log.size_from(manifest.end_offset()), now);
-        if end.unwrap_or(manifest.start_offset()) == manifest.end_offset() {
-            // No remote segment remains, so local ones may expire without an upload.
+        if rules::may_expire_locally(&manifest, end) {
             let limits = (policy.total.age_ms(), policy.total.size);
             end = end.max(log.expired_end(limits, high_watermark, now).await?);
         }
-        if manifest.segments().is_empty() {
-            // Retention may have moved the local start just as tiering was switched on.
-            end = end.max(Some(self.replica.local_start()));
-        }
-        match end.filter(|&end| end > manifest.start_offset()) {
+        match rules::next_start(&manifest, end, self.replica.local_start()) {
             Some(end) => self.raise_start(end).await,
             None if !self.describes_topic(&manifest) => self.commit(|_| {}).await,
             None => Ok(()),

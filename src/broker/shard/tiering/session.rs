@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::agreement::Inheritance;
 use super::rounds::Schedule;
+use super::rules::{Inheritance, Trust};
 use super::standing::{require_lease, require_no_copy};
 use super::state::{Policy, Tier, Tiering};
 use crate::config::{DISABLE_COUNT, RESTORED_FROM};
@@ -178,14 +178,7 @@ impl Leadership {
         let mut inheritance = self.inherit(&listing).await?;
         let claimed = self.acquire(listing, &mut inheritance).await;
         self.policy()?;
-        if self.is_purging() {
-            inheritance.kept = Manifest::empty(self.replica.local_start());
-        } else if inheritance.was_disabled {
-            let log = self.replica.log().state();
-            inheritance
-                .kept
-                .raise_start(log.log_start_offset, &log.epochs);
-        }
+        inheritance.apply_switch(self.is_purging(), &self.replica.log().state());
         self.publish(Arc::new(inheritance.kept.clone()), false);
         let claim = claimed?;
         let forgets_history = !self.keep_if_held(&claim, &inheritance).await? && self.is_purging();
@@ -219,38 +212,29 @@ impl Leadership {
             self.check_log(&listing, inheritance).await?;
             self.check_copy_hold(inheritance).await?;
         }
-        let (kept, local_start) = (&mut inheritance.kept, self.replica.local_start());
-        // A backup may have new records where its original deleted others, and no segment is left
-        // to compare. If the log was never tiered, a copy may have deleted them without any hold.
-        if !listing.holds.is_empty()
-            && kept.start_offset() > local_start
-            && (kept.segments().is_empty() || self.replica.log().tiered_mark().await?.is_none())
-        {
-            inheritance.is_redundant = kept.segments() == inheritance.stored.segments();
-            *kept = Manifest::empty(local_start);
+        let local_start = self.replica.local_start();
+        match inheritance.trust_in_start(!listing.holds.is_empty(), local_start) {
+            Trust::Full => {}
+            Trust::IfMarked if self.replica.log().tiered_mark().await?.is_some() => {}
+            Trust::IfMarked | Trust::None => inheritance.start_again(local_start),
         }
         Ok(claim)
     }
 
-    /// Fails if this leader's first manifest would skip records that a copy of the cluster may
-    /// have. That copy would adopt the manifest, and delete its local records too.
+    /// Fails if a copy of the cluster may need records that the first manifest would skip.
     async fn check_copy_hold(&self, inheritance: &Inheritance) -> Result<(), Failure> {
-        let (kept, stored) = (&inheritance.kept, &inheritance.stored);
-        if self.is_purging()
-            || inheritance.was_disabled
-            || kept.start_offset() > stored.start_offset()
-            || kept.end_offset() < self.replica.local_start()
-        {
+        if inheritance.skips_records(self.is_purging(), self.replica.local_start()) {
             require_no_copy(&self.core).await?;
         }
         Ok(())
     }
 
     async fn confirm(&self, claim: Claim, inheritance: Inheritance) -> Result<(), Failure> {
+        let needs_quarantine = inheritance.needs_quarantine(self.is_purging());
         let (session, manifest, stored) = (&self.session, inheritance.kept, inheritance.stored);
         let (partition, local_start) = (self.replica.log().partition(), self.replica.local_start());
         let (from, to) = (manifest.end_offset(), stored.end_offset());
-        if from < to && !self.is_purging() {
+        if needs_quarantine {
             // Also without segments: it tells other replicas why the store ends earlier.
             let has_records = !stored.segments().is_empty();
             let url = claim.quarantine(&Arc::new(stored)).await?;

@@ -9,14 +9,12 @@
 
 use std::rc::Rc;
 
-use bytes::Bytes;
-
 use super::partition::{PartitionCopy, Setback};
-use super::upkeep::{STORE_WAIT_MAX, abort_markers, place};
-use crate::batch::{NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
+use super::upkeep::STORE_WAIT_MAX;
 use crate::metadata::MetadataImage;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::delete_records::raise_start;
+use crate::shard::mirror::rules;
 use crate::types::{MirrorPhase, Offset, Timestamp};
 
 impl PartitionCopy {
@@ -56,21 +54,15 @@ impl PartitionCopy {
             .filter(|it| it.high_watermark() == end && self.may_skip(&core.image()));
         let replica =
             replica.ok_or_else(|| Setback::retry("a skip waits for the replicas here"))?;
-        let mut batches = Vec::from_iter(abort_markers(&replica.log().state(), sent_at).zip(end..));
-        let markers_end = end + batches.len() as Offset;
-        if markers_end > next {
-            return Err(Setback::retry(format!(
+        let batches = rules::skip(&replica.log().state(), end, next, sent_at);
+        let (records, last) = batches.map_err(|markers_end| {
+            Setback::retry(format!(
                 "a skip needs an offset for each open transaction, so it waits until the source's \
                  first batch begins at {markers_end} or later"
-            )));
-        }
-        if markers_end < next {
-            let filler = empty_batch(next - 1, NO_LEADER_EPOCH, NO_TIMESTAMP);
-            batches.push((Bytes::copy_from_slice(&filler), next - 1));
-        }
+            ))
+        })?;
         let raised = raise_start(core, &replica, end, STORE_WAIT_MAX).await;
         raised.map_err(|it| Setback::retry(format!("cannot delete expired records: {it}")))?;
-        let (records, last) = place(batches.into_iter());
         self.append(core, MirrorPhase::Running, records, last, sent_at)
             .await?;
         let open_count = replica.log().state().producers.transactions.open_count();

@@ -3,18 +3,16 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::partition::{PartitionCopy, Setback};
-use crate::batch::{BatchHeader, BatchView, HEAD_SIZE, TransactionMarker, producer_reset_batch};
+use crate::batch::BatchHeader;
 use crate::log::{LogError, ReadRequest};
-use crate::log_state::LogState;
 use crate::partition::MirrorCursor;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::replicas::delete_records::raise_start;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::mirror::commands::stop_mirroring;
-use crate::types::{MirrorPhase, Offset, Release, Timestamp};
+use crate::shard::mirror::rules;
+use crate::types::{MirrorPhase, Offset, Release};
 
 /// How long a new log start waits for the object store.
 pub(super) const STORE_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -68,7 +66,8 @@ impl PartitionCopy {
         // A coordinator's marker may have ended the last transaction meanwhile.
         if self.must_seal(core, replica) {
             let now = core.reactor.wall_clock();
-            let (records, last) = seal(&replica.log().state(), needs_reset_record(core), now);
+            let (records, last) =
+                rules::seal(&replica.log().state(), needs_reset_record(core), now);
             self.append(core, MirrorPhase::Promoting, records, last, now)
                 .await?;
         }
@@ -89,8 +88,7 @@ impl PartitionCopy {
         }
         self.leader().filter(|_| self.lasting_stop().is_none())?;
         let start = self.cursor.borrow().as_ref()?.start_to_follow()?;
-        let start = start.min(replica.high_watermark());
-        (start > replica.readable_start()?).then_some(start)
+        rules::next_start(start, replica.readable_start()?, replica.high_watermark())
     }
 
     fn must_seal(&self, core: &Core, replica: &Replica) -> bool {
@@ -129,44 +127,4 @@ async fn last_batch(replica: &Replica, end: Offset) -> Result<Option<BatchHeader
 /// Release 0.4.0 forgets the source's producers only at a control batch, which takes an offset.
 fn needs_reset_record(core: &Core) -> bool {
     core.image().finalized_release() < Release::V0_5
-}
-
-/// Returns an abort marker for each open transaction, then any reset record, and the last header.
-fn seal(log: &LogState, has_reset: bool, now: Timestamp) -> (Bytes, BatchHeader) {
-    let reset = has_reset.then(|| producer_reset_batch(now));
-    place(
-        abort_markers(log, now)
-            .chain(reset)
-            .zip(log.log_end_offset..),
-    )
-}
-
-pub(super) fn abort_markers(log: &LogState, now: Timestamp) -> impl Iterator<Item = Bytes> {
-    let open = log
-        .producers
-        .iter()
-        .filter(|it| it.current_txn_first_offset.is_some());
-    open.map(move |it| {
-        let marker = TransactionMarker {
-            producer_id: it.producer_id,
-            producer_epoch: it.producer_epoch,
-            coordinator_epoch: it.coordinator_epoch.max(0),
-            is_commit: false,
-            is_epoch_bumped: false,
-        };
-        marker.bytes(now)
-    })
-}
-
-/// Gives at least one batch its offset. Returns them all, and the last one's header.
-pub(super) fn place(batches: impl Iterator<Item = (Bytes, Offset)>) -> (Bytes, BatchHeader) {
-    let (mut records, mut last_at) = (Vec::new(), 0);
-    for (bytes, offset) in batches {
-        let batch = BatchView::parse(&bytes).expect("it was just built");
-        last_at = records.len();
-        records.extend_from_slice(&batch.head(offset, batch.partition_leader_epoch));
-        records.extend_from_slice(&bytes[HEAD_SIZE..]);
-    }
-    let last = BatchHeader::parse(&records[last_at..]).expect("it was just built");
-    (records.into(), last)
 }
