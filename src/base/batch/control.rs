@@ -8,7 +8,7 @@ use super::error::BatchError;
 use super::header::{NO_SEQUENCE, Producer};
 use super::record::Record;
 use super::validate::ValidatedBatch;
-use crate::types::{NodeId, ProducerEpoch, ProducerId, Timestamp};
+use crate::types::{ByteReader, NodeId, ProducerEpoch, ProducerId, ReadFault, Timestamp};
 
 const KEY_VERSION: i16 = 0;
 const END_TRANSACTION_VERSION: i16 = 0;
@@ -185,45 +185,22 @@ fn control_builder(
 
 struct Reader<'a>(&'a [u8]);
 
+impl<'a> ByteReader<'a> for Reader<'a> {
+    type Error = BatchError;
+
+    fn rest(&mut self) -> &mut &'a [u8] {
+        &mut self.0
+    }
+
+    fn error(&self, fault: ReadFault) -> BatchError {
+        match fault {
+            ReadFault::Truncated => BatchError::ControlRecord("truncated record"),
+            ReadFault::LongVarint => BatchError::ControlRecord("varint is too long"),
+        }
+    }
+}
+
 impl Reader<'_> {
-    fn take<const N: usize>(&mut self) -> Result<[u8; N], BatchError> {
-        let cut_off = BatchError::ControlRecord("truncated record");
-        let (taken, rest) = self.0.split_first_chunk().ok_or(cut_off)?;
-        self.0 = rest;
-        Ok(*taken)
-    }
-
-    fn i16(&mut self) -> Result<i16, BatchError> {
-        self.take().map(i16::from_be_bytes)
-    }
-
-    fn i32(&mut self) -> Result<i32, BatchError> {
-        self.take().map(i32::from_be_bytes)
-    }
-
-    /// An unsigned varint.
-    fn unsigned(&mut self) -> Result<u32, BatchError> {
-        let mut value = 0;
-        for shift in (0..35).step_by(7) {
-            let [byte] = self.take()?;
-            value |= u32::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(BatchError::ControlRecord("varint is too long"))
-    }
-
-    fn skip_tags(&mut self) -> Result<(), BatchError> {
-        for _ in 0..self.unsigned()? {
-            self.unsigned()?;
-            let size = self.unsigned()? as usize;
-            let cut_off = BatchError::ControlRecord("truncated record");
-            self.0 = self.0.get(size..).ok_or(cut_off)?;
-        }
-        Ok(())
-    }
-
     fn leader_change(&mut self) -> Result<LeaderChange, BatchError> {
         let version = self.i16()?;
         if !(0..=1).contains(&version) {
@@ -234,7 +211,7 @@ impl Reader<'_> {
         let leader_id = self.i32()?;
         let voters = self.voters(version)?;
         let granting_voters = self.voters(version)?;
-        self.skip_tags()?;
+        self.tagged_fields(|_, _| Ok(()))?;
         Ok(LeaderChange {
             leader_id,
             voters,
@@ -251,9 +228,9 @@ impl Reader<'_> {
         for _ in 0..count {
             voters.push(self.i32()?);
             if version >= 1 {
-                self.take::<16>()?;
+                self.take(16)?;
             }
-            self.skip_tags()?;
+            self.tagged_fields(|_, _| Ok(()))?;
         }
         Ok(voters)
     }

@@ -10,7 +10,7 @@ use super::error::BatchError;
 use super::header::{BatchHeader, TimestampType};
 use super::varint::{length_size, read_varint, read_varlong, varlong_size};
 use super::varint::{write_varint, write_varlong};
-use crate::types::{Offset, Timestamp};
+use crate::types::{ByteReader, Offset, ReadFault, Timestamp};
 
 /// One record. Key, value and headers are slices of the (decompressed) batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,6 +170,18 @@ struct Fields<'a>(&'a [u8]);
 pub(super) const BAD_VARINT: &str = "truncated or oversized varint";
 pub(super) const CUT_OFF: &str = "a field extends past the end of the record";
 
+impl<'a> ByteReader<'a> for Fields<'a> {
+    type Error = &'static str;
+
+    fn rest(&mut self) -> &mut &'a [u8] {
+        &mut self.0
+    }
+
+    fn error(&self, _fault: ReadFault) -> &'static str {
+        CUT_OFF
+    }
+}
+
 impl<'a> Fields<'a> {
     fn varint(&mut self) -> Result<i32, &'static str> {
         let (value, size) = read_varint(self.0).ok_or(BAD_VARINT)?;
@@ -181,12 +193,6 @@ impl<'a> Fields<'a> {
         let (value, size) = read_varlong(self.0).ok_or(BAD_VARINT)?;
         self.0 = &self.0[size..];
         Ok(value)
-    }
-
-    fn take(&mut self, size: usize) -> Result<&'a [u8], &'static str> {
-        let (taken, rest) = self.0.split_at_checked(size).ok_or(CUT_OFF)?;
-        self.0 = rest;
-        Ok(taken)
     }
 
     /// Any negative length is null, as Kafka reads it.

@@ -9,27 +9,12 @@
 //!
 //! Kafka and older releases skip the field, so their responses lack it.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::json_tag::JsonTag;
 use crate::types::{NodeId, PartitionIndex, Withdrawal};
 
-const TAG: i32 = 10_100;
-
-pub fn to_tags(value: &impl Serialize) -> BTreeMap<i32, Bytes> {
-    let json = serde_json::to_vec(value).expect("the value has no map");
-    BTreeMap::from([(TAG, json.into())])
-}
-
-/// Returns `None` if the field is absent.
-pub fn from_tags<T: DeserializeOwned>(
-    tags: &BTreeMap<i32, Bytes>,
-) -> Option<serde_json::Result<T>> {
-    Some(serde_json::from_slice(tags.get(&TAG)?))
-}
+pub const TAG: JsonTag = JsonTag(10_100);
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -10,6 +10,8 @@
 
 use bytes::{BufMut, Bytes};
 
+use crate::types::{ByteReader, ReadFault};
+
 #[cfg(test)]
 mod tests;
 
@@ -44,7 +46,7 @@ pub struct Subscription {
 
 impl Subscription {
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let mut reader = Reader(bytes);
+        let mut reader = Reader(bytes, "");
         let mut subscription = Subscription {
             version: reader.version()?,
             topics: reader.array("topics", |reader| reader.string("topics"))?,
@@ -56,7 +58,7 @@ impl Subscription {
             subscription.owned = reader.topic_partitions("owned_partitions")?;
         }
         if subscription.version >= 2 {
-            subscription.generation = reader.i32("generation_id")?;
+            subscription.generation = reader.at("generation_id").i32()?;
         }
         if subscription.version >= 3 {
             subscription.rack = reader.nullable_string("rack_id")?;
@@ -100,7 +102,7 @@ pub struct Assignment {
 
 impl Assignment {
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let mut reader = Reader(bytes);
+        let mut reader = Reader(bytes, "");
         Ok(Assignment {
             version: reader.version()?,
             partitions: reader.topic_partitions("assigned_partitions")?,
@@ -128,10 +130,10 @@ pub struct StickyUserData {
 
 impl StickyUserData {
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let mut reader = Reader(bytes);
+        let mut reader = Reader(bytes, "");
         Ok(StickyUserData {
             partitions: reader.topic_partitions("previous_assignment")?,
-            generation: reader.i32("generation").unwrap_or(-1),
+            generation: reader.at("generation").i32().unwrap_or(-1),
         })
     }
 
@@ -144,36 +146,40 @@ impl StickyUserData {
 }
 
 /// The bytes that remain to be decoded.
-struct Reader<'a>(&'a [u8]);
+struct Reader<'a>(&'a [u8], &'static str);
+
+impl<'a> ByteReader<'a> for Reader<'a> {
+    type Error = Malformed;
+
+    fn rest(&mut self) -> &mut &'a [u8] {
+        &mut self.0
+    }
+
+    fn error(&self, _fault: ReadFault) -> Malformed {
+        Malformed { field: self.1 }
+    }
+}
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, size: usize, field: &'static str) -> Result<&'a [u8], Malformed> {
-        self.0.split_off(..size).ok_or(Malformed { field })
-    }
-
-    fn i16(&mut self, field: &'static str) -> Result<i16, Malformed> {
-        let bytes = self.take(2, field)?;
-        Ok(i16::from_be_bytes([bytes[0], bytes[1]]))
-    }
-
-    fn i32(&mut self, field: &'static str) -> Result<i32, Malformed> {
-        let bytes = self.take(4, field)?;
-        Ok(i32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
+    /// Names the field that the next error reports.
+    fn at(&mut self, field: &'static str) -> &mut Self {
+        self.1 = field;
+        self
     }
 
     fn version(&mut self) -> Result<i16, Malformed> {
-        match self.i16("version")? {
+        match self.at("version").i16()? {
             ..0 => Err(Malformed { field: "version" }),
             version => Ok(version.min(VERSION_MAX)),
         }
     }
 
     fn nullable_string(&mut self, field: &'static str) -> Result<Option<String>, Malformed> {
-        let Ok(size) = usize::try_from(self.i16(field)?) else {
+        let Ok(size) = usize::try_from(self.at(field).i16()?) else {
             return Ok(None);
         };
         Ok(Some(
-            String::from_utf8_lossy(self.take(size, field)?).into(),
+            String::from_utf8_lossy(self.at(field).take(size)?).into(),
         ))
     }
 
@@ -183,10 +189,12 @@ impl<'a> Reader<'a> {
 
     /// Copies the user data, so that the message does not keep a request's frame in memory.
     fn user_data(&mut self) -> Result<Option<Bytes>, Malformed> {
-        let Ok(size) = usize::try_from(self.i32("user_data")?) else {
+        let Ok(size) = usize::try_from(self.at("user_data").i32()?) else {
             return Ok(None);
         };
-        Ok(Some(Bytes::copy_from_slice(self.take(size, "user_data")?)))
+        Ok(Some(Bytes::copy_from_slice(
+            self.at("user_data").take(size)?,
+        )))
     }
 
     /// Reads an array without reserving memory for its stated length.
@@ -195,7 +203,7 @@ impl<'a> Reader<'a> {
         field: &'static str,
         element: impl Fn(&mut Self) -> Result<T, Malformed>,
     ) -> Result<Vec<T>, Malformed> {
-        let count = usize::try_from(self.i32(field)?).map_err(|_| Malformed { field })?;
+        let count = usize::try_from(self.at(field).i32()?).map_err(|_| Malformed { field })?;
         let mut elements = Vec::new();
         for _ in 0..count {
             elements.push(element(self)?);
@@ -206,7 +214,7 @@ impl<'a> Reader<'a> {
     fn topic_partitions(&mut self, field: &'static str) -> Result<TopicPartitions, Malformed> {
         self.array(field, |reader| {
             let topic = reader.string(field)?;
-            Ok((topic, reader.array(field, |reader| reader.i32(field))?))
+            Ok((topic, reader.array(field, |reader| reader.at(field).i32())?))
         })
     }
 }

@@ -5,25 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::json_tag::JsonTag;
 use crate::types::{CopyStatus, Offset, PartitionIndex, Timestamp, TopicIdPartition};
 
-const TAG: i32 = 10_101;
-
-pub fn to_tags(value: &impl Serialize) -> BTreeMap<i32, Bytes> {
-    let json = serde_json::to_vec(value).expect("all map keys are strings");
-    BTreeMap::from([(TAG, json.into())])
-}
-
-/// Returns `None` if the field is absent.
-pub fn from_tags<T: DeserializeOwned>(
-    tags: &BTreeMap<i32, Bytes>,
-) -> Option<serde_json::Result<T>> {
-    Some(serde_json::from_slice(tags.get(&TAG)?))
-}
+pub const TAG: JsonTag = JsonTag(10_101);
 
 /// What a mirror copies, and from where.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

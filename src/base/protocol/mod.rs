@@ -34,6 +34,7 @@ mod frame;
 mod gather;
 pub mod hostile;
 
+mod json_tag;
 pub mod latest;
 pub mod layout;
 mod length_check;

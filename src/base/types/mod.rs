@@ -2,6 +2,7 @@
 
 mod acl;
 mod balance;
+mod byte_reader;
 mod ids;
 mod kafka_error_code;
 mod mirror;
@@ -15,6 +16,7 @@ mod time_text;
 
 pub use acl::{AclOperation, PatternType, Permission, ResourceType};
 pub use balance::{MoveReason, Withdrawal};
+pub use byte_reader::{ByteReader, ReadFault};
 pub use ids::{
     DirectoryId, FILE_NAME_SIZE_MAX, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch,
     ProducerId, ShardId, TOPIC_NAME_SIZE_MAX, TopicId, TopicIdPartition, TopicPartition,

@@ -7,7 +7,7 @@ use super::admin::{Admin, millis};
 use super::admin_cluster::text;
 use super::error::CallError;
 use super::released::ClientError;
-use crate::protocol::balance::{BalanceChange, BalanceView, WithdrawalChange, from_tags, to_tags};
+use crate::protocol::balance::{BalanceChange, BalanceView, TAG, WithdrawalChange};
 use crate::protocol::messages::{
     AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
 };
@@ -20,12 +20,14 @@ impl Admin {
         let request = &ListPartitionReassignmentsRequest::default()
             .with_topics(Some(Vec::new()))
             .with_timeout_ms(millis(self.client.options().request_timeout))
-            .with_unknown_tagged_fields(to_tags(&()));
+            .with_unknown_tagged_fields(TAG.write(&()));
         let view = self.read(|| async move {
             let response = self.call_controller(request).await?;
             let subject = || "the cluster's balance".into();
             CallError::check(response.error_code, subject, text(&response.error_message))?;
-            Ok(from_tags(&response.unknown_tagged_fields).and_then(Result::ok))
+            Ok(TAG
+                .read(&response.unknown_tagged_fields)
+                .and_then(Result::ok))
         });
         Ok(view.await?)
     }
@@ -53,7 +55,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn lift_copy_hold(&self, broker: NodeId) -> Result<(), ClientError> {
         let request = AlterPartitionReassignmentsRequest::default()
-            .with_unknown_tagged_fields(to_tags(&BalanceChange::LiftCopyHold));
+            .with_unknown_tagged_fields(TAG.write(&BalanceChange::LiftCopyHold));
         let response = self
             .client
             .connection(broker)
@@ -75,12 +77,14 @@ impl Admin {
     ) -> Result<Option<T>, ClientError> {
         let request = &AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(millis(self.client.options().request_timeout))
-            .with_unknown_tagged_fields(to_tags(&change));
+            .with_unknown_tagged_fields(TAG.write(&change));
         let result = self.read(|| async move {
             let response = self.call_controller(request).await?;
             let subject = || subject.to_owned();
             CallError::check(response.error_code, subject, text(&response.error_message))?;
-            Ok(from_tags(&response.unknown_tagged_fields).and_then(Result::ok))
+            Ok(TAG
+                .read(&response.unknown_tagged_fields)
+                .and_then(Result::ok))
         });
         Ok(result.await?)
     }

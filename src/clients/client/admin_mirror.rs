@@ -13,7 +13,7 @@ use crate::protocol::messages::{
 };
 use crate::protocol::mirror::{
     MirrorAction, MirrorCommand, MirrorOrigin, MirrorQuery, MirrorSpec, MirrorUpdate, MirrorView,
-    from_tags, to_tags,
+    TAG,
 };
 use crate::types::KafkaErrorCode;
 
@@ -53,12 +53,14 @@ impl Admin {
         let request = &ListPartitionReassignmentsRequest::default()
             .with_topics(Some(Vec::new()))
             .with_timeout_ms(millis(self.client.options().request_timeout))
-            .with_unknown_tagged_fields(to_tags(&query));
+            .with_unknown_tagged_fields(TAG.write(&query));
         let views = self.read(|| async move {
             let response = self.call_controller(request).await?;
             let subject = || "the cluster's mirrors".into();
             CallError::check(response.error_code, subject, text(&response.error_message))?;
-            Ok(from_tags(&response.unknown_tagged_fields).and_then(Result::ok))
+            Ok(TAG
+                .read(&response.unknown_tagged_fields)
+                .and_then(Result::ok))
         });
         Ok(views.await?)
     }
@@ -148,12 +150,12 @@ impl Admin {
         };
         let request = &AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(millis(self.client.options().request_timeout))
-            .with_unknown_tagged_fields(to_tags(&MirrorUpdate::Command(command)));
+            .with_unknown_tagged_fields(TAG.write(&MirrorUpdate::Command(command)));
         self.read(|| async move {
             let response = self.call_controller(request).await?;
             let subject = || format!("mirror `{name}`");
             CallError::check(response.error_code, subject, text(&response.error_message))?;
-            if let Some(notes) = from_tags::<Vec<String>>(&response.unknown_tagged_fields) {
+            if let Some(notes) = TAG.read::<Vec<String>>(&response.unknown_tagged_fields) {
                 // Most commands return `null`.
                 return Ok(notes.unwrap_or_default());
             }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::machine::Unreadable;
 use crate::protocol::StrBytes;
+use crate::types::{ByteReader, ReadFault};
 
 const TRUNCATED: Unreadable = Unreadable("the record is truncated");
 
@@ -134,6 +135,21 @@ pub(super) struct Reader<'a> {
     is_flexible: bool,
 }
 
+impl<'a> ByteReader<'a> for Reader<'a> {
+    type Error = Unreadable;
+
+    fn rest(&mut self) -> &mut &'a [u8] {
+        &mut self.rest
+    }
+
+    fn error(&self, fault: ReadFault) -> Unreadable {
+        match fault {
+            ReadFault::Truncated => TRUNCATED,
+            ReadFault::LongVarint => Unreadable("a length is too long"),
+        }
+    }
+}
+
 impl<'a> Reader<'a> {
     /// Returns a reader for a key, and the record type.
     pub(super) fn key(bytes: &'a [u8]) -> Result<(Reader<'a>, i16), Unreadable> {
@@ -141,7 +157,7 @@ impl<'a> Reader<'a> {
             rest: bytes,
             is_flexible: false,
         };
-        let prefix = i16::from_be_bytes(reader.raw()?);
+        let prefix = reader.i16()?;
         Ok((reader, prefix))
     }
 
@@ -155,37 +171,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn take(&mut self, size: usize) -> Result<&'a [u8], Unreadable> {
-        self.rest.split_off(..size).ok_or(TRUNCATED)
-    }
-
-    pub(super) fn raw<const N: usize>(&mut self) -> Result<[u8; N], Unreadable> {
-        self.take(N)?.try_into().map_err(|_| TRUNCATED)
-    }
-
-    pub(super) fn i32(&mut self) -> Result<i32, Unreadable> {
-        self.raw().map(i32::from_be_bytes)
-    }
-
-    pub(super) fn i64(&mut self) -> Result<i64, Unreadable> {
-        self.raw().map(i64::from_be_bytes)
-    }
-
-    fn varint(&mut self) -> Result<usize, Unreadable> {
-        let mut value = 0;
-        for shift in (0..35).step_by(7) {
-            let [byte] = self.raw()?;
-            value |= usize::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(Unreadable("a length is too long"))
-    }
-
     pub(super) fn nullable_length(&mut self) -> Result<Option<usize>, Unreadable> {
         Ok(match self.is_flexible {
-            true => self.varint()?.checked_sub(1),
+            true => (self.unsigned()? as usize).checked_sub(1),
             false => usize::try_from(self.i32()?).ok(),
         })
     }
@@ -197,8 +185,8 @@ impl<'a> Reader<'a> {
 
     pub(super) fn nullable_str(&mut self) -> Result<Option<&'a str>, Unreadable> {
         let length = match self.is_flexible {
-            true => self.varint()?.checked_sub(1),
-            false => usize::try_from(i16::from_be_bytes(self.raw()?)).ok(),
+            true => (self.unsigned()? as usize).checked_sub(1),
+            false => usize::try_from(self.i16()?).ok(),
         };
         let Some(length) = length else {
             return Ok(None);
@@ -249,12 +237,10 @@ impl<'a> Reader<'a> {
         &mut self,
         mut read: impl FnMut(usize, Reader<'a>) -> Result<(), Unreadable>,
     ) -> Result<(), Unreadable> {
-        let count = if self.is_flexible { self.varint()? } else { 0 };
-        for _ in 0..count {
-            let (tag, size) = (self.varint()?, self.varint()?);
-            let (rest, is_flexible) = (self.take(size)?, true);
-            read(tag, Reader { rest, is_flexible })?;
+        let is_flexible = self.is_flexible;
+        if !is_flexible {
+            return Ok(());
         }
-        Ok(())
+        self.tagged_fields(|tag, rest| read(tag as usize, Reader { rest, is_flexible }))
     }
 }

@@ -22,7 +22,7 @@ use super::record::{
     FeatureRecord, GroupConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord,
     RegisterBroker, RemoveTopicRecord, TopicRecord,
 };
-use crate::types::{DirectoryId, Release, TopicId};
+use crate::types::{ByteReader, DirectoryId, ReadFault, Release, TopicId};
 
 const FRAME_VERSION: u8 = 1;
 
@@ -188,7 +188,7 @@ fn decode<'a, T>(
     fields: impl FnOnce(&mut Reader<'a>, u64, u64) -> Result<T, RecordError>,
 ) -> Result<T, RecordError> {
     let mut input = Reader(bytes);
-    let frame = input.byte()?;
+    let frame = input.u8()?;
     if frame != FRAME_VERSION {
         return Err(RecordError::UnknownFrame(frame));
     }
@@ -305,6 +305,22 @@ impl Writer {
 
 struct Reader<'a>(&'a [u8]);
 
+impl<'a> ByteReader<'a> for Reader<'a> {
+    type Error = RecordError;
+    const VARINT_BITS: u32 = 64;
+
+    fn rest(&mut self) -> &mut &'a [u8] {
+        &mut self.0
+    }
+
+    fn error(&self, fault: ReadFault) -> RecordError {
+        match fault {
+            ReadFault::Truncated => RecordError::Truncated,
+            ReadFault::LongVarint => RecordError::Invalid("varint"),
+        }
+    }
+}
+
 impl Reader<'_> {
     fn record(&mut self, kind: u64, version: u64) -> Result<MetadataRecord, RecordError> {
         Ok(match kind {
@@ -366,37 +382,6 @@ impl Reader<'_> {
         Ok(record)
     }
 
-    fn byte(&mut self) -> Result<u8, RecordError> {
-        let (&first, rest) = self.0.split_first().ok_or(RecordError::Truncated)?;
-        self.0 = rest;
-        Ok(first)
-    }
-
-    fn bytes(&mut self, size: usize) -> Result<&[u8], RecordError> {
-        let (head, rest) = self
-            .0
-            .split_at_checked(size)
-            .ok_or(RecordError::Truncated)?;
-        self.0 = rest;
-        Ok(head)
-    }
-
-    fn unsigned(&mut self) -> Result<u64, RecordError> {
-        let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            if (bits << shift) >> shift != bits {
-                return Err(RecordError::Invalid("varint"));
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(RecordError::Invalid("varint"))
-    }
-
     fn signed<T: TryFrom<i64>>(&mut self, field: &'static str) -> Result<T, RecordError> {
         let raw = self.unsigned()?;
         let value = (raw >> 1) as i64 ^ -((raw & 1) as i64);
@@ -414,7 +399,7 @@ impl Reader<'_> {
 
     fn id(&mut self) -> Result<[u8; 16], RecordError> {
         let mut id = [0; 16];
-        id.copy_from_slice(self.bytes(16)?);
+        id.copy_from_slice(self.take(16)?);
         Ok(id)
     }
 
@@ -423,7 +408,7 @@ impl Reader<'_> {
     }
 
     fn text(&mut self, size: usize) -> Result<Arc<str>, RecordError> {
-        let text = std::str::from_utf8(self.bytes(size)?);
+        let text = std::str::from_utf8(self.take(size)?);
         Ok(text.map_err(|_| RecordError::Invalid("utf-8"))?.into())
     }
 

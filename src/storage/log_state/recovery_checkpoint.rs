@@ -7,7 +7,7 @@ use super::{
     AbortSummary, FormatError, LeaderEpochCache, LogState, OffsetIndexEntry, ProducerState,
     TimeIndexEntry,
 };
-use crate::types::{Offset, Timestamp};
+use crate::types::{ByteReader, Offset, ReadFault, Timestamp};
 
 const MAGIC: &[u8; 8] = b"RINGLOGC";
 const VERSION: u16 = 1;
@@ -126,31 +126,31 @@ impl RecoveryCheckpoint {
     }
 
     fn decode_linked(slot: &[u8]) -> Result<(RecoveryCheckpoint, JournalLink), FormatError> {
-        let mut header = Cursor(slot);
-        if header.take(MAGIC.len(), "the header")? != MAGIC {
+        let mut header = Cursor(slot, "");
+        if header.at("the header").take(MAGIC.len())? != MAGIC {
             return Err(FormatError::Content(
                 "not a checkpoint (wrong magic bytes)".to_owned(),
             ));
         }
-        let version = u16::from_be_bytes(header.array("the header")?);
-        let inverted = u16::from_be_bytes(header.array("the header")?);
+        let version = u16::from_be_bytes(header.at("the header").raw()?);
+        let inverted = u16::from_be_bytes(header.at("the header").raw()?);
         // 0: from before it was written. Otherwise a flipped bit is no newer release.
         if inverted != 0 && inverted != !version {
             return Err(FormatError::Content(format!(
                 "the version field ({version}) is corrupt"
             )));
         }
-        let size = header.u32("the header")? as usize;
-        let stored = header.u32("the header")?;
+        let size = header.at("the header").u32()? as usize;
+        let stored = header.at("the header").u32()?;
         if !(VERSION..=VERSION_TRANSACTIONS).contains(&version) {
             return Err(FormatError::Version(i64::from(version)));
         }
-        let payload = header.take(size, "the payload")?;
+        let payload = header.at("the payload").take(size)?;
         let computed = crc32c::crc32c(payload);
         if stored != computed {
             return Err(FormatError::Crc { stored, computed });
         }
-        let mut payload = Cursor(payload);
+        let mut payload = Cursor(payload, "");
         let checkpoint = decode_payload(&mut payload, version)?;
         Ok((checkpoint, JournalLink::decode(payload.0)))
     }
@@ -249,11 +249,10 @@ fn decode_payload(
     payload: &mut Cursor<'_>,
     version: u16,
 ) -> Result<RecoveryCheckpoint, FormatError> {
-    const WHERE: &str = "the fields";
-    const TAILS: &str = "the index tails";
-    let number = payload.i64(WHERE)? as u64;
-    let log_start_offset = payload.i64(WHERE)?;
-    let log_end_offset = payload.i64(WHERE)?;
+    payload.at("the fields");
+    let number = payload.i64()? as u64;
+    let log_start_offset = payload.i64()?;
+    let log_end_offset = payload.i64()?;
     let mut checkpoint = RecoveryCheckpoint {
         number,
         state: LogState {
@@ -262,42 +261,43 @@ fn decode_payload(
             log_start_offset,
             log_end_offset,
         },
-        segment_base_offset: payload.i64(WHERE)?,
-        segment_position: payload.i64(WHERE)? as u64,
-        offset_index_entry_count: payload.i64(WHERE)? as u32,
-        time_index_entry_count: payload.i64(WHERE)? as u32,
+        segment_base_offset: payload.i64()?,
+        segment_position: payload.i64()? as u64,
+        offset_index_entry_count: payload.i64()? as u32,
+        time_index_entry_count: payload.i64()? as u32,
         offset_index_tail: Vec::new(),
         time_index_tail: Vec::new(),
-        bytes_since_index_entry: payload.i64(WHERE)? as u64,
-        max_timestamp: payload.i64(WHERE)?,
-        max_timestamp_offset: payload.i64(WHERE)?,
-        first_timestamp: payload.i64(WHERE)?,
-        unflushed_bytes_max: payload.i64(WHERE)? as u64,
+        bytes_since_index_entry: payload.i64()? as u64,
+        max_timestamp: payload.i64()?,
+        max_timestamp_offset: payload.i64()?,
+        first_timestamp: payload.i64()?,
+        unflushed_bytes_max: payload.i64()? as u64,
         gaps_end: 0,
     };
     check_offsets(&checkpoint)?;
-    for _ in 0..payload.u32("the epochs")? {
-        let epoch = payload.u32("the epochs")? as i32;
-        let start_offset = payload.i64("the epochs")?;
+    for _ in 0..payload.at("the epochs").u32()? {
+        let epoch = payload.at("the epochs").i32()?;
+        let start_offset = payload.at("the epochs").i64()?;
         checkpoint.state.epochs.assign(epoch, start_offset);
     }
-    for _ in 0..payload.u32("the producers")? {
+    for _ in 0..payload.at("the producers").u32()? {
         let entry = decode_producer(payload)?;
         checkpoint.state.producers.insert(entry);
     }
     if version >= VERSION_GAPS {
-        checkpoint.gaps_end = payload.i64("the gap end offset")?;
+        checkpoint.gaps_end = payload.at("the gap end offset").i64()?;
     }
     if payload.0.is_empty() && version < VERSION_TRANSACTIONS {
         // From before the tails; who knows of none takes the next lookups' longer way.
         return Ok(checkpoint);
     }
-    for _ in 0..payload.u32(TAILS)? {
-        let entry = OffsetIndexEntry::decode(&payload.array(TAILS)?);
+    payload.at("the index tails");
+    for _ in 0..payload.u32()? {
+        let entry = OffsetIndexEntry::decode(&payload.raw()?);
         checkpoint.offset_index_tail.push(entry);
     }
-    for _ in 0..payload.u32(TAILS)? {
-        let entry = TimeIndexEntry::decode(&payload.array(TAILS)?);
+    for _ in 0..payload.u32()? {
+        let entry = TimeIndexEntry::decode(&payload.raw()?);
         checkpoint.time_index_tail.push(entry);
     }
     if version == VERSION_TRANSACTIONS {
@@ -327,25 +327,25 @@ fn decode_transactions(
     payload: &mut Cursor<'_>,
     transactions: &mut Transactions,
 ) -> Result<(), FormatError> {
-    const WHERE: &str = "the transactions";
-    transactions.end_offset = payload.i64(WHERE)?;
+    payload.at("the transactions");
+    transactions.end_offset = payload.i64()?;
     if transactions.end_offset <= 0 {
         let fault = format!("invalid end of transactions {}", transactions.end_offset);
         return Err(FormatError::Content(fault));
     }
-    for _ in 0..payload.u32(WHERE)? {
+    for _ in 0..payload.u32()? {
         transactions.ended.push_back(Ended {
-            first_offset: payload.i64(WHERE)?,
-            marker_offset: payload.i64(WHERE)?,
+            first_offset: payload.i64()?,
+            marker_offset: payload.i64()?,
         });
     }
-    for _ in 0..payload.u32(WHERE)? {
+    for _ in 0..payload.u32()? {
         transactions.summaries.push(AbortSummary {
-            base_offset: payload.i64(WHERE)?,
-            count: payload.u32(WHERE)?,
-            crc: payload.u32(WHERE)?,
-            first_offset: payload.i64(WHERE)?,
-            last_offset: payload.i64(WHERE)?,
+            base_offset: payload.i64()?,
+            count: payload.u32()?,
+            crc: payload.u32()?,
+            first_offset: payload.i64()?,
+            last_offset: payload.i64()?,
         });
     }
     Ok(())
@@ -364,19 +364,19 @@ fn check_offsets(checkpoint: &RecoveryCheckpoint) -> Result<(), FormatError> {
 }
 
 fn decode_producer(payload: &mut Cursor<'_>) -> Result<ProducerEntry, FormatError> {
-    const WHERE: &str = "a producer";
-    let producer_id = payload.i64(WHERE)?;
-    let producer_epoch = i16::from_be_bytes(payload.array(WHERE)?);
+    payload.at("a producer");
+    let producer_id = payload.i64()?;
+    let producer_epoch = payload.i16()?;
     let mut entry = ProducerEntry::new(producer_id, producer_epoch);
-    entry.coordinator_epoch = payload.u32(WHERE)? as i32;
-    entry.last_timestamp = payload.i64(WHERE)?;
-    entry.current_txn_first_offset = Some(payload.i64(WHERE)?).filter(|&offset| offset >= 0);
-    for _ in 0..u16::from_be_bytes(payload.array(WHERE)?) {
+    entry.coordinator_epoch = payload.i32()?;
+    entry.last_timestamp = payload.i64()?;
+    entry.current_txn_first_offset = Some(payload.i64()?).filter(|&offset| offset >= 0);
+    for _ in 0..payload.u16()? {
         let batch = BatchMetadata {
-            last_sequence: payload.u32(WHERE)? as i32,
-            last_offset: payload.i64(WHERE)?,
-            offset_delta: payload.u32(WHERE)? as i32,
-            timestamp: payload.i64(WHERE)?,
+            last_sequence: payload.i32()?,
+            last_offset: payload.i64()?,
+            offset_delta: payload.i32()?,
+            timestamp: payload.i64()?,
         };
         // All but the last five are from earlier leader epochs.
         entry.push_in_epoch(batch, Offset::MAX);
@@ -385,29 +385,25 @@ fn decode_producer(payload: &mut Cursor<'_>) -> Result<ProducerEntry, FormatErro
 }
 
 /// The rest of the bytes to read.
-struct Cursor<'a>(&'a [u8]);
+struct Cursor<'a>(&'a [u8], &'static str);
+
+impl<'a> ByteReader<'a> for Cursor<'a> {
+    type Error = FormatError;
+
+    fn rest(&mut self) -> &mut &'a [u8] {
+        &mut self.0
+    }
+
+    fn error(&self, _fault: ReadFault) -> FormatError {
+        FormatError::Truncated(self.1)
+    }
+}
 
 impl<'a> Cursor<'a> {
-    fn take(&mut self, size: usize, place: &'static str) -> Result<&'a [u8], FormatError> {
-        let (taken, rest) = self
-            .0
-            .split_at_checked(size)
-            .ok_or(FormatError::Truncated(place))?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self, place: &'static str) -> Result<[u8; N], FormatError> {
-        let taken = self.take(N, place)?;
-        Ok(taken.try_into().expect("as many as were asked for"))
-    }
-
-    fn u32(&mut self, place: &'static str) -> Result<u32, FormatError> {
-        Ok(u32::from_be_bytes(self.array(place)?))
-    }
-
-    fn i64(&mut self, place: &'static str) -> Result<i64, FormatError> {
-        Ok(i64::from_be_bytes(self.array(place)?))
+    /// Names the field that the next error reports.
+    fn at(&mut self, field: &'static str) -> &mut Self {
+        self.1 = field;
+        self
     }
 }
 

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::cluster_access::{Outcome, Rejection, bounded, by_topic, code_of};
 use super::mirrors;
 use crate::controller::ClusterRequest;
-use crate::protocol::balance::{BalanceChange, from_tags, to_tags};
+use crate::protocol::balance::{BalanceChange, TAG};
 use crate::protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
 };
@@ -30,11 +30,11 @@ use crate::types::{KafkaErrorCode, Release};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterPartitionReassignmentsRequest = call.decode(body)?;
-    if let Some(update) = mirror::from_tags(&request.unknown_tagged_fields) {
+    if let Some(update) = mirror::TAG.read(&request.unknown_tagged_fields) {
         let update = update.ok().filter(|_| request.topics.is_empty());
         return Ok(mirrors::update(call, update));
     }
-    if let Some(change) = from_tags(&request.unknown_tagged_fields) {
+    if let Some(change) = TAG.read(&request.unknown_tagged_fields) {
         return Ok(change_balance(call, request, change.ok()));
     }
     Ok(Box::pin(async move {
@@ -95,7 +95,7 @@ fn change_balance(
         call.finish(&match outcome {
             Ok(count) => AlterPartitionReassignmentsResponse::default()
                 .with_error_message(None)
-                .with_unknown_tagged_fields(to_tags(&count)),
+                .with_unknown_tagged_fields(TAG.write(&count)),
             Err(rejection) => rejected(&request, rejection),
         })
     })

@@ -13,7 +13,7 @@ use super::mirrors;
 use super::topology::broker_ids;
 use crate::controller::{ClusterReply, ClusterRequest};
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::protocol::balance::{from_tags, to_tags};
+use crate::protocol::balance::TAG;
 use crate::protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
@@ -27,7 +27,7 @@ use crate::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListPartitionReassignmentsRequest = call.decode(body)?;
-    if let Some(query) = mirror::from_tags(&request.unknown_tagged_fields) {
+    if let Some(query) = mirror::TAG.read(&request.unknown_tagged_fields) {
         return Ok(mirrors::query(call, query.ok()));
     }
     let mut response = ListPartitionReassignmentsResponse::default().with_error_message(None);
@@ -35,7 +35,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         return call.reply_now(&response.with_error_code(call.counted(rejection.code)));
     }
     Ok(Box::pin(async move {
-        if from_tags::<()>(&request.unknown_tagged_fields).is_some() && call.node.shard.is_cluster()
+        if TAG.read::<()>(&request.unknown_tagged_fields).is_some() && call.node.shard.is_cluster()
         {
             let reply = call
                 .node
@@ -43,7 +43,9 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
                 .control_cluster(ClusterRequest::DescribeBalance)
                 .await;
             match reply.ok_or(CloseReason::Stopping)? {
-                Ok(ClusterReply::Balance(view)) => response.unknown_tagged_fields = to_tags(&view),
+                Ok(ClusterReply::Balance(view)) => {
+                    response.unknown_tagged_fields = TAG.write(&view)
+                }
                 // The controller runs an older release.
                 Ok(_) | Err(KafkaErrorCode::INVALID_REQUEST) => {}
                 Err(error) => response.error_code = call.counted(error.code()),

@@ -13,7 +13,7 @@ use crate::controller::MirrorRejection;
 use crate::protocol::messages::{
     AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse,
 };
-use crate::protocol::mirror::{MirrorAction, MirrorCommand, MirrorQuery, MirrorUpdate, to_tags};
+use crate::protocol::mirror::{MirrorAction, MirrorCommand, MirrorQuery, MirrorUpdate, TAG};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, ReplyFuture};
 use crate::types::Release;
@@ -72,19 +72,19 @@ async fn serve_query(call: &Call, query: Option<MirrorQuery>) -> Result<Tags, Re
         MirrorQuery::Report => AclOperation::ClusterAction,
     })?;
     Ok(match query {
-        MirrorQuery::Describe => to_tags(&shard.describe_mirrors().await),
-        MirrorQuery::Origins => to_tags(&shard.mirror_origins()),
-        MirrorQuery::OpenTransactions(name) => to_tags(
+        MirrorQuery::Describe => TAG.write(&shard.describe_mirrors().await),
+        MirrorQuery::Origins => TAG.write(&shard.mirror_origins()),
+        MirrorQuery::OpenTransactions(name) => TAG.write(
             &shard
                 .name_open_transactions(&call.node.cluster_id, &name)
                 .await?,
         ),
-        MirrorQuery::UnrepeatableCommits(name) => to_tags(
+        MirrorQuery::UnrepeatableCommits(name) => TAG.write(
             &shard
                 .name_unrepeatable_commits(&call.node.cluster_id, &name)
                 .await?,
         ),
-        MirrorQuery::Report => to_tags(&shard.mirror_report().await),
+        MirrorQuery::Report => TAG.write(&shard.mirror_report().await),
     })
 }
 
@@ -92,14 +92,12 @@ async fn serve_update(call: &Call, update: Option<MirrorUpdate>) -> Result<Tags,
     match update.ok_or_else(malformed)? {
         MirrorUpdate::Offsets(commit) => {
             call.authorize_on_cluster(AclOperation::ClusterAction)?;
-            Ok(to_tags(
-                &call.node.shard.commit_mirrored_offsets(commit).await?,
-            ))
+            Ok(TAG.write(&call.node.shard.commit_mirrored_offsets(commit).await?))
         }
         MirrorUpdate::AbortWriters(writers) => {
             call.authorize_on_cluster(AclOperation::ClusterAction)?;
             call.node.shard.abort_coordinated_writers(writers).await?;
-            Ok(to_tags(&()))
+            Ok(TAG.write(&()))
         }
         MirrorUpdate::Command(command) => {
             let outcome = execute(call, &command).await;
@@ -115,7 +113,7 @@ async fn serve_update(call: &Call, update: Option<MirrorUpdate>) -> Result<Tags,
                     }
                 }
             });
-            outcome.map(|notes| to_tags(&notes))
+            outcome.map(|notes| TAG.write(&notes))
         }
     }
 }

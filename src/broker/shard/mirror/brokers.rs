@@ -13,8 +13,7 @@ use crate::protocol::messages::{
     AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
 };
 use crate::protocol::mirror::{
-    BrokerReport, CommitReport, MirrorQuery, MirrorUpdate, MirroredCommit, SupervisorReport,
-    from_tags, to_tags,
+    BrokerReport, CommitReport, MirrorQuery, MirrorUpdate, MirroredCommit, SupervisorReport, TAG,
 };
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Shard;
@@ -83,10 +82,10 @@ impl Shard {
         }
         let request = ListPartitionReassignmentsRequest::default()
             .with_topics(Some(Vec::new()))
-            .with_unknown_tagged_fields(to_tags(&MirrorQuery::Report));
+            .with_unknown_tagged_fields(TAG.write(&MirrorQuery::Report));
         let connection = self.mirror_link(node).await.ok()?;
         let response = call(&connection, 0, &request).await.ok()?;
-        from_tags(&response.unknown_tagged_fields)?.ok()
+        TAG.read(&response.unknown_tagged_fields)?.ok()
     }
 
     /// Calls [`Shard::commit_mirrored_offsets`] on a broker.
@@ -109,7 +108,7 @@ impl Shard {
         update: &MirrorUpdate,
     ) -> Result<T, MirrorRejection> {
         let request = AlterPartitionReassignmentsRequest::default()
-            .with_unknown_tagged_fields(to_tags(update));
+            .with_unknown_tagged_fields(TAG.write(update));
         let connection = self
             .mirror_link(node)
             .await
@@ -117,7 +116,9 @@ impl Shard {
         let response = call(&connection, 0, &request)
             .await
             .map_err(MirrorRejection::not_ready)?;
-        let result = from_tags(&response.unknown_tagged_fields).and_then(Result::ok);
+        let result = TAG
+            .read(&response.unknown_tagged_fields)
+            .and_then(Result::ok);
         result.ok_or_else(|| {
             let code = KafkaErrorCode::from_code(response.error_code);
             response

@@ -13,7 +13,7 @@ use crate::protocol::messages::{
     DescribeConfigsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
     TopicName,
 };
-use crate::protocol::mirror::{MirrorOrigin, MirrorQuery, from_tags, to_tags};
+use crate::protocol::mirror::{MirrorOrigin, MirrorQuery, TAG};
 use crate::protocol::{StrBytes, from_uuid};
 use crate::types::{
     KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
@@ -292,10 +292,10 @@ impl Source {
         }
         let request = ListPartitionReassignmentsRequest::default()
             .with_topics(Some(Vec::new()))
-            .with_unknown_tagged_fields(to_tags(&MirrorQuery::Origins));
+            .with_unknown_tagged_fields(TAG.write(&MirrorQuery::Origins));
         let tags = call(&connection, 0, &request).await?.unknown_tagged_fields;
         let mut origins: Vec<MirrorOrigin> =
-            from_tags(&tags).and_then(Result::ok).unwrap_or_default();
+            TAG.read(&tags).and_then(Result::ok).unwrap_or_default();
         origins.retain(|it| it.cluster_id == of);
         Ok(origins)
     }

@@ -4,7 +4,7 @@ use super::request::SharePartitionKey;
 use super::state::{ShareState, StateBatch};
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::types::{Timestamp, TopicId, TopicIdPartition};
+use crate::types::{ByteReader, Timestamp, TopicId, TopicIdPartition};
 
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;

@@ -6,6 +6,7 @@ use super::request::{Partitions, Producer};
 use super::transaction::{EPOCH_MAX, State, Transaction};
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
+use crate::types::ByteReader;
 
 const KEY_TYPE: i16 = 0;
 const VALUE_VERSION: i16 = 1;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{FRAME_VERSION, Reader, RecordError, Writer};
 use crate::metadata::{AnyRecord, BrokerState, BrokerStatus, ClusterRecord, PartitionExtra};
-use crate::types::{DirectoryId, MoveReason, TopicIdPartition, Withdrawal};
+use crate::types::{ByteReader, DirectoryId, MoveReason, TopicIdPartition, Withdrawal};
 
 const REGISTER: u64 = 9;
 const BROKER_STATE: u64 = 10;
@@ -46,7 +46,7 @@ pub fn encode_entry(records: &[AnyRecord]) -> Bytes {
 /// time, so that it reports an unknown feature level before the record types of that level.
 pub fn split_entry(entry: &[u8]) -> Result<Vec<&[u8]>, RecordError> {
     let mut input = Reader(entry);
-    let frame = input.byte()?;
+    let frame = input.u8()?;
     if frame != FRAME_VERSION {
         return Err(RecordError::UnknownFrame(frame));
     }

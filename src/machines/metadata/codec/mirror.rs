@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Reader, RecordError, Writer};
 use crate::metadata::{MirrorImage, MirrorRecord, MirroredTopic, PromotedTopic};
 use crate::protocol::MirrorSpec;
-use crate::types::{MirrorPhase, MirrorStop, SourceCommit, TopicIdPartition};
+use crate::types::{ByteReader, MirrorPhase, MirrorStop, SourceCommit, TopicIdPartition};
 
 pub(super) const MIRROR: u64 = 23;
 const REMOVE_MIRROR: u64 = 24;

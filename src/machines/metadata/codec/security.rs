@@ -4,6 +4,7 @@ use super::{Reader, RecordError, Writer};
 use crate::metadata::{EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord};
 use crate::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use crate::security::scram::{ScramCredential, ScramMechanism};
+use crate::types::ByteReader;
 
 const ACL: u64 = 15;
 const REMOVE_ACL: u64 = 16;
@@ -140,7 +141,7 @@ impl Reader<'_> {
 
     fn blob(&mut self) -> Result<Vec<u8>, RecordError> {
         let size = self.count()?;
-        Ok(self.bytes(size)?.to_vec())
+        Ok(self.take(size)?.to_vec())
     }
 
     fn quota(&mut self, has_limit: bool) -> Result<SecurityRecord, RecordError> {
@@ -179,7 +180,7 @@ impl Reader<'_> {
 
     fn limit(&mut self) -> Result<QuotaLimit, RecordError> {
         let mut bytes = [0; 8];
-        bytes.copy_from_slice(self.bytes(8)?);
+        bytes.copy_from_slice(self.take(8)?);
         QuotaLimit::new(f64::from_be_bytes(bytes)).ok_or(RecordError::Invalid("limit"))
     }
 }

@@ -1,58 +1,35 @@
 //! The fields of a flexible message, none longer than the bytes that are there.
 
 use super::record::KraftError;
+use crate::types::{ByteReader, ReadFault};
 
 /// The rest of a message.
 #[derive(Clone, Copy)]
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
+impl<'a> ByteReader<'a> for Reader<'a> {
+    type Error = KraftError;
+    const VARINT_BITS: u32 = 32;
+
+    fn rest(&mut self) -> &mut &'a [u8] {
+        &mut self.0
+    }
+
+    fn error(&self, fault: ReadFault) -> KraftError {
+        match fault {
+            ReadFault::Truncated => KraftError::Truncated,
+            ReadFault::LongVarint => KraftError::Invalid("varint"),
+        }
+    }
+}
+
 impl<'a> Reader<'a> {
-    pub(super) fn take(&mut self, size: usize) -> Result<&'a [u8], KraftError> {
-        let (taken, rest) = self.0.split_at_checked(size).ok_or(KraftError::Truncated)?;
-        self.0 = rest;
-        Ok(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], KraftError> {
-        let (taken, rest) = self.0.split_first_chunk().ok_or(KraftError::Truncated)?;
-        self.0 = rest;
-        Ok(*taken)
-    }
-
     pub(super) fn boolean(&mut self) -> Result<bool, KraftError> {
-        self.array().map(|[byte]| byte != 0)
-    }
-
-    pub(super) fn i8(&mut self) -> Result<i8, KraftError> {
-        self.array().map(i8::from_be_bytes)
-    }
-
-    pub(super) fn i16(&mut self) -> Result<i16, KraftError> {
-        self.array().map(i16::from_be_bytes)
-    }
-
-    pub(super) fn i32(&mut self) -> Result<i32, KraftError> {
-        self.array().map(i32::from_be_bytes)
-    }
-
-    pub(super) fn i64(&mut self) -> Result<i64, KraftError> {
-        self.array().map(i64::from_be_bytes)
+        self.raw().map(|[byte]| byte != 0)
     }
 
     pub(super) fn id(&mut self) -> Result<[u8; 16], KraftError> {
-        self.array()
-    }
-
-    pub(super) fn unsigned(&mut self) -> Result<u32, KraftError> {
-        let mut value = 0;
-        for shift in (0..35).step_by(7) {
-            let [byte] = self.array()?;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return u32::try_from(value).map_err(|_| KraftError::Invalid("varint"));
-            }
-        }
-        Err(KraftError::Invalid("varint"))
+        self.raw()
     }
 
     /// Size + 1 and the bytes; 0 is null.
@@ -101,12 +78,7 @@ impl<'a> Reader<'a> {
         &mut self,
         mut field: impl FnMut(u32, Reader<'a>) -> Result<(), KraftError>,
     ) -> Result<(), KraftError> {
-        for _ in 0..self.unsigned()? {
-            let tag = self.unsigned()?;
-            let size = self.unsigned()? as usize;
-            field(tag, Reader(self.take(size)?))?;
-        }
-        Ok(())
+        self.tagged_fields(|tag, value| field(tag as u32, Reader(value)))
     }
 
     /// The end of a message without tagged fields that matter; nothing may follow.

@@ -2,7 +2,7 @@
 
 use super::reader::Reader;
 use super::security::SecurityChange;
-use crate::types::{LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId};
+use crate::types::{ByteReader, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId};
 
 const FRAME_VERSION: u32 = 1;
 
@@ -103,12 +103,12 @@ impl Record {
     /// The record in `bytes`, which must hold it and nothing else.
     pub(super) fn decode(bytes: &[u8]) -> Result<Record, KraftError> {
         let mut input = Reader(bytes);
-        let frame = input.unsigned()?;
+        let frame = input.unsigned()? as u32;
         if frame != FRAME_VERSION {
             return Err(KraftError::UnknownFrame(frame));
         }
-        let kind = input.unsigned()?;
-        let version = input.unsigned()?;
+        let kind = input.unsigned()? as u32;
+        let version = input.unsigned()? as u32;
         let known = match kind {
             0 => 4,
             17 => 3,

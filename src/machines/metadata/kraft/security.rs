@@ -10,6 +10,7 @@ use crate::metadata::{
 };
 use crate::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use crate::security::scram::{ScramCredential, ScramMechanism};
+use crate::types::ByteReader;
 
 // Kafka's record types.
 const TOKEN: u32 = 10;

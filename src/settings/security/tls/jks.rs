@@ -13,6 +13,7 @@ use ring::digest::{Context, Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
 
 use super::der;
 use super::password::{Password, PasswordError};
+use crate::types::{ByteReader, ReadFault};
 
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 
@@ -120,10 +121,22 @@ fn sha1(parts: &[&[u8]]) -> Digest {
 /// The bytes that are not read yet.
 struct Reader<'a>(&'a [u8]);
 
+impl<'a> ByteReader<'a> for Reader<'a> {
+    type Error = JksError;
+
+    fn rest(&mut self) -> &mut &'a [u8] {
+        &mut self.0
+    }
+
+    fn error(&self, _fault: ReadFault) -> JksError {
+        JksError::Corrupt
+    }
+}
+
 impl<'a> Reader<'a> {
     fn entries(&mut self) -> Result<Vec<Entry<'a>>, JksError> {
         self.take(MAGIC.len())?;
-        let has_types = match self.number()? {
+        let has_types = match self.u32()? {
             1 => false,
             2 => true,
             _ => return Err(JksError::Corrupt),
@@ -132,7 +145,7 @@ impl<'a> Reader<'a> {
     }
 
     fn entry(&mut self, has_types: bool) -> Result<Entry<'a>, JksError> {
-        let (kind, alias) = (self.number()?, self.text()?);
+        let (kind, alias) = (self.u32()?, self.text()?);
         self.take(size_of::<u64>())?;
         let (key, count) = match kind {
             KEY_ENTRY => (Some(self.bytes()?), self.count()?),
@@ -152,29 +165,20 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn take(&mut self, size: usize) -> Result<&'a [u8], JksError> {
-        self.0.split_off(..size).ok_or(JksError::Corrupt)
-    }
-
-    fn number(&mut self) -> Result<u32, JksError> {
-        let bytes = self.take(4)?;
-        Ok(u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]))
-    }
-
     fn count(&mut self) -> Result<u32, JksError> {
-        match self.number()? {
+        match self.u32()? {
             count @ ..=COUNT_MAX => Ok(count),
             _ => Err(JksError::TooManyEntries),
         }
     }
 
     fn text(&mut self) -> Result<&'a [u8], JksError> {
-        let size = self.take(2)?;
-        self.take(u16::from_be_bytes([size[0], size[1]]).into())
+        let size = self.u16()?;
+        self.take(size.into())
     }
 
     fn bytes(&mut self) -> Result<&'a [u8], JksError> {
-        let size = self.number()?;
+        let size = self.u32()?;
         self.take(size as usize)
     }
 }

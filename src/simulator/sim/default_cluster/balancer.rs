@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::rig::{PRODUCE_VERSION, Rig, SECOND, production};
 use crate::io::sim::{DiskFault, PortFault};
-use crate::protocol::balance::{BalanceView, WithdrawalChange, from_tags, to_tags};
+use crate::protocol::balance::{BalanceView, TAG, WithdrawalChange};
 use crate::protocol::messages::*;
 use crate::types::Withdrawal;
 
@@ -20,16 +20,17 @@ fn drain_first_broker(rig: &Rig) {
         withdrawal: Withdrawal::Drain,
         is_cancelled: false,
     };
-    let request =
-        AlterPartitionReassignmentsRequest::default().with_unknown_tagged_fields(to_tags(&change));
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_unknown_tagged_fields(TAG.write(&change));
     assert_eq!(rig.call(1, 0, request).error_code, 0);
 }
 
 fn wait_for_stall(rig: &Rig, cause: &str) {
     rig.within(60 * SECOND, || {
         let request =
-            ListPartitionReassignmentsRequest::default().with_unknown_tagged_fields(to_tags(&()));
-        let view: BalanceView = from_tags(&rig.call(1, 0, request).unknown_tagged_fields)
+            ListPartitionReassignmentsRequest::default().with_unknown_tagged_fields(TAG.write(&()));
+        let view: BalanceView = TAG
+            .read(&rig.call(1, 0, request).unknown_tagged_fields)
             .unwrap()
             .unwrap();
         view.stalled_move_count == 1 && format!("{view:?}").contains(cause)

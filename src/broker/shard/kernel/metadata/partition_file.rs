@@ -4,8 +4,9 @@ use std::path::Path;
 
 use crate::log::PARTITION_METADATA;
 use crate::log_state::decode_partition_metadata;
+use crate::metadata::CLUSTER_METADATA_TOPIC;
 use crate::shard::kernel::core::Core;
-use crate::types::{TopicId, TopicIdPartition};
+use crate::types::{PartitionIndex, TopicId, TopicIdPartition};
 
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;
 

@@ -4,6 +4,7 @@ use super::key::Subject;
 use crate::coordinator::groups::classic::{ClassicGroup, ClassicMember, Protocol, State};
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
+use crate::types::ByteReader;
 
 const LATEST: i16 = 4;
 const WRITTEN: i16 = 3;

@@ -8,7 +8,7 @@ use crate::coordinator::groups::consumer::{
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
 use crate::protocol::StrBytes;
-use crate::types::{Timestamp, TopicId};
+use crate::types::{ByteReader, Timestamp, TopicId};
 
 pub(super) fn writer() -> Writer {
     Writer::new(0, true)

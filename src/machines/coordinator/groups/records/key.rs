@@ -2,6 +2,7 @@
 
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
+use crate::types::ByteReader;
 
 /// What a record of a group describes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

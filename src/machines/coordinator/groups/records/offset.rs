@@ -4,7 +4,7 @@ use super::key::Subject;
 use crate::coordinator::groups::offsets::Committed;
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::types::TopicId;
+use crate::types::{ByteReader, TopicId};
 
 const LATEST: i16 = 4;
 

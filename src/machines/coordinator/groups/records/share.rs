@@ -8,7 +8,7 @@ use crate::coordinator::groups::consumer::Partitions;
 use crate::coordinator::groups::share::{Assigned, Subscription, TopicState, Topics};
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::types::TopicId;
+use crate::types::{ByteReader, TopicId};
 
 pub(in crate::coordinator::groups) fn group_epoch(group_id: &str, epoch: i32) -> Record {
     let mut value = writer();

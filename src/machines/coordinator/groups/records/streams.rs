@@ -14,7 +14,7 @@ use crate::protocol::latest::streams_group_heartbeat_request::{
     CopartitionGroup, KeyValue, Subtopology, TopicInfo, Topology,
 };
 use crate::protocol::messages::TopicName;
-use crate::types::Timestamp;
+use crate::types::{ByteReader, Timestamp};
 
 /// The byte before a nullable structure.
 const PRESENT: u8 = 1;

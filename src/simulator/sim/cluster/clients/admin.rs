@@ -2,7 +2,7 @@
 
 use super::link::{Link, TIMEOUT_MS, text, topic_name};
 use crate::metadata::CLUSTER_METADATA_TOPIC;
-use crate::protocol::balance::{BalanceView, WithdrawalChange, from_tags, to_tags};
+use crate::protocol::balance::{BalanceView, TAG, WithdrawalChange};
 use crate::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -83,8 +83,8 @@ pub(in crate::sim::cluster) async fn withdraw(
     link: &mut Link,
     change: WithdrawalChange,
 ) -> Option<()> {
-    let request =
-        AlterPartitionReassignmentsRequest::default().with_unknown_tagged_fields(to_tags(&change));
+    let request = AlterPartitionReassignmentsRequest::default()
+        .with_unknown_tagged_fields(TAG.write(&change));
     let code = link.call_any(0, request).await?.error_code;
     // A delayed request may have started the other kind.
     let expected = [
@@ -100,8 +100,9 @@ pub(in crate::sim::cluster) async fn withdraw(
 pub(in crate::sim::cluster) async fn describe_balance(link: &mut Link) -> Option<BalanceView> {
     let request = ListPartitionReassignmentsRequest::default()
         .with_timeout_ms(TIMEOUT_MS)
-        .with_unknown_tagged_fields(to_tags(&()));
-    from_tags(&link.call_any(0, request).await?.unknown_tagged_fields)?.ok()
+        .with_unknown_tagged_fields(TAG.write(&()));
+    TAG.read(&link.call_any(0, request).await?.unknown_tagged_fields)?
+        .ok()
 }
 
 /// Sets or deletes a setting of all brokers.
