@@ -26,8 +26,8 @@ use super::released::ClientError;
 use super::security::ClientSecurity;
 use super::throttle;
 use crate::io::{
-    Closer, Notify, OneshotReceiver, OneshotSender, Permit, Reactor, Reader, Semaphore, Stream,
-    Writer, oneshot,
+    Boxed, Closer, Notify, OneshotReceiver, OneshotSender, Permit, Reactor, Reader, Semaphore,
+    Stream, Writer, oneshot,
 };
 use crate::protocol::layout::Versions;
 use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
@@ -143,37 +143,39 @@ impl Connection {
     }
 
     /// As [`Connection::open_with`], for use inside the client.
-    pub(super) async fn establish(
-        reactor: &Reactor,
-        address: &BrokerAddress,
-        options: &ClientOptions,
-        security: &ClientSecurity,
-    ) -> Result<Connection, CallError> {
-        let peer: Arc<str> = address.to_string().into();
-        let failed = |reason: std::io::Error| CallError::Connection {
-            peer: Arc::clone(&peer),
-            reason: reason.to_string().into(),
-        };
-        let resolved = reactor.resolve(&address.host, address.port).await;
-        let mut last = std::io::Error::other("the host name does not resolve to an address");
-        for socket_address in resolved.map_err(failed)? {
-            let connected = reactor.connect(socket_address, options.connect_timeout);
-            let mut stream = match connected.await {
-                Ok(stream) => stream,
-                Err(error) => {
-                    last = error;
-                    continue;
-                }
+    pub(super) fn establish<'a>(
+        reactor: &'a Reactor,
+        address: &'a BrokerAddress,
+        options: &'a ClientOptions,
+        security: &'a ClientSecurity,
+    ) -> Boxed<'a, Result<Connection, CallError>> {
+        Box::pin(async move {
+            let peer: Arc<str> = address.to_string().into();
+            let failed = |reason: std::io::Error| CallError::Connection {
+                peer: Arc::clone(&peer),
+                reason: reason.to_string().into(),
             };
-            if let Some(tls) = &security.tls {
-                let (host, timeout) = (&address.host, options.connect_timeout);
-                // Boxed, so that the futures of plaintext callers stay small.
-                let secured = setup::start_tls(reactor, stream, tls, host, &peer, timeout);
-                stream = Box::pin(secured).await?;
+            let resolved = reactor.resolve(&address.host, address.port).await;
+            let mut last = std::io::Error::other("the host name does not resolve to an address");
+            for socket_address in resolved.map_err(failed)? {
+                let connected = reactor.connect(socket_address, options.connect_timeout);
+                let mut stream = match connected.await {
+                    Ok(stream) => stream,
+                    Err(error) => {
+                        last = error;
+                        continue;
+                    }
+                };
+                if let Some(tls) = &security.tls {
+                    let (host, timeout) = (&address.host, options.connect_timeout);
+                    // Boxed, so that the futures of plaintext callers stay small.
+                    let secured = setup::start_tls(reactor, stream, tls, host, &peer, timeout);
+                    stream = Box::pin(secured).await?;
+                }
+                return Connection::start(reactor, stream, peer, options, security).await;
             }
-            return Connection::start(reactor, stream, peer, options, security).await;
-        }
-        Err(failed(last))
+            Err(failed(last))
+        })
     }
 
     async fn start(
@@ -359,7 +361,7 @@ impl Connection {
         let shared = &self.handle.shared;
         let slot = shared.slots.acquire(1).await;
         let api = Api::of::<R>();
-        let answer = shared.send(slot, api, timeout, |correlation_id, client_id| {
+        let answer = shared.send(slot, api, timeout, &|correlation_id, client_id| {
             let frame = encode_request_frame(version, correlation_id, Some(client_id), request)?;
             Ok(vec![frame])
         })?;
@@ -398,7 +400,7 @@ impl Connection {
         slot: Permit,
         api: Api,
         timeout: Duration,
-        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
+        encode: Encode<'_>,
     ) -> Result<Answer, CallError> {
         self.handle.shared.send(slot, api, timeout, encode)
     }
@@ -406,7 +408,7 @@ impl Connection {
     /// Queues a request that has no answer (Produce with acks=0); completes when it is written.
     pub(super) fn send_unanswered(
         &self,
-        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
+        encode: Encode<'_>,
     ) -> Result<OneshotReceiver<()>, CallError> {
         let shared = &self.handle.shared;
         let (sender, receiver) = oneshot();
@@ -434,13 +436,16 @@ impl Connection {
     }
 }
 
+/// Encodes a request for a correlation ID and a client ID.
+type Encode<'a> = &'a dyn Fn(i32, &str) -> Result<Vec<Bytes>, Unencodable>;
+
 impl Shared {
     fn send(
         self: &Rc<Self>,
         slot: Permit,
         api: Api,
         timeout: Duration,
-        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
+        encode: Encode<'_>,
     ) -> Result<Answer, CallError> {
         let (sender, receiver) = oneshot();
         let deadline = self.throttled_until().unwrap_or(self.reactor.now()) + timeout;
@@ -471,7 +476,7 @@ impl Shared {
 
     fn enqueue(
         &self,
-        encode: impl FnOnce(i32, &str) -> Result<Vec<Bytes>, Unencodable>,
+        encode: Encode<'_>,
         in_flight: impl FnOnce(i32) -> Option<InFlight>,
         written: Option<OneshotSender<()>>,
     ) -> Result<(), CallError> {
@@ -737,7 +742,7 @@ async fn ask_versions(shared: &Rc<Shared>, version: i16) -> Result<Bytes, CallEr
         slot,
         Api::ApiVersions,
         timeout,
-        |correlation_id, client_id| {
+        &|correlation_id, client_id| {
             Ok(vec![encode_request_frame(
                 version,
                 correlation_id,

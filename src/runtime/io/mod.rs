@@ -56,7 +56,7 @@ pub use shared_semaphore::{SharedPermit, SharedSemaphore};
 pub use sync::{
     Acquire, Notified, Notify, OneshotReceiver, OneshotSender, Permit, Semaphore, oneshot,
 };
-pub use task::Task;
+pub use task::{Boxed, Task};
 pub use thread_clock::{ThreadClock, ThreadTimes};
 pub use tls::{TlsRole, explain_tls_error};
 #[cfg(feature = "broker")]

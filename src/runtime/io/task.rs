@@ -8,6 +8,10 @@ use std::task::{Context, Poll, Waker, ready};
 
 use pin_project_lite::pin_project;
 
+/// A future that is compiled once, where it is made. An `async fn` is compiled again in each crate
+/// that awaits it, and enlarges its caller's future, so large and rare ones return this.
+pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+
 /// The result of a spawned task, to be awaited. Dropping it detaches the task, it never cancels.
 #[must_use = "await it, or call detach()"]
 pub struct Task<T> {

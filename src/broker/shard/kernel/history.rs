@@ -9,8 +9,9 @@ use bytes::Bytes;
 use super::core::Core;
 use super::items::OffsetResult;
 use super::replicas::replica::Replica;
-use super::seams::{Outcome, Pending};
+use super::seams::Outcome;
 use crate::config::TopicSettings;
+use crate::io::Boxed;
 use crate::log::{ReadRequest, TimestampOffset};
 use crate::log_state::{AbortedTransaction, LeaderEpochCache, LogState, ProducerState};
 use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
@@ -79,7 +80,7 @@ pub(in crate::shard) trait History: Any + Send {
         core: &'a Core,
         replica: &'a Replica,
         offset: Offset,
-    ) -> Pending<'a, Option<ProducerState>>;
+    ) -> Boxed<'a, Option<ProducerState>>;
 }
 
 /// Whole batches.

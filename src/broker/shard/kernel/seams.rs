@@ -1,6 +1,5 @@
 //! What the kernel asks of exactly one feature. The assembly says which one answers.
 
-use std::pin::Pin;
 use std::rc::Rc;
 
 use super::calls::ReplyTo;
@@ -12,12 +11,12 @@ use super::replicas::enlistment::Enlistment;
 use super::replicas::replica::Replica;
 use crate::batch::TransactionMarker;
 use crate::controller::ClusterRequest;
+use crate::io::Boxed;
 use crate::log_state::TransactionStatus;
 use crate::metadata::MetadataImage;
 use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
-pub(in crate::shard) type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
-pub(in crate::shard) type Outcome<'a, T> = Pending<'a, Result<T, KafkaErrorCode>>;
+pub(in crate::shard) type Outcome<'a, T> = Boxed<'a, Result<T, KafkaErrorCode>>;
 
 type StartMarker =
     fn(&Core, ReplyTo<Result<(), KafkaErrorCode>>, TopicIdPartition, TransactionMarker);

@@ -24,7 +24,7 @@ pub(super) fn next_start(
     Some(source_start.min(high_watermark)).filter(|&it| it > start)
 }
 
-/// Fails with the reason unless a promotion may begin: each copy ends exactly where its source does.
+/// Fails with the reason unless a promotion may begin: each copy ends where its source does.
 pub(super) fn check_complete(source: &Ends, copies: &Statuses) -> Result<(), String> {
     if !source.keys().eq(copies.keys()) {
         return Err("the source's partitions differ from those that are mirrored".to_owned());

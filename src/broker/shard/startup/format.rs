@@ -6,7 +6,7 @@ use super::bootstrap;
 use super::directory_format::{META_PROPERTIES, Origin, origin, read_meta_properties};
 use super::prepare::{self, DirectoryLocks, Purpose};
 use crate::config::BrokerConfig;
-use crate::io::{Disk, Reactor};
+use crate::io::{Boxed, Disk, Reactor};
 use crate::log_state::{FirstQuorum, MetaProperties};
 use crate::metadata::SecurityRecord;
 use crate::shard::kernel::core::Shard;
@@ -46,41 +46,43 @@ impl Shard {
     /// a new node is a cluster member even if its configuration names no other node. A node that is
     /// already formatted keeps its mode.
     #[doc(hidden)]
-    pub async fn format_as(
-        reactor: &Reactor,
-        config: &BrokerConfig,
-        member_of: Option<&FirstQuorum>,
-        credentials: &[SecurityRecord],
+    pub fn format_as<'a>(
+        reactor: &'a Reactor,
+        config: &'a BrokerConfig,
+        member_of: Option<&'a FirstQuorum>,
+        credentials: &'a [SecurityRecord],
         release: Release,
-    ) -> Result<FormatOutcome, ShardError> {
-        let purpose = member_of.map_or(Purpose::Format, Purpose::FormatMember);
-        let locks = DirectoryLocks::default();
-        let claimed = prepare::claim(reactor, config, purpose, &locks).await?;
-        let mut directories = Vec::new();
-        for (directory, was_there) in claimed.directories.iter().zip(claimed.were_formatted) {
-            if let Some(reason) = &directory.refused {
-                return Err(ShardError::Directory(reason.clone()));
+    ) -> Boxed<'a, Result<FormatOutcome, ShardError>> {
+        Box::pin(async move {
+            let purpose = member_of.map_or(Purpose::Format, Purpose::FormatMember);
+            let locks = DirectoryLocks::default();
+            let claimed = prepare::claim(reactor, config, purpose, &locks).await?;
+            let mut directories = Vec::new();
+            for (directory, was_there) in claimed.directories.iter().zip(claimed.were_formatted) {
+                if let Some(reason) = &directory.refused {
+                    return Err(ShardError::Directory(reason.clone()));
+                }
+                directories.push((directory.path.clone(), was_there));
             }
-            directories.push((directory.path.clone(), was_there));
-        }
-        let formatted = Formatted {
-            cluster_id: claimed.cluster_id,
-            directories,
-        };
-        let (disk, first) = (reactor.disk(), &config.log_dirs[METADATA_DIRECTORY]);
-        if !credentials.is_empty() {
-            bootstrap::write(&disk, first, credentials).await?;
-        }
-        let has_started = prepare::has_metadata(&disk, first).await?;
-        if release < claimed.first_release && !has_started {
-            mark_for_release(&disk, first, release).await?;
-        }
-        Ok(FormatOutcome {
-            formatted,
-            is_member: claimed.has_cluster_format,
-            first_quorum: claimed.first_quorum,
-            has_started,
-            first_release: claimed.first_release.min(release),
+            let formatted = Formatted {
+                cluster_id: claimed.cluster_id,
+                directories,
+            };
+            let (disk, first) = (reactor.disk(), &config.log_dirs[METADATA_DIRECTORY]);
+            if !credentials.is_empty() {
+                bootstrap::write(&disk, first, credentials).await?;
+            }
+            let has_started = prepare::has_metadata(&disk, first).await?;
+            if release < claimed.first_release && !has_started {
+                mark_for_release(&disk, first, release).await?;
+            }
+            Ok(FormatOutcome {
+                formatted,
+                is_member: claimed.has_cluster_format,
+                first_quorum: claimed.first_quorum,
+                has_started,
+                first_release: claimed.first_release.min(release),
+            })
         })
     }
 

@@ -8,6 +8,7 @@ use super::session::Session;
 use super::state::{Activity, Policy, Tier, Tiering};
 use super::{lookup, mark, read, seed};
 use crate::config::TopicSettings;
+use crate::io::Boxed;
 use crate::log::{ReadRequest, TimestampOffset};
 use crate::log_state::{LeaderEpochCache, ProducerState};
 use crate::remote::Limits;
@@ -16,7 +17,7 @@ use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::history::{History, HistoryOffset, RemoteBatches};
 use crate::shard::kernel::items::OffsetResult;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::shard::kernel::seams::{Outcome, Pending};
+use crate::shard::kernel::seams::Outcome;
 use crate::types::{KafkaErrorCode, Offset, Timestamp};
 
 impl History for Tier {
@@ -137,7 +138,7 @@ impl History for Tier {
         core: &'a Core,
         replica: &'a Replica,
         offset: Offset,
-    ) -> Pending<'a, Option<ProducerState>> {
+    ) -> Boxed<'a, Option<ProducerState>> {
         Box::pin(seed::producers_at(core, replica, offset))
     }
 }

@@ -35,7 +35,7 @@ impl Shared {
         let retry = |error: CallError| Verdict::Retry(error);
         let shared = Rc::clone(self);
         if self.options.acks == Acks::None {
-            match connection.send_unanswered(encode) {
+            match connection.send_unanswered(&encode) {
                 Err(error) => self.settle_all(batches, || retry(error.clone())),
                 Ok(written) => {
                     let connection = connection.clone();
@@ -49,7 +49,7 @@ impl Shared {
             }
             return;
         }
-        match connection.send(slot, Api::Produce, timeout, encode) {
+        match connection.send(slot, Api::Produce, timeout, &encode) {
             Err(error) => self.settle_all(batches, || retry(error.clone())),
             Ok(answer) => {
                 let connection = connection.clone();

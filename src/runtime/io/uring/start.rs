@@ -3,12 +3,14 @@
 use std::any::Any;
 use std::cell::Cell;
 use std::future::Future;
+use std::marker::PhantomData;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::mpsc;
 use std::thread::{Builder, JoinHandle};
 use std::time::{Duration, Instant};
 
+use futures_lite::future::BoxedLocal;
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
 use nix::sched::{CpuSet, sched_setaffinity};
 use nix::unistd::Pid;
@@ -65,8 +67,15 @@ pub enum ShardError {
 #[must_use = "join it: the process must not end under its shards"]
 pub struct Shards<T> {
     threads: Vec<JoinHandle<()>>,
-    outcomes: mpsc::Receiver<(ShardId, Result<T, ShardError>)>,
+    outcomes: Outcomes,
+    typed: fn(Output) -> T,
+    sent: PhantomData<mpsc::Receiver<T>>,
 }
+
+// Without the callers' types, the executors and the reactor's loop are compiled once.
+type Output = Box<dyn Any + Send>;
+type Outcomes = mpsc::Receiver<(ShardId, Result<Output, ShardError>)>;
+type Body = Box<dyn Fn(Reactor) -> BoxedLocal<Output> + Send>;
 
 /// What a shard's thread is told when all reactors are there.
 struct Go;
@@ -133,6 +142,27 @@ where
     Fut: Future<Output = T> + 'static,
     T: Send + 'static,
 {
+    let new_body = || -> Body {
+        let body = body.clone();
+        Box::new(move |reactor| {
+            let running = Box::pin(body(reactor));
+            Box::pin(async { Box::new(running.await) as Output })
+        })
+    };
+    let (threads, outcomes) = start_threads(options, backend, &new_body)?;
+    Ok(Shards {
+        threads,
+        outcomes,
+        typed: |output| *output.downcast().expect("the body returns a T"),
+        sent: PhantomData,
+    })
+}
+
+fn start_threads(
+    options: ReactorOptions,
+    backend: Backend,
+    new_body: &dyn Fn() -> Body,
+) -> Result<(Vec<JoinHandle<()>>, Outcomes), StartError> {
     bound_kept_memory();
     let epoch = Instant::now();
     let (outcome_sender, outcomes) = mpsc::channel();
@@ -141,7 +171,7 @@ where
     for index in 0..options.shard_count {
         let shard = ShardId(u16::try_from(index).expect("shards are numbered by 16 bits"));
         let (go_sender, go) = mpsc::channel::<Go>();
-        let (options, body) = (options.clone(), body.clone());
+        let (options, body) = (options.clone(), new_body());
         let (made_sender, made) = mpsc::channel();
         let outcome_sender = outcome_sender.clone();
         let thread = Builder::new()
@@ -173,7 +203,7 @@ where
     for starter in starters {
         let _ = starter.send(Go);
     }
-    Ok(Shards { threads, outcomes })
+    Ok((threads, outcomes))
 }
 
 /// Threads of a shard for blocking calls: fsync, names, small files. Those of every log directory
@@ -229,22 +259,17 @@ fn os_error(error: GlommioError<()>) -> std::io::Error {
     }
 }
 
-fn run<F, Fut, T>(
+fn run(
     executor: Executor,
     handle: Handle,
     spin: Duration,
-    body: F,
-) -> Result<T, ShardError>
-where
-    F: Fn(Reactor) -> Fut,
-    Fut: Future<Output = T> + 'static,
-    T: 'static,
-{
+    body: Body,
+) -> Result<Output, ShardError> {
     let shard = handle.shard();
     let has_ended = Rc::new(Cell::new(false));
     let main = |handle: &Handle, end: Rc<Cell<bool>>| {
         let side = Side::Uring(handle.clone());
-        let (body, ending) = (Box::pin(body(Reactor { side })), handle.clone());
+        let (body, ending) = (body(Reactor { side }), handle.clone());
         handle.driver().wakes.watch(Box::pin(async move {
             let result = body.await;
             ending.wind_up().await;
@@ -306,7 +331,7 @@ impl<T> Shards<T> {
             if outcome.is_err() && deadline.is_none() {
                 deadline = Some(Instant::now() + PANIC_GRACE);
             }
-            results[shard.index()] = Some(outcome);
+            results[shard.index()] = Some(outcome.map(self.typed));
         }
         let ended = results.into_iter().zip(self.threads).enumerate();
         ended

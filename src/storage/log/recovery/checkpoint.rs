@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use crate::io::{File, IoClass, OpenOptions, Semaphore, WRITE_UNIT};
+use crate::io::{Boxed, File, IoClass, OpenOptions, Semaphore, WRITE_UNIT};
 use crate::log::aborts::aborted::{self, Unsaved};
 use crate::log::journal::link::LinkState;
 use crate::log::log::LogInner;
@@ -277,54 +277,56 @@ impl CheckpointFile {
 
 /// Makes a checkpoint of the log as it is now or later, as soon as that is durable. All who wait
 /// for one that is being made share the next.
-pub(in crate::log) async fn make(log: &Rc<LogInner>) -> Result<(), LogError> {
-    let begun_before = log.checkpoint.begun_count.get();
-    let _running = log.checkpoint.running.acquire(1).await;
-    if log.checkpoint.file.borrow().is_none() {
-        return Err(LogError::Closed);
-    }
-    if log.checkpoint.last_done.get() > begun_before {
-        return Ok(());
-    }
-    let this = log.checkpoint.begun_count.get() + 1;
-    log.checkpoint.begun_count.set(this);
-    // Another shard may have seen the failure first, between the step of this log's state machine
-    // and its append: the state is ahead of the log for good then.
-    log.directory.check_works()?;
-    let (mut checkpoint, segment, bytes) = capture(log);
-    log.checkpoint.captured_bytes.set(bytes);
-    let aborts = Unsaved::of(log);
-    log.checkpoint.tighten(checkpoint.unflushed_bytes_max);
-    let older: Vec<_> = {
-        let core = log.core.borrow();
-        core.segments
-            .range(..segment.base_offset)
-            .map(|(_, s)| Rc::clone(s))
-            .collect()
-    };
-    if older.iter().any(|segment| !segment.is_sealed()) {
-        log.directory.reached(Landmark::CheckpointDuringRoll);
-    }
-    if !log.directory.breaks(BrokenRule::CheckpointsAhead) {
-        log.flush_to(bytes).await?;
-    }
-    for segment in older {
-        loop {
-            let changed = segment.changed.notified();
-            if segment.is_sealed() {
-                break;
-            }
-            log.directory.check_works()?;
-            changed.await;
+pub(in crate::log) fn make(log: &Rc<LogInner>) -> Boxed<'_, Result<(), LogError>> {
+    Box::pin(async move {
+        let begun_before = log.checkpoint.begun_count.get();
+        let _running = log.checkpoint.running.acquire(1).await;
+        if log.checkpoint.file.borrow().is_none() {
+            return Err(LogError::Closed);
         }
-    }
-    write_new_entries(log, &segment, &mut checkpoint).await?;
-    aborts.save(log).await?;
-    write_slot(log, &checkpoint).await?;
-    let durable_bytes = log.core.borrow().durable_bytes;
-    log.checkpoint.covered_bytes.set(bytes.min(durable_bytes));
-    log.checkpoint.last_done.set(this);
-    Ok(())
+        if log.checkpoint.last_done.get() > begun_before {
+            return Ok(());
+        }
+        let this = log.checkpoint.begun_count.get() + 1;
+        log.checkpoint.begun_count.set(this);
+        // Another shard may have seen the failure first, between the step of this log's state machine
+        // and its append: the state is ahead of the log for good then.
+        log.directory.check_works()?;
+        let (mut checkpoint, segment, bytes) = capture(log);
+        log.checkpoint.captured_bytes.set(bytes);
+        let aborts = Unsaved::of(log);
+        log.checkpoint.tighten(checkpoint.unflushed_bytes_max);
+        let older: Vec<_> = {
+            let core = log.core.borrow();
+            core.segments
+                .range(..segment.base_offset)
+                .map(|(_, s)| Rc::clone(s))
+                .collect()
+        };
+        if older.iter().any(|segment| !segment.is_sealed()) {
+            log.directory.reached(Landmark::CheckpointDuringRoll);
+        }
+        if !log.directory.breaks(BrokenRule::CheckpointsAhead) {
+            log.flush_to(bytes).await?;
+        }
+        for segment in older {
+            loop {
+                let changed = segment.changed.notified();
+                if segment.is_sealed() {
+                    break;
+                }
+                log.directory.check_works()?;
+                changed.await;
+            }
+        }
+        write_new_entries(log, &segment, &mut checkpoint).await?;
+        aborts.save(log).await?;
+        write_slot(log, &checkpoint).await?;
+        let durable_bytes = log.core.borrow().durable_bytes;
+        log.checkpoint.covered_bytes.set(bytes.min(durable_bytes));
+        log.checkpoint.last_done.set(this);
+        Ok(())
+    })
 }
 
 /// What a log with these settings promises from its next checkpoint on.

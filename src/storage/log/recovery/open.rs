@@ -17,7 +17,7 @@ use super::recovery_start::{OpenCheckpoint, Start};
 use super::remainder::Remainder;
 use super::replay::{ScanStop, SegmentScan};
 use super::scan::Scan;
-use crate::io::{File, IoClass};
+use crate::io::{Boxed, File, IoClass};
 use crate::log::aborts::aborted_recovery;
 use crate::log::index_files::IndexFiles;
 use crate::log::journal::{self, claim::Claim};
@@ -86,72 +86,74 @@ pub(in crate::log) async fn open(
 }
 
 /// Opens the log in `path`, which is in `directory`.
-pub(in crate::log) async fn open_at(
+pub(in crate::log) fn open_at(
     directory: &LogDirectory,
     options: OpenLog,
     path: PathBuf,
     producer_reset: Option<ProducerReset>,
-) -> Result<(Log, RecoveryReport), OpenError> {
-    let mut opening = Opening::new(directory, &options, path);
-    opening.producer_reset = producer_reset;
-    directory.check_takes(&opening.path).await?;
-    let (file, newest) = match opening.lock_and_list().await? {
-        Some((file, newest)) => (Some(file), newest),
-        None => (None, None),
-    };
-    let newest = newest.filter(|(checkpoint, _)| !opening.is_outdated(checkpoint));
-    let slot = newest.as_ref().map(|(_, slot)| *slot);
-    let start = opening
-        .start(newest.map(|(checkpoint, _)| checkpoint))
-        .await?;
-    opening.claim_batches(file.is_some()).await?;
-    let mut before = start.checkpoint.clone();
-    if start.index.is_none() {
-        // The files are not what it says: all entries are new to them.
-        before.offset_index_entry_count = 0;
-        before.time_index_entry_count = 0;
-    }
-    let (state, mut core) = opening.recover(start).await?;
-    opening.record_missing().await?;
-    let unused_manifests = cleaner::attach_manifests(&opening.manifests, &core.segments);
-    let is_new = opening.report.created && state.log_end_offset == before.state.log_end_offset;
-    let checkpoint_file = match (file, slot) {
-        (Some(file), Some(slot)) => {
-            checkpoint::make_durable(directory, &file).await?;
-            opening.drop_below(&mut core.segments, &before).await?;
-            CheckpointFile::new(file, &before, slot)
+) -> Boxed<'_, Result<(Log, RecoveryReport), OpenError>> {
+    Box::pin(async move {
+        let mut opening = Opening::new(directory, &options, path);
+        opening.producer_reset = producer_reset;
+        directory.check_takes(&opening.path).await?;
+        let (file, newest) = match opening.lock_and_list().await? {
+            Some((file, newest)) => (Some(file), newest),
+            None => (None, None),
+        };
+        let newest = newest.filter(|(checkpoint, _)| !opening.is_outdated(checkpoint));
+        let slot = newest.as_ref().map(|(_, slot)| *slot);
+        let start = opening
+            .start(newest.map(|(checkpoint, _)| checkpoint))
+            .await?;
+        opening.claim_batches(file.is_some()).await?;
+        let mut before = start.checkpoint.clone();
+        if start.index.is_none() {
+            // The files are not what it says: all entries are new to them.
+            before.offset_index_entry_count = 0;
+            before.time_index_entry_count = 0;
         }
-        _ => {
-            opening.is_changed = true;
-            if is_new {
-                before.unflushed_bytes_max = checkpoint::unflushed_bytes_max(&options.config);
+        let (state, mut core) = opening.recover(start).await?;
+        opening.record_missing().await?;
+        let unused_manifests = cleaner::attach_manifests(&opening.manifests, &core.segments);
+        let is_new = opening.report.created && state.log_end_offset == before.state.log_end_offset;
+        let checkpoint_file = match (file, slot) {
+            (Some(file), Some(slot)) => {
+                checkpoint::make_durable(directory, &file).await?;
+                opening.drop_below(&mut core.segments, &before).await?;
+                CheckpointFile::new(file, &before, slot)
             }
-            let path = opening.path.join(CHECKPOINT_FILE);
-            checkpoint::first(directory, path, &before, opening.claim.link).await?
-        }
-    };
-    // Only now: without a checkpoint, nothing else records that the log may have gaps.
-    opening.remove_manifests(&unused_manifests).await?;
-    opening.remove_unused_aborts(&core.segments).await?;
-    checkpoint_file.cleaned_to(opening.cleaned_end());
-    checkpoint_file.limit_gaps(state.log_end_offset);
-    opening.drop_snapshots(&core.segments);
-    checkpoint_file.link.reset(opening.claim.link);
-    let (is_changed, mut report, path) = (opening.is_changed, opening.report, opening.path);
-    count_landmarks(directory, &report, &state, &before);
-    let (leftovers, claim) = (Target::Files(opening.leftovers), opening.claim);
-    directory.remove_later(Duration::ZERO, leftovers, Vec::new());
-    let log = LogInner::new(directory, options, path, (state, core), checkpoint_file);
-    log.replication.producer_reset.set(producer_reset);
-    let found = match slot {
-        _ if is_new => Found::New,
-        None => Found::WithoutCheckpoint,
-        Some(_) if is_changed => Found::Changed,
-        Some(_) => Found::AsStopped,
-    };
-    settle(&log, found, &before).await?;
-    journal::replay::replay(&log, claim, &mut report);
-    Ok((Log { inner: log }, report))
+            _ => {
+                opening.is_changed = true;
+                if is_new {
+                    before.unflushed_bytes_max = checkpoint::unflushed_bytes_max(&options.config);
+                }
+                let path = opening.path.join(CHECKPOINT_FILE);
+                checkpoint::first(directory, path, &before, opening.claim.link).await?
+            }
+        };
+        // Only now: without a checkpoint, nothing else records that the log may have gaps.
+        opening.remove_manifests(&unused_manifests).await?;
+        opening.remove_unused_aborts(&core.segments).await?;
+        checkpoint_file.cleaned_to(opening.cleaned_end());
+        checkpoint_file.limit_gaps(state.log_end_offset);
+        opening.drop_snapshots(&core.segments);
+        checkpoint_file.link.reset(opening.claim.link);
+        let (is_changed, mut report, path) = (opening.is_changed, opening.report, opening.path);
+        count_landmarks(directory, &report, &state, &before);
+        let (leftovers, claim) = (Target::Files(opening.leftovers), opening.claim);
+        directory.remove_later(Duration::ZERO, leftovers, Vec::new());
+        let log = LogInner::new(directory, options, path, (state, core), checkpoint_file);
+        log.replication.producer_reset.set(producer_reset);
+        let found = match slot {
+            _ if is_new => Found::New,
+            None => Found::WithoutCheckpoint,
+            Some(_) if is_changed => Found::Changed,
+            Some(_) => Found::AsStopped,
+        };
+        settle(&log, found, &before).await?;
+        journal::replay::replay(&log, claim, &mut report);
+        Ok((Log { inner: log }, report))
+    })
 }
 
 fn count_landmarks(

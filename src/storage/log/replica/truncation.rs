@@ -12,7 +12,7 @@
 use std::rc::Rc;
 
 use super::cut_search::find_cut;
-use crate::io::{File, IoClass, Permit, WRITE_UNIT};
+use crate::io::{Boxed, File, IoClass, Permit, WRITE_UNIT};
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint;
 use crate::log::recovery::cut::{cut_file, remove_files};
@@ -99,32 +99,34 @@ pub(in crate::log) fn finish(log: &LogInner) {
     active.changed.notify_all();
 }
 
-async fn truncate(log: &Rc<LogInner>, offset: Offset) -> Result<Offset, LogError> {
-    let paused = pause(log).await?;
-    // Checked only now, because the start may have moved during the wait.
-    if offset < log.checkpoint.wanted_start() {
-        return Err(out_of_range(log, offset));
-    }
-    let (lowered, cut) = find_cut(log, offset).await?;
-    checkpoint::write_slot(log, &lowered).await?;
-    let end = cut.state.log_end_offset;
-    log.checkpoint.truncated_to(end);
-    logging::info!(partition = %log.partition, end, "truncating");
-    let active = Rc::clone(&cut.segment);
-    let (dropped, file) = take_back(log, cut, active.base_offset);
-    for segment in &dropped {
-        segment.unread().await;
-        zero_copy::revoke(segment).await;
-    }
-    remove_behind(log, &dropped, end).await?;
-    let file = cut_segment(log, &dropped[0], file, active.size.get()).await?;
-    active.file.replace(Some(file));
-    drop(paused.sealing);
-    roll::write_indexes(log, &active).await?;
-    log.checkpoint.indexes_written(&active);
-    drop(paused.running);
-    checkpoint::make(log).await?;
-    Ok(end)
+fn truncate(log: &Rc<LogInner>, offset: Offset) -> Boxed<'_, Result<Offset, LogError>> {
+    Box::pin(async move {
+        let paused = pause(log).await?;
+        // Checked only now, because the start may have moved during the wait.
+        if offset < log.checkpoint.wanted_start() {
+            return Err(out_of_range(log, offset));
+        }
+        let (lowered, cut) = find_cut(log, offset).await?;
+        checkpoint::write_slot(log, &lowered).await?;
+        let end = cut.state.log_end_offset;
+        log.checkpoint.truncated_to(end);
+        logging::info!(partition = %log.partition, end, "truncating");
+        let active = Rc::clone(&cut.segment);
+        let (dropped, file) = take_back(log, cut, active.base_offset);
+        for segment in &dropped {
+            segment.unread().await;
+            zero_copy::revoke(segment).await;
+        }
+        remove_behind(log, &dropped, end).await?;
+        let file = cut_segment(log, &dropped[0], file, active.size.get()).await?;
+        active.file.replace(Some(file));
+        drop(paused.sealing);
+        roll::write_indexes(log, &active).await?;
+        log.checkpoint.indexes_written(&active);
+        drop(paused.running);
+        checkpoint::make(log).await?;
+        Ok(end)
+    })
 }
 
 /// Nothing was appended: what is under way of flushes and zeros ends.
