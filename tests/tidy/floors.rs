@@ -55,7 +55,7 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
     let Some(own_floor) = floor(own) else {
         return Vec::new();
     };
-    let mut findings = Vec::new();
+    let mut findings = server_folders(source);
     for path in source.paths() {
         let Some(other) = top_module(&source.path, &path.segments) else {
             continue;
@@ -75,6 +75,29 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
                  lower floors only: move what both need down, or the caller up"
             ),
         });
+    }
+    findings
+}
+
+/// The folders of `server` form no cycle: each uses only earlier ones.
+fn server_folders(source: &Source) -> Vec<Finding> {
+    const ORDER: [&str; 5] = ["frame_buffer", "audit", "telemetry", "quotas", "handlers"];
+    let rank = |name: &str| ORDER.iter().position(|it| *it == name);
+    let inside = source.path.strip_prefix("src/broker/server/");
+    let Some((own, _)) = inside.and_then(|it| it.split_once('/')) else {
+        return Vec::new();
+    };
+    let mut findings = Vec::new();
+    for path in source.paths() {
+        if let ["crate", "server", other, ..] = path.segments[..]
+            && rank(other) > rank(own)
+        {
+            findings.push(Finding {
+                path: source.path.clone(),
+                line: source.line(path.position),
+                text: format!("`{own}` must follow `{other}` in tests/tidy/floors.rs to use it"),
+            });
+        }
     }
     findings
 }

@@ -349,3 +349,15 @@ fn log_targets_do_not_name_crates() {
     red("src/storage/log/a.rs", text, 2, "use `logging::warn!`");
     green("bench/src/a.rs", text);
 }
+
+#[test]
+fn the_servers_folders_form_no_cycle() {
+    let text = "//! x\nuse crate::server::{handlers, quotas};\n";
+    red(
+        "src/broker/server/quotas/a.rs",
+        text,
+        2,
+        "must follow `handlers`",
+    );
+    green("src/broker/server/handlers/a.rs", text);
+}

@@ -237,7 +237,7 @@ pub(super) async fn dispatch(
                 quota: QuotaState::default(),
             };
             let reply = match Meter::of(&call) {
-                Some(meter) => Box::pin(meter.handle(call, body)).await?,
+                Some(meter) => Box::pin(meter.handle(call, body, handlers::handle)).await?,
                 None => handlers::handle(call, body).await?,
             };
             Ok(Dispatched {

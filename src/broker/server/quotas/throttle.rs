@@ -13,7 +13,6 @@ use crate::metrics::ShardCounter;
 use crate::protocol::{Api, CheckedBody, FRAME_PREFIX_SIZE};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::server::handlers;
 use crate::server::node::Node;
 use crate::server::session::Session;
 use crate::shard::REPLICA_CLIENT_ID;
@@ -97,11 +96,12 @@ impl Meter {
         Rc::clone(meter)
     }
 
-    /// Like [`handlers::handle`], and charges the request.
+    /// Starts `handler`, and charges the request.
     pub(in crate::server) async fn handle(
         self: Rc<Self>,
         mut call: Call,
         body: CheckedBody,
+        handler: impl AsyncFnOnce(Call, CheckedBody) -> Result<ReplyFuture, CloseReason>,
     ) -> Result<ReplyFuture, CloseReason> {
         let (node, session) = (Rc::clone(&call.node), Rc::clone(&call.session));
         let (api, version) = (call.header.api_key, call.header.api_version);
@@ -116,7 +116,7 @@ impl Meter {
             call.quota.throttle_time = bucket.excess(now);
             call.quota.fetch_size_max = Some(bucket.amount_in(node.quotas.window) as usize);
         }
-        let started = handlers::handle(call, body);
+        let started = handler(call, body);
         let reply = timed(&node.reactor, started, |time| self.charge_time(&node, time)).await?;
         Ok(Box::pin(async move {
             let charge = |time| self.charge_time(&node, time);
