@@ -289,8 +289,8 @@ pub(in crate::log) fn make(log: &Rc<LogInner>) -> Boxed<'_, Result<(), LogError>
         }
         let this = log.checkpoint.begun_count.get() + 1;
         log.checkpoint.begun_count.set(this);
-        // Another shard may have seen the failure first, between the step of this log's state machine
-        // and its append: the state is ahead of the log for good then.
+        // Another shard may have seen the failure first, between the step of this log's state
+        // machine and its append: the state is ahead of the log for good then.
         log.directory.check_works()?;
         let (mut checkpoint, segment, bytes) = capture(log);
         log.checkpoint.captured_bytes.set(bytes);

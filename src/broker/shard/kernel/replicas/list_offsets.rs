@@ -58,7 +58,7 @@ pub(in crate::shard) fn start(
     let delay = core.routing.delay_moves();
     let list = async move {
         let _delay = delay;
-        // Tiered partitions wait for the store together, so that a request has one timeout.
+        // Partitions wait for their histories together, so that a request has one timeout.
         let has_history = |query: &OffsetQuery| {
             (listing.replica(&query.item.partition)).is_some_and(|it| it.has_history())
         };
@@ -83,7 +83,7 @@ pub(in crate::shard) fn start(
 }
 
 impl OffsetQuery {
-    /// Returns what a tiered partition looks up in its manifest.
+    /// Returns what a partition looks up in its history, if it has one.
     fn in_history(&self) -> Option<HistoryOffset> {
         match self.item.spec {
             _ if self.is_pending_upload => Some(HistoryOffset::EarliestPendingUpload),

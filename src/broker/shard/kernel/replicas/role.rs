@@ -24,7 +24,7 @@ pub(in crate::shard) struct Role {
     led_since: Cell<Option<Monotonic>>,
     pub(super) policy: Cell<LeaderPolicy>,
     throttled: Cell<Throttled>,
-    /// Only its mirror appends.
+    /// Only its [sole writer](crate::shard::kernel::seams::SoleWriter) appends.
     pub(in crate::shard) is_reserved: Cell<bool>,
     /// An operation of the follower is changing the log.
     is_busy: Cell<bool>,
@@ -109,7 +109,7 @@ impl Replica {
         self.state.role.follower().is_none()
     }
 
-    /// Returns whether a mirror may append to this leader now.
+    /// Returns whether the sole writer may append to this leader now.
     pub(in crate::shard) fn takes_copies(&self, core: &Core) -> bool {
         self.log().takes_batches()
             && !self.is_draining.get()
@@ -167,7 +167,7 @@ impl Replica {
         false
     }
 
-    /// On a single node: moves to the image's leader epoch, which a mirror's promotion raises.
+    /// On a single node: moves to the image's leader epoch, which ending a reservation raises.
     pub(in crate::shard) fn raise_leader_epoch(&self, core: &Core, state: &PartitionImage) {
         if state.leader_epoch > self.leader().leader_epoch() {
             let event = Event::BecomeLeader {
@@ -181,7 +181,7 @@ impl Replica {
         self.forget_source_producers(&core.image());
     }
 
-    /// Prepares the leader of a promoted mirror's partition for its first batch.
+    /// Prepares the leader of a formerly reserved partition for its first batch.
     fn forget_source_producers(&self, image: &MetadataImage) {
         if let Some(reset) = image.producer_reset(self.partition()) {
             self.log().set_producer_reset(Some(reset));

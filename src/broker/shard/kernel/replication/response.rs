@@ -254,7 +254,7 @@ async fn out_of_range(
     Err(ApplyError::Seeding)
 }
 
-/// Restarts a tiered replica with the producers at `offset`. The download is no operation, because
+/// Restarts a replica with its history's producers at `offset`. The read is no operation, because
 /// a promotion, a deletion and a shutdown wait for those.
 async fn seed(core: Rc<Core>, followed: Rc<Followed>, at: Position, offset: Offset) {
     let replica = &followed.replica;
