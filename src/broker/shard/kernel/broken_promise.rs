@@ -11,7 +11,7 @@ use crate::log_state::SequenceVerdict;
 use crate::partition::{BatchSummary, ProduceResult};
 use crate::types::KafkaErrorCode;
 
-/// What a shard does wrong. Handed in by [`ShardPlan::instrumented`](super::ShardPlan) by tests
+/// What a shard does wrong. Handed in by [`crate::shard::ShardPlan::instrumented`] by tests
 /// and the simulator alone: no configuration and no command leads here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum BrokenPromise {
