@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::catalog::{Descriptor, descriptor_key, directories, ownership, partitions};
 use super::claim::{Claim, Listing};
 use super::keys::{PartitionKeys, Term};
-use super::rules::may_be_foreign;
+use super::rules::{DeletedTopic, DeletionStep, may_be_foreign};
 use super::store::{RemoteError, Store};
 use crate::io::store::Lane;
 use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId};
@@ -148,53 +148,69 @@ pub async fn delete_topic(
     let (directory, generation) =
         descriptor.map_or((own.to_owned(), 0), |it| (it.directory, it.generation));
     let partitions = partitions(store, &directory).await?;
-    let (latest, mut hold) = ownership(store, &directory, &partitions).await?;
-    let is_owner = latest <= generation;
-    if is_owner {
-        if hold.is_none() && !evidence.was_held {
-            hold = evidence
-                .hold_if_in_doubt(store, &directory, &partitions)
-                .await?;
-        }
-        if let Some(key) = hold {
-            return Ok(Deletion::Held(format!(
-                "a broker's disk did not match the store, so the deleted topic may have been a \
-                 backup. Restore the topic, or delete {} to free them",
-                store.url_of(&key)
-            )));
-        }
-        if borrowers.is_none() {
-            *borrowers = Some(Borrowers::read(store).await?);
-        }
-        let borrowed = borrowers.as_ref().and_then(|it| it.hold_on(&directory));
-        if let Some(reason) = borrowed.or(evidence.copy_hold) {
-            return Ok(Deletion::Held(reason));
-        }
-        let last = Term {
-            generation,
-            leader_epoch: LeaderEpoch::MAX,
-            claim: 0,
-        };
-        for partition in partitions {
-            let keys = PartitionKeys::new(&directory, partition);
-            let mut listing = Listing::read(store, &keys).await?;
-            let claim = Claim::acquire(store, &keys, last, &mut listing).await?;
-            let claim_key = keys.manifest(claim.name(None));
-            // Manifests go first, so that none ever lists a missing object.
-            for prefix in [&keys.manifests(), &keys.prefix] {
-                store.delete_where(prefix, |key| key != claim_key).await?;
+    let (latest, hold) = ownership(store, &directory, &partitions).await?;
+    let mut topic = DeletedTopic {
+        is_taken_over: latest > generation,
+        hold,
+        is_inspected: evidence.was_held,
+        borrowed: None,
+        copy_hold: evidence.copy_hold.take(),
+    };
+    let outcome = loop {
+        match topic.next_step() {
+            DeletionStep::LeaveToOwner => break Deletion::TakenOver,
+            DeletionStep::Inspect => {
+                let inspection = evidence.hold_if_in_doubt(store, &directory, &partitions);
+                (topic.hold, topic.is_inspected) = (inspection.await?, true);
             }
-            store.delete(&[claim_key]).await?;
+            DeletionStep::ReadBorrowers => {
+                if borrowers.is_none() {
+                    *borrowers = Some(Borrowers::read(store).await?);
+                }
+                topic.borrowed = borrowers.as_ref().map(|it| it.hold_on(&directory));
+            }
+            DeletionStep::AwaitOperator(key) => {
+                return Ok(Deletion::Held(format!(
+                    "a broker's disk did not match the store, so the deleted topic may have been \
+                     a backup. Restore the topic, or delete {} to free them",
+                    store.url_of(key)
+                )));
+            }
+            DeletionStep::Hold(reason) => return Ok(Deletion::Held(reason.to_owned())),
+            DeletionStep::Delete => {
+                delete_directory(store, &directory, generation, partitions).await?;
+                break Deletion::Deleted;
+            }
         }
-        store
-            .put(Lane::Metadata, tombstone(&directory), Vec::new())
-            .await?;
-        store.delete(&[descriptor_key(&directory)]).await?;
-    }
+    };
     store.delete(&[descriptor_key(own)]).await?;
-    Ok(if is_owner {
-        Deletion::Deleted
-    } else {
-        Deletion::TakenOver
-    })
+    Ok(outcome)
+}
+
+async fn delete_directory(
+    store: &Store,
+    directory: &str,
+    generation: u64,
+    partitions: Vec<PartitionIndex>,
+) -> Result<(), RemoteError> {
+    let last = Term {
+        generation,
+        leader_epoch: LeaderEpoch::MAX,
+        claim: 0,
+    };
+    for partition in partitions {
+        let keys = PartitionKeys::new(directory, partition);
+        let mut listing = Listing::read(store, &keys).await?;
+        let claim = Claim::acquire(store, &keys, last, &mut listing).await?;
+        let claim_key = keys.manifest(claim.name(None));
+        // Manifests go first, so that none ever lists a missing object.
+        for prefix in [&keys.manifests(), &keys.prefix] {
+            store.delete_where(prefix, |key| key != claim_key).await?;
+        }
+        store.delete(&[claim_key]).await?;
+    }
+    store
+        .put(Lane::Metadata, tombstone(directory), Vec::new())
+        .await?;
+    store.delete(&[descriptor_key(directory)]).await
 }

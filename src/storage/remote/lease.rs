@@ -17,20 +17,13 @@ use std::time::Duration;
 use futures_lite::future;
 
 use super::location::Location;
+use super::renewals::{Renewals, Standing};
 use super::store::{RemoteError, Store};
 use crate::io::store::Lane;
-use crate::types::{DirectoryId, Monotonic, Timestamp};
+use crate::types::{DirectoryId, Timestamp};
 
 /// The first component of the keys. It is no topic's directory, which has a dot.
 pub const LEASES: &str = "ringlog-leases/";
-
-/// The holder is alive after this many changes. Fewer may be delayed requests of a dead process.
-const LIVE_CHANGE_COUNT: u32 = 3;
-
-const LIFETIME_MAX: Duration = Duration::from_mins(10);
-
-/// Renewals that are remembered, since a failed request may still arrive.
-const KNOWN_COUNT_MAX: usize = 64;
 
 /// Begins the persisted line with [`Lease::mismatch_at`].
 const MISMATCH: &str = "mismatch ";
@@ -46,12 +39,7 @@ pub struct Lease {
     store: Store,
     prefix: String,
     cluster_prefix: String,
-    location: Location,
-    /// The keys of the latest listing, and when they first appeared.
-    seen: (Vec<String>, Monotonic),
-    change_count: u32,
-    /// The `RANDOM` of the latest renewals, oldest first.
-    known: Vec<String>,
+    renewals: Renewals,
     has_prepared: bool,
     mismatch_at: Option<Timestamp>,
     is_copied: bool,
@@ -70,14 +58,10 @@ impl Lease {
             store,
             prefix: format!("{LEASES}{id}/"),
             cluster_prefix: cluster_prefix(cluster_id),
-            location,
-            seen: Default::default(),
-            change_count: 0,
-            known: known
-                .lines()
-                .filter(|it| !it.starts_with(MISMATCH))
-                .map(str::to_owned)
-                .collect(),
+            renewals: Renewals::new(
+                location,
+                known.lines().filter(|it| !it.starts_with(MISMATCH)),
+            ),
             has_prepared: false,
             is_copied: false,
             mismatch_at: known
@@ -90,7 +74,7 @@ impl Lease {
     /// to be alive the failure is final, so that a copy does not take over during its restart.
     pub async fn check(&mut self) -> Result<(), RemoteError> {
         let url = self.store.url_of(&self.prefix);
-        if self.change_count > LIVE_CHANGE_COUNT {
+        if self.renewals.has_live_rival() {
             return Err(RemoteError::Leased(format!(
                 "another broker runs on a copy of these log directories and renews {url}, so this \
                  one only reads the store. If this one is the original, stop the other and \
@@ -104,50 +88,23 @@ impl Lease {
         .await;
         let is_copied = holds?.contains(&self.copied_key());
         self.set_copied(is_copied);
-        let mut keys = keys?;
-        keys.retain(|key| lifetime_of(key).is_some());
-        let now = self.store.reactor().now();
-        if keys != self.seen.0 {
-            (self.seen, self.change_count) = ((keys, now), self.change_count + 1);
+        match self.renewals.observe(keys?, self.store.reactor().now()) {
+            Standing::Original => Ok(()),
+            Standing::Copy => self.record_copy().await,
+            Standing::Waiting(lifetime) => Err(RemoteError::Leased(format!(
+                "the log directories were copied or moved, or the machine has rebooted; this \
+                 broker only reads the store until {url} has been unchanged for {lifetime:?}"
+            ))),
         }
-        let (keys, seen_at) = &self.seen;
-        let lifetime = keys.iter().filter_map(|key| lifetime_of(key)).max();
-        let lifetime = lifetime.unwrap_or_default();
-        let is_own = keys.iter().any(|key| self.shares_lock(key));
-        if is_own || now.since(*seen_at) >= lifetime {
-            self.change_count = 0;
-            return self.record_copy().await;
-        }
-        Err(RemoteError::Leased(format!(
-            "the log directories were copied or moved, or the machine has rebooted; this broker \
-             only reads the store until {url} has been unchanged for {lifetime:?}"
-        )))
     }
 
     fn copied_key(&self) -> String {
         format!("{}{COPIED}", self.cluster_prefix)
     }
 
-    fn shares_lock(&self, key: &str) -> bool {
-        location_of(key).is_some_and(|it| it.shares_lock(&self.location))
-    }
-
-    fn knows(&self, key: &str) -> bool {
-        self.known.iter().any(|it| it == random_of(key))
-    }
-
-    /// Returns whether the lease that was found may have been renewed in this very directory.
-    fn may_be_original(&self) -> bool {
-        let is_same = |key: &str| location_of(key).is_some_and(|it| it.may_be_same(&self.location));
-        let keys = &self.seen.0;
-        // A reboot forgets no renewal, but a disk image lacks those since it was taken.
-        keys.iter().any(|key| is_same(key) && self.shares_lock(key))
-            || keys.iter().all(|key| is_same(key) && self.knows(key))
-    }
-
-    /// Records in the store that the expired lease was another directory's, if it was.
+    /// Records in the store that the expired lease was another directory's.
     async fn record_copy(&mut self) -> Result<(), RemoteError> {
-        if !self.is_copied && !self.may_be_original() {
+        if !self.is_copied {
             let key = self.copied_key();
             self.store.put(Lane::Metadata, key, Vec::new()).await?;
             self.set_copied(true);
@@ -183,12 +140,12 @@ impl Lease {
 
     /// Returns whether [`Lease::check`] has found a renewal that these log directories do not know.
     pub fn has_unknown_renewal(&self) -> bool {
-        !self.seen.0.iter().all(|key| self.knows(key))
+        self.renewals.has_unknown()
     }
 
     /// Returns whether [`Lease::check`] has found no renewal at all.
     pub fn is_missing(&self) -> bool {
-        self.seen.0.is_empty()
+        self.renewals.seen.is_empty()
     }
 
     /// Returns when the node last found its lease unknown, or missing at startup. Objects from
@@ -199,29 +156,23 @@ impl Lease {
 
     /// Accepts the renewals that were found, and draws the next. Returns the text to persist.
     pub fn prepare(&mut self) -> String {
-        let is_missing = !self.has_prepared && !self.known.is_empty() && self.is_missing();
+        let is_missing = !self.has_prepared && !self.renewals.known.is_empty() && self.is_missing();
         if is_missing || self.has_unknown_renewal() {
             self.mismatch_at = Some(self.store.reactor().wall_clock());
         }
         self.has_prepared = true;
-        let seen = Vec::from_iter(self.seen.0.iter().map(|key| random_of(key).to_owned()));
-        self.known.retain(|it| !seen.contains(it));
-        let excess = self.known.len().saturating_sub(KNOWN_COUNT_MAX);
-        self.known.drain(..excess);
-        self.known.extend(seen);
-        let random = self.store.reactor().random();
-        self.known.push(format!("{random:016x}"));
+        self.renewals.draw(self.store.reactor().random());
         let mismatch = self.mismatch_at.map(|time| format!("{MISMATCH}{time}\n"));
-        mismatch.unwrap_or_default() + &self.known.join("\n")
+        mismatch.unwrap_or_default() + &self.renewals.known.join("\n")
     }
 
     /// Writes the prepared renewal.
     pub async fn renew(&self, lifetime: Duration) -> Result<(), RemoteError> {
-        let random = self.known.last().expect("the renewal is prepared");
+        let random = self.renewals.known.last().expect("the renewal is prepared");
         let key = format!(
             "{}{}-{}-{random}",
             self.prefix,
-            self.location,
+            self.renewals.location,
             lifetime.as_millis()
         );
         self.store.put(Lane::Metadata, key, Vec::new()).await
@@ -229,7 +180,7 @@ impl Lease {
 
     /// Deletes the objects that [`Lease::check`] found before a successful renewal.
     pub async fn delete_previous(&self) -> Result<(), RemoteError> {
-        self.store.delete(&self.seen.0).await
+        self.store.delete(&self.renewals.seen).await
     }
 }
 
@@ -237,18 +188,4 @@ fn cluster_prefix(cluster_id: &str) -> String {
     let mut cluster = cluster_id.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', "_");
     cluster.truncate(CLUSTER_NAME_SIZE_MAX);
     format!("{LEASES}{cluster}/")
-}
-
-fn location_of(key: &str) -> Option<Location> {
-    let (_, name) = key.rsplit_once('/')?;
-    Location::parse(name.rsplitn(3, '-').nth(2)?)
-}
-
-fn random_of(key: &str) -> &str {
-    key.rsplit_once('-').map_or(key, |it| it.1)
-}
-
-fn lifetime_of(key: &str) -> Option<Duration> {
-    let ms = key.rsplit('-').nth(1)?.parse().ok()?;
-    Some(Duration::from_millis(ms).min(LIFETIME_MAX))
 }

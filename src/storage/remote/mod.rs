@@ -34,6 +34,7 @@ mod lease;
 mod location;
 mod manifest;
 mod orphans;
+mod renewals;
 mod retention;
 mod roster;
 mod rules;

@@ -1,4 +1,4 @@
-//! Which objects that no manifest lists may be deleted. These functions have no I/O and no clock.
+//! Which orphans and deleted topics may leave the store. These functions have no I/O and no clock.
 
 use std::collections::BTreeSet;
 
@@ -57,6 +57,45 @@ pub(super) fn may_be_foreign(page: &KeyPage, last_terms: &BTreeSet<Term>) -> boo
     !page.is_last || terms.any(|it| !last_terms.contains(&it))
 }
 
+/// What is known so far about the objects of a deleted topic.
+pub(super) struct DeletedTopic {
+    /// A later generation has claimed the partitions.
+    pub(super) is_taken_over: bool,
+    /// The key of an object that holds back the deletion.
+    pub(super) hold: Option<String>,
+    /// This node has inspected the origin of the objects, or an operator had the choice.
+    pub(super) is_inspected: bool,
+    /// Why a borrower needs the objects, once the descriptors have been read.
+    pub(super) borrowed: Option<Option<String>>,
+    pub(super) copy_hold: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum DeletionStep<'a> {
+    /// Only the topic's own descriptor goes.
+    LeaveToOwner,
+    Inspect,
+    ReadBorrowers,
+    /// Wait until an operator deletes the object with this key.
+    AwaitOperator(&'a str),
+    /// Wait for this reason.
+    Hold(&'a str),
+    Delete,
+}
+
+impl DeletedTopic {
+    pub(super) fn next_step(&self) -> DeletionStep<'_> {
+        match (&self.hold, &self.borrowed, &self.copy_hold) {
+            _ if self.is_taken_over => DeletionStep::LeaveToOwner,
+            (Some(key), ..) => DeletionStep::AwaitOperator(key),
+            _ if !self.is_inspected => DeletionStep::Inspect,
+            (_, None, _) => DeletionStep::ReadBorrowers,
+            (_, Some(Some(reason)), _) | (.., Some(reason)) => DeletionStep::Hold(reason),
+            (None, Some(None), None) => DeletionStep::Delete,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,6 +132,34 @@ mod tests {
             };
             assert_eq!(collector.fate(orphan, is_in_gap), expected, "{case}");
             assert!(!collector.is_orphan(id(0, 6)));
+        }
+    }
+
+    #[test]
+    fn a_topic_is_deleted_only_after_every_hold_is_ruled_out() {
+        use DeletionStep::*;
+        let (free, lent, copy) = (Some(None), Some(Some("lent")), Some("copy"));
+        for (is_taken_over, hold, is_inspected, borrowed, copy_hold, expected) in [
+            (false, None, true, free, None, Delete),
+            (true, None, true, free, None, LeaveToOwner),
+            (true, Some("key"), false, None, copy, LeaveToOwner),
+            (false, Some("key"), true, free, None, AwaitOperator("key")),
+            (false, Some("key"), false, None, copy, AwaitOperator("key")),
+            (false, None, false, free, None, Inspect),
+            (false, None, false, None, copy, Inspect),
+            (false, None, true, None, None, ReadBorrowers),
+            (false, None, true, lent, None, Hold("lent")),
+            (false, None, true, lent, copy, Hold("lent")),
+            (false, None, true, free, copy, Hold("copy")),
+        ] {
+            let topic = DeletedTopic {
+                is_taken_over,
+                hold: hold.map(String::from),
+                is_inspected,
+                borrowed: borrowed.map(|it| it.map(String::from)),
+                copy_hold: copy_hold.map(String::from),
+            };
+            assert_eq!(topic.next_step(), expected);
         }
     }
 

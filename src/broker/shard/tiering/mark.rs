@@ -10,7 +10,7 @@
 
 use std::rc::Rc;
 
-use super::rules::{mark_of, shortfall};
+use super::rules::{Expectation, Origin, mark_of};
 use super::session::{Failure, Leadership, Session};
 use super::state::Tier;
 use crate::remote::{Listing, Manifest, RemoteError, RemoteSegment, read_quarantine};
@@ -86,23 +86,19 @@ impl Leadership {
             self.replica.log().tiered_mark().await?,
             self.replica.local_start(),
         );
-        // Stored segments stand in for a lost mark, unless tiering may have been off since.
-        let has_history = stored.is_some_and(|it| !it.segments().is_empty())
-            && !self.policy()?.config.deletes_on_disable
-            && !listing.is_in_gap(local_start - 1);
-        let end = match self.restored_end()? {
-            _ if mark.is_some() || has_history => local_start,
-            Some(end) => end.min(local_start),
-            None => return Ok(()),
+        let expectation = Expectation {
+            mark: mark.as_deref(),
+            local_start,
+            restored_end: self.restored_end()?,
+            may_have_been_off: self.policy()?.config.deletes_on_disable
+                || listing.is_in_gap(local_start - 1),
         };
-        let fault = match stored.filter(|_| mark.is_none() || listing.newest().is_some()) {
-            None => Some("it has no manifest".to_owned()),
-            Some(_) if mark.is_some() && listing.lacks_claim() => {
-                Some("it lacks the claim of its newest manifest".to_owned())
-            }
-            Some(stored) => shortfall(stored, end, &mark.unwrap_or_default()),
+        let origin = match listing.newest() {
+            None => Origin::Elsewhere,
+            Some(_) if listing.lacks_claim() => Origin::Unclaimed,
+            Some(_) => Origin::Claimed,
         };
-        let Some(fault) = fault else {
+        let Some((end, fault)) = expectation.fault(stored, origin) else {
             return Ok(());
         };
         let remedy = match listing.newest() {

@@ -190,8 +190,53 @@ pub(super) fn mark_of(segment: &RemoteSegment) -> String {
     format!("{end_offset} {size} {max_timestamp}\n")
 }
 
+/// What a log knows of the records that the store had confirmed.
+pub(super) struct Expectation<'a> {
+    pub(super) mark: Option<&'a [u8]>,
+    pub(super) local_start: Offset,
+    pub(super) restored_end: Option<Offset>,
+    /// The local start may have moved while tiering was off.
+    pub(super) may_have_been_off: bool,
+}
+
+/// Where a new leader's manifest comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Origin {
+    /// The partition's directory, which also has the claim of its writer.
+    Claimed,
+    Unclaimed,
+    /// The partition's directory has none. It may be borrowed.
+    Elsewhere,
+}
+
+impl Expectation<'_> {
+    /// Returns the offset that the store should reach and what it lacks, if the leader must wait.
+    pub(super) fn fault(
+        &self,
+        stored: Option<&Manifest>,
+        origin: Origin,
+    ) -> Option<(Offset, String)> {
+        // Stored segments stand in for a lost mark.
+        let has_history =
+            stored.is_some_and(|it| !it.segments().is_empty()) && !self.may_have_been_off;
+        let end = if self.mark.is_some() || has_history {
+            self.local_start
+        } else {
+            self.restored_end?.min(self.local_start)
+        };
+        let fault = match (stored, self.mark, origin) {
+            (None, ..) | (_, Some(_), Origin::Elsewhere) => "it has no manifest".to_owned(),
+            (_, Some(_), Origin::Unclaimed) => {
+                "it lacks the claim of its newest manifest".to_owned()
+            }
+            (Some(stored), mark, _) => shortfall(stored, end, mark.unwrap_or_default())?,
+        };
+        Some((end, fault))
+    }
+}
+
 /// Describes what a stored manifest lacks, for a log that expects records up to `end`.
-pub(super) fn shortfall(stored: &Manifest, end: Offset, mark: &[u8]) -> Option<String> {
+fn shortfall(stored: &Manifest, end: Offset, mark: &[u8]) -> Option<String> {
     if stored.end_offset() < end {
         let from = stored.end_offset();
         return Some(format!(

@@ -187,3 +187,31 @@ fn the_store_must_have_the_segment_that_the_mark_names() {
         assert_eq!(found.is_some(), is_short, "{end} {mark}");
     }
 }
+
+#[test]
+fn a_leader_waits_for_a_store_that_lacks_what_its_log_expects() {
+    use Origin::{Claimed, Elsewhere, Unclaimed};
+    for (case, is_marked, restored_end, stored_end, origin, expected) in [
+        ("new to tiering", false, None, None, Elsewhere, None),
+        ("wrong store", true, None, None, Elsewhere, Some(30)),
+        ("complete", true, None, Some(30), Claimed, None),
+        ("behind", true, None, Some(20), Claimed, Some(30)),
+        ("partly copied", true, None, Some(30), Unclaimed, Some(30)),
+        ("lost mark", false, None, Some(20), Claimed, Some(30)),
+        ("was off", false, None, Some(20), Claimed, None),
+        ("nothing uploaded", false, None, Some(0), Claimed, None),
+        ("restored", false, Some(20), None, Elsewhere, Some(20)),
+        ("borrowed", false, Some(30), Some(30), Elsewhere, None),
+        ("own lost", true, Some(30), Some(30), Elsewhere, Some(30)),
+    ] {
+        let expectation = Expectation {
+            mark: is_marked.then_some(&[]),
+            local_start: 30,
+            restored_end,
+            may_have_been_off: case == "was off",
+        };
+        let stored = stored_end.map(|end| manifest(0..end));
+        let found = expectation.fault(stored.as_ref(), origin);
+        assert_eq!(found.map(|it| it.0), expected, "{case}");
+    }
+}
