@@ -80,7 +80,7 @@ pub(super) struct LogInner {
     pub(super) topic_id: TopicId,
     /// `<log directory>/<topic>-<n>`.
     pub(super) path: PathBuf,
-    is_future: bool,
+    pub(super) is_future: bool,
     pub(super) config: RefCell<LogConfig>,
     pub(super) state: RefCell<LogState>,
     pub(super) core: RefCell<Core>,

@@ -130,23 +130,59 @@ impl Log {
         assert!(self.can_detach(), "rule 16");
         let (log, mut segments) = (&*self.inner, SegmentTable::default());
         log.directory.forget(log);
+        // Without `..`, so that a new field must either move or be left behind here.
+        let LogInner {
+            partition,
+            topic_id,
+            path,
+            config,
+            state,
+            core,
+            checkpoint,
+            cleaner,
+            replication,
+            spares,
+            generation,
+            transactions,
+            rate,
+            flush_timer_armed,
+            // These belong to this shard.
+            reactor: _,
+            directory: _,
+            on_progress: _,
+            progressed: _,
+            is_dirty: _,
+            waits_for_window: _,
+            is_leaving: _,
+            // A log that moves has their initial values.
+            is_future: _,
+            flush_phase: _,
+            is_closed: _,
+            is_truncating: _,
+            names: _,
+            sealing: _,
+            // Caches and estimates start again.
+            mean_write_size: _,
+            small_writes: _,
+            read_ahead: _,
+        } = log;
         DetachedLog {
-            partition: log.partition.clone(),
-            topic_id: log.topic_id,
-            path: log.path.clone(),
-            config: log.config.borrow().clone(),
-            state: log.state.take(),
-            core: DetachedCore::take(&mut log.core.borrow_mut(), &mut segments),
-            checkpoint: log.checkpoint.detach(),
+            partition: partition.clone(),
+            topic_id: *topic_id,
+            path: path.clone(),
+            config: config.borrow().clone(),
+            state: state.take(),
+            core: DetachedCore::take(&mut core.borrow_mut(), &mut segments),
+            checkpoint: checkpoint.detach(),
             removals: DetachedRemovals::take(log, &mut segments),
-            cleaner: DetachedCleaner::take(&log.cleaner, &mut segments),
+            cleaner: DetachedCleaner::take(cleaner, &mut segments),
             segments: segments.detach(),
-            replication: ReplicationCells::of(&log.replication),
-            spares: log.spares.take(),
-            generation: log.generation.get(),
-            aborted_end: log.transactions.aborted_end.get(),
-            rate: log.rate.get(),
-            has_flush_timer: log.flush_timer_armed.get(),
+            replication: ReplicationCells::of(replication),
+            spares: spares.take(),
+            generation: generation.get(),
+            aborted_end: transactions.aborted_end.get(),
+            rate: rate.get(),
+            has_flush_timer: flush_timer_armed.get(),
         }
     }
 }
