@@ -103,12 +103,6 @@ impl TopicSettings {
         self.tiering.is_enabled
     }
 
-    /// Returns where the history of a restored topic's partition ends, if it has records.
-    pub fn restored_end(&self, partition: i32) -> Option<i64> {
-        let ends = &self.tiering.restored_from.as_ref()?.end_offsets;
-        ends.get(partition as usize).copied().filter(|&end| end > 0)
-    }
-
     /// A topic's settings from the broker's and the topic's overrides (name to text).
     ///
     /// The error is the message of an `INVALID_CONFIG` answer.

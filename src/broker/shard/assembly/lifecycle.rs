@@ -19,14 +19,13 @@ use crate::shard::kernel::calls::{ShardMoves, command};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::directories::{LogDirState, storage};
 use crate::shard::kernel::error::ShardError;
-use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::items::{EntriesByDirectory, ServerEvent};
 use crate::shard::kernel::lifecycle::ServerStart;
 use crate::shard::kernel::metadata::descriptors;
 use crate::shard::kernel::replicas::{high_watermark_file, retention};
 use crate::shard::mirror::restore;
 use crate::shard::mirror::supervisor::{self, stop_supervising};
-use crate::shard::single_node::controller_log::{ControllerDriver, SingleNode};
+use crate::shard::single_node::controller_log::ControllerDriver;
 use crate::shard::single_node::latest_epoch;
 use crate::shard::single_node::metadata_log::MetadataLog;
 use crate::shard::startup::absent::find_absent;
@@ -214,7 +213,7 @@ impl Shard {
     /// directories that has failed goes without.
     pub async fn close(&self) -> Result<(), ShardError> {
         let core = &self.core;
-        SingleNode::of(core).is_closing.set(true);
+        core.lifecycle.is_closing.set(true);
         stop_supervising(core).await;
         leave_cluster(core).await;
         let mut entries = EntriesByDirectory::new();

@@ -26,7 +26,7 @@ pub(in crate::shard) struct Sample {
 }
 
 impl Core {
-    pub(in crate::shard) async fn sample_activity(&self) -> Box<Sample> {
+    pub(in crate::shard) async fn sample_activity(&self) -> Sample {
         self.read_thread_usage();
         let (started, before) = (self.reactor.now(), self.metrics.snapshot());
         let baseline = self.replicas.traffic_baseline();
@@ -49,12 +49,12 @@ impl Core {
                 records_in: traffic.count,
             })
         });
-        Box::new(Sample {
+        Sample {
             shard: ShardActivity::new(&recorded, interval),
             partitions: partitions.collect(),
             connections: connections.map(|end| end()).unwrap_or_default(),
             recorded,
-        })
+        }
     }
 }
 

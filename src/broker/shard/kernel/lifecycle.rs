@@ -16,6 +16,8 @@ pub(in crate::shard) struct Lifecycle {
     pub(in crate::shard) server_start: RefCell<Option<ServerStart>>,
     /// On shard 0: the directories are open, until a clean shutdown.
     pub(in crate::shard) is_open: Cell<bool>,
+    /// On shard 0: the logs are about to close.
+    pub(in crate::shard) is_closing: Cell<bool>,
     pub(in crate::shard) failure: RefCell<Option<ShardError>>,
     pub(in crate::shard) has_ended: Cell<bool>,
     /// The server started, or the shard failed or ended.

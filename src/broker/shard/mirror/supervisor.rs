@@ -1,7 +1,7 @@
 //! Runs the rounds of all mirrors, on shard 0 of the active broker with the lowest ID. Each mirror
 //! has its own task, so a slow source delays no other.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -41,7 +41,6 @@ pub(in crate::shard) struct Supervisor {
     pub(super) links: RefCell<BTreeMap<NodeId, Connection>>,
     /// The mirrors that have a task.
     tasks: RefCell<BTreeMap<Arc<str>, Progress>>,
-    is_stopped: Cell<bool>,
 }
 
 impl Feature for Supervisor {
@@ -60,7 +59,7 @@ struct Progress {
 pub(in crate::shard) async fn run(shard: Shard, cluster_id: Arc<str>) {
     let (core, state) = (&shard.core, Supervisor::of(&shard.core));
     let mut has_recorded_origin = false;
-    while !state.is_stopped.get() {
+    while !core.lifecycle.is_closing.get() {
         let changed = state.changed.notified();
         let image = core.published_image();
         for mirror in image.mirrors().filter(|it| supervises(core, it)) {
@@ -184,7 +183,7 @@ fn supervises(core: &Core, mirror: &MirrorImage) -> bool {
         .map(|it| it.node_id)
         .find(|it| image.is_active(*it));
     (!core.is_cluster() || first == Some(core.config.node_id))
-        && !Supervisor::of(core).is_stopped.get()
+        && !core.lifecycle.is_closing.get()
         && matches!(mirror.phase, MirrorPhase::Running | MirrorPhase::Promoting)
         && image.mirror(&mirror.name) == Some(mirror)
 }
@@ -233,7 +232,7 @@ pub(in crate::shard) fn mirror_report(core: &Rc<Core>) -> BrokerReport {
 
 /// Ends the tasks at shutdown. A single node must finish their changes before its logs close.
 pub(in crate::shard) async fn stop_supervising(core: &Rc<Core>) {
-    Supervisor::of(core).is_stopped.set(true);
+    assert!(core.lifecycle.is_closing.get());
     Supervisor::of(core).changed.notify_all();
     if !core.is_cluster() && core.published_image().mirrors().len() > 0 {
         let _ = change_mirror(core, "", MirrorChange::Barrier).await;

@@ -43,8 +43,6 @@ pub(in crate::shard) struct SingleNode {
     controller: RefCell<Option<ControllerQueue>>,
     /// The end offset of the metadata log.
     pub(in crate::shard) log_end: Cell<i64>,
-    /// The logs are about to close.
-    pub(in crate::shard) is_closing: Cell<bool>,
 }
 
 impl Feature for SingleNode {}
@@ -261,7 +259,7 @@ impl ControllerDriver {
     ) -> Result<(Decided, Option<Settling>), ShardError> {
         let respond = |reply: ClusterReply| Ok((Ok(reply), None));
         // Leaders on other shards send steps until their logs close.
-        if SingleNode::of(&self.core).is_closing.get() {
+        if self.core.lifecycle.is_closing.get() {
             return respond(MirrorRejection::not_ready("The broker is stopping.").into());
         }
         let cordoned = self.core.cordoned_directories();

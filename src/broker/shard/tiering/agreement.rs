@@ -53,10 +53,8 @@ impl Leadership {
 
     /// Returns the end of the partition's restored records, if it has any.
     pub(super) fn restored_end(&self) -> Result<Option<Offset>, Failure> {
-        let (policy, index) = (self.policy()?, self.replica.partition().partition as usize);
-        let source = policy.config.restored_from.as_ref();
-        let end = source.and_then(|it| it.end_offsets.get(index).copied());
-        Ok(end.filter(|&end| end > 0))
+        let index = self.replica.partition().partition;
+        Ok(self.policy()?.config.restored_end(index))
     }
 
     /// Returns the manifest with which a topic that borrows its segments begins.

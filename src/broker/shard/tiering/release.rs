@@ -71,7 +71,7 @@ impl Leadership {
         let local = rules::LocalLog {
             offsets: self.replica.local_start()..self.replica.high_watermark(),
             // A segment that is uploaded in part counts in full, since it takes that much disk.
-            uncopied_size: log.size_after(manifest.end_offset()),
+            uncopied_size: limits.map_or(0, |_| log.size_after(manifest.end_offset())),
             keeps_last_batch: self.replica.state.role.is_reserved.get(),
         };
         let start = rules::next_local_start(&manifest, &local, limits, now)?;

@@ -65,6 +65,12 @@ pub struct TieringConfig {
 }
 
 impl TieringConfig {
+    /// Returns where the history of a restored topic's partition ends, if it has records.
+    pub fn restored_end(&self, partition: i32) -> Option<i64> {
+        let ends = &self.restored_from.as_ref()?.end_offsets;
+        ends.get(partition as usize).copied().filter(|&end| end > 0)
+    }
+
     pub(in crate::config) fn of(topic: &Settings) -> TieringConfig {
         // The controller stores only values that parse.
         let restored_from = (topic.text_if_set(RESTORED_FROM)).and_then(|text| text.parse().ok());

@@ -6,7 +6,6 @@
 //!   read and checked, and the part copied: between two parts nothing is held, not even a place in
 //!   a file, which may become another segment's meanwhile.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 
@@ -18,7 +17,7 @@ use crate::log::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{KafkaErrorCode, ShardId};
+use crate::types::KafkaErrorCode;
 
 /// Up to this size, bytes, what is returned is a copy: a slice keeps all that was read with it.
 pub(in crate::shard) const COPIED_SIZE_MAX: usize = 64 << 10;
@@ -31,38 +30,13 @@ impl Shard {
         &self,
         queries: Vec<RangeQuery>,
     ) -> impl Future<Output = Option<Vec<Result<RangeChunk, KafkaErrorCode>>>> + use<> {
-        let count = queries.len();
-        let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<RangeQuery>)> = BTreeMap::new();
-        for (index, query) in queries.into_iter().enumerate() {
-            let owner = self.core.route(query.range.partition);
-            let (indexes, queries) = by_owner.entry(owner).or_default();
-            indexes.push(index);
-            queries.push(query);
-        }
-        let asked: Vec<_> = by_owner
-            .into_iter()
-            .map(|(owner, (indexes, queries))| {
-                (
-                    indexes,
-                    self.core.ask(owner, |core, to| start(core, to, queries)),
-                )
-            })
-            .collect();
-        async move {
-            let mut reads: Vec<Option<_>> = (0..count).map(|_| None).collect();
-            for (indexes, reply) in asked {
-                let of_owner = reply.await?;
-                for (index, read) in indexes.into_iter().zip(of_owner) {
-                    reads[index] = Some(read);
-                }
-            }
-            reads.into_iter().collect()
-        }
+        self.core
+            .ask_owners(queries, |it| it.range.partition, start)
     }
 }
 
 /// Reads ranges of partitions that this shard owns.
-pub(in crate::shard) fn start(
+fn start(
     core: &Rc<Core>,
     to: ReplyTo<Vec<Result<RangeChunk, KafkaErrorCode>>>,
     queries: Vec<RangeQuery>,

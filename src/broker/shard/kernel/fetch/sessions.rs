@@ -76,22 +76,17 @@ impl Shard {
             {
                 let now = self.core.reactor.now();
                 let mut sessions = self.core.fetches.sessions(is_follower).borrow_mut();
-                sessions.take_in(now, id, *session);
+                sessions.take_in(now, id, session);
             }
         }
     }
 }
 
-pub(in crate::shard) fn give(
-    core: &Rc<Core>,
-    to: ReplyTo<Option<Box<FetchSession>>>,
-    id: i32,
-    is_follower: bool,
-) {
+fn give(core: &Rc<Core>, to: ReplyTo<Option<FetchSession>>, id: i32, is_follower: bool) {
     let session = core
         .fetches
         .sessions(is_follower)
         .borrow_mut()
         .give_away(id);
-    core.answer(to, session.map(Box::new));
+    core.answer(to, session);
 }

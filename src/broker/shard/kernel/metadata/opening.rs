@@ -447,7 +447,7 @@ fn log_missing(partition: &TopicPartition, report: &RecoveryReport) {
 
 /// Starts the new log of a restored topic where the partition ends in the store.
 async fn continue_restored(log: &Log, config: &TopicSettings) -> Result<(), LogError> {
-    let end = config.restored_end(log.partition().partition);
+    let end = config.tiering.restored_end(log.partition().partition);
     let is_new = log.state().log_end_offset == 0;
     match end.filter(|_| is_new) {
         Some(end) => log.restart_at(end).await,
