@@ -662,6 +662,9 @@ async fn send_replies(
                 break;
             }
         }
+        if state.session.is_stranded() {
+            state.stop_reading();
+        }
     }
     // Ends the reader too, which may wait for bytes that nobody would answer.
     state.queue.borrow_mut().clear();

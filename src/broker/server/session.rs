@@ -19,6 +19,10 @@ pub(super) const GREETING_SIZE_MAX: usize = 64 << 10;
 /// The most frames that one authentication may take.
 const FRAME_COUNT_MAX: u32 = 16;
 
+/// An isolated broker closes a connection after this many lookups that it could not answer. A tool
+/// that only describes the cluster needs fewer.
+const FAILED_LOOKUPS_MAX: u8 = 4;
+
 /// The progress of SASL authentication on a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Phase {
@@ -60,6 +64,8 @@ pub struct Session {
     pub(super) stream: Cell<Option<GrantedStream>>,
     /// The subscription that the last Fetch request left on the shard.
     pub(super) subscription_id: Cell<Option<u64>>,
+    /// Lookups of leaders and coordinators that failed since the broker became isolated.
+    pub(super) failed_lookups: Cell<u8>,
 }
 
 impl std::fmt::Debug for Session {
@@ -96,7 +102,14 @@ impl Session {
             request_arrived: Notify::new(),
             stream: Cell::new(None),
             subscription_id: Cell::new(None),
+            failed_lookups: Cell::new(0),
         }
+    }
+
+    /// Returns whether the client keeps asking an isolated broker. librdkafka prefers the broker
+    /// that it used last, and older versions leave it only when the connection closes.
+    pub(super) fn is_stranded(&self) -> bool {
+        self.failed_lookups.get() >= FAILED_LOOKUPS_MAX
     }
 
     /// Returns the principal in Kafka's notation, such as `User:alice`.

@@ -1,7 +1,9 @@
 //! Nodes that run but cannot do their work, and clusters that have lost their quorum.
 
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
+use kafka_protocol::protocol::Request;
 use ringlog::types::ErrorCode;
 
 use crate::cluster::procedures::ENDINGS;
@@ -40,6 +42,16 @@ fn wait_for_commit(cluster: &TestCluster, id: i32, offset: i64) {
     });
 }
 
+/// Repeats a lookup on one connection, as librdkafka does. Returns whether the broker closes it.
+fn is_sent_away(cluster: &TestCluster, id: i32, lookup: &impl Request) -> bool {
+    let mut wire = cluster.connect(id);
+    (0..4).for_each(|_| drop(wire.call(3, lookup)));
+    (0..100).any(|_| {
+        let sent = wire.send(3, lookup);
+        wire.try_receive(sent).is_none()
+    })
+}
+
 #[test]
 fn a_broker_without_the_controller_redirects_clients_only_while_it_cannot_commit() {
     let mut cluster = with_short_sessions();
@@ -69,6 +81,17 @@ fn a_broker_without_the_controller_redirects_clients_only_while_it_cannot_commit
         &MetadataRequest::default().with_topics(Some(Vec::new())),
     );
     assert!(listed.brokers.iter().all(|it| it.node_id.0 != id));
+
+    let about = |names: &[&str]| {
+        let topic =
+            |name: &&str| MetadataRequestTopic::default().with_name(Some(text(name).into()));
+        MetadataRequest::default().with_topics(Some(names.iter().map(topic).collect()))
+    };
+    let group = FindCoordinatorRequest::default().with_key(text("g"));
+    assert!(is_sent_away(&cluster, id, &group));
+    assert!(is_sent_away(&cluster, id, &about(&["t"])));
+    assert!(is_sent_away(&cluster, id, &about(&["t", "u"])));
+    assert!(!is_sent_away(&cluster, id, &about(&["u"])));
 
     others.iter().for_each(|&other| cluster.resume(other));
     cluster.produce(&topic, 0, &batch(&["b"]));

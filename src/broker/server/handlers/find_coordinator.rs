@@ -149,6 +149,11 @@ fn respond(
         }
     });
     let mut coordinators: Vec<Coordinator> = coordinators.collect();
+    topology.count_lookup(|| {
+        coordinators
+            .iter()
+            .any(|it| it.node_id.0 != call.node.config.node_id)
+    });
     if call.header.api_version >= KEY_LIST_VERSION_MIN {
         return call.finish(&FindCoordinatorResponse::default().with_coordinators(coordinators));
     }

@@ -78,11 +78,15 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             }
         }
         let own_id = BrokerId(call.node.config.node_id);
+        let has_leader = |id| {
+            topics
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .any(|it| it.leader_id == id)
+        };
         // Clients keep asking a broker for as long as it lists itself.
-        let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        let omits_itself = call.node.shard.is_isolated()
-            && topology.live_brokers().count() > 1
-            && !partitions.any(|it| it.leader_id == own_id);
+        let omits_itself = topology.redirects() && !has_leader(own_id);
+        topology.count_lookup(|| omits_itself || has_leader(NO_BROKER));
         let brokers = topology
             .live_brokers()
             .filter(|it| !omits_itself || it.id != own_id);

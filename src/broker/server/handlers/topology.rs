@@ -104,6 +104,21 @@ impl Topology<'_> {
         }
     }
 
+    /// Returns whether this broker is isolated, and the client has another one to ask.
+    pub(super) fn redirects(&self) -> bool {
+        self.call.node.shard.is_isolated() && self.live_brokers().count() > 1
+    }
+
+    /// Counts a lookup towards closing the connection, if another broker may know better.
+    pub(super) fn count_lookup(&self, has_failed: impl FnOnce() -> bool) {
+        let count = &self.call.session.failed_lookups;
+        if !self.redirects() {
+            count.set(0);
+        } else if has_failed() {
+            count.update(|it| it.saturating_add(1));
+        }
+    }
+
     /// Returns the replicas in offline directories or on brokers that the client cannot reach.
     pub(super) fn offline_replicas(
         &self,
