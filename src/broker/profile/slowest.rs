@@ -62,7 +62,7 @@ impl Reporter<'_> {
 
 /// A request that was among the slowest when it ended.
 #[derive(Debug)]
-pub struct Kept {
+pub(crate) struct Kept {
     pub(super) finished_at: Timestamp,
     pub(super) peer: SocketAddr,
     pub(super) client_id: Arc<str>,

@@ -54,10 +54,10 @@ pub struct Opened {
 }
 
 /// Log directories that are checked and locked, and not yet opened.
-pub struct Claimed(Prepared);
+pub(crate) struct Claimed(Prepared);
 
 impl Claimed {
-    pub fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         self.0.is_cluster
     }
 }
@@ -101,8 +101,11 @@ impl Shard {
     }
 
     /// On shard 0: the rest of [`Shard::open_all`].
-    #[doc(hidden)]
-    pub async fn open(&self, claimed: Claimed, sockets: Sockets) -> Result<Opened, ShardError> {
+    pub(crate) async fn open(
+        &self,
+        claimed: Claimed,
+        sockets: Sockets,
+    ) -> Result<Opened, ShardError> {
         let opened = self.try_open(claimed.0, sockets).await;
         if opened.is_err() {
             self.core.failures_noted().await;

@@ -189,8 +189,7 @@ impl Shard {
     }
 
     /// On shard 0: returns the addresses of the voters and of this controller.
-    #[doc(hidden)]
-    pub fn controllers(&self) -> BTreeMap<NodeId, (String, u16)> {
+    pub(crate) fn controllers(&self) -> BTreeMap<NodeId, (String, u16)> {
         let node = cluster_node(&self.core);
         node.map(|it| it.quorum.controllers()).unwrap_or_default()
     }

@@ -36,18 +36,18 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// What the server has set up for a node.
-pub struct Sockets {
+pub(crate) struct Sockets {
     /// The advertised addresses of the broker's listeners.
-    pub endpoints: Vec<Endpoint>,
-    pub controller_listener: Option<Listener>,
+    pub(crate) endpoints: Vec<Endpoint>,
+    pub(crate) controller_listener: Option<Listener>,
     /// How this node connects to other brokers.
-    pub inter_broker: ClientSecurity,
-    pub quorum: QuorumSecurity,
+    pub(crate) inter_broker: ClientSecurity,
+    pub(crate) quorum: QuorumSecurity,
     /// Ends the wait for the quorum.
-    pub stop: StopSignal,
+    pub(crate) stop: StopSignal,
     /// Signalled before the broker asks to be unfenced. The controller fences a broker that refuses
     /// connections.
-    pub must_listen: OneshotSender<()>,
+    pub(crate) must_listen: OneshotSender<()>,
 }
 
 /// A node that waits for its cluster.

@@ -116,23 +116,23 @@ pub struct ListOffsetsItem {
 
 /// The answer: -1 for what there is not.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct OffsetResult {
-    pub error: KafkaErrorCode,
-    pub timestamp: Timestamp,
-    pub offset: Offset,
-    pub leader_epoch: LeaderEpoch,
+pub(crate) struct OffsetResult {
+    pub(crate) error: KafkaErrorCode,
+    pub(crate) timestamp: Timestamp,
+    pub(crate) offset: Offset,
+    pub(crate) leader_epoch: LeaderEpoch,
 }
 
 impl OffsetResult {
     /// There is no such offset, which is no error.
-    pub const NONE: OffsetResult = OffsetResult {
+    pub(crate) const NONE: OffsetResult = OffsetResult {
         error: KafkaErrorCode::NONE,
         timestamp: -1,
         offset: -1,
         leader_epoch: -1,
     };
 
-    pub fn failed(error: KafkaErrorCode) -> OffsetResult {
+    pub(crate) fn failed(error: KafkaErrorCode) -> OffsetResult {
         OffsetResult {
             error,
             ..OffsetResult::NONE

@@ -12,8 +12,7 @@ impl Shard {
         &self.core.recorder
     }
 
-    #[doc(hidden)]
-    pub async fn slow_requests(&self) -> Option<Vec<Arc<Kept>>> {
+    pub(crate) async fn slow_requests(&self) -> Option<Vec<Arc<Kept>>> {
         let replies = self.ask_recorders(Recorder::recent).await?;
         Some(replies.into_iter().flatten().collect())
     }

@@ -73,8 +73,7 @@ impl Routing {
 
 impl Shard {
     /// See [`Core::route`].
-    #[doc(hidden)]
-    pub fn route(&self, partition: TopicIdPartition) -> ShardId {
+    pub(crate) fn route(&self, partition: TopicIdPartition) -> ShardId {
         self.core.route(partition)
     }
 }

@@ -9,8 +9,7 @@ use crate::shard::kernel::core::Shard;
 use crate::types::{CopyState, CopyStatus, MirrorPhase, TopicIdPartition};
 
 impl Shard {
-    #[doc(hidden)]
-    pub async fn describe_mirrors(&self) -> Vec<MirrorView> {
+    pub(crate) async fn describe_mirrors(&self) -> Vec<MirrorView> {
         let mut reports = Reports::default();
         if self
             .image()

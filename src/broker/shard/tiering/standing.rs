@@ -108,8 +108,7 @@ pub(super) async fn require_lease(core: &Core) -> Result<(), RemoteError> {
 }
 
 impl Shard {
-    #[doc(hidden)]
-    pub fn has_copy_hold(&self) -> bool {
+    pub(crate) fn has_copy_hold(&self) -> bool {
         Tiering::of(&self.core)
             .node
             .standing
@@ -120,8 +119,7 @@ impl Shard {
 
     /// Removes the cluster's copy hold, if this node has seen one. It fails without the lease,
     /// because the other copy may then be running.
-    #[doc(hidden)]
-    pub async fn lift_copy_hold(&self) -> Result<(), RemoteError> {
+    pub(crate) async fn lift_copy_hold(&self) -> Result<(), RemoteError> {
         let tiering = Tiering::of(&self.core);
         let Some(store) = tiering.store.as_ref().filter(|_| self.has_copy_hold()) else {
             return Ok(());

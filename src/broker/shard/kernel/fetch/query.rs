@@ -30,34 +30,34 @@ pub(crate) struct FetchQuery {
 
 /// A read of one partition.
 #[derive(Clone, Copy)]
-pub struct PartitionQuery {
-    pub partition: TopicIdPartition,
-    pub fetch_offset: Offset,
+pub(crate) struct PartitionQuery {
+    pub(crate) partition: TopicIdPartition,
+    pub(crate) fetch_offset: Offset,
     /// -1 if the client does not know it.
-    pub current_leader_epoch: LeaderEpoch,
+    pub(crate) current_leader_epoch: LeaderEpoch,
     /// -1 if the client does not know it.
-    pub last_fetched_epoch: LeaderEpoch,
+    pub(crate) last_fetched_epoch: LeaderEpoch,
     /// A follower's log start offset; ignored for a consumer.
-    pub log_start_offset: Offset,
+    pub(crate) log_start_offset: Offset,
     /// Bytes of records. A larger first batch is still returned.
-    pub size_max: usize,
+    pub(crate) size_max: usize,
     /// Bytes that a waiting fetch has already read of this partition.
-    pub earlier_size: usize,
+    pub(crate) earlier_size: usize,
     /// What the partition's watch marks.
-    pub slot: Slot,
+    pub(crate) slot: Slot,
 }
 
 /// The client of a fetch, which decides how far it may read.
 #[derive(Clone, PartialEq, Debug)]
-pub struct FetchReader {
+pub(crate) struct FetchReader {
     /// The broker that the request names as its sender, and its broker epoch. Only a follower of a
     /// partition reads above the high watermark.
-    pub replica: Option<(NodeId, i64)>,
-    pub access: Option<Arc<FollowerAccess>>,
+    pub(crate) replica: Option<(NodeId, i64)>,
+    pub(crate) access: Option<Arc<FollowerAccess>>,
     /// The isolation level that the request asks for.
-    pub isolation: Isolation,
+    pub(crate) isolation: Isolation,
     /// The rack of a consumer that can read from followers (KIP-392), which may be empty.
-    pub rack: Option<Arc<str>>,
+    pub(crate) rack: Option<Arc<str>>,
 }
 
 /// How records that are not in the tail cache are read.
@@ -71,31 +71,31 @@ pub(crate) enum DiskPath {
 }
 
 /// The result for one partition. Large parts are boxed, because most results have no records.
-pub struct PartitionRead {
-    pub error: KafkaErrorCode,
+pub(crate) struct PartitionRead {
+    pub(crate) error: KafkaErrorCode,
     /// -1 with most errors, as are the next two.
-    pub high_watermark: Offset,
-    pub last_stable_offset: Offset,
-    pub log_start_offset: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) last_stable_offset: Offset,
+    pub(crate) log_start_offset: Offset,
     /// Where the client's log diverges from the leader's.
-    pub diverging_epoch: Option<DivergingEpoch>,
+    pub(crate) diverging_epoch: Option<DivergingEpoch>,
     /// Whole batches.
-    pub records: Vec<Bytes>,
+    pub(crate) records: Vec<Bytes>,
     /// Whole batches after `records`.
     pub(in crate::shard) rest: Option<Box<DeferredRange>>,
-    pub is_from_disk: bool,
+    pub(crate) is_from_disk: bool,
     /// The records are from the object store, or the partition has none because it waits for that.
-    pub is_remote: bool,
+    pub(crate) is_remote: bool,
     /// The read ended at a limit, not at the end of the log, so waiting would add nothing.
-    pub is_cut_short: bool,
+    pub(crate) is_cut_short: bool,
     /// The log's generation before it was read.
     pub(in crate::shard) generation: u64,
     /// If present, `records` and `rest` are empty.
     pub(in crate::shard) file: Option<Box<FileRecords>>,
     /// The follower from which the consumer should read instead.
-    pub preferred_replica: Option<NodeId>,
+    pub(crate) preferred_replica: Option<NodeId>,
     /// For `read_committed`: the aborted transactions that overlap the records.
-    pub aborted: Vec<AbortedTransaction>,
+    pub(crate) aborted: Vec<AbortedTransaction>,
     /// Until the watch fires, a fetch at this offset gets the same offsets and no records.
     pub(in crate::shard) quiet_from: Option<Offset>,
 }
@@ -140,7 +140,7 @@ pub(crate) struct RangeChunk {
 
 impl PartitionRead {
     /// Returns a result without offsets and records.
-    pub fn failed(error: KafkaErrorCode) -> PartitionRead {
+    pub(crate) fn failed(error: KafkaErrorCode) -> PartitionRead {
         PartitionRead {
             error,
             high_watermark: -1,
@@ -166,7 +166,7 @@ impl PartitionRead {
     }
 
     /// Returns the size of all records, deferred ones included.
-    pub fn size_in_bytes(&self) -> usize {
+    pub(crate) fn size_in_bytes(&self) -> usize {
         let rest_size = self.rest.as_ref().map_or(0, |rest| rest.size);
         self.records_size() + rest_size + self.file.as_deref().map_or(0, FileRecords::size)
     }
@@ -181,7 +181,7 @@ impl PartitionRead {
     }
 
     /// Drops the records because the response has no room for them.
-    pub fn leave_out(&mut self) {
+    pub(crate) fn leave_out(&mut self) {
         self.is_cut_short |= self.file.take().is_some();
         if self.size_in_bytes() > 0 {
             self.records = Vec::new();

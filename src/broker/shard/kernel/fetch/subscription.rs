@@ -28,14 +28,14 @@ const UNSHARE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What must be the same for a request to continue a subscription.
 #[derive(PartialEq)]
-pub struct SubscriptionTerms {
+pub(crate) struct SubscriptionTerms {
     /// `None` for requests that name all their partitions.
-    pub session_id: Option<i32>,
-    pub reader: FetchReader,
+    pub(crate) session_id: Option<i32>,
+    pub(crate) reader: FetchReader,
 }
 
 /// Lives on the connection's shard. A request holds it, and leaves it there for the next one.
-pub struct Subscription {
+pub(crate) struct Subscription {
     watcher: Watcher,
     terms: SubscriptionTerms,
     image: Weak<MetadataImage>,
@@ -130,11 +130,11 @@ impl Subscriptions {
 }
 
 impl Subscription {
-    pub fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> u64 {
         self.watcher.id
     }
 
-    pub fn reader(&self) -> &FetchReader {
+    pub(crate) fn reader(&self) -> &FetchReader {
         &self.terms.reader
     }
 
@@ -186,7 +186,7 @@ impl Subscription {
     }
 
     /// Records an owner's result. No news may be taken between the query and this call.
-    pub fn record(&mut self, query: &PartitionQuery, read: &PartitionRead) {
+    pub(crate) fn record(&mut self, query: &PartitionQuery, read: &PartitionRead) {
         self.slots[query.slot as usize].quiet = read.quiet_from.map(|fetch_offset| Quiet {
             fetch_offset,
             current_leader_epoch: query.current_leader_epoch,
@@ -247,8 +247,7 @@ impl Subscription {
 
 impl Shard {
     /// Begins a request with the subscription `id` if that still applies, or else with a new one.
-    #[doc(hidden)]
-    pub fn subscribe(&self, id: Option<u64>, terms: SubscriptionTerms) -> Box<Subscription> {
+    pub(crate) fn subscribe(&self, id: Option<u64>, terms: SubscriptionTerms) -> Box<Subscription> {
         let now = self.core.reactor.recent();
         let kept = self.take_subscription(id).filter(|it| {
             it.terms == terms

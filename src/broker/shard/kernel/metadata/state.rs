@@ -173,8 +173,7 @@ impl Shard {
     }
 
     /// Calls `use_name` with the name of a topic, without copying it.
-    #[doc(hidden)]
-    pub fn with_topic_name<T>(
+    pub(crate) fn with_topic_name<T>(
         &self,
         topic_id: TopicId,
         use_name: impl FnOnce(&str) -> T,

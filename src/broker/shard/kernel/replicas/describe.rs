@@ -49,8 +49,7 @@ impl Shard {
     }
 
     /// As [`Shard::describe_log_dirs`]. Also returns the remote sizes of tiered partitions.
-    #[doc(hidden)]
-    pub fn describe_local_and_remote_logs(
+    pub(crate) fn describe_local_and_remote_logs(
         &self,
         asked: Option<BTreeSet<TopicIdPartition>>,
     ) -> impl Future<Output = Option<(Vec<DescribedLogDir>, RemoteLogs)>> + use<> {

@@ -26,8 +26,7 @@ pub(crate) struct OffsetQuery {
 
 impl Shard {
     /// One answer an item, in their order. `None` when the broker stops.
-    #[doc(hidden)]
-    pub fn look_up_offsets(
+    pub(crate) fn look_up_offsets(
         &self,
         items: Vec<ListOffsetsItem>,
     ) -> impl Future<Output = Option<Vec<OffsetResult>>> + use<> {

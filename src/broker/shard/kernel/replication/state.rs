@@ -126,8 +126,7 @@ impl Replication {
 
 impl Shard {
     /// Returns whether this node is a member of a cluster, as opposed to a single node.
-    #[doc(hidden)]
-    pub fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         self.core.is_cluster()
     }
 

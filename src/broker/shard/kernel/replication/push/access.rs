@@ -8,12 +8,12 @@ use crate::security::acl::{Acls, StandardAuthorizer};
 use crate::types::Monotonic;
 
 /// The identity of a follower's connection.
-pub struct FollowerAccess {
-    pub authorizer: Option<Arc<StandardAuthorizer>>,
-    pub principal: String,
-    pub ip: IpAddr,
+pub(crate) struct FollowerAccess {
+    pub(crate) authorizer: Option<Arc<StandardAuthorizer>>,
+    pub(crate) principal: String,
+    pub(crate) ip: IpAddr,
     /// The end of its SASL session.
-    pub expires_at: Option<Monotonic>,
+    pub(crate) expires_at: Option<Monotonic>,
 }
 
 impl FollowerAccess {
