@@ -132,9 +132,14 @@ pub mod log {
         LogProgress, MAGIC_END, OnProgress, OpenLog, PARTITION_METADATA, ReadBatches, ReadOutcome,
         ReadRequest, ReadSource, RecoveryReport, Remainder, Rest, RestBounds, RestWalk, ScanStop,
         SmallWrites, TailBudget, TimestampOffset, Turn, UnwrittenBytes, VerifyPace, adopt,
-        check_failed_flush, discontinuity, examine, extension, mark_place, may_be_of_flush,
-        note_failed_flush, parse_segment_name, replay_batch, segment_path, written_at_most,
+        check_failed_flush, discontinuity, examine, mark_place, may_be_of_flush, note_failed_flush,
+        parse_segment_name, replay_batch, segment_path, written_at_most,
     };
+
+    /// The extensions of a segment's files.
+    pub mod extension {
+        pub use ringlog_storage::log::extension::{DELETED, INDEX, LOG, SNAPSHOT, TIME_INDEX};
+    }
 }
 
 /// Producer state, leader epochs, and index and checkpoint formats.
@@ -171,9 +176,18 @@ pub mod metrics {
     pub use ringlog_base::metrics::{
         ApiSnapshot, Broker, CONTENT_TYPE, Counter, Distribution, ExtraCounter, ExtraGauge,
         ExtraStage, Gauge, HistogramSnapshot, Metric, ShardMetrics, ShareCounts,
-        SharePartitionMetrics, ShareScrape, Snapshot, Stage, StageClock, Summary, Unit, names,
+        SharePartitionMetrics, ShareScrape, Snapshot, Stage, StageClock, Summary, Unit,
         prometheus_text,
     };
+
+    /// The name, unit and description of each metric.
+    pub mod names {
+        pub use ringlog_base::metrics::names::{
+            BUILD_INFO, Counter, Distribution, ExtraCounter, ExtraGauge, FAMILIES, Gauge,
+            LOG_DIRECTORY_FREE, LOG_DIRECTORY_ONLINE, Metric, REQUEST_ERRORS, REQUEST_TIME,
+            STAGE_TIME, UPTIME, Unit,
+        };
+    }
 }
 
 /// Partition leader state machine: sequences and high watermark.

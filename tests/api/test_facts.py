@@ -157,7 +157,9 @@ COMPATIBLE = {
 }
 
 
-def facts_behind_facade(source: str, known: set[str]) -> set[Fact]:
+def facts_behind_facade(
+    source: str, known: set[str], exported: str = "*", only_usable: bool = False
+) -> set[Fact]:
     """The facts of a crate that exports everything from another crate with this source."""
     with tempfile.TemporaryDirectory() as out:
         documents = {"cases": document(out, "cases", source)}
@@ -166,8 +168,8 @@ def facts_behind_facade(source: str, known: set[str]) -> set[Fact]:
             ["rustc", *options, f"--out-dir={out}", f"{out}/cases.rs"], cwd=HERE, check=True
         )
         extern = f"--extern=cases={out}/libcases.rmeta"
-        documents["facade"] = document(out, "facade", "pub use cases::*;", extern)
-        return Crate(join(documents, "facade"), known).facts()
+        documents["facade"] = document(out, "facade", f"pub use cases::{exported};", extern)
+        return Crate(join(documents, "facade"), known, only_usable).facts()
 
 
 def document(out: str, name: str, source: str, *options: str) -> Json:
@@ -225,6 +227,18 @@ class ApiCheck(unittest.TestCase):
         facts = facts_behind_facade(source, {"S::old"})
         self.assertEqual({path for path, _ in facts}, {"S", "S::old"})
         self.assertEqual([it for _, it in facts if it.startswith((".", "literal"))], [])
+
+    def test_an_implementation_alone_does_not_promise_an_internal_type(self) -> None:
+        source = """pub mod m { pub struct Inner; pub struct Returned; pub struct Old; }
+            pub struct S; pub trait T {} impl T for m::Inner {}
+            pub fn f() -> m::Returned { m::Returned }"""
+        for name in ("Inner", "Returned", "Old"):
+            source += f"impl From<m::{name}> for S {{ fn from(_: m::{name}) -> S {{ S }} }}"
+        facts = facts_behind_facade(source, {"_::Old"}, "{S, T, f}")
+        self.assertNotIn("Inner", to_text(facts))
+        self.assertLessEqual({("S", "From<_::Returned>"), ("S", "From<_::Old>")}, facts)
+        usable = facts_behind_facade(source, {"_::Old"}, "{S, T, f}", only_usable=True)
+        self.assertEqual(usable, {it for it in facts if "Old" not in str(it)})
 
     def test_the_baseline_format_keeps_every_fact(self) -> None:
         self.assertEqual(from_text("# comment\n" + to_text(self.before)), self.before)
