@@ -30,12 +30,9 @@ class Crate:
     An item can have several public paths. It is described under one of them, and signatures refer
     to it by that path. A path in `known` is preferred, so that moving an item and re-exporting it
     changes no existing fact.
-
-    Other crates cannot use a type that only a trait implementation mentions. It is described only
-    if it is `known`, and `only_usable` is false.
     """
 
-    def __init__(self, document: Json, known: Set[str], only_usable: bool = False) -> None:
+    def __init__(self, document: Json, known: Set[str]) -> None:
         if document["format_version"] != FORMAT_VERSION:
             raise ValueError(
                 f"rustdoc wrote JSON format {document['format_version']}, but tests/api/facts.py "
@@ -44,7 +41,6 @@ class Crate:
         self.index: dict[int, Json] = {int(key): item for key, item in document["index"].items()}
         self.summaries: dict[int, Json] = {int(k): v for k, v in document["paths"].items()}
         self.known = known
-        self.only_usable = only_usable
         self.paths: dict[int, set[str]] = defaultdict(set)
         self._walk(document["root"], "", (document["root"],))
         self.names = {key: self._choose_name(key, known) for key in self.paths}
@@ -215,9 +211,7 @@ class Crate:
         if impl["trait"]:
             Renderer(collect).path(impl["trait"])
         unnamed = (key for key in keys if key not in self.names and self._is_local(key))
-        return any(
-            self.only_usable or self._unexported_name(it) not in self.known for it in unnamed
-        )
+        return any(self._unexported_name(key) not in self.known for key in unnamed)
 
     def _impl(self, path: str, impl: Json, of_trait: bool) -> Iterator[Fact]:
         if impl["is_negative"] or impl["blanket_impl"] or self._is_internal(impl):

@@ -157,9 +157,7 @@ COMPATIBLE = {
 }
 
 
-def facts_behind_facade(
-    source: str, known: set[str], exported: str = "*", only_usable: bool = False
-) -> set[Fact]:
+def facts_behind_facade(source: str, known: set[str], exported: str = "*") -> set[Fact]:
     """The facts of a crate that exports everything from another crate with this source."""
     with tempfile.TemporaryDirectory() as out:
         documents = {"cases": document(out, "cases", source)}
@@ -169,7 +167,7 @@ def facts_behind_facade(
         )
         extern = f"--extern=cases={out}/libcases.rmeta"
         documents["facade"] = document(out, "facade", f"pub use cases::{exported};", extern)
-        return Crate(join(documents, "facade"), known, only_usable).facts()
+        return Crate(join(documents, "facade"), known).facts()
 
 
 def document(out: str, name: str, source: str, *options: str) -> Json:
@@ -237,8 +235,6 @@ class ApiCheck(unittest.TestCase):
         facts = facts_behind_facade(source, {"_::Old"}, "{S, T, f}")
         self.assertNotIn("Inner", to_text(facts))
         self.assertLessEqual({("S", "From<_::Returned>"), ("S", "From<_::Old>")}, facts)
-        usable = facts_behind_facade(source, {"_::Old"}, "{S, T, f}", only_usable=True)
-        self.assertEqual(usable, {it for it in facts if "Old" not in str(it)})
 
     def test_the_baseline_format_keeps_every_fact(self) -> None:
         self.assertEqual(from_text("# comment\n" + to_text(self.before)), self.before)
