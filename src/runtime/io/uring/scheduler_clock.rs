@@ -42,6 +42,7 @@ impl SchedulerClock {
 
 /// Returns the clock that counts the CPU time of a thread of this process. This is the encoding
 /// of `pthread_getcpuclockid`, which itself needs a `pthread_t`.
+#[cfg(feature = "broker")]
 pub(super) fn cpu_clock_of(thread_id: i32) -> libc::clockid_t {
     (!thread_id << 3) | 6
 }
