@@ -33,8 +33,7 @@ fn files(directory: &std::path::Path, partition: &str) -> Vec<String> {
 
 #[test]
 fn the_oldest_records_go_when_a_partition_is_too_large() {
-    // A log that is flushed before it acknowledges keeps the files for its next segments.
-    for (class_p, kept_max) in [("false", 0), ("true", 3)] {
+    for class_p in ["false", "true"] {
         let broker = TestBroker::start(&[EAGER]);
         let mut wire = broker.connect();
         let configs = [
@@ -58,9 +57,7 @@ fn the_oldest_records_go_when_a_partition_is_too_large() {
         eventually("their files go", || {
             let names = files(broker.directory(), "t-0");
             let count = |ending: &str| names.iter().filter(|name| name.ends_with(ending)).count();
-            let spares = count(".log.deleted");
-            let others = count(".deleted") - spares;
-            (count(".log") == 3 && spares <= kept_max && others == 0).then_some(())
+            (count(".log") == 3 && count(".deleted") == 0).then_some(())
         });
     }
 }

@@ -104,7 +104,8 @@ fn is_wanted(log: &LogInner, size: u64) -> bool {
 
 /// Otherwise every write is followed by a sync of its file, or by none.
 fn gains(log: &LogInner) -> bool {
-    log.flushes_before_ack() && log.directory.flushes_by_device()
+    // A crash can join old and new bytes to a valid batch, so real disks recycle nothing.
+    log.reactor.is_simulated() && log.flushes_before_ack() && log.directory.flushes_by_device()
 }
 
 /// Makes a dropped segment's file, which nobody reads any more, a spare; gives its path.
