@@ -4,12 +4,13 @@
 
 mod actor;
 mod model;
+mod regular;
 
 use std::cell::Cell;
 use std::rc::Rc;
 
 use ringlog::io::sim::{FaultPlan, MachineId, ProcessId, Random, SimOptions, Simulation};
-use ringlog::log::{BrokenRule, Landmark, Landmarks, LogError};
+use ringlog::log::{BrokenRule, Landmark, LogDirectory, LogError};
 use ringlog::sim::Tally;
 
 use crate::{from_env, seeds};
@@ -68,7 +69,11 @@ pub(crate) struct Outcome {
 
 /// Runs one seed to its number of steps, then checks the log a last time.
 pub(crate) fn run_seed(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
-    run_seed_with(seed, steps, keep_trace, &Emphasis::default())
+    let emphasis = Emphasis {
+        is_regular: seed % 3 == 1,
+        ..Emphasis::default()
+    };
+    run_seed_with(seed, steps, keep_trace, &emphasis)
 }
 
 /// What a run suffers most; by default what it draws.
@@ -81,6 +86,8 @@ pub(crate) struct Emphasis {
     pub(crate) unflushed_bytes_max: Option<u64>,
     /// Retention drops much and soon, in class P.
     pub(crate) recycles: bool,
+    /// All batches have one size.
+    pub(crate) is_regular: bool,
 }
 
 /// The same with an emphasis.
@@ -94,7 +101,8 @@ pub(crate) fn run_seed_with(
         keep_trace,
         step_count_max: STEP_COUNT_MAX,
         ..SimOptions::with_seed(seed)
-    });
+    })
+    .with_torn_units();
     let mut chaos = sim.random("chaos");
     let _dump = DumpOnPanic(&sim);
     let shared = Rc::new(Shared::new(sim.random("operations"), emphasis));
@@ -169,6 +177,9 @@ fn tally(sim: &Simulation, shared: &Shared) -> Tally {
     for landmark in LANDMARKS {
         tally.add(landmark.name(), shared.landmarks.count(landmark));
     }
+    for (name, count) in shared.landmarks.path_counts() {
+        tally.add(name, count);
+    }
     tally
 }
 
@@ -191,7 +202,7 @@ fn check_a_last_time(sim: &Simulation, shared: &Rc<Shared>) {
 fn is_refused(sim: &Simulation) -> bool {
     sim.set_faults(FaultPlan::none());
     sim.run(MachineId::FIRST, |reactor| async move {
-        let directory = actor::open_directory(&reactor, 1 << 20, None, Landmarks::default()).await;
+        let directory = LogDirectory::open(&reactor, actor::directory_options(1 << 20)).await;
         matches!(directory, Err(LogError::NotTrusted { .. }))
     })
 }

@@ -61,6 +61,7 @@ pub(crate) fn emphasis(rule: BrokenRule) -> Emphasis {
         faults,
         unflushed_bytes_max,
         recycles,
+        is_regular: rule == BrokenRule::PassesTheMark,
     }
 }
 

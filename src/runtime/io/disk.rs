@@ -33,6 +33,9 @@ pub use syncs::{DeviceSyncs, Devices, Urgency, may_be_of_flush};
 /// physical block: a smaller write makes the device rewrite acknowledged neighbours.
 pub const WRITE_UNIT: usize = 4096;
 
+/// The largest write that a power loss cannot tear, if it is aligned.
+pub const SECTOR_SIZE: usize = 512;
+
 /// Size of one write of zeros by [`File::write_zeros`].
 const ZERO_WRITE_SIZE: usize = 256 << 10;
 

@@ -43,7 +43,7 @@ pub use disk::{
 };
 pub use disk::{
     DeviceFlush, DirEntry, Disk, DiskFacts, DiskSpace, File, FileLock, FileSystem, IoClass,
-    OpenOptions, WRITE_UNIT, WriteCache,
+    OpenOptions, SECTOR_SIZE, WRITE_UNIT, WriteCache,
 };
 pub(crate) use exchange::exchange;
 pub use line_writer::LineWriter;

@@ -73,6 +73,8 @@ pub(super) fn strike(
             is_done.then_some(position..position + 1)
         }
         Fault::LostWrite => found.lose(sim, machine, batch, random),
+        // Among equal batches it can form a valid one (docs/limitations.md).
+        _ if ledger.scenario.regular.is_some() => None,
         _ => found.misdirect(sim, machine, batch, random),
     };
     if let Some(hit) = hit {

@@ -173,7 +173,8 @@ impl Ledger {
     }
 
     pub(super) fn next_record(&self, producer: u32) -> Record {
-        self.registry.borrow_mut().next(producer)
+        let regular_size = self.scenario.regular.map_or(0, |it| it.value_size as u32);
+        self.registry.borrow_mut().next(producer, regular_size)
     }
 
     /// How often the topic's class was changed, as far as anybody knows.

@@ -17,6 +17,7 @@ use super::compaction;
 use super::damage;
 use super::group_plan::GroupsPlan;
 use super::ledger::Ledger;
+use super::regular::RegularLoad;
 use super::run::{Outcome, SeedOptions};
 use super::scenario::Scenario;
 use super::small_files;
@@ -29,7 +30,7 @@ use crate::io::sim::{
     FaultCounts, FaultPlan, MachineId, ProcessId, Random, STUCK_DISK_DURATION_MAX, SimOptions,
     Simulation,
 };
-use crate::log::{BrokenCleaning, BrokenJournal, Landmark};
+use crate::log::{BrokenCleaning, BrokenJournal, BrokenRule, Landmark};
 use crate::server::{BrokerPlan, run_shard};
 use crate::shard::{Broken, BrokenPromise, ShardError};
 use crate::sim::shard_moves::ShardMoves;
@@ -140,6 +141,13 @@ pub(super) struct Driver {
 
 const BROKER: MachineId = MachineId::FIRST;
 
+/// Returns whether all batches of a seed have one size. Such seeds have no groups or tiering.
+fn is_regular(options: &SeedOptions) -> bool {
+    let is_chosen = options.seed % 4 == 1 && !is_tiered_seed(options.seed);
+    (is_chosen && options.broken == Broken::default())
+        || options.broken.rule == Some(BrokenRule::PassesTheMark)
+}
+
 fn draw_scenario(
     sim: &Simulation,
     options: &SeedOptions,
@@ -157,12 +165,20 @@ fn draw_scenario(
         // These flags concern segments, whose faults a journal would mostly repair.
         cleaner.push("shard.journal.bytes=0".to_owned());
     }
-    let mut settings = cleaner;
+    let regular = is_regular(options).then(|| RegularLoad::draw(&mut sim.random("regular")));
+    let mut settings = match regular {
+        Some(load) => vec![
+            format!("shard.journal.bytes={}", load.ring_size),
+            "message.max.bytes=131072".to_owned(),
+        ],
+        None => cleaner,
+    };
     if let Some(random) = &mut tiering {
         settings.extend(Scenario::draw_tiering_settings(random));
     }
     let random = &mut sim.random("scenario");
     let mut scenario = Scenario::draw(random, has_second_directory, fetch_path, groups, &settings);
+    scenario.regular = regular;
     scenario.draw_recycling(&mut sim.random("recycling"));
     if let Some(random) = tiering {
         scenario.draw_tiered_topics(random);
@@ -180,7 +196,8 @@ impl Driver {
             keep_trace: options.keep_trace,
             step_count_max: STEP_COUNT_MAX,
             ..SimOptions::with_seed(options.seed)
-        });
+        })
+        .with_torn_units();
         let mut directories = sim.random("directories");
         let has_second = directories.below(SECOND_DIRECTORY_EVERY) == 0;
         let fetch_path = FETCH_PATHS[sim.random("fetch path").below(4) as usize];
@@ -450,6 +467,7 @@ impl Driver {
         let plan = plan.instrumented(self.broken, self.ledger.landmarks.clone());
         let plan = plan.with_broken_cleaning(self.broken_cleaning);
         let plan = plan.with_random_moves(self.shard_moves.0.clone());
+        let plan = plan.with_pinned_route(self.ledger.scenario.regular.and_then(|it| it.route));
         let mut plan = plan.with_broken_journal(self.broken_journal);
         if let Some(store) = self.store() {
             plan = plan.with_store(store.connect(self.ledger.scenario.config.node_id));

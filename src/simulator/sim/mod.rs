@@ -25,6 +25,7 @@
 //! | `wire` | frames made by hand |
 //! | `checker/` | the invariants |
 //! | `ledger` | what clients and driver share |
+//! | `regular` | the sizes of a seed with equal batches |
 //! | `tally` | how often each fault fired and each rare state was reached |
 //!
 //! The test `tests/sim/broker.rs` and `ringlog sim --seed N` run the same code.
@@ -47,6 +48,7 @@ mod group_plan;
 mod ledger;
 mod lives;
 mod operator;
+mod regular;
 mod run;
 mod scenario;
 mod segments;
@@ -62,6 +64,7 @@ pub use checker::{Invariant, Violation};
 pub use cluster::run_mirror_seed;
 pub use cluster::{ClusterOptions, ClusterOutcome, run_cluster_seed};
 pub use operator::{OperatorOptions, run_operator_seed};
+pub use regular::RegularLoad;
 pub use run::{Outcome, SeedOptions, faults_of, run_seed, run_transaction_seed};
 pub use swarm::{Fault, FaultSet};
 pub use tally::Tally;

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::group_plan::GroupsPlan;
+use super::regular::RegularLoad;
 use super::tiering::{LocalRetention, draw_broker_settings};
 use super::transactions::TransactionPlan;
 use crate::client::NewTopic;
@@ -140,6 +141,7 @@ pub(super) struct Scenario {
     pub(super) groups: GroupsPlan,
     pub(super) has_compaction: bool,
     pub(super) has_tiering: bool,
+    pub(super) regular: Option<RegularLoad>,
     /// If set, transactional clients replace all others.
     pub(super) transactions: Option<TransactionPlan>,
 }
@@ -199,6 +201,7 @@ impl Scenario {
             groups,
             has_compaction: has_setting("log.cleaner."),
             has_tiering: has_setting("remote.log."),
+            regular: None,
             transactions: None,
         }
     }
@@ -264,7 +267,7 @@ impl Scenario {
 
     /// In some seeds, gives all records to one log that uses files again: it takes many segments.
     pub(super) fn draw_recycling(&mut self, random: &mut Random) {
-        if random.below(RECYCLING_EVERY) > 0 {
+        if random.below(RECYCLING_EVERY) > 0 && self.regular.is_none() {
             return;
         }
         self.config.log_segment_size_limit = random.between(8 << 10, 16 << 10);
@@ -272,6 +275,10 @@ impl Scenario {
         self.auto_topics.clear();
         self.topics.truncate(1);
         self.topics[0].recycle(random);
+        if let Some(load) = self.regular {
+            self.config.log_segment_size_limit = load.segment_size;
+            self.config.log_unflushed_bytes_max <<= random.below(6);
+        }
     }
 
     /// Whether files are used again.

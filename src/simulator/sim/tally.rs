@@ -164,6 +164,9 @@ impl Tally {
         for &landmark in counted.filter(|landmark| **landmark != TOO_RARE) {
             self.add(landmark.name(), landmarks.count(landmark));
         }
+        for (name, count) in landmarks.path_counts() {
+            self.add(name, count);
+        }
     }
 
     pub(super) fn add_faults(&mut self, counts: &FaultCounts) {

@@ -60,6 +60,32 @@ landmarks! {
     TopicIdMended, "topic id mended";
 }
 
+/// A way for a batch to reach the disk, besides a plain write to its segment.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WritePath {
+    DurableSegmentWrite,
+    CachedRing,
+    SmallInDirectRing,
+    MediumInDirectRing,
+    LargeInDirectRing,
+    BulkInDirectRing,
+}
+
+impl WritePath {
+    /// Each path with its name in reports.
+    const ALL: [(WritePath, &str); 6] = [
+        (
+            WritePath::DurableSegmentWrite,
+            "segment write with RWF_DSYNC",
+        ),
+        (WritePath::CachedRing, "journal: cached batch"),
+        (WritePath::SmallInDirectRing, "journal: small batch"),
+        (WritePath::MediumInDirectRing, "journal: medium batch"),
+        (WritePath::LargeInDirectRing, "journal: large batch"),
+        (WritePath::BulkInDirectRing, "journal: bulk"),
+    ];
+}
+
 /// What was said of damage, as the log line says it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DamageReport {
@@ -92,6 +118,7 @@ pub struct Landmarks {
 #[derive(Debug, Default)]
 struct Kept {
     counts: [AtomicU64; Landmark::ALL.len()],
+    path_counts: [AtomicU64; WritePath::ALL.len()],
     reports: Mutex<Vec<DamageReport>>,
     /// The files of unclaimed batches that were logged.
     files: Mutex<Vec<PathBuf>>,
@@ -129,6 +156,21 @@ impl Landmarks {
         if let Some(kept) = &self.kept {
             kept.counts[landmark as usize].fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn count_path(&self, path: impl FnOnce() -> WritePath) {
+        if let Some(kept) = &self.kept {
+            kept.path_counts[path() as usize].fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns how often each write path was taken, by its name.
+    #[doc(hidden)]
+    pub fn path_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        WritePath::ALL.into_iter().map(|(path, name)| {
+            let count = |kept: &Kept| kept.path_counts[path as usize].load(Ordering::Relaxed);
+            (name, self.kept.as_deref().map_or(0, count))
+        })
     }
 
     pub fn report(&self, report: impl FnOnce() -> DamageReport) {

@@ -67,7 +67,7 @@ pub use error::{LogError, may_be_of_flush};
 pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};
 pub use fault::{DirectoryFault, DirectoryState, FlushFault};
 pub use foreign::is_foreign_entry;
-pub use journal::{BrokenJournal, DiskRoute, JournalOptions, Journals};
+pub use journal::{BrokenJournal, DiskRoute, JournalOptions, Journals, Route};
 pub use landmark::{DamageReport, Landmark, Landmarks};
 pub use log::{Log, OpenLog, RecoveryReport};
 pub use offset_files::is_rewritten_file;

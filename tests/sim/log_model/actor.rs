@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ringlog::batch::{
     BatchBuilder, BatchHeader, BatchOptions, Codec, Compression, HEAD_SIZE, Producer,
 };
@@ -14,11 +15,13 @@ use ringlog::log::{
     AppendPlan, BatchToAppend, BrokenRule, DirectoryOptions, Landmarks, Log, LogConfig,
     LogDirectory, LogError, OpenLog, ReadOutcome, ReadRequest, TailBudget,
 };
-use ringlog::log_state::{ProducerBatch, SequenceCheck};
-use ringlog::types::{ErrorCode, Offset, TopicId, TopicPartition};
+use ringlog::log_state::{MetaProperties, ProducerBatch, SequenceCheck};
+use ringlog::types::{DirectoryId, ErrorCode, Offset, Timestamp, TopicId, TopicPartition};
+use ringlog_storage::log::{JournalOptions, Journals, SpaceBudget};
 
 use super::Emphasis;
 use super::model::{Model, ModelBatch};
+use super::regular::{Contents, Regular};
 
 const DIRECTORY: &str = "/data/ringlog";
 const PRODUCERS: u64 = 4;
@@ -28,6 +31,7 @@ pub(super) struct Shared {
     pub(super) model: RefCell<Model>,
     random: RefCell<Random>,
     config: LogConfig,
+    regular: Option<Regular>,
     tail_size_max: usize,
     broken_rule: Option<BrokenRule>,
     /// Operations done, over all processes.
@@ -78,6 +82,9 @@ impl Shared {
             config.unflushed_bytes_max = config.unflushed_bytes_max.min(unflushed_bytes_max);
         }
         Shared {
+            regular: emphasis
+                .is_regular
+                .then(|| Regular::draw(&mut random, &mut config)),
             model: RefCell::default(),
             config,
             broken_rule: emphasis.broken_rule,
@@ -101,6 +108,12 @@ impl Shared {
         assert!(!is_corrupt, "corrupt on a disk that only fails: {error}");
     }
 
+    fn journal(&self) -> Option<JournalOptions> {
+        self.regular
+            .map(|it| it.journal)
+            .filter(|it| it.ring_size > 0)
+    }
+
     fn below(&self, bound: u64) -> u64 {
         self.random.borrow_mut().below(bound)
     }
@@ -119,6 +132,12 @@ pub(super) struct Actor {
 impl Actor {
     /// Opens and checks the log, uses it until it is told to stop, stops cleanly.
     pub(super) async fn run(reactor: Reactor, shared: Rc<Shared>) {
+        // As in a broker, the lock keeps a killed process's renames away from the next journal.
+        let mut lock = None;
+        while shared.journal().is_some() && lock.is_none() {
+            lock = reactor.disk().lock_file("/.lock".as_ref()).await.ok();
+            reactor.sleep(Duration::from_millis(20)).await;
+        }
         let (directory, log) = match open(&reactor, &shared).await {
             Ok(opened) => opened,
             Err(error) => return shared.ended_with(&error),
@@ -274,27 +293,16 @@ impl Actor {
     fn append(&self) {
         let shared = &self.shared;
         let now = self.reactor.wall_clock();
-        let producer = self.draw_producer();
-        let mut builder = BatchBuilder::new(
-            BatchOptions {
-                producer,
-                compression: Compression {
-                    codec: [Codec::None, Codec::Lz4][shared.below(2) as usize],
-                    level: None,
-                },
-                ..BatchOptions::default()
-            },
-            0,
-        );
-        let value_size = [16, 304, 5_000][shared.below(3) as usize];
-        let value = shared.below(u64::MAX).to_be_bytes().repeat(value_size / 8);
-        let mut timestamps = Vec::new();
-        for _ in 0..=shared.below(4) {
-            let timestamp = now - 500 + shared.below(1_000) as i64;
-            builder.append(timestamp, None, Some(&value), &[]);
-            timestamps.push(timestamp);
-        }
-        let bytes = builder.close();
+        let is_equal = shared
+            .regular
+            .is_some_and(|it| it.contents == Contents::Equal);
+        let producer = self.draw_producer().filter(|_| !is_equal);
+        let (bytes, timestamps) = match &shared.regular {
+            Some(regular) => {
+                self.regular_batch(regular, producer, if is_equal { 1_000 } else { now })
+            }
+            None => self.varied_batch(producer, now),
+        };
         let header = BatchHeader::parse(&bytes).unwrap();
         self.log.prepare_append(
             &AppendPlan {
@@ -337,6 +345,48 @@ impl Actor {
             timestamps,
             producer,
         });
+    }
+
+    /// Returns a batch of a random size, and the timestamps of its records.
+    fn varied_batch(&self, producer: Option<Producer>, now: Timestamp) -> (Bytes, Vec<Timestamp>) {
+        let shared = &self.shared;
+        let mut builder = BatchBuilder::new(
+            BatchOptions {
+                producer,
+                compression: Compression {
+                    codec: [Codec::None, Codec::Lz4][shared.below(2) as usize],
+                    level: None,
+                },
+                ..BatchOptions::default()
+            },
+            0,
+        );
+        let value_size = [16, 304, 5_000][shared.below(3) as usize];
+        let value = shared.below(u64::MAX).to_be_bytes().repeat(value_size / 8);
+        let mut timestamps = Vec::new();
+        for _ in 0..=shared.below(4) {
+            let timestamp = now - 500 + shared.below(1_000) as i64;
+            builder.append(timestamp, None, Some(&value), &[]);
+            timestamps.push(timestamp);
+        }
+        (builder.close(), timestamps)
+    }
+
+    fn regular_batch(
+        &self,
+        regular: &Regular,
+        producer: Option<Producer>,
+        timestamp: Timestamp,
+    ) -> (Bytes, Vec<Timestamp>) {
+        let model = self.shared.model.borrow();
+        let value = regular.value(model.end(), model.leader_epoch, self.shared.below(u64::MAX));
+        let options = BatchOptions {
+            producer,
+            ..BatchOptions::default()
+        };
+        let mut builder = BatchBuilder::new(options, 0);
+        builder.append(timestamp, None, Some(&value), &[]);
+        (builder.close(), vec![timestamp])
     }
 
     fn draw_producer(&self) -> Option<Producer> {
@@ -535,19 +585,27 @@ fn producer_batch(producer: &Producer, header: &BatchHeader) -> ProducerBatch {
     }
 }
 
-pub(super) async fn open_directory(
-    reactor: &Reactor,
-    tail_size_max: usize,
-    broken_rule: Option<BrokenRule>,
-    landmarks: Landmarks,
-) -> Result<LogDirectory, LogError> {
-    let budget = TailBudget::new(tail_size_max);
-    let options = DirectoryOptions {
-        broken_rule,
-        landmarks,
-        ..DirectoryOptions::new(DIRECTORY.into(), budget)
+pub(super) fn directory_options(tail_size_max: usize) -> DirectoryOptions {
+    DirectoryOptions::new(DIRECTORY.into(), TailBudget::new(tail_size_max))
+}
+
+/// Writes `meta.properties`, in which a journal raises the format version.
+async fn format(reactor: &Reactor) -> std::io::Result<()> {
+    let (disk, path) = (
+        reactor.disk(),
+        PathBuf::from(DIRECTORY).join("meta.properties"),
+    );
+    match disk.read_file(&path, 4096).await {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        read => return read.map(drop),
+    }
+    let properties = MetaProperties {
+        cluster_id: "model".to_owned(),
+        node_id: 1,
+        directory_id: DirectoryId([9; 16]),
     };
-    LogDirectory::open(reactor, options).await
+    disk.write_file(&path, properties.encode().into_bytes())
+        .await
 }
 
 /// Opens directory and log. An error is one of the disk; the log never calls itself corrupt.
@@ -562,9 +620,20 @@ async fn open(reactor: &Reactor, shared: &Rc<Shared>) -> Result<(LogDirectory, L
     for parent in ["/data", "/"] {
         disk.sync_dir(parent.as_ref()).await.map_err(io_error)?;
     }
-    let landmarks = shared.landmarks.clone();
-    let directory =
-        open_directory(reactor, shared.tail_size_max, shared.broken_rule, landmarks).await?;
+    let options = DirectoryOptions {
+        broken_rule: shared.broken_rule,
+        landmarks: shared.landmarks.clone(),
+        ..directory_options(shared.tail_size_max)
+    };
+    let mut journals = Journals::default();
+    journals.pinned_route = shared.regular.and_then(|it| it.load.route);
+    let budget = SpaceBudget::unmanaged();
+    let directory = LogDirectory::open_shared(reactor, options, budget, journals.clone()).await?;
+    if shared.journal().is_some() {
+        format(reactor).await.map_err(io_error)?;
+        directory.load_journals().await?;
+        directory.allow_journals().await;
+    }
     let told = Rc::clone(shared);
     let opened = Log::open(
         &directory,
@@ -585,6 +654,10 @@ async fn open(reactor: &Reactor, shared: &Rc<Shared>) -> Result<(LogDirectory, L
     let (log, report) = opened?;
     if let Some((from, to)) = report.missing {
         panic!("the segments of {from}..{to} are gone");
+    }
+    if let Some(options) = shared.journal() {
+        journals.logs_opened();
+        directory.start_journal(options).await;
     }
     shared.has_opened.set(true);
     Ok((directory, log))

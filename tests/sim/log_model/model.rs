@@ -66,6 +66,10 @@ impl Model {
             self.has_failed = true;
             return;
         }
+        // Replay reports progress before the recovered log is compared.
+        if !self.is_open {
+            return;
+        }
         assert!(
             progress.durable_end <= progress.written_end,
             "flushed before written"

@@ -98,6 +98,12 @@ impl ShardPlan {
         self
     }
 
+    /// For simulations only: keeps the journal on one route.
+    pub(crate) fn with_pinned_route(mut self, route: Option<crate::log::Route>) -> ShardPlan {
+        self.journals.pinned_route = route;
+        self
+    }
+
     /// For simulations only: breaks a rule of replication.
     pub(crate) fn with_broken_replication(mut self, broken: Option<BrokenReplication>) -> Self {
         self.broken_replication = broken;

@@ -150,7 +150,7 @@ impl Cluster {
         let mut cluster = Cluster {
             members: Vec::new(),
             history: Rc::default(),
-            sim: Simulation::new(SimOptions::with_seed(seed)),
+            sim: Simulation::new(SimOptions::with_seed(seed)).with_torn_units(),
             entry_count: Cell::new(0),
         };
         let voters: Vec<QuorumVoter> = (0..voter_count)

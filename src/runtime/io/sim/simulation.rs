@@ -387,7 +387,15 @@ impl Simulation {
         world.counts.power_cuts += 1;
         world.record_fault("power cut", machine.0.into());
         let disk = &mut world.machines[machine.0 as usize].disk;
-        disk.power_cut(&mut world.counts);
+        disk.power_cut(&mut world.counts, &mut world.tears);
+    }
+
+    /// Makes power cuts also tear units, so that any subset of unflushed sectors may survive.
+    #[doc(hidden)]
+    pub fn with_torn_units(self) -> Simulation {
+        let tears = self.random("tears");
+        self.world.lock().tears = Some(tears);
+        self
     }
 
     /// Fails the next `count` operations of a kind on paths that `path` holds for, with EIO.

@@ -90,6 +90,8 @@ pub(super) struct World {
     pub(super) plan: FaultPlan,
     pub(super) counts: FaultCounts,
     pub(super) failed_durable_writes: u64,
+    /// Chooses the sectors of torn units. Without it, units are atomic.
+    pub(super) tears: Option<Random>,
     pub(super) schedule: Random,
     /// Nanoseconds that messages from one shard to another take longer, in every process.
     pub(super) mesh_delays: Vec<(ShardId, ShardId, u64)>,
@@ -111,6 +113,7 @@ impl World {
             plan: options.faults.clone(),
             counts: FaultCounts::default(),
             failed_durable_writes: 0,
+            tears: None,
             schedule: Random::stream(seed, "schedule", 0),
             mesh_delays: Vec::new(),
             hosts: BTreeMap::new(),

@@ -23,6 +23,8 @@ pub(in crate::sim) enum Guarantee {
 pub(in crate::sim) struct Record {
     pub(in crate::sim) producer: u32,
     pub(in crate::sim) number: u64,
+    /// The size of every value in a regular load, or 0.
+    pub(in crate::sim) regular_size: u32,
 }
 
 /// Bytes of a value before the filler.
@@ -57,11 +59,14 @@ impl Record {
     pub(in crate::sim) fn key(self) -> Option<&'static [u8]> {
         let drawn = self.mixed() >> 20;
         let size = (drawn >> 1) % (KEY.len() as u64 + 1);
-        drawn.is_multiple_of(2).then(|| &KEY[..size as usize])
+        (drawn.is_multiple_of(2) && self.regular_size == 0).then(|| &KEY[..size as usize])
     }
 
     /// Half of the records have none.
     pub(in crate::sim) fn headers(self) -> &'static [Header<'static>] {
+        if self.regular_size > 0 {
+            return &[];
+        }
         let drawn = (self.mixed() >> 24) as usize % (2 * HEADERS.len());
         &HEADERS[..drawn.saturating_sub(HEADERS.len() - 1)]
     }
@@ -69,9 +74,14 @@ impl Record {
     pub(in crate::sim) fn value(self, sent_at: Timestamp) -> Vec<u8> {
         let mut value = vec![0; HEAD_SIZE + self.filler_size()];
         value[..4].copy_from_slice(&self.producer.to_be_bytes());
-        value[4..12].copy_from_slice(&self.number.to_be_bytes());
+        value[4..8].copy_from_slice(&self.regular_size.to_be_bytes());
+        value[8..12].copy_from_slice(&(self.number as u32).to_be_bytes());
         value[12..HEAD_SIZE].copy_from_slice(&sent_at.to_be_bytes());
-        let word = self.mixed().to_le_bytes();
+        let word = if self.regular_size > 0 {
+            *b"constant"
+        } else {
+            self.mixed().to_le_bytes()
+        };
         let (words, rest) = value[HEAD_SIZE..].as_chunks_mut();
         words.fill(word);
         rest.copy_from_slice(&word[..rest.len()]);
@@ -79,6 +89,9 @@ impl Record {
     }
 
     fn filler_size(self) -> usize {
+        if self.regular_size > 0 {
+            return self.regular_size as usize - HEAD_SIZE;
+        }
         let mixed = self.mixed();
         let size = match mixed % LARGE_EVERY {
             0 => (mixed >> 8) % FILLER_SIZE_LARGE,
@@ -116,13 +129,16 @@ impl Record {
 
     fn of_value(value: &[u8]) -> Option<(Record, Timestamp)> {
         let (producer, rest) = value.split_first_chunk()?;
+        let (regular_size, rest) = rest.split_first_chunk()?;
         let (number, rest) = rest.split_first_chunk()?;
         let (sent_at, _) = rest.split_first_chunk()?;
         let record = Record {
             producer: u32::from_be_bytes(*producer),
-            number: u64::from_be_bytes(*number),
+            number: u32::from_be_bytes(*number).into(),
+            regular_size: u32::from_be_bytes(*regular_size),
         };
-        Some((record, Timestamp::from_be_bytes(*sent_at)))
+        let has_size = [0, value.len()].contains(&(record.regular_size as usize));
+        has_size.then_some((record, Timestamp::from_be_bytes(*sent_at)))
     }
 
     fn mixed(self) -> u64 {
@@ -153,12 +169,13 @@ impl RecordRegistry {
     }
 
     /// The next record of a producer.
-    pub(in crate::sim) fn next(&mut self, producer: u32) -> Record {
+    pub(in crate::sim) fn next(&mut self, producer: u32, regular_size: u32) -> Record {
         let (_, count) = &mut self.producers[producer as usize];
         *count += 1;
         Record {
             producer,
             number: *count - 1,
+            regular_size,
         }
     }
 

@@ -85,6 +85,9 @@ fn created(cast: &Cast, listing: &TopicListing) {
     ledger.check(topics.created(listing, partition_count, is_power_safe));
 }
 
+/// A deletion under a regular load keeps fewer records than this, as at a retention limit.
+const REGULAR_KEPT_COUNT_MAX: u64 = 64;
+
 struct Administrator {
     cast: Cast,
     admin: Admin,
@@ -100,6 +103,11 @@ impl Administrator {
         let recycles = ledger.scenario.recycles();
         match ledger.below(13) {
             0 | 8 | 9 if is_alive && recycles => self.delete_records(&plan).await,
+            // More partitions would thin the load, and settings would change or reject its batches.
+            7 | 10..=12 if is_alive && ledger.scenario.regular.is_some() => {
+                self.delete_records(&plan).await
+            }
+            12 if ledger.scenario.regular.is_some() => {}
             0 if is_alive && ledger.scenario.groups.keeps(&plan.name) => {}
             0 if is_alive && self.may_touch(&plan.name) => {
                 self.delete(&plan.name).await;
@@ -234,7 +242,11 @@ impl Administrator {
             let Some(checker) = ledger.check(found) else {
                 return;
             };
-            let before = ledger.below(checker.end_floor() as u64 + 1) as i64;
+            let end = checker.end_floor();
+            let before = match ledger.scenario.regular {
+                Some(_) => (end - ledger.below(REGULAR_KEPT_COUNT_MAX) as i64).max(0),
+                None => ledger.below(end as u64 + 1) as i64,
+            };
             checker.deleting(before);
             (before, checker.known_bounds())
         };

@@ -214,8 +214,13 @@ impl Lane {
     fn extend(&self, target: &mut Target) -> std::ops::Range<usize> {
         let ledger = &self.cast.ledger;
         let count = 1 + ledger.below(BATCHES_REMEMBERED as u64) as usize;
+        let record_count_max = if ledger.scenario.regular.is_some() {
+            1
+        } else {
+            3
+        };
         for _ in 0..count {
-            let records: Vec<_> = (0..=ledger.below(3))
+            let records: Vec<_> = (0..=ledger.below(record_count_max))
                 .map(|_| ledger.next_record(self.number))
                 .collect();
             let producer = Producer {

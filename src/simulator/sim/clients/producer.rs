@@ -55,7 +55,10 @@ pub(super) async fn run(cast: Cast) {
     let mut client_options = cast.options([1, 2, 5, 5][ledger.below(4) as usize]);
     client_options.allow_auto_create_topics = is_auto;
     let client = cast.connect(client_options).await;
-    let options = draw_options(&cast);
+    let mut options = draw_options(&cast);
+    if let Some(load) = scenario.regular {
+        (options.batch_size, options.compression.codec) = (load.batch_size, Codec::None);
+    }
     let guarantee = match options.is_idempotent {
         true => Guarantee::OnceInOrder,
         false => Guarantee::Any,

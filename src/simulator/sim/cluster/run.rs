@@ -97,7 +97,8 @@ pub(super) fn run_script(
     let sim = Simulation::new(SimOptions {
         keep_trace: options.keep_trace,
         ..SimOptions::with_seed(options.seed)
-    });
+    })
+    .with_torn_units();
     let mut plan = Plan::draw(&sim, options.has_transactions, options.has_balancer);
     adjust(&mut plan);
     logging::info!("{plan:?}");

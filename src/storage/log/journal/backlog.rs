@@ -36,6 +36,8 @@ pub enum BrokenJournal {
 pub struct Journals {
     shared: Arc<Mutex<Shared>>,
     pub broken: Option<BrokenJournal>,
+    /// For simulations only: the route under any load.
+    pub pinned_route: Option<super::Route>,
 }
 
 #[derive(Default)]

@@ -55,11 +55,11 @@ pub(in crate::log) struct JournalState {
 impl JournalState {
     pub(in crate::log) fn new(shared: Journals) -> JournalState {
         JournalState {
+            router: shared.pinned_route.map(Router::pinned).unwrap_or_default(),
             shared,
             running: OnceCell::new(),
             changing: Semaphore::new(1),
             unlinking: Semaphore::new(checkpoint::IN_FLIGHT_MAX),
-            router: Router::default(),
         }
     }
 }

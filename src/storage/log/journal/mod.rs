@@ -41,4 +41,4 @@ mod routing;
 pub use backlog::{BrokenJournal, Journals};
 pub use lifecycle::JournalOptions;
 pub(super) use lifecycle::JournalState;
-pub use routing::DiskRoute;
+pub use routing::{DiskRoute, Route};

@@ -5,7 +5,8 @@ use std::rc::Rc;
 use super::backlog::BrokenJournal;
 use super::coverage::{Coverage, Run};
 use super::rings::Journal;
-use super::routing::MEDIUM_SIZE_MIN;
+use super::routing::{BACKLOG_SIZE_MAX, LARGE_SIZE_MIN, MEDIUM_SIZE_MIN};
+use crate::log::landmark::WritePath;
 use crate::log::log::{Core, LogInner};
 use crate::log::write::tail::CachedBatch;
 use crate::log::write::{completion, writer};
@@ -226,6 +227,15 @@ fn record(
     let is_hurried = (wants_cached && !is_cached) || !journal.has_cached_ring();
     let is_direct = wants_direct && journal.stage(log, batch, run, is_hurried);
     if is_cached || is_direct {
+        directory.landmarks().count_path(|| match batch.size() {
+            _ if !is_direct => WritePath::CachedRing,
+            _ if is_power_safe && run.to - placement.durable.bytes > BACKLOG_SIZE_MAX => {
+                WritePath::BulkInDirectRing
+            }
+            ..MEDIUM_SIZE_MIN => WritePath::SmallInDirectRing,
+            MEDIUM_SIZE_MIN..LARGE_SIZE_MIN => WritePath::MediumInDirectRing,
+            LARGE_SIZE_MIN.. => WritePath::LargeInDirectRing,
+        });
         let needs_flush =
             is_power_safe && !directory.breaks_journal(BrokenJournal::ReleasesUnflushed);
         if !is_power_safe {

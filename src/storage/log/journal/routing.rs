@@ -10,16 +10,17 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use self::choice::{Choice, Load, Route};
+pub use self::choice::Route;
+use self::choice::{Choice, Load};
 use crate::types::Monotonic;
 
 /// Smaller batches always take the journal, because a segment write is padded to whole units.
 pub(super) const MEDIUM_SIZE_MIN: usize = 8 << 10;
-const LARGE_SIZE_MIN: usize = 64 << 10;
+pub(super) const LARGE_SIZE_MIN: usize = 64 << 10;
 
 /// A log with more bytes waiting for a flush bypasses the journal, because they make a large write
 /// anyway.
-const BACKLOG_SIZE_MAX: u64 = 256 << 10;
+pub(super) const BACKLOG_SIZE_MAX: u64 = 256 << 10;
 
 /// The waits, in round trips to the disk, that the journal can shorten. Without a queue, an append
 /// to new blocks takes two or three, and may wait as long for its log's previous one.
@@ -126,6 +127,15 @@ pub(super) struct Router {
 }
 
 impl Router {
+    /// Returns a router that keeps `route`, because its next report is never due.
+    pub(super) fn pinned(route: Route) -> Router {
+        Router {
+            route: Cell::new(route),
+            reported_at: Cell::new(Monotonic::MAX),
+            ..Router::default()
+        }
+    }
+
     /// Counts a medium or large batch, and returns whether the journal should take it. A large one
     /// gains nothing if its segment's blocks are written.
     pub(super) fn wants_journal(&self, size: usize, is_overwrite: bool) -> bool {
@@ -183,16 +193,6 @@ impl Router {
         shared.add(now, traffic, round_trip);
         self.route.set(shared.choice.route());
         self.reported_at.set(now);
-    }
-}
-
-#[cfg(test)]
-impl crate::log::LogDirectory {
-    /// Makes the journal take bulk for good.
-    pub(in crate::log) fn journal_bulk(&self) {
-        let router = &self.journal_state().router;
-        router.route.set(Route::All);
-        router.reported_at.set(Monotonic::MAX);
     }
 }
 

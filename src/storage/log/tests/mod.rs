@@ -43,7 +43,7 @@ const DIRECTORY: &str = "/data";
 const VALUE: &[u8] = &[7; 1_200];
 
 fn simulation(seed: u64) -> Simulation {
-    Simulation::new(SimOptions::with_seed(seed))
+    Simulation::new(SimOptions::with_seed(seed)).with_torn_units()
 }
 
 /// Runs one process to its end.

@@ -20,6 +20,7 @@ use super::write_kind::WriteKind;
 use super::write_window::{SMALL_LOG_WRITES, SMALL_WRITE_SIZE_MAX, WindowShare};
 use crate::io::{BufferFiller, File, IoClass, Task, Urgency, WRITE_UNIT, WriteBuffer};
 use crate::log::journal::placement;
+use crate::log::landmark::WritePath;
 use crate::log::log::{Core, LogInner};
 use crate::log::segment::{Segment, align_down, align_up, extension, segment_path};
 use crate::log::{BrokenRule, LogError};
@@ -324,6 +325,8 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
 
 async fn write_durably(log: Rc<LogInner>, plan: Plan, share: WindowShare, buffer: WriteBuffer) {
     let (metrics, position) = (log.directory.metrics(), align_down(plan.start));
+    let landmarks = log.directory.landmarks();
+    landmarks.count_path(|| WritePath::DurableSegmentWrite);
     metrics.record(Distribution::FlushLogs, 1);
     metrics.record(Distribution::FlushSize, plan.end - plan.start);
     match plan

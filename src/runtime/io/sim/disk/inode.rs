@@ -10,13 +10,16 @@ use super::super::random::Random;
 use super::Survival;
 use super::units::Units;
 use super::zeros::{self, ZEROS};
-use crate::io::WRITE_UNIT;
+use crate::io::{SECTOR_SIZE, WRITE_UNIT};
 
 /// Bytes of a write unit, as they are kept here.
 pub(super) const UNIT: u64 = WRITE_UNIT as u64;
 
 /// Versions of one unit that the device's cache keeps: past it the oldest goes to the medium.
 const CACHED_VERSION_COUNT_MAX: usize = 8;
+
+/// On a disk that tears units, a power cut tears one unflushed unit in this many.
+const TORN_EVERY: u64 = 4;
 
 /// The version of a unit that a failed flush took: no later flush makes it durable.
 const LOST: u64 = u64::MAX;
@@ -56,6 +59,22 @@ impl Unit {
                 .expect("not empty")
                 .1;
         }
+    }
+
+    /// Takes each sector of the newest cached version from any version that may be on the medium.
+    fn tear(&mut self, random: &mut Random) {
+        let Some(((_, newest), older)) = self.cached.split_last_mut() else {
+            return;
+        };
+        let older = older.iter().filter(|(landed, _)| *landed != LOST);
+        let versions = older.map(|(_, it)| it).chain([&self.durable, &*newest]);
+        let versions: Vec<_> = versions.map(|it| whole(it)).collect();
+        let mut torn = Vec::with_capacity(WRITE_UNIT);
+        for at in (0..WRITE_UNIT).step_by(SECTOR_SIZE) {
+            let version = &versions[random.below(versions.len() as u64) as usize];
+            torn.extend_from_slice(&version[at..at + SECTOR_SIZE]);
+        }
+        *newest = torn.into();
     }
 
     fn survive(&mut self, random: &mut Random, survival: Survival, counts: &mut FaultCounts) {
@@ -488,6 +507,7 @@ impl Inode {
         random: &mut Random,
         survival: Survival,
         counts: &mut FaultCounts,
+        tears: &mut Option<Random>,
     ) {
         self.write_back(|_| random.coin());
         self.dirty_pages.clear();
@@ -495,6 +515,12 @@ impl Inode {
         self.locked_by = None;
         self.open_count = 0;
         for unit in self.units.values_mut().chain(self.cut_units.values_mut()) {
+            if let Some(tears) = tears
+                && !unit.cached.is_empty()
+                && tears.below(TORN_EVERY) == 0
+            {
+                unit.tear(tears);
+            }
             unit.survive(random, survival, counts);
         }
         self.metadata_survives(random, survival, counts);

@@ -716,12 +716,15 @@ impl DiskState {
 
     /// The power is gone: a drawn part of what was not durable survives. The machine's processes
     /// are dead already.
-    pub(in crate::io::sim) fn power_cut(&mut self, counts: &mut FaultCounts) {
+    pub(in crate::io::sim) fn power_cut(
+        &mut self,
+        counts: &mut FaultCounts,
+        tears: &mut Option<Random>,
+    ) {
         self.power_cut_count += 1;
         let survival = Survival::draw(&mut self.chance);
-        let sequence = self.tick();
+        let (sequence, probability) = (self.tick(), survival.probability());
         for inode in self.inodes.values_mut() {
-            let probability = survival.probability();
             let chance = &mut self.chance;
             counts.torn_writes += inode.land_some(0..u64::MAX, chance, probability, sequence);
         }
@@ -737,7 +740,7 @@ impl DiskState {
         self.descriptors.clear();
         counts.lost_names += self.names.power_cut(&mut self.chance, survival);
         for inode in self.inodes.values_mut() {
-            inode.power_cut(&mut self.chance, survival, counts);
+            inode.power_cut(&mut self.chance, survival, counts, tears);
         }
         self.cached.clear();
         self.used_unit_count = self.inodes.values().map(|inode| inode.unit_count()).sum();

@@ -6,6 +6,7 @@ fn record(number: u64) -> Record {
     Record {
         producer: 3,
         number,
+        regular_size: 0,
     }
 }
 

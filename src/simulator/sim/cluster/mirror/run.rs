@@ -22,10 +22,13 @@ pub(super) const COMPACTION: [(&str, &str); 2] = [
 
 /// Runs one seed until it ends or violates an invariant. A step is a fault or a change.
 pub fn run_mirror_seed(options: &ClusterOptions) -> ClusterOutcome {
-    let sim = Rc::new(Simulation::new(SimOptions {
-        keep_trace: options.keep_trace,
-        ..SimOptions::with_seed(options.seed)
-    }));
+    let sim = Rc::new(
+        Simulation::new(SimOptions {
+            keep_trace: options.keep_trace,
+            ..SimOptions::with_seed(options.seed)
+        })
+        .with_torn_units(),
+    );
     let mut pair = Pair::new(&sim, options.broken);
     let verdict = pair.run(options);
     pair.destination.shard_moves.add_to(&mut pair.tally);

@@ -37,7 +37,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(256);
 
 /// The largest batches that the journal takes.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub(super) enum Route {
+pub enum Route {
     Small,
     #[default]
     Medium,

@@ -165,6 +165,7 @@ impl World {
         };
         let mut journals = Journals::default();
         journals.broken = self.broken;
+        journals.pinned_route = self.is_distant.then_some(Route::All);
         let mut directories = Vec::new();
         for reactor in &reactors {
             directories.push(load(reactor, &journals).await);
@@ -182,9 +183,6 @@ impl World {
         };
         for directory in &directories {
             directory.start_journal(options).await;
-            if self.is_distant {
-                directory.journal_bulk();
-            }
         }
         loop {
             let index = self.below(3) as usize;
