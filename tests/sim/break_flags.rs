@@ -70,7 +70,7 @@ pub(crate) fn chosen<T: Copy + Debug>(flags: &[T]) -> Vec<T> {
     let mut all = rules.iter().chain(&promises);
     match all.find(|(flag, _)| *flag == name) {
         None => panic!("no break flag is called {name}; they are in {DOCUMENT}"),
-        Some((_, Some(module))) => panic!("cargo test --release --test sim {module} breaks {name}"),
+        Some((_, Some(file))) => panic!("the tests in {file} break {name}"),
         Some((_, None)) => {}
     }
     let named = flags.iter().copied();
@@ -172,7 +172,7 @@ fn every_invariant_has_a_break_flag() {
 /// Returns a rule's row, with the first seed that detects it.
 fn rule_row(rule: BrokenRule) -> String {
     if let Some(own_test) = rules::own_test(rule) {
-        return format!("| `{rule:?}` | `tests/sim/{own_test}.rs` | each test |\n");
+        return format!("| `{rule:?}` | `{own_test}` | each test |\n");
     }
     let emphasis = rules::emphasis(rule);
     let failed = (0..SEEDS_MAX).find(|&seed| {

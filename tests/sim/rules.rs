@@ -39,39 +39,27 @@ pub(crate) fn emphasis(rule: BrokenRule) -> Emphasis {
             };
             (Some(Ending::PowerCut), Some(failing), None)
         }
-        BrokenRule::RecyclesWhileRead => {
-            let slow = FaultPlan {
-                // A read that takes long beside a roll that does not.
-                slow_disk: 0.02,
-                ..none
-            };
-            (Some(Ending::Stop), Some(slow), None)
-        }
-        BrokenRule::BelievesOldBatches => (Some(Ending::Kill), Some(none), Some(4 << 10)),
-        BrokenRule::PassesTheMark => (Some(Ending::Kill), Some(none), None),
+        BrokenRule::PassesTheMark => (Some(Ending::PowerCut), Some(none), None),
         _ => (None, None, None),
     };
-    let recycles = matches!(
-        rule,
-        BrokenRule::RecyclesWhileRead | BrokenRule::BelievesOldBatches | BrokenRule::PassesTheMark
-    );
     Emphasis {
         broken_rule: Some(rule),
         ending,
         faults,
         unflushed_bytes_max,
-        recycles,
         is_regular: rule == BrokenRule::PassesTheMark,
     }
 }
 
-/// The module with the tests of a rule that the log's model does not notice. Its disk corrupts
+/// The file with the tests of a rule that the log's model does not notice. Its disk corrupts
 /// nothing, and what hides behind a size comes out once in 100,000 of its seeds.
 pub(crate) fn own_test(rule: BrokenRule) -> Option<&'static str> {
     match rule {
-        BrokenRule::CutsCorruption => Some("corruption"),
-        BrokenRule::LeavesHiddenBytes => Some("two_crashes"),
-        BrokenRule::ServesUnchecked => Some("damage"),
+        BrokenRule::CutsCorruption => Some("tests/sim/corruption.rs"),
+        BrokenRule::LeavesHiddenBytes => Some("tests/sim/two_crashes.rs"),
+        BrokenRule::ServesUnchecked => Some("tests/sim/damage.rs"),
+        BrokenRule::RecyclesWhileRead => Some("src/storage/log/tests/removal.rs"),
+        BrokenRule::BelievesOldBatches => Some("src/storage/log/tests/recycled.rs"),
         _ => None,
     }
 }

@@ -86,7 +86,7 @@ metrics! {
         DiskErrors, "disk_errors", Count, "Failed operations on log directories.";
         SegmentsRolled, "segments_rolled", Count, "Segments rolled.";
         SegmentsRecycled, "segments_recycled", Count,
-            "New segments that reused the file of a deleted segment.";
+            "Always 0, because files of deleted segments are not reused.";
         MeshMessages, "mesh_messages", Count, "Messages sent to other shards.";
         FetchedBytesSendfile, "fetched_sendfile_bytes", Bytes, "Bytes served by sendfile.";
         FetchedBytesSplice, "fetched_splice_bytes", Bytes, "Bytes served by splice.";
@@ -186,6 +186,8 @@ metrics! {
         ResponseMemoryBytes, "response_memory_bytes", Bytes,
             "Memory held by records in pending responses.";
         TailCacheBytes, "tail_cache_bytes", Bytes, "Memory used by the tail cache.";
+        PreallocatedBytes, "preallocated_bytes", Bytes,
+            "Disk space that is zeroed or allocated after the ends of active segments.";
         UnwrittenBytes, "unwritten_bytes", Bytes, "Bytes appended but not yet written.";
         UnflushedBytes, "unflushed_bytes", Bytes, "Bytes written but not yet flushed.";
         ParkedProduces, "parked_produces", Count,

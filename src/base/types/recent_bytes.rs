@@ -18,19 +18,15 @@ pub struct RecentBytes {
 
 impl Default for RecentBytes {
     fn default() -> RecentBytes {
-        RecentBytes::within(Duration::from_secs(2))
-    }
-}
-
-impl RecentBytes {
-    pub fn within(horizon: Duration) -> RecentBytes {
         RecentBytes {
-            horizon,
+            horizon: Duration::from_secs(2),
             sizes: [0; 2],
             period_start: Monotonic::default(),
         }
     }
+}
 
+impl RecentBytes {
     pub fn get(&mut self, now: Monotonic) -> usize {
         self.advance(now);
         self.sizes[0] + self.sizes[1]

@@ -4,10 +4,7 @@
 //! # Non-obvious
 //! - A write that went astray stays in its own file. In the file of another partition it could be a
 //!   batch that fits there in every respect: no reader could tell (docs/testing.md).
-//! - Behind the end of a recycled segment lie old batches. Recovery believes only whole new ones
-//!   there, so nothing else shows that there was more.
 
-use std::borrow::Cow;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -18,7 +15,7 @@ use super::tally::State;
 use crate::batch::{BatchIter, CrcCheck};
 use crate::io::WRITE_UNIT;
 use crate::io::sim::{MachineId, Random, Simulation};
-use crate::log::{end_of_nonzero, mark_place, written_at_most};
+use crate::log::end_of_nonzero;
 use crate::log_state::decode_partition_metadata;
 use crate::types::{Offset, PartitionIndex, TopicId};
 
@@ -42,8 +39,6 @@ struct Found {
     file: PathBuf,
     contents: Vec<u8>,
     batches: Vec<Placed>,
-    /// Old batches may lie behind these.
-    is_recycled: bool,
     /// Where the next segment with a batch begins. One without says nothing: it is made when the
     /// batches before it are appended, which may never come to the disk.
     next_segment: Option<Offset>,
@@ -83,18 +78,6 @@ pub(super) fn strike(
 }
 
 impl Found {
-    /// What a unit held before it was written: zeros, or old batches. One unit of these is as good
-    /// as another.
-    fn before(&self, random: &mut Random) -> Cow<'_, [u8]> {
-        let end = self.batches.last().map_or(0, |last| last.bytes.end);
-        let old_units = end.div_ceil(UNIT)..(self.contents.len() as u64 / UNIT).saturating_sub(1);
-        if !self.is_recycled || old_units.is_empty() {
-            return Cow::Owned(vec![0; WRITE_UNIT]);
-        }
-        let start = random.between(old_units.start, old_units.end - 1) * UNIT;
-        Cow::Borrowed(&self.contents[start as usize..][..WRITE_UNIT])
-    }
-
     /// The unit that a batch begins in or one behind it, and how many of its bytes an earlier write
     /// had brought: up to a border of batches.
     fn draw_unit(&self, batch: &Placed, random: &mut Random) -> (u64, usize) {
@@ -117,8 +100,7 @@ impl Found {
         random: &mut Random,
     ) -> Option<Range<u64>> {
         let (unit, kept_size) = self.draw_unit(batch, random);
-        let before = self.before(random);
-        let is_done = sim.lose_write(machine, &self.file, unit, kept_size, &before);
+        let is_done = sim.lose_write(machine, &self.file, unit, kept_size, &[0; WRITE_UNIT]);
         is_done.then_some(unit * UNIT + kept_size as u64..(unit + 1) * UNIT)
     }
 
@@ -132,9 +114,9 @@ impl Found {
         let unit_count = (self.contents.len() as u64).div_ceil(UNIT);
         let (from, kept_size) = self.draw_unit(batch, random);
         let to = random.below(unit_count);
-        let (units, before) = ((from, to), self.before(random));
-        let is_done =
-            to != from && sim.misdirect_write(machine, &self.file, units, kept_size, &before);
+        let units = (from, to);
+        let is_done = to != from
+            && sim.misdirect_write(machine, &self.file, units, kept_size, &[0; WRITE_UNIT]);
         let start = (from * UNIT + kept_size as u64).min(to * UNIT);
         is_done.then_some(start..(from.max(to) + 1) * UNIT)
     }
@@ -161,9 +143,6 @@ impl Found {
         };
         logging::debug!(?fault, file = %self.file.display(), ?hit, ?damage, "damaged");
         ledger.damaged(&self.log, (self.topic_id, self.partition), damage);
-        if self.is_recycled {
-            ledger.reached(State::DamageAmongOld);
-        }
         ledger.reached(match (fault, is_newest) {
             (Fault::BitRot, false) => State::RotInSealed,
             (Fault::BitRot, true) => State::RotInRecent,
@@ -176,9 +155,6 @@ impl Found {
 
     /// The first offset from which on nothing is left in the segment, now that it has `after`.
     fn silent_from(&self, after: &[u8]) -> Offset {
-        if self.is_recycled {
-            return self.silent_from_among_old(after);
-        }
         let (known_end, next_offset) = self
             .batches
             .last()
@@ -196,25 +172,6 @@ impl Found {
             None => Offset::MAX,
         }
     }
-
-    /// As [`Found::silent_from`], where only a whole batch shows that there was more. Those that
-    /// earlier damage hides are not known: any may have been the last that did.
-    fn silent_from_among_old(&self, after: &[u8]) -> Offset {
-        let is_whole = |batch: &&Placed| {
-            let bytes = batch.bytes.start as usize..batch.bytes.end as usize;
-            after.get(bytes.clone()) == Some(&self.contents[bytes])
-        };
-        let last_whole = self.batches.iter().rfind(is_whole);
-        last_whole.map_or(self.batches[0].offsets.start, |last| last.offsets.end)
-    }
-}
-
-/// Whether the file of the segment at `base_offset` was that of another one.
-fn is_recycled(contents: &[u8], base_offset: Offset) -> bool {
-    let place = mark_place(contents.len() as u64);
-    place.is_some_and(|place| {
-        written_at_most(&contents[place as usize..], base_offset, place).is_some()
-    })
 }
 
 fn find(
@@ -230,12 +187,7 @@ fn find(
     if segments.is_empty() {
         return None;
     }
-    let recycles = ledger.scenario.recycles();
-    // Only the newest segment may have old batches behind its end: a roll cuts them off.
-    let index = match recycles {
-        true => segments.len() - 1,
-        false => random.below(segments.len() as u64) as usize,
-    };
+    let index = random.below(segments.len() as u64) as usize;
     let path = |segment: Offset| log.join(format!("{segment:020}{SEGMENT_SUFFIX}"));
     let contents = |segment| sim.file_contents(machine, &path(segment));
     let has_batch =
@@ -243,16 +195,10 @@ fn find(
     let next_segment = segments[index + 1..].iter().copied().find(has_batch);
     let (file, contents) = (path(segments[index]), contents(segments[index])?);
     let batches = place(&contents, segments[index]);
-    let is_recycled = is_recycled(&contents, segments[index]);
-    if recycles && !is_recycled {
-        // Damage may close the one log that there is: not before it has used a file again.
-        return None;
-    }
     (!batches.is_empty()).then_some(Found {
         topic_id,
         partition,
         file,
-        is_recycled,
         contents,
         batches,
         next_segment,
@@ -292,16 +238,12 @@ pub(super) fn is_of(sim: &Simulation, machine: MachineId, log: &Path, topic_id: 
 }
 
 /// The whole batches that the segment at `base_offset` begins with. Their offsets are counted: what
-/// they say themselves is outside of their checksum, and may have rotted. One that says to be of an
-/// earlier segment is an old one, in a recycled file.
+/// they say themselves is outside of their checksum, and may have rotted.
 fn place(contents: &[u8], base_offset: Offset) -> Vec<Placed> {
     let mut batches = BatchIter::new(contents, CrcCheck::Verify);
     let mut placed = Vec::new();
     let (mut position, mut offset) = (0, base_offset);
     for batch in &mut batches {
-        if batch.last_offset() < base_offset {
-            break;
-        }
         let end = position + batch.size_in_bytes() as u64;
         let next_offset = offset + Offset::from(batch.last_offset_delta) + 1;
         placed.push(Placed {
@@ -338,7 +280,6 @@ mod tests {
             log: PathBuf::new(),
             file: PathBuf::new(),
             batches: place(&contents, base_offset),
-            is_recycled: is_recycled(&contents, base_offset),
             contents,
             next_segment: None,
         }
@@ -351,28 +292,6 @@ mod tests {
         let placed = segment(20, contents).batches;
         let offsets: Vec<_> = placed.into_iter().map(|batch| batch.offsets).collect();
         assert_eq!(offsets, [20..23, 23..26, 26..29]);
-    }
-
-    #[test]
-    fn among_old_batches_only_a_whole_new_one_shows_that_there_was_more() {
-        let contents = [batch(20), batch(23), batch(26), batch(3)].concat();
-        let size = contents.len() / 4;
-        let found = Found {
-            is_recycled: true,
-            ..segment(20, contents.clone())
-        };
-        assert_eq!(
-            found.batches.len(),
-            3,
-            "the last one is of an earlier segment"
-        );
-        let rotten_at = |position: usize| {
-            let mut after = contents.clone();
-            after[position] ^= 1;
-            found.silent_from(&after)
-        };
-        assert_eq!(rotten_at(2 * size - 1), 29);
-        assert_eq!(rotten_at(3 * size - 1), 26);
     }
 
     #[test]

@@ -30,7 +30,7 @@ use crate::io::sim::{
     FaultCounts, FaultPlan, MachineId, ProcessId, Random, STUCK_DISK_DURATION_MAX, SimOptions,
     Simulation,
 };
-use crate::log::{BrokenCleaning, BrokenJournal, BrokenRule, Landmark};
+use crate::log::{BrokenCleaning, BrokenJournal, Landmark};
 use crate::server::{BrokerPlan, run_shard};
 use crate::shard::{Broken, BrokenPromise, ShardError};
 use crate::sim::shard_moves::ShardMoves;
@@ -143,9 +143,7 @@ const BROKER: MachineId = MachineId::FIRST;
 
 /// Returns whether all batches of a seed have one size. Such seeds have no groups or tiering.
 fn is_regular(options: &SeedOptions) -> bool {
-    let is_chosen = options.seed % 4 == 1 && !is_tiered_seed(options.seed);
-    (is_chosen && options.broken == Broken::default())
-        || options.broken.rule == Some(BrokenRule::PassesTheMark)
+    options.seed % 4 == 1 && !is_tiered_seed(options.seed) && options.broken == Broken::default()
 }
 
 fn draw_scenario(
@@ -179,7 +177,7 @@ fn draw_scenario(
     let random = &mut sim.random("scenario");
     let mut scenario = Scenario::draw(random, has_second_directory, fetch_path, groups, &settings);
     scenario.regular = regular;
-    scenario.draw_recycling(&mut sim.random("recycling"));
+    scenario.draw_turnover(&mut sim.random("recycling"));
     if let Some(random) = tiering {
         scenario.draw_tiered_topics(random);
     }
@@ -325,8 +323,8 @@ impl Driver {
         if self.chaos.coin() && self.swarm.has(Fault::SlowDisk) {
             self.slow_disk();
         }
-        // A log needs several segments before it uses a file again.
-        let (calm_lives, length) = match self.ledger.scenario.recycles() {
+        // A log needs several segments before it loses one.
+        let (calm_lives, length) = match self.ledger.scenario.has_turnover() {
             true => (3, 3),
             false => (1, 1),
         };
@@ -525,10 +523,6 @@ impl Driver {
     /// Something between two slices of a life.
     fn disturb(&mut self, life: &Life) {
         self.note_disk(life);
-        if self.ledger.scenario.recycles() && self.damages.coin() {
-            // Few moments have a segment that this may hit.
-            self.damage();
-        }
         if self.is_network_cut && self.chaos.coin() {
             self.heal();
         }

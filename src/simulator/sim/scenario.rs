@@ -26,8 +26,8 @@ const AUTO_PREFIX: &str = "auto-";
 /// Number of partitions of a topic that its first use creates.
 const AUTO_PARTITION_COUNT: usize = 2;
 
-/// One seed of so many has a log that uses the files of dropped segments again.
-const RECYCLING_EVERY: u64 = 4;
+/// One seed of so many has a log that rolls and deletes many segments.
+const TURNOVER_EVERY: u64 = 4;
 
 /// The shortest interval of the tiering task. Most brokers run for under 100 ms.
 const TIERING_INTERVAL_MS_MIN: u64 = 4;
@@ -88,9 +88,8 @@ impl TopicPlan {
         }
     }
 
-    /// Files are used again in class P, where segments end by their size and files go while the
-    /// broker that has dropped them lives.
-    fn recycle(&mut self, random: &mut Random) {
+    /// Makes the topic power-safe, with segments that roll by size and are removed promptly.
+    fn turn_over(&mut self, random: &mut Random) {
         self.partition_count = 1;
         self.is_power_safe = true;
         self.configs.remove("segment.ms");
@@ -265,24 +264,24 @@ impl Scenario {
         }
     }
 
-    /// In some seeds, gives all records to one log that uses files again: it takes many segments.
-    pub(super) fn draw_recycling(&mut self, random: &mut Random) {
-        if random.below(RECYCLING_EVERY) > 0 && self.regular.is_none() {
+    /// In some seeds, gives all records to one log that rolls and deletes many segments.
+    pub(super) fn draw_turnover(&mut self, random: &mut Random) {
+        if random.below(TURNOVER_EVERY) > 0 && self.regular.is_none() {
             return;
         }
         self.config.log_segment_size_limit = random.between(8 << 10, 16 << 10);
         self.config.log_retention_check_interval = Duration::from_millis(random.between(50, 400));
         self.auto_topics.clear();
         self.topics.truncate(1);
-        self.topics[0].recycle(random);
+        self.topics[0].turn_over(random);
         if let Some(load) = self.regular {
             self.config.log_segment_size_limit = load.segment_size;
             self.config.log_unflushed_bytes_max <<= random.below(6);
         }
     }
 
-    /// Whether files are used again.
-    pub(super) fn recycles(&self) -> bool {
+    /// Returns whether segments are small enough to roll by size.
+    pub(super) fn has_turnover(&self) -> bool {
         self.config.log_segment_size_limit < u64::MAX
     }
 

@@ -20,10 +20,9 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// The valid batches. A recycled file has older batches after them.
+    /// The valid batches.
     pub(super) fn batches(&self) -> impl Iterator<Item = BatchView<'_>> {
-        let batches = BatchIter::new(&self.bytes, CrcCheck::Verify);
-        batches.take_while(|batch| batch.header().last_offset() >= self.base_offset)
+        BatchIter::new(&self.bytes, CrcCheck::Verify)
     }
 
     fn end_offset(&self) -> Offset {

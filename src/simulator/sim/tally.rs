@@ -93,8 +93,6 @@ states! {
     LostInRecent, "lost write in the newest segment";
     MisdirectedInSealed, "misdirected write in a sealed segment";
     MisdirectedInRecent, "misdirected write in the newest segment";
-    /// Old batches lie behind what is damaged, and may be back in its place.
-    DamageAmongOld, "damage in a recycled segment";
     RotInTopicId, "bit rot in a topic id";
     RotInCheckpoint, "bit rot in a checkpoint";
     RotInIndex, "bit rot in an index";
@@ -132,9 +130,13 @@ states! {
     CrashDuringSwap, "crash while compaction swaps";
 }
 
-/// Comes once in thousands of seeds here, so that every short run would miss it. The log's model
-/// counts it.
-const TOO_RARE: Landmark = Landmark::TornTailAmongOld;
+/// These need a recycled file, which only earlier releases leave.
+const OF_RECYCLING: [Landmark; 4] = [
+    Landmark::SegmentRecycled,
+    Landmark::WrittenMarkMoved,
+    Landmark::RecoveryOverRecycled,
+    Landmark::TornTailAmongOld,
+];
 
 /// Counts by name, in the order of the report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -161,7 +163,7 @@ impl Tally {
 
     pub(super) fn add_landmarks(&mut self, landmarks: &Landmarks) {
         let counted = Landmark::ALL.iter();
-        for &landmark in counted.filter(|landmark| **landmark != TOO_RARE) {
+        for &landmark in counted.filter(|landmark| !OF_RECYCLING.contains(landmark)) {
             self.add(landmark.name(), landmarks.count(landmark));
         }
         for (name, count) in landmarks.path_counts() {

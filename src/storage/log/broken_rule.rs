@@ -23,11 +23,11 @@ pub enum BrokenRule {
     CutsNothing,
     /// 7: what the log's last unit holds behind the file's size stays there.
     LeavesHiddenBytes,
-    /// 7: a segment takes over a file that somebody reads.
+    /// 7: a deleted segment's file is freed while it is being read.
     RecyclesWhileRead,
     /// 7: recovery takes the old batches of a recycled file for what was written to it.
     BelievesOldBatches,
-    /// 7: a recycled file is written behind the mark that recovery believes.
+    /// 7: a new segment is written over old batches.
     PassesTheMark,
     /// 8: more is written behind the last flush than recovery is told.
     IgnoresUnflushedLimit,

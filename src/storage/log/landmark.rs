@@ -38,9 +38,9 @@ landmarks! {
     CheckpointDuringRoll, "checkpoint during a roll";
     /// A log was deleted while a flush of it was in flight.
     DeletionDuringFlush, "deletion during a flush";
-    /// A segment took over the file of one that retention had dropped.
+    /// Never reached, because files are not recycled.
     SegmentRecycled, "segment recycled";
-    /// The mark in a recycled file was moved ahead of the writer.
+    /// Never reached, because files are not recycled.
     WrittenMarkMoved, "written mark moved";
     /// Recovery looked behind the end of a recycled segment.
     RecoveryOverRecycled, "recovery over a recycled segment";

@@ -15,7 +15,6 @@ use super::recovery::open_error::OpenError;
 use super::replica::replication::ReplicationState;
 use super::segment::Segment;
 use super::write::committer::FlushPhase;
-use super::write::spare::Spares;
 use super::write::tail::Tail;
 use super::write::unwritten::Pending;
 use super::write::write_window::WindowShare;
@@ -111,8 +110,6 @@ pub(super) struct LogInner {
     /// Small writes in succession.
     pub(super) small_writes: Cell<u32>,
     pub(super) read_ahead: RefCell<Vec<ReadAhead>>,
-    /// The files for the next segments.
-    pub(super) spares: RefCell<Spares>,
     pub(super) cleaner: CleanerState,
     pub(super) replication: ReplicationState,
     pub(super) transactions: TransactionState,
@@ -318,7 +315,6 @@ impl LogInner {
             mean_write_size: Cell::new(0),
             small_writes: Cell::new(0),
             read_ahead: RefCell::default(),
-            spares: RefCell::default(),
             cleaner: CleanerState::default(),
             replication: ReplicationState::default(),
             transactions: TransactionState::default(),

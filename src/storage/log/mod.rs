@@ -10,7 +10,7 @@
 //! |---|---|---|
 //! | `log`, `segment`, `directory` | The state of a log, a segment and a log directory | 10 |
 //! | `journal` | Acknowledging small appends before their segments are written | 12-14 |
-//! | `write` | The tail, segment writes, group commit, rolls and recycled files | 1-3, 5, 6 |
+//! | `write` | The tail, segment writes, group commit and rolls | 1-3, 5, 6 |
 //! | `read`, `zero_copy` | Reads by offset and time, verification, and sending from files | |
 //! | `recovery` | Checkpoints, opening a log, torn writes and corruption, imports | 4, 7-9 |
 //! | `retention` | The log start offset, removal of files, and segments for uploads | 9 |
@@ -87,6 +87,7 @@ pub use recovery::remainder::end_of_nonzero;
 pub use recovery::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
 pub(crate) use recovery::replay::replay_with_aborts;
 pub use recovery::replay::{ScanStop, discontinuity, replay_batch};
+pub use recovery::written_mark::{mark_place, written_at_most};
 pub use replica::future::{Chunk, FutureLog, is_future_name, parse_moved_name};
 pub use replica::high_watermarks::ReplicationOffsets;
 pub use replica::replication::ReplicateError;
@@ -103,5 +104,4 @@ pub use write::tail_budget::ProducedBytes;
 pub use write::tail_budget::TailBudget;
 pub use write::unwritten::UnwrittenBytes;
 pub use write::write_window::SmallWrites;
-pub use write::written_mark::{mark_place, written_at_most};
 pub use zero_copy::FileRecords;

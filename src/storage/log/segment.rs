@@ -11,7 +11,6 @@ use super::log::LogInner;
 use super::segment_index::SegmentIndex;
 use super::segment_state::{Phase, Preparation, Presence, SegmentState, Unflushed};
 use super::write::allocate_ahead::Allocation;
-use super::write::written_mark::WrittenMark;
 use super::zero_copy::CachedSegment;
 use crate::io::{File, Notify, WRITE_UNIT};
 use crate::log_state::SegmentManifest;
@@ -100,10 +99,6 @@ pub(super) struct Segment {
     /// Reads of its file under way.
     pub(super) reader_count: Cell<usize>,
     pub(super) covered: Cell<Covered>,
-    /// Of a recycled file: the writer stays before its end.
-    pub(super) mark: Cell<Option<WrittenMark>>,
-    /// Its end was taken back, by recovery or a truncation of this process.
-    pub(super) was_cut: Cell<bool>,
     /// Bytes of the directory's budget for zeros and allocated blocks that it holds.
     pub(super) zero_reserved: Cell<u64>,
     pub(super) allocation: Cell<Allocation>,
@@ -180,8 +175,6 @@ impl Segment {
             manifest: Cell::new(None),
             reader_count: Cell::new(0),
             covered: Cell::new(Covered::default()),
-            mark: Cell::new(None),
-            was_cut: Cell::new(false),
             zero_reserved: Cell::new(0),
             allocation: Cell::default(),
             changed: Notify::new(),

@@ -69,15 +69,14 @@ impl Shared {
             config.flush_before_ack = true;
             config.unflushed_bytes_max = unflushed_bytes_max;
         }
-        let recycles = emphasis.recycles || random.chance(0.25);
-        if recycles {
+        let has_turnover = random.chance(0.25);
+        if has_turnover {
             config.flush_before_ack = true;
             config.roll_ms = i64::MAX;
             config.index_size_max = 10 << 20;
             config.segment_size_max = 16_384 << random.below(3);
             config.retention_size = Some(config.segment_size_max);
             config.file_delete_delay = Duration::ZERO;
-            // Old batches lie further behind an end than this.
             let unflushed_bytes_max = 4096 << random.below(6);
             config.unflushed_bytes_max = config.unflushed_bytes_max.min(unflushed_bytes_max);
         }
@@ -89,7 +88,7 @@ impl Shared {
             config,
             broken_rule: emphasis.broken_rule,
             // Readers of what is dropped come to the disk.
-            tail_size_max: 1 << random.between(10, if recycles { 13 } else { 20 }),
+            tail_size_max: 1 << random.between(10, if has_turnover { 13 } else { 20 }),
             random: RefCell::new(random),
             steps: Cell::new(0),
             steps_left: Cell::new(0),

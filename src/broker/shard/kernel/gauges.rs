@@ -19,6 +19,7 @@ impl Core {
     /// Makes the gauges those of now.
     pub(in crate::shard) fn set_gauges(&self) {
         let mut log_size = 0;
+        let mut preallocated = 0;
         let mut offsets = 0;
         let mut unwritten = 0;
         let mut unflushed = 0;
@@ -27,6 +28,7 @@ impl Core {
         for replica in &replicas {
             let log = replica.log();
             log_size += log.size_in_bytes();
+            preallocated += log.preallocated_bytes();
             unwritten += log.unwritten_bytes();
             unflushed += log.unflushed_bytes();
             parked_produces += replica.waiting_count();
@@ -41,6 +43,7 @@ impl Core {
             gauge(self.replicas.offline_count()),
         );
         metrics.set_gauge(ShardGauge::LogSizeBytes, gauge(log_size));
+        metrics.set_gauge(ShardGauge::PreallocatedBytes, gauge(preallocated));
         metrics.set_gauge(ShardGauge::LogOffsets, offsets);
         metrics.set_gauge(ShardGauge::UnwrittenBytes, gauge(unwritten));
         metrics.set_gauge(ShardGauge::UnflushedBytes, gauge(unflushed));

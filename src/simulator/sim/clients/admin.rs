@@ -99,10 +99,10 @@ impl Administrator {
         let plans = &ledger.scenario.topics;
         let plan = plans[ledger.below(plans.len() as u64) as usize].clone();
         let is_alive = ledger.name_state(&plan.name).is_some();
-        // There a log lives long and loses many segments: their files are what is used again.
-        let recycles = ledger.scenario.recycles();
+        // There a log lives long and loses many segments.
+        let has_turnover = ledger.scenario.has_turnover();
         match ledger.below(13) {
-            0 | 8 | 9 if is_alive && recycles => self.delete_records(&plan).await,
+            0 | 8 | 9 if is_alive && has_turnover => self.delete_records(&plan).await,
             // More partitions would thin the load, and settings would change or reject its batches.
             7 | 10..=12 if is_alive && ledger.scenario.regular.is_some() => {
                 self.delete_records(&plan).await

@@ -48,8 +48,8 @@ pub(super) async fn swap(job: &Job<'_>, cleaned: Cleaned) -> Result<(), LogError
     let completed = complete(&log.directory, &log.path, &bases).await;
     let retired = completed.inspect_err(|error| log.directory.fail(error))?;
     let inputs = install(log, cleaned, &retired);
-    // The removal waits for reads and revokes zero-copy slices. It neither recycles these files
-    // nor, as their size is given as 0, shrinks them.
+    // The removal waits for reads and revokes zero-copy slices. It does not shrink these files,
+    // because their size is given as 0.
     let files = Target::Files(retired.into_iter().map(|path| (path, 0)).collect());
     let delay = log.config.borrow().file_delete_delay;
     log.directory.remove_later(delay, files, inputs);

@@ -17,7 +17,6 @@ use crate::log::retention::removal::DetachedRemovals;
 use crate::log::segment::Segment;
 use crate::log::segment_index::SegmentIndex;
 use crate::log::write::committer::FlushPhase;
-use crate::log::write::spare::Spares;
 use crate::log::write::tail::Tail;
 use crate::log::write::zero_ahead::Rate;
 use crate::log::{Log, LogConfig, LogDirectory, OnProgress, OpenLog};
@@ -51,7 +50,6 @@ pub struct DetachedLog {
     cleaner: DetachedCleaner,
     segments: Vec<DetachedSegment>,
     replication: ReplicationCells,
-    spares: Spares,
     generation: u64,
     aborted_end: Offset,
     rate: Rate,
@@ -141,7 +139,6 @@ impl Log {
             checkpoint,
             cleaner,
             replication,
-            spares,
             generation,
             transactions,
             rate,
@@ -178,7 +175,6 @@ impl Log {
             cleaner: DetachedCleaner::take(cleaner, &mut segments),
             segments: segments.detach(),
             replication: ReplicationCells::of(replication),
-            spares: spares.take(),
             generation: generation.get(),
             aborted_end: transactions.aborted_end.get(),
             rate: rate.get(),
@@ -202,7 +198,6 @@ impl DetachedLog {
         let checkpoint = self.checkpoint.attach(directory.disk());
         let mut log = LogInner::new(directory, options, self.path, contents, checkpoint);
         Rc::get_mut(&mut log).expect("it is new").replication = self.replication.restore();
-        log.spares.replace(self.spares);
         log.generation.set(self.generation);
         log.transactions.aborted_end.set(self.aborted_end);
         log.rate.set(self.rate);

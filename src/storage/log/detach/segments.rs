@@ -10,7 +10,6 @@ use crate::log::aborts::aborted::{AbortIndex, DetachedAborts};
 use crate::log::segment::{Covered, Segment};
 use crate::log::segment_state::SegmentState;
 use crate::log::write::allocate_ahead::Allocation;
-use crate::log::write::written_mark::WrittenMark;
 use crate::log::{LogDirectory, zero_copy};
 use crate::log_state::SegmentManifest;
 use crate::types::{Offset, Timestamp};
@@ -28,8 +27,6 @@ copied_cells! {
         state: SegmentState,
         manifest: Option<SegmentManifest>,
         covered: Covered,
-        mark: Option<WrittenMark>,
-        was_cut: bool,
         zero_reserved: u64,
         allocation: Allocation,
     } and {

@@ -172,7 +172,7 @@ pub(in crate::log) fn place(log: &Rc<LogInner>) {
         // Replay could not tell a gap from a lost batch.
         let mut is_eligible = batch.base_offset == placement.offered_end;
         if is_power_safe && batch.size() >= MEDIUM_SIZE_MIN {
-            if !router.wants_journal(batch.size(), batch.segment.mark.get().is_some()) {
+            if !router.wants_journal(batch.size()) {
                 is_eligible = false;
                 // Its writes are part of the bulk, however small they are.
                 log.small_writes.set(0);

@@ -136,9 +136,8 @@ impl Router {
         }
     }
 
-    /// Counts a medium or large batch, and returns whether the journal should take it. A large one
-    /// gains nothing if its segment's blocks are written.
-    pub(super) fn wants_journal(&self, size: usize, is_overwrite: bool) -> bool {
+    /// Counts a medium or large batch, and returns whether the journal should take it.
+    pub(super) fn wants_journal(&self, size: usize) -> bool {
         let is_medium = size < LARGE_SIZE_MIN;
         self.unreported.borrow_mut().add(Traffic {
             size: size as u64,
@@ -149,7 +148,7 @@ impl Router {
         match self.route.get() {
             Route::Small => false,
             Route::Medium => is_medium,
-            Route::Large | Route::All => is_medium || !is_overwrite,
+            Route::Large | Route::All => true,
         }
     }
 

@@ -163,16 +163,8 @@ pub(in crate::log) async fn read_cold(
         match found {
             Ok(Some(batches)) => return Ok(batches),
             // The segment was deleted or replaced since it was found: look again.
-            Ok(None) | Err(LogError::Io { .. }) if segment.is_dropped() => {
-                search_from = request.offset;
-                continue;
-            }
-            // Likewise. This would also hide a file that is recycled during a read.
-            Err(LogError::Corrupt { .. })
-                if segment.is_dropped()
-                    && !log
-                        .directory
-                        .breaks(crate::log::BrokenRule::RecyclesWhileRead) =>
+            Ok(None) | Err(LogError::Io { .. } | LogError::Corrupt { .. })
+                if segment.is_dropped() =>
             {
                 search_from = request.offset;
                 continue;

@@ -11,3 +11,4 @@ pub(super) mod recovery_start;
 pub(super) mod remainder;
 pub(super) mod replay;
 mod scan;
+pub(super) mod written_mark;

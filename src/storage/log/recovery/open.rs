@@ -17,6 +17,7 @@ use super::recovery_start::{OpenCheckpoint, Start};
 use super::remainder::Remainder;
 use super::replay::{ScanStop, SegmentScan};
 use super::scan::Scan;
+use super::written_mark;
 use crate::io::{Boxed, File, IoClass};
 use crate::log::aborts::aborted_recovery;
 use crate::log::index_files::IndexFiles;
@@ -29,7 +30,7 @@ use crate::log::segment::{
     Segment, align_down, align_up, extension, parse_segment_name, segment_path,
 };
 use crate::log::segment_index::SegmentIndex;
-use crate::log::write::{roll, written_mark, zero_ahead};
+use crate::log::write::{roll, zero_ahead};
 use crate::log::{
     BrokenRule, DamageReport, Landmark, Log, LogDirectory, LogError, OpenLog, RecoveryReport,
     cleaner,
@@ -553,7 +554,6 @@ impl<'a> Opening<'a> {
         let now = self.directory.reactor().wall_clock();
         let segment = Segment::sealed(base_offset, stop.position, end, now);
         segment.update_covered(|covered| covered.synced_end = align_down(stop.position));
-        segment.was_cut.set(stop.position < segment_scan.size);
         let aborted = segment_scan.aborted.take();
         self.keep_aborts(&segment, aborted, !continues).await?;
         if continues {

@@ -92,7 +92,6 @@ pub(in crate::log) async fn find_cut(
     let read = file.read_at(unit_start, size, IoClass::Background).await;
     let partial_unit = read.map_err(|error| LogError::io(&path, error))?.to_vec();
     let segment = Segment::sealed(last.base_offset, position, end, log.reactor.wall_clock());
-    segment.was_cut.set(true);
     segment
         .aborted
         .replace(aborts_before(log, last, end).await?);

@@ -76,8 +76,6 @@ async fn restart(
     let (dropped, _) = truncation::take_back(log, cut, Offset::MIN);
     log.checkpoint.restarted_at(offset);
     log.replication.has_corruption.set(false);
-    // A spare may hold batches with the offsets that are about to be appended.
-    log.spares.take();
     log.directory.removals().forget_below(&log.path);
     let retired = Target::Files(complete(&log.directory, &log.path, &empty).await?);
     log.directory

@@ -254,12 +254,9 @@ pub(in crate::log) async fn drop_old_segments(
     let renamed = rename_files(&log.directory, &log.path, &dropped).await;
     let renamed = renamed.inspect_err(|error| log.directory.fail(error))?;
     for (segment, files) in dropped.iter().zip(renamed) {
-        let target = Target::Segment {
-            files,
-            segment: Rc::clone(segment),
-            log: Rc::downgrade(log),
-        };
-        log.directory.remove_later(delay, target, Vec::new());
+        let segments = vec![Rc::clone(segment)];
+        log.directory
+            .remove_later(delay, Target::Files(files), segments);
     }
     if let Some(last) = dropped.last() {
         logging::info!(

@@ -12,14 +12,13 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
 use crate::io::{File, Notify, OpenOptions};
 use crate::log::detach::SegmentTable;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
-use crate::log::write::spare;
 use crate::log::{BrokenRule, LogDirectory, LogError, zero_copy};
 use crate::types::Monotonic;
 
@@ -44,17 +43,9 @@ const SEND_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const REMOVED_TOGETHER_MAX: usize = 16;
 
 /// What is to be removed.
-pub(in crate::log) enum Target<S = Rc<Segment>, L = Weak<LogInner>> {
+pub(in crate::log) enum Target {
     /// Files with their sizes.
     Files(Vec<(PathBuf, u64)>),
-    /// The same, of a segment that was dropped; its file may become a spare of its log.
-    Segment {
-        files: Vec<(PathBuf, u64)>,
-        segment: S,
-        log: L,
-    },
-    /// A spare of a log, unless it is in use by now.
-    Spare { path: PathBuf, size: u64, log: L },
     Directory {
         path: PathBuf,
         /// Its name was made durable. Otherwise a loss of power may give it the old one back, and
@@ -63,41 +54,19 @@ pub(in crate::log) enum Target<S = Rc<Segment>, L = Weak<LogInner>> {
     },
 }
 
-struct Removal<S = Rc<Segment>, L = Weak<LogInner>> {
-    target: Target<S, L>,
+struct Removal<S = Rc<Segment>> {
+    target: Target,
     /// What may still be read: a file that somebody reads is not shrunk.
     segments: Vec<S>,
     /// From then on, responses that still need its files fail.
     deadline: Monotonic,
 }
 
-impl<S, L> Removal<S, L> {
-    /// Converts the references to segments and to the log.
-    fn map<T, M>(
-        self,
-        mut to_segment: impl FnMut(S) -> T,
-        to_log: impl Fn(L) -> M,
-    ) -> Removal<T, M> {
-        let target = match self.target {
-            Target::Files(files) => Target::Files(files),
-            Target::Segment {
-                files,
-                segment,
-                log,
-            } => Target::Segment {
-                files,
-                segment: to_segment(segment),
-                log: to_log(log),
-            },
-            Target::Spare { path, size, log } => Target::Spare {
-                path,
-                size,
-                log: to_log(log),
-            },
-            Target::Directory { .. } => unreachable!("it belongs to no log"),
-        };
+impl<S> Removal<S> {
+    /// Converts the references to segments.
+    fn map<T>(self, to_segment: impl FnMut(S) -> T) -> Removal<T> {
         Removal {
-            target,
+            target: self.target,
             segments: self.segments.into_iter().map(to_segment).collect(),
             deadline: self.deadline,
         }
@@ -106,27 +75,19 @@ impl<S, L> Removal<S, L> {
 
 /// The pending removals of a log between two shards. They follow it, because its shard must cancel
 /// them before their names are used again.
-pub(in crate::log) struct DetachedRemovals(Vec<(Monotonic, Removal<usize, bool>)>);
+pub(in crate::log) struct DetachedRemovals(Vec<(Monotonic, Removal<usize>)>);
 
 impl DetachedRemovals {
     pub(in crate::log) fn take(log: &LogInner, segments: &mut SegmentTable) -> Self {
         let mut due = log.directory.removals().due.borrow_mut();
         let own = due.extract_if(.., |_, it| it.log_path() == Some(&log.path));
-        let is_own = |it: Weak<LogInner>| std::ptr::eq(it.as_ptr(), log);
-        let own = own.map(|((at, _), removal)| (at, removal.map(|it| segments.add(&it), is_own)));
+        let own = own.map(|((at, _), removal)| (at, removal.map(|it| segments.add(&it))));
         DetachedRemovals(own.collect())
     }
 
     pub(in crate::log) fn attach(self, log: &Rc<LogInner>, segments: &[Rc<Segment>]) {
-        let to_log = |is_own| {
-            if is_own {
-                Rc::downgrade(log)
-            } else {
-                Weak::new()
-            }
-        };
         for (at, removal) in self.0 {
-            let removal = removal.map(|it| Rc::clone(&segments[it]), to_log);
+            let removal = removal.map(|it| Rc::clone(&segments[it]));
             log.directory.removals().schedule(at, removal);
         }
     }
@@ -136,18 +97,13 @@ impl Removal {
     /// Returns the directory of the log whose files it removes.
     fn log_path(&self) -> Option<&Path> {
         match &self.target {
-            Target::Files(files) | Target::Segment { files, .. } => files.first()?.0.parent(),
-            Target::Spare { path, .. } => path.parent(),
+            Target::Files(files) => files.first()?.0.parent(),
             Target::Directory { .. } => None,
         }
     }
 
     fn is_being_sent(&self) -> bool {
-        let own = match &self.target {
-            Target::Segment { segment, .. } => Some(segment),
-            _ => None,
-        };
-        let mut segments = self.segments.iter().chain(own);
+        let mut segments = self.segments.iter();
         segments.any(|segment| zero_copy::is_being_sent(segment))
     }
 }
@@ -188,11 +144,10 @@ impl Removals {
         self.due
             .borrow_mut()
             .retain(|_, removal| match &mut removal.target {
-                Target::Files(files) | Target::Segment { files, .. } => {
+                Target::Files(files) => {
                     files.retain(|(file, _)| !file.starts_with(path));
                     !files.is_empty()
                 }
-                Target::Spare { path: file, .. } => !file.starts_with(path),
                 Target::Directory { .. } => true,
             });
     }
@@ -236,26 +191,14 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
 
 async fn remove(directory: &LogDirectory, removal: Removal) {
     for segment in &removal.segments {
-        segment.unread().await;
+        if !directory.breaks(BrokenRule::RecyclesWhileRead) {
+            segment.unread().await;
+        }
         zero_copy::revoke(segment).await;
     }
     let disk = directory.disk();
     let (files, path) = match removal.target {
         Target::Files(files) => (files, None),
-        Target::Segment {
-            files,
-            segment,
-            log,
-        } => (without_spare(directory, files, &segment, &log).await, None),
-        Target::Spare { path, size, log } => {
-            if log
-                .upgrade()
-                .is_some_and(|log| !spare::give_up(&log, &path))
-            {
-                return;
-            }
-            (vec![(path, size)], None)
-        }
         Target::Directory {
             path,
             is_moved_durably,
@@ -290,25 +233,6 @@ async fn remove(directory: &LogDirectory, removal: Removal) {
     {
         directory.commit_freed_space(parent).await;
     }
-}
-
-/// What is to be removed of a dropped segment: all but its file, if that becomes a spare.
-async fn without_spare(
-    directory: &LogDirectory,
-    mut files: Vec<(PathBuf, u64)>,
-    segment: &Segment,
-    log: &Weak<LogInner>,
-) -> Vec<(PathBuf, u64)> {
-    if !directory.breaks(BrokenRule::RecyclesWhileRead) {
-        segment.unread().await;
-    }
-    zero_copy::revoke(segment).await;
-    if let Some(log) = log.upgrade()
-        && let Some(kept) = spare::offer(&log, segment).await
-    {
-        files.retain(|(path, _)| *path != kept);
-    }
-    files
 }
 
 /// Cuts a file in steps until at most one is left above `size`.

@@ -7,8 +7,8 @@
 //!
 //! # Non-obvious
 //! - A shard claims and settles in steps of [`STEP`]; most batches touch no shared counter.
-//! - Every error is on the safe side. A write into zeroed or recycled blocks is claimed although it
-//!   takes no new space, and the next measurement corrects that.
+//! - Every error is on the safe side. A write into zeroed or allocated blocks is claimed although
+//!   it takes no new space, and the next measurement corrects that.
 
 use std::cell::Cell;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! Frees the blocks after the end of an active segment when disk space is low: zeros written ahead,
-//! allocated blocks, and the rest of a recycled file, which can be a whole segment of deleted
-//! records. An idle log always frees its allocated blocks, so that busy ones get the budget.
+//! Frees the zeros and allocated blocks after the end of an active segment when disk space is low.
+//! An idle log always frees its allocated blocks, so that busy ones get the budget.
 
 use std::rc::Rc;
 
@@ -12,6 +11,14 @@ use crate::log::write::{allocate_ahead, zero_ahead};
 use crate::log::{Log, LogError};
 
 impl Log {
+    /// Returns the bytes that the active segment's file has after its last used unit.
+    #[doc(hidden)]
+    pub fn preallocated_bytes(&self) -> u64 {
+        let core = self.inner.core.borrow();
+        let file_size = core.active().open_file().map_or(0, |file| file.size());
+        file_size.saturating_sub(align_up(core.active().size.get()))
+    }
+
     /// Truncates the active segment's file to its last used unit if disk space is low, or if it has
     /// not used its allocated blocks since the last call. Does nothing while writes are pending.
     #[doc(hidden)]
@@ -43,7 +50,6 @@ impl Log {
     }
 }
 
-/// Truncates in one step, so that a recycled file loses its mark and its old batches together.
 async fn trim(log: &LogInner, segment: &Segment, file: &File, size: u64) -> Result<(), LogError> {
     // Later writes allocate new blocks, which a device flush alone does not make durable (rule 5).
     segment.update_covered(|covered| {
@@ -56,6 +62,5 @@ async fn trim(log: &LogInner, segment: &Segment, file: &File, size: u64) -> Resu
     truncated.map_err(|error| LogError::io(file.path(), error))?;
     let synced = file.sync_all().await;
     synced.map_err(|error| LogError::flush(file.path(), error))?;
-    segment.mark.set(None);
     Ok(())
 }

@@ -12,7 +12,7 @@ mod journal;
 mod producer_reset;
 mod quarantine;
 mod reading;
-mod recycling;
+mod removal;
 mod retention;
 mod sealing;
 mod space;
@@ -29,7 +29,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::recovery::checkpoint;
-use super::write::{roll, spare};
+use super::write::roll;
 use super::*;
 use crate::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE, Producer};
 use crate::io::Reactor;

@@ -4,7 +4,6 @@ use super::*;
 use crate::io::sim::DiskFault;
 use crate::io::{FileSystem, IoClass, OpenOptions};
 use crate::log::space::space_budget::ShardSpace;
-use crate::metrics::ShardCounter;
 
 pub(super) const MIB: u64 = 1 << 20;
 const RESERVE: u64 = 8 * MIB;
@@ -167,7 +166,7 @@ fn a_flush_is_never_retried() {
     });
 }
 
-/// Covers zeros ahead and the rest of a recycled file, with a power loss after later appends.
+/// Covers zeros ahead, with a power loss after later appends.
 #[test]
 fn low_space_frees_the_blocks_after_the_active_segments_end() {
     for seed in 0..SEEDS {
@@ -178,25 +177,16 @@ fn low_space_frees_the_blocks_after_the_active_segments_end() {
                 file_delete_delay: Duration::ZERO,
                 ..segments_of(64 << 10)
             };
-            let (directory, log) = open_managed(&reactor, config).await;
+            let (_directory, log) = open_managed(&reactor, config).await;
             append(&reactor, &log, 52).await;
-            if seed % 2 == 0 {
-                log.raise_log_start(51).await.unwrap();
-                log.drop_old_segments(Offset::MAX).await.unwrap();
-                reactor.sleep(SETTLE).await;
-                append(&reactor, &log, 51).await;
-            }
-            let metrics = directory.metrics().snapshot();
-            assert_eq!(
-                metrics.counter_value(ShardCounter::SegmentsRecycled),
-                1 - seed % 2
-            );
+            reactor.sleep(SETTLE).await;
+            assert_eq!(log.preallocated_bytes(), 60 << 10);
             leave_free(&world, &reactor, RESERVE + 4 * MIB).await;
             reactor.sleep(SETTLE).await;
             let file = log.inner.core.borrow().active().open_file().unwrap();
             assert!(file.size() > 32 << 10);
             log.trim_if_needed().await.unwrap();
-            assert_eq!(file.size(), 4096);
+            assert_eq!((file.size(), log.preallocated_bytes()), (4096, 0));
             append(&reactor, &log, 1 + seed as usize % 9).await;
             assert!(file.size() <= 16 << 10, "no zeros are written ahead");
             log.durable_end()
@@ -207,7 +197,7 @@ fn low_space_frees_the_blocks_after_the_active_segments_end() {
 }
 
 #[test]
-fn low_space_ends_delete_delays_and_removes_spare_files() {
+fn low_space_ends_delete_delays() {
     let sim = Rc::new(simulation(4));
     let world = Rc::clone(&sim);
     run(&sim, |reactor| async move {
@@ -223,7 +213,7 @@ fn low_space_ends_delete_delays_and_removes_spare_files() {
             log.set_config(with_delay(Duration::from_secs(86_400)));
             reactor.sleep(SETTLE).await;
         }
-        assert_eq!(files(&reactor, ".log.deleted").await.len(), 2);
+        assert_eq!(files(&reactor, ".log.deleted").await.len(), 1);
         leave_free(&world, &reactor, RESERVE + 4 * MIB).await;
         reactor.sleep(SETTLE).await;
         assert_eq!(files(&reactor, ".deleted").await, [""; 0]);

@@ -62,26 +62,24 @@ fn truncation_replaces_a_file_whose_end_is_being_sent() {
 }
 
 #[test]
-fn file_is_recycled_only_if_no_socket_holds_its_pages() {
-    for is_sending in [false, true] {
-        run(&simulation(3), move |reactor| async move {
-            let config = LogConfig {
-                file_delete_delay: Duration::ZERO,
-                ..large_segments()
-            };
-            let (directory, log) = open(&reactor, config).await;
-            append(&reactor, &log, 60).await;
-            reactor.sleep(Duration::from_secs(20)).await;
-            let _sending = Some(lend(&log, 0).await).filter(|_| is_sending);
-            log.raise_log_start(55).await.unwrap();
-            assert_eq!(log.drop_old_segments(55).await.unwrap(), 1);
-            reactor.sleep(Duration::from_secs(1)).await;
-            append(&reactor, &log, 60).await;
-            let snapshot = directory.metrics().snapshot();
-            let recycled = snapshot.counter_value(crate::metrics::ShardCounter::SegmentsRecycled);
-            assert_eq!(recycled, u64::from(!is_sending));
-        });
-    }
+fn deleted_file_is_not_shrunk_while_a_socket_holds_its_pages() {
+    run(&simulation(3), move |reactor| async move {
+        let config = LogConfig {
+            file_delete_delay: Duration::ZERO,
+            segment_size_max: 4 << 20,
+            ..large_segments()
+        };
+        let (_directory, log) = open(&reactor, config).await;
+        for _ in 0..42 {
+            append_sized(&reactor, &log, 100_000);
+        }
+        reactor.sleep(Duration::from_secs(20)).await;
+        let _sending = lend(&log, 39).await;
+        log.raise_log_start(41).await.unwrap();
+        assert_eq!(log.drop_old_segments(41).await.unwrap(), 1);
+        reactor.sleep(Duration::from_secs(20)).await;
+        assert_eq!(files(&reactor, ".deleted").await, [""; 0]);
+    });
 }
 
 /// The disk loses a block whose pages were verified and then evicted. A read of another offset

@@ -5,8 +5,9 @@ use std::path::Path;
 use std::rc::Rc;
 
 use super::committer::FlushPhase;
-use super::{spare, zero_ahead};
-use crate::io::File;
+use super::writer::WRITE_SIZE_MAX;
+use super::zero_ahead;
+use crate::io::{File, IoClass, WRITE_UNIT};
 use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log::index_files::IndexFiles;
 use crate::log::log::LogInner;
@@ -14,7 +15,7 @@ use crate::log::retention::removal;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::NO_TIMESTAMP;
 use crate::log::segment_state::SegmentState;
-use crate::log::{AppendPlan, Landmark, LogError};
+use crate::log::{AppendPlan, BrokenRule, Landmark, LogError};
 use crate::metrics::ShardCounter;
 use crate::types::Timestamp;
 
@@ -77,9 +78,6 @@ pub(in crate::log) fn roll(
     log.directory
         .metrics()
         .count_one(ShardCounter::SegmentsRolled);
-    log.spares
-        .borrow_mut()
-        .segment_rolled(log.reactor.recent(), active.size.get());
     let phase = log.flush_phase.get();
     if matches!(phase, FlushPhase::Running | FlushPhase::RunningAndWanted) {
         log.directory.reached(Landmark::RollDuringFlush);
@@ -99,8 +97,7 @@ async fn report(log: Rc<LogInner>, work: impl Future<Output = Result<(), LogErro
     }
 }
 
-/// Makes a segment's file, or takes over a spare one, and the snapshot of the producers at its
-/// start.
+/// Makes a segment's file, and the snapshot of the producers at its start.
 pub(in crate::log) async fn create(
     log: Rc<LogInner>,
     segment: Rc<Segment>,
@@ -112,10 +109,11 @@ pub(in crate::log) async fn create(
     log.directory.check_works()?;
     let disk = log.directory.disk();
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);
-    let file = match spare::take_over(&log, &segment, &path).await? {
-        Some(file) => file,
-        None => make_file(&log, &path).await?,
-    };
+    let file = make_file(&log, &path).await?;
+    if log.directory.breaks(BrokenRule::PassesTheMark) {
+        // An error only leaves the rule unbroken.
+        let _ = fill_with_old_batches(&log, &file).await;
+    }
     segment.file.replace(Some(file));
     log.directory.mark_dirty(&log);
     zero_ahead::prepare_ahead(&log, &segment);
@@ -137,8 +135,27 @@ async fn make_file(log: &LogInner, path: &Path) -> Result<File, LogError> {
     if file.size() > 0 {
         // Left over from a log that was longer before it was cut.
         file.set_size(0).await.map_err(failed)?;
+        // Otherwise a power loss could bring its bytes back among the new ones (rule 7).
+        let synced = file.sync_all().await;
+        synced.map_err(|error| LogError::flush(path, error))?;
     }
     Ok(file)
+}
+
+/// For simulations only: copies the oldest segment into a new one's file, as if it were recycled.
+async fn fill_with_old_batches(log: &LogInner, file: &File) -> std::io::Result<()> {
+    let oldest = log.core.borrow().segments.keys().next().copied();
+    let path = segment_path(&log.path, oldest.unwrap_or(0), extension::LOG);
+    let disk = log.directory.disk();
+    let old = disk.read_file(&path, u32::MAX as usize).await?;
+    for (index, chunk) in old.chunks(WRITE_SIZE_MAX as usize).enumerate() {
+        let mut buffer = disk.unfilled_buffer(chunk.len().next_multiple_of(WRITE_UNIT));
+        buffer.extend(chunk);
+        let position = index as u64 * WRITE_SIZE_MAX;
+        file.write_at(buffer.finish(), position, IoClass::Commit)
+            .await?;
+    }
+    file.sync_all().await
 }
 
 /// Brings a segment that takes no more batches into its final form: durable, cut to its size, its
@@ -176,7 +193,7 @@ pub(in crate::log) async fn finish_file(log: &LogInner, segment: &Segment) -> Re
         .expect("a segment is open until it is sealed");
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);
     let size = segment.size.get();
-    // What is left of a recycled file may be a whole segment.
+    // Many blocks may have been zeroed or allocated ahead.
     let shrunk = removal::shrink(&log.directory, &file, size).await;
     shrunk.map_err(|error| LogError::io(&path, error))?;
     if file.size() > size {

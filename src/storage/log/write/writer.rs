@@ -117,7 +117,6 @@ struct Limits {
     unflushed_max: u64,
     /// What tests break.
     may_overlap: bool,
-    passes_mark: bool,
 }
 
 impl Limits {
@@ -133,7 +132,6 @@ impl Limits {
             in_flight_max: directory.write_window().log_writes_max(),
             unflushed_max,
             may_overlap: directory.breaks(BrokenRule::OverlapsWrites),
-            passes_mark: directory.breaks(BrokenRule::PassesTheMark),
         }
     }
 }
@@ -213,10 +211,6 @@ fn plan_write(core: &Core, wanted_size: u64, limits: &Limits) -> Option<Plan> {
         .min(start + wanted_size)
         .min(align_down(start) + limits.write_size_max);
     let end = within_unflushed(core, start, end, limits.unflushed_max)?;
-    let end = match segment.mark.get() {
-        Some(mark) if !limits.passes_mark => end.min(mark.limit()),
-        _ => end,
-    };
     if end <= start {
         return None;
     }

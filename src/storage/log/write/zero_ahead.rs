@@ -12,7 +12,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::{allocate_ahead, written_mark};
+use super::allocate_ahead;
 use crate::io::IoClass;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, align_up, extension, segment_path};
@@ -75,19 +75,16 @@ pub(in crate::log) fn bytes_per_second(log: &LogInner) -> u64 {
 }
 
 /// How far ahead of an appender with this rate blocks are made ready.
-pub(in crate::log) fn distance(bytes_per_second: u64) -> u64 {
+fn distance(bytes_per_second: u64) -> u64 {
     let in_time = |horizon: Duration| bytes_per_second.saturating_mul(horizon.as_secs());
     let slow = in_time(SLOW_HORIZON).min(SLOW_AHEAD_MAX);
     in_time(HORIZON).max(slow).clamp(AHEAD_MIN, AHEAD_MAX)
 }
 
 /// Prepares the file ahead of the active segment's writes: when it was made, and whenever a write
-/// has completed. A recycled file needs its mark moved, and any other zeros or allocated blocks.
+/// has completed.
 pub(in crate::log) fn prepare_ahead(log: &Rc<LogInner>, segment: &Rc<Segment>) {
-    if let Some(mark) = segment.mark.get() {
-        written_mark::move_if_needed(log, segment, mark);
-    }
-    let is_busy = segment.mark.get().is_some() || segment.is_being_prepared();
+    let is_busy = segment.is_being_prepared();
     if is_busy || log.is_closed.get() || !Rc::ptr_eq(log.core.borrow().active(), segment) {
         return;
     }

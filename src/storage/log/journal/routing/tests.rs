@@ -29,7 +29,7 @@ impl Rig {
         // The first batch finds no queue.
         self.router.waited(self.now, round_trip, Some(round_trip));
         while self.now < end {
-            let is_journaled = self.router.wants_journal(size, false);
+            let is_journaled = self.router.wants_journal(size);
             let (capacity, wait_ms) = disk.0[usize::from(!is_journaled)];
             let is_slow = self.is_uneven && self.now.0 / 1_000_000 % 1_000 >= 850;
             let capacity = if is_slow { capacity / 2.0 } else { capacity };
@@ -124,7 +124,7 @@ fn the_journal_returns_when_the_load_falls() {
 fn bulk_is_still_written_once_after_a_pause() {
     let (router, wait) = (Router::default(), Duration::from_millis(5));
     for millisecond in (1..500).chain(5_000..5_500) {
-        assert!(!router.wants_journal(500_000, false), "{millisecond} ms");
+        assert!(!router.wants_journal(500_000), "{millisecond} ms");
         router.waited(
             Monotonic(0) + Duration::from_millis(millisecond),
             wait,
@@ -141,7 +141,7 @@ fn the_journal_is_judged_only_after_its_ring_has_grown() {
         router.ring_grew(if millisecond < 2_000 { size } else { 0 });
         let now = Monotonic(0) + Duration::from_millis(millisecond);
         router.waited(now, Duration::from_millis(20), None);
-        !router.wants_journal(size as usize, false)
+        !router.wants_journal(size as usize)
     });
     assert!(first_bypassed > Some(2_000), "{first_bypassed:?}");
 }
@@ -185,7 +185,7 @@ fn a_bypass_ends_if_it_only_lengthens_the_waits() {
     let router = Router::default();
     router.waited(Monotonic(0), Duration::from_millis(1), None);
     let bypassed = (1..4_000).filter(|&millisecond| {
-        let is_bypassed = !router.wants_journal(60_000, false);
+        let is_bypassed = !router.wants_journal(60_000);
         let wait = Duration::from_millis(if is_bypassed { 25 } else { 10 });
         router.waited(
             Monotonic(0) + Duration::from_millis(millisecond),

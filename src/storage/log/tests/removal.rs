@@ -1,0 +1,97 @@
+//! The files of deleted segments.
+
+use super::*;
+
+const DELAY: Duration = Duration::from_secs(1);
+
+/// Fills a segment that is large enough to be shrunk in steps, and begins the next.
+async fn with_sealed_segment(reactor: &Reactor, directory: &LogDirectory) -> Log {
+    let config = LogConfig {
+        segment_size_max: 4 << 20,
+        file_delete_delay: DELAY,
+        ..small_segments()
+    };
+    let log = try_open(directory, config).await.unwrap();
+    for _ in 0..5 {
+        append_sized(reactor, &log, 1_000_000);
+    }
+    log.flush_all().await.unwrap();
+    reactor.sleep(DELAY).await;
+    log
+}
+
+async fn drop_first(log: &Log) {
+    log.raise_log_start(4).await.unwrap();
+    assert_eq!(log.drop_old_segments(Offset::MAX).await.unwrap(), 1);
+}
+
+#[test]
+fn no_file_outlives_its_delay() {
+    for is_full in [false, true] {
+        run(&simulation(1), |reactor| async move {
+            let directory = open_directory(&reactor).await;
+            let log = with_sealed_segment(&reactor, &directory).await;
+            drop_first(&log).await;
+            assert_eq!(files(&reactor, ".log.deleted").await.len(), 1);
+            if is_full {
+                fill(&directory);
+            }
+            reactor.sleep(2 * DELAY).await;
+            assert_eq!(files(&reactor, ".deleted").await, [""; 0]);
+        });
+    }
+}
+
+#[test]
+fn a_file_that_a_crash_left_is_removed() {
+    let sim = simulation(2);
+    run(&sim, |reactor| async move {
+        let directory = open_directory(&reactor).await;
+        drop_first(&with_sealed_segment(&reactor, &directory).await).await;
+    });
+    run(&sim, |reactor| async move {
+        assert_eq!(files(&reactor, ".log.deleted").await.len(), 1);
+        let _opened = open(&reactor, small_segments()).await;
+        reactor.sleep(DELAY).await;
+        assert_eq!(files(&reactor, ".deleted").await, [""; 0]);
+    });
+}
+
+#[test]
+fn a_file_stays_while_it_is_read() {
+    for (broken_rule, kept_count) in [(None, 1), (Some(BrokenRule::RecyclesWhileRead), 0)] {
+        run(&simulation(3), |reactor| async move {
+            let directory = open_broken_directory(&reactor, broken_rule).await;
+            let log = with_sealed_segment(&reactor, &directory).await;
+            let segment = Rc::clone(&log.inner.core.borrow().segments[&0]);
+            let lease = segment.lease();
+            drop_first(&log).await;
+            reactor.sleep(2 * DELAY).await;
+            assert_eq!(files(&reactor, ".log.deleted").await.len(), kept_count);
+            drop(lease);
+            reactor.sleep(DELAY).await;
+            assert_eq!(files(&reactor, ".deleted").await, [""; 0]);
+        });
+    }
+}
+
+/// A backup may consist of hard links, as from `cp -al`.
+#[test]
+fn a_file_with_another_name_is_not_shrunk() {
+    let sim = Rc::new(simulation(4));
+    let world = Rc::clone(&sim);
+    run(&sim, |reactor| async move {
+        let directory = open_directory(&reactor).await;
+        let log = with_sealed_segment(&reactor, &directory).await;
+        let (path, copy) = (
+            segment_path(&log.inner.path, 0, extension::LOG),
+            Path::new("/copy"),
+        );
+        world.link_file(MachineId::FIRST, &path, copy).unwrap();
+        let copied = world.file_contents(MachineId::FIRST, copy);
+        drop_first(&log).await;
+        reactor.sleep(2 * DELAY).await;
+        assert_eq!(files(&reactor, ".deleted").await, [""; 0]);
+        assert!(world.file_contents(MachineId::FIRST, copy) == copied);
+    });
+}
