@@ -303,3 +303,29 @@ impl QuorumFile {
         file.sync_data().await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Blocks hold zeros, or at worst the frame that an earlier file had at the same position.
+    #[test]
+    fn no_mixture_of_sectors_forms_a_frame() {
+        let frame = |salt, fill| {
+            Frame {
+                bytes: vec![fill; WRITE_UNIT],
+                is_first: false,
+            }
+            .seal(salt, 0)
+        };
+        let new = frame(2, 8);
+        for old in [vec![0; WRITE_UNIT], frame(1, 7), frame(1, 8)] {
+            for kept in 0..256_usize {
+                let sectors = (0..8).map(|it| &[&old, &new][(kept >> it) & 1][it * 512..][..512]);
+                let file = Bytes::from(sectors.collect::<Vec<_>>().concat());
+                let is_accepted = frame_at(&file, 0).is_some_and(|it| it.salt == 2);
+                assert_eq!(is_accepted, file == new, "{kept:b}");
+            }
+        }
+    }
+}

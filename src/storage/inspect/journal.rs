@@ -89,6 +89,11 @@ impl JournalContents {
         directory: &Path,
         end: Offset,
     ) -> Vec<(BatchHeader, Bytes)> {
+        continuing_batches(self.linked(files, directory), end)
+    }
+
+    /// Returns all batches of the partition in `directory`, including torn ones.
+    pub(super) fn linked(&self, files: &dyn Files, directory: &Path) -> Vec<Bytes> {
         let saved = read_small_file(files, &directory.join(UNREPLAYED_FILE));
         let mut batches = split_batches(saved.unwrap_or_default().into());
         if let Some(partition) = identify(files, directory) {
@@ -105,7 +110,7 @@ impl JournalContents {
                 batches.extend(found.into_iter().flatten().cloned());
             }
         }
-        continuing_batches(batches, end)
+        batches
     }
 
     /// Returns the journal that the partition in `directory` needs, if it is not among these.

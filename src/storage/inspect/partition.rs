@@ -14,8 +14,8 @@ use super::segment::{
 };
 use super::state_check::{check_producers, wrong_epoch};
 use crate::log::{
-    CHECKPOINT_FILE, Judgement, LEADER_EPOCH_CHECKPOINT, LogError, PARTITION_METADATA, ScanStop,
-    extension, parse_segment_name, segment_path,
+    CHECKPOINT_FILE, Judgement, LEADER_EPOCH_CHECKPOINT, LogError, MixedCheck, PARTITION_METADATA,
+    ScanStop, extension, parse_segment_name, segment_path,
 };
 use crate::log_state::CLUSTER_METADATA_TOPIC;
 use crate::log_state::{
@@ -64,6 +64,7 @@ pub(super) fn verify(
         manifests: BTreeMap::new(),
         checkpoint: None,
         is_ours: false,
+        mixed: MixedCheck::default(),
         watch: Watch {
             is_current: options.was_stopped_cleanly,
             ..Watch::default()
@@ -74,6 +75,10 @@ pub(super) fn verify(
     partition.read_checkpoint(report)?;
     partition.read_epochs(report)?;
     partition.check_metadata(report)?;
+    partition.mixed = MixedCheck::new(
+        partition.recovery_point(),
+        journals.linked(files, directory),
+    );
     let end = partition.scan_segments(report)?;
     if let Some(journal) = journals.missing(files, directory) {
         let text = format!(
@@ -108,6 +113,7 @@ struct Partition<'a> {
     checkpoint: Option<RecoveryCheckpoint>,
     /// It has our checkpoint file, good or not.
     is_ours: bool,
+    mixed: MixedCheck,
     watch: Watch,
 }
 
@@ -350,7 +356,7 @@ impl Partition<'_> {
         };
         self.watch.segment = base_offset;
         let place = (self.files, self.directory);
-        let scanned = scan(place, &options, state, &mut self.watch, report)?;
+        let scanned = scan(place, &options, &self.mixed, state, &mut self.watch, report)?;
         if let Some((path, checkpoint)) = &self.watch.recovery
             && checkpoint.segment_base_offset == base_offset
         {

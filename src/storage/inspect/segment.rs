@@ -13,8 +13,8 @@ use crate::batch::{
 };
 use crate::io::WRITE_UNIT;
 use crate::log::{
-    self, MAGIC_END, Remainder, RestBounds, RestWalk, ScanStop, discontinuity, extension,
-    mark_place, segment_path,
+    self, MAGIC_END, MixedCheck, Remainder, RestBounds, RestWalk, ScanStop, StoredHeader,
+    discontinuity, extension, mark_place, segment_path,
 };
 use crate::log_state::{BatchDigest, LogState};
 use crate::types::Offset;
@@ -40,6 +40,17 @@ pub(super) struct SegmentOptions {
     pub(super) index_missing: Option<Severity>,
 }
 
+impl SegmentOptions {
+    /// Returns the base offset that a batch must have in a log that ends at `end`.
+    fn expected_offset(&self, header: &BatchHeader, end: Offset) -> Offset {
+        if header.base_offset < self.gaps_end {
+            header.base_offset.max(end)
+        } else {
+            end
+        }
+    }
+}
+
 /// What a scan leaves behind.
 pub(super) struct ScannedSegment {
     pub(super) stop: ScanStop,
@@ -59,6 +70,7 @@ pub(super) trait BatchObserver {
 pub(super) fn scan(
     (files, directory): (&dyn Files, &Path),
     options: &SegmentOptions,
+    mixed: &MixedCheck,
     state: &mut LogState,
     observer: &mut dyn BatchObserver,
     report: &mut Report<'_>,
@@ -71,24 +83,28 @@ pub(super) fn scan(
     let (offset_entry_count, time_entry_count) = (counts(&indexes[0]), counts(&indexes[1]));
     let (mut gap_count, mut digest) = (0, BatchDigest::default());
     let mut decompressor = Decompressor::new();
+    let is_recycled = written_at_most(&*file, options.base_offset)?.is_some();
     let mut walk = BatchWalk::new(&*file, 0);
     let stop = loop {
         let Some(batch) = walk.next_batch()? else {
             break ScanStop::new(walk.position(), fault_of(walk.end()));
         };
-        let header = batch.header;
-        let position = batch.position;
-        let is_gap =
-            header.base_offset < options.gaps_end && header.base_offset > state.log_end_offset;
-        let expected = match is_gap {
-            true => header.base_offset,
-            false => state.log_end_offset,
-        };
+        let (header, position) = (batch.header, batch.position);
+        let expected = options.expected_offset(&header, state.log_end_offset);
         let fault = batch.crc.err().map(|error| error.to_string());
         if let Some(fault) = fault.or_else(|| discontinuity(&header, expected, state)) {
             break ScanStop::new(position, fault);
         }
-        gap_count += u64::from(is_gap);
+        let stored = StoredHeader {
+            header: &header,
+            position,
+            segment_base_offset: options.base_offset,
+            is_recycled,
+        };
+        if let Some(fault) = check_mixed(&*file, &path, mixed, &stored, report)? {
+            break ScanStop::new(position, fault);
+        }
+        gap_count += u64::from(expected > state.log_end_offset);
         digest.add(&header);
         observer.before(&batch, state, report);
         for index in indexes.iter_mut().flatten() {
@@ -103,9 +119,7 @@ pub(super) fn scan(
             aborts.replay(&mut decompressor, view, state);
         }
         state.log_end_offset = header.next_offset();
-        report.summary.batch_count += 1;
-        report.summary.record_count += u64::from(header.record_count.max(0).unsigned_abs());
-        report.summary.byte_count += header.size_in_bytes() as u64;
+        count_batch(&header, report);
     };
     for index in indexes.into_iter().flatten() {
         index.finish(report);
@@ -119,6 +133,36 @@ pub(super) fn scan(
         gap_count,
         digest,
     })
+}
+
+fn count_batch(header: &BatchHeader, report: &mut Report<'_>) {
+    report.summary.batch_count += 1;
+    report.summary.record_count += u64::from(header.record_count.max(0).unsigned_abs());
+    report.summary.byte_count += header.size_in_bytes() as u64;
+}
+
+/// Reports and returns why recovery will drop a valid batch, if it will.
+fn check_mixed(
+    file: &dyn ReadAt,
+    path: &Path,
+    check: &MixedCheck,
+    stored: &StoredHeader<'_>,
+    report: &mut Report<'_>,
+) -> Result<Option<&'static str>> {
+    let mut evidence = [0; size_of::<Offset>()];
+    let read = stored
+        .evidence_position()
+        .map(|at| file.read_at(at, &mut evidence));
+    let size = read.transpose()?.unwrap_or(0);
+    let fault = check.origin(stored, &evidence[..size]).fault();
+    if let Some(fault) = fault {
+        let text = format!(
+            "offset {}: {fault}. Startup repairs this, but release 0.5.0 and earlier serve it",
+            stored.header.base_offset
+        );
+        report.add(Severity::Problem, path, Some(stored.position), text);
+    }
+    Ok(fault)
 }
 
 fn fault_of(end: Option<ScanEnd>) -> String {

@@ -81,6 +81,7 @@ pub use read::verification::VerifyPace;
 pub use recovery::adoption::{AdoptionError, KafkasLog, adopt, examine};
 pub use recovery::checkpoint::CHECKPOINT_FILE;
 pub use recovery::judgement::Judgement;
+pub(crate) use recovery::mixed::{MixedCheck, StoredHeader};
 pub use recovery::open::PARTITION_METADATA;
 pub use recovery::open_error::OpenError;
 pub use recovery::remainder::end_of_nonzero;

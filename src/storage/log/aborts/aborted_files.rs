@@ -107,6 +107,7 @@ async fn replay(
         path: &path,
         size,
         written_at_most: None,
+        mixed: None,
         end_offset: Offset::MAX,
         index_interval_bytes: u64::MAX,
         gaps_end: Offset::MAX,

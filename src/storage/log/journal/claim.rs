@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::backlog::{BrokenJournal, Shared};
 use crate::log::recovery::open::Opening;
 use crate::log::replica::future::is_future_name;
-use crate::log::{LogError, OpenError};
+use crate::log::{LogError, MixedCheck, OpenError};
 use crate::log_state::journal::{UNREPLAYED_FILE, continuing_batches};
 use crate::log_state::journal_link::{FrameSet, JournalId, JournalLink, RetiredJournal};
 use crate::types::{Offset, TopicIdPartition};
@@ -36,6 +36,10 @@ impl Claim {
         let batches = continuing_batches(self.batches.clone(), end).into_iter();
         let restored = batches.filter(|(header, _)| header.base_offset >= from);
         restored.map(|(_, bytes)| bytes.len() as u64).sum()
+    }
+
+    pub(in crate::log) fn mixed_check(&self, recovery_point: Offset) -> MixedCheck {
+        MixedCheck::new(recovery_point, self.batches.clone())
     }
 
     /// Returns whether batches of this journal were found.

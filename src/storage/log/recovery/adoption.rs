@@ -217,6 +217,7 @@ async fn read_active(
         path: &path,
         size,
         written_at_most: None,
+        mixed: None,
         end_offset: Offset::MAX,
         // The entries are Kafka's: none is added.
         index_interval_bytes: u64::MAX,

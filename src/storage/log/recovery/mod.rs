@@ -5,6 +5,8 @@ pub(super) mod checkpoint;
 pub(super) mod cut;
 pub(super) mod inventory;
 pub(super) mod judgement;
+mod log_end;
+pub(super) mod mixed;
 pub(super) mod open;
 pub(super) mod open_error;
 pub(super) mod recovery_start;

@@ -10,11 +10,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::checkpoint::{self, CHECKPOINT_FILE, CheckpointFile};
-use super::cut::{cut_file, remove_files, zero_behind};
-use super::judgement::Judgement;
+use super::cut::remove_files;
+use super::log_end::SegmentEnd;
 use super::open_error::OpenError;
 use super::recovery_start::{OpenCheckpoint, Start};
-use super::remainder::Remainder;
 use super::replay::{ScanStop, SegmentScan};
 use super::scan::Scan;
 use super::written_mark;
@@ -26,9 +25,7 @@ use crate::log::log::{Core, LogInner};
 use crate::log::replica::restart;
 use crate::log::retention::log_start;
 use crate::log::retention::removal::Target;
-use crate::log::segment::{
-    Segment, align_down, align_up, extension, parse_segment_name, segment_path,
-};
+use crate::log::segment::{Segment, align_down, extension, parse_segment_name, segment_path};
 use crate::log::segment_index::SegmentIndex;
 use crate::log::write::{roll, zero_ahead};
 use crate::log::{
@@ -329,9 +326,9 @@ impl<'a> Opening<'a> {
     async fn recover(&mut self, start: Start) -> Result<(LogState, Core), OpenError> {
         let checkpoint = &start.checkpoint;
         let first_scanned = checkpoint.segment_base_offset;
+        let durable_end = start.recovery_point.max(checkpoint.state.log_start_offset);
         if !self.files.contains_key(&first_scanned) {
-            let reached = start.recovery_point.max(checkpoint.state.log_start_offset);
-            if reached > first_scanned {
+            if durable_end > first_scanned {
                 let path = segment_path(&self.path, first_scanned, extension::LOG);
                 return Err(LogError::corrupt(&path, 0, "the segment file is missing").into());
             }
@@ -349,6 +346,7 @@ impl<'a> Opening<'a> {
             position: checkpoint.segment_position,
             state_from: checkpoint.segment_position,
             recovery_point: start.recovery_point,
+            mixed: self.claim.mixed_check(durable_end),
             unflushed_bytes_max: checkpoint.unflushed_bytes_max,
             gaps_end: checkpoint.gaps_end,
             has_checkpoint: start.has_checkpoint,
@@ -511,6 +509,7 @@ impl<'a> Opening<'a> {
             path: &path,
             size: file.size(),
             written_at_most: written_mark::read(&file, base_offset).await?,
+            mixed: Some(&scan.mixed),
             end_offset: Offset::MAX,
             index_interval_bytes: self.options.config.index_interval_bytes,
             gaps_end: scan.gaps_end,
@@ -536,21 +535,17 @@ impl<'a> Opening<'a> {
         }
         self.report.scanned_bytes += stop.position - from;
         let end = state.log_end_offset;
-        let continues = later.first() == Some(&end);
-        let behind = if continues { &[][..] } else { later };
-        let nonzero_end = self
-            .judge_rest(&segment_scan, scan, &stop, base_offset, behind, end)
-            .await?;
-        if !continues {
-            // Before the cut: it takes what tells a torn end from corruption.
-            self.drop_behind(later, end).await?;
-        }
-        let is_hiding = !continues && segment_scan.size < align_up(stop.position);
-        let zeros_end = match is_hiding && !self.directory.breaks(BrokenRule::LeavesHiddenBytes) {
-            true => align_up(stop.position),
-            false => nonzero_end,
+        let segment_end = SegmentEnd {
+            scan: &segment_scan,
+            base_offset,
+            from,
+            stop: &stop,
+            end_offset: end,
+            later,
         };
-        self.cut(&segment_scan, &stop, from, zeros_end).await?;
+        let continues = !segment_end.ends_log();
+        self.truncate_at(&segment_end, scan.unflushed_bytes_max)
+            .await?;
         let now = self.directory.reactor().wall_clock();
         let segment = Segment::sealed(base_offset, stop.position, end, now);
         segment.update_covered(|covered| covered.synced_end = align_down(stop.position));
@@ -567,123 +562,12 @@ impl<'a> Opening<'a> {
     }
 
     /// Opens a segment, once the last write of whoever had it is over (rule 4).
-    async fn open_segment(&self, path: &Path) -> Result<File, LogError> {
+    pub(super) async fn open_segment(&self, path: &Path) -> Result<File, LogError> {
         let disk = self.directory.disk();
         let opened = disk
             .open(path, self.directory.locked_for_writing(false))
             .await;
         opened.map_err(|error| LogError::io(path, error))
-    }
-
-    /// Looks at what is behind the log's end before it is cut and dropped, in the segment with the
-    /// end and in those `behind`: where in the former the last byte is that is not zero.
-    async fn judge_rest(
-        &mut self,
-        segment_scan: &SegmentScan<'_>,
-        scan: &Scan,
-        stop: &ScanStop,
-        base_offset: Offset,
-        behind: &[Offset],
-        end: Offset,
-    ) -> Result<u64, LogError> {
-        let claimed_end = segment_scan.claimed_end(stop.position).await?;
-        let mut judgement = Judgement::new(
-            scan.unflushed_bytes_max,
-            segment_scan.path,
-            stop,
-            claimed_end,
-        );
-        if self.directory.breaks(BrokenRule::CutsCorruption) {
-            judgement.unflushed_bytes_max = 0;
-        }
-        if self.options.config.waits_for_each_batch {
-            judgement.is_of_single_batches();
-        }
-        let rest = self
-            .examine(segment_scan, stop.position, base_offset, end)
-            .await?;
-        judgement.add_rest(&rest, stop.position)?;
-        let restores = |from, size| size == 0 || size <= self.claim.restored_size(end, from);
-        judgement.is_restored = restores(end, rest.live_end - stop.position);
-        for &base_offset in behind {
-            let path = segment_path(&self.path, base_offset, extension::LOG);
-            let file = self.open_segment(&path).await?;
-            let later_scan = SegmentScan {
-                reactor: self.directory.reactor(),
-                file: &file,
-                path: &path,
-                size: file.size(),
-                written_at_most: written_mark::read(&file, base_offset).await?,
-                end_offset: Offset::MAX,
-                index_interval_bytes: self.options.config.index_interval_bytes,
-                gaps_end: scan.gaps_end,
-                producer_reset: None,
-                aborted: RefCell::default(),
-            };
-            let later_rest = self.examine(&later_scan, 0, base_offset, end).await?;
-            judgement.add_rest(&later_rest, 0)?;
-            judgement.is_restored &= restores(base_offset, later_rest.live_end);
-        }
-        if !judgement.is_restored {
-            self.report.dropped_batches += judgement.batch_count;
-            self.report.dropped_bytes += judgement.byte_count;
-        }
-        judgement.tell(&self.options.partition, end, self.directory.landmarks());
-        Ok(rest.nonzero_end)
-    }
-
-    /// What lies behind byte `from` of a segment.
-    async fn examine(
-        &self,
-        scan: &SegmentScan<'_>,
-        from: u64,
-        base_offset: Offset,
-        end: Offset,
-    ) -> Result<Remainder, LogError> {
-        let (base_offset, end) = match self.directory.breaks(BrokenRule::BelievesOldBatches) {
-            true => (0, 0),
-            false => (base_offset, end),
-        };
-        let rest = scan.examine_rest(from, base_offset, end).await?;
-        if scan.written_at_most.is_some() {
-            self.directory.reached(Landmark::RecoveryOverRecycled);
-            if rest.batch_count > 0 {
-                self.directory.reached(Landmark::TornTailAmongOld);
-            }
-        }
-        Ok(rest)
-    }
-
-    /// Cuts a segment where its valid batches end: zeros to the highest byte that is not zero, so
-    /// that nothing behind a torn batch can come back to life, then the size (rule 7). In a
-    /// recycled file whole old batches need no zeros: they are below every offset to come. What was
-    /// scanned is made durable: until now it had only been written.
-    ///
-    /// In the segment with the log's end so is the rest of its last unit, behind the file's size
-    /// too: a loss of power may have taken the size of a write and left its bytes. The next write
-    /// into that unit brings the size, and another loss may leave that and take the bytes.
-    async fn cut(
-        &mut self,
-        scan: &SegmentScan<'_>,
-        stop: &ScanStop,
-        from: u64,
-        zeros_end: u64,
-    ) -> Result<(), LogError> {
-        let position = stop.position;
-        let (disk, file) = (self.directory.disk(), (scan.file, scan.path));
-        if position == from && position == scan.size {
-            if zeros_end > position {
-                return zero_behind(disk, file, position, zeros_end).await;
-            }
-            // The cut may be of a process that died before it had synced it.
-            let synced = scan.file.sync_all().await;
-            return synced.map_err(|error| LogError::flush(scan.path, error));
-        }
-        self.is_changed = true;
-        if self.directory.breaks(BrokenRule::CutsNothing) {
-            return Ok(());
-        }
-        cut_file(disk, file, position, zeros_end).await
     }
 
     /// Writes what belongs to a segment that another one follows: the dead process may have come to
@@ -707,7 +591,11 @@ impl<'a> Opening<'a> {
     }
 
     /// Removes the segments behind the end, and the snapshots of states that are gone.
-    async fn drop_behind(&mut self, later: &[Offset], end: Offset) -> Result<(), LogError> {
+    pub(super) async fn drop_behind(
+        &mut self,
+        later: &[Offset],
+        end: Offset,
+    ) -> Result<(), LogError> {
         self.keep_unless_empty(later).await?;
         let mut names = Vec::new();
         for &base_offset in later {

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::path::Path;
 
+use super::mixed::{MixedCheck, Origin, StoredHeader};
 use super::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
 use crate::batch::{
     BatchError, BatchHeader, BatchIter, BatchView, CRC_START, ControlRecord, CrcCheck,
@@ -55,6 +56,8 @@ pub(in crate::log) struct SegmentScan<'a> {
     pub(in crate::log) size: u64,
     /// Of a recycled file: behind this byte nothing was written since.
     pub(in crate::log) written_at_most: Option<u64>,
+    /// Set where a crash may have torn the file.
+    pub(in crate::log) mixed: Option<&'a MixedCheck>,
     /// The scan ends before the batch that contains this offset.
     pub(in crate::log) end_offset: Offset,
     pub(in crate::log) index_interval_bytes: u64,
@@ -79,6 +82,7 @@ impl<'a> SegmentScan<'a> {
             path,
             size: segment.size.get(),
             written_at_most: None,
+            mixed: None,
             end_offset,
             index_interval_bytes: log.config.borrow().index_interval_bytes,
             gaps_end: log.checkpoint.gaps_end(),
@@ -124,6 +128,9 @@ impl<'a> SegmentScan<'a> {
                         ..ScanStop::new(start, fault)
                     });
                 }
+                if let Some(fault) = self.mixed_fault(&batch, start, index.base_offset).await? {
+                    return Ok(ScanStop::new(start, fault));
+                }
                 if batch.last_offset() >= self.end_offset {
                     return Ok(ScanStop::new(start, ""));
                 }
@@ -158,6 +165,39 @@ impl<'a> SegmentScan<'a> {
             return Ok(ScanStop::new(at, fault));
         }
         Ok(ScanStop::new(at, ""))
+    }
+
+    /// Returns why a batch that continues the log is not the one that was appended, and logs it.
+    async fn mixed_fault(
+        &self,
+        header: &BatchHeader,
+        position: u64,
+        segment_base_offset: Offset,
+    ) -> Result<Option<&'static str>, LogError> {
+        let Some(check) = self.mixed else {
+            return Ok(None);
+        };
+        let stored = StoredHeader {
+            header,
+            position,
+            segment_base_offset,
+            is_recycled: self.written_at_most.is_some(),
+        };
+        let evidence = match stored.evidence_position() {
+            Some(at) => self.read(at, size_of::<Offset>() as u64).await?,
+            None => bytes::Bytes::new(),
+        };
+        let origin = check.origin(&stored, &evidence);
+        let action = match origin {
+            Origin::Appended => return Ok(None),
+            Origin::Unknown => "keeping a batch that it cannot verify",
+            Origin::DiffersFromJournal => "replacing a batch that differs from the journal's",
+            Origin::EndsInOldSector => "dropping a batch that was never completely written",
+        };
+        logging::warn!(path = %self.path.display(), position, offset = header.base_offset,
+            "recovery is {action}. A crash of release 0.5.0 or earlier can leave deleted records \
+             under a new offset; `ringlog cluster verify` compares the replicas");
+        Ok(origin.fault())
     }
 
     /// Looks through everything behind `from` that was, or may have been, written to the segment at

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::checkpoint::CHECKPOINT_FILE;
+use super::mixed::MixedCheck;
 use super::open_error::OpenError;
 use super::replay::ScanStop;
 use crate::log::LogError;
@@ -17,7 +18,8 @@ pub(super) struct Scan {
     /// Batches before this position are in the state already.
     pub(super) state_from: u64,
     pub(super) recovery_point: Offset,
-    /// 0 in class K.
+    pub(super) mixed: MixedCheck,
+    /// 0 in kill-safe mode.
     pub(super) unflushed_bytes_max: u64,
     pub(super) gaps_end: Offset,
     pub(super) has_checkpoint: bool,

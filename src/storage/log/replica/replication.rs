@@ -18,6 +18,7 @@ use crate::batch::{
 use crate::io::Semaphore;
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint;
+use crate::log::recovery::mixed::can_tear_into_gap;
 use crate::log::segment::extension;
 use crate::log::write::roll::{self, RELATIVE_OFFSET_MAX};
 use crate::log::write::transactional;
@@ -308,6 +309,12 @@ pub(in crate::log) fn append_batches(
             last_offset_delta: (batch.last_offset() - end) as i32,
             max_timestamp: batch.max_timestamp,
         };
+        if batch.base_offset > end {
+            let active = Rc::clone(log.core.borrow().active());
+            if can_tear_into_gap(active.size.get(), end, batch.base_offset) {
+                roll::roll(log, &active, now);
+            }
+        }
         roll::roll_if_needed(log, &plan, now);
         let mut state = log.state.borrow_mut();
         if let Some(reset) = log.replication.producer_reset.get() {

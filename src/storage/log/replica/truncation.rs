@@ -16,6 +16,7 @@ use crate::io::{Boxed, File, IoClass, Permit, WRITE_UNIT};
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint;
 use crate::log::recovery::cut::{cut_file, remove_files};
+use crate::log::recovery::mixed::may_have_tearable_gap;
 use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
 use crate::log::segment_index::SegmentIndex;
 use crate::log::write::committer::FlushPhase;
@@ -109,6 +110,7 @@ fn truncate(log: &Rc<LogInner>, offset: Offset) -> Boxed<'_, Result<Offset, LogE
         let (lowered, cut) = find_cut(log, offset).await?;
         checkpoint::write_slot(log, &lowered).await?;
         let end = cut.state.log_end_offset;
+        let gaps_end = log.checkpoint.gaps_end();
         log.checkpoint.truncated_to(end);
         logging::info!(partition = %log.partition, end, "truncating");
         let active = Rc::clone(&cut.segment);
@@ -118,7 +120,9 @@ fn truncate(log: &Rc<LogInner>, offset: Offset) -> Boxed<'_, Result<Offset, LogE
             zero_copy::revoke(segment).await;
         }
         remove_behind(log, &dropped, end).await?;
-        let file = cut_segment(log, &dropped[0], file, active.size.get()).await?;
+        // Torn zeros could move a batch into such a gap.
+        let must_copy = may_have_tearable_gap(end, gaps_end.min(dropped[0].end_offset.get()));
+        let file = cut_segment(log, &dropped[0], file, active.size.get(), must_copy).await?;
         active.file.replace(Some(file));
         drop(paused.sealing);
         roll::write_indexes(log, &active).await?;
@@ -223,6 +227,7 @@ async fn cut_segment(
     segment: &Segment,
     file: Option<File>,
     position: u64,
+    must_copy: bool,
 ) -> Result<File, LogError> {
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);
     let _names = log.names.acquire(1).await;
@@ -234,7 +239,7 @@ async fn cut_segment(
             opened.map_err(|error| LogError::io(&path, error))?
         }
     };
-    if !matches!(file.release_pages(position).await, Ok(true)) {
+    if must_copy || !matches!(file.release_pages(position).await, Ok(true)) {
         return replace_with_prefix(log, segment, &file, position).await;
     }
     let end = match log.directory.breaks(BrokenRule::CutsNothing) {
@@ -246,7 +251,7 @@ async fn cut_segment(
 }
 
 /// Replaces a segment's file with a copy of its first `size` bytes, and returns it open for
-/// writing. Sockets still hold pages of the old file, which therefore must not change.
+/// writing. The old file, whose pages sockets may still hold, does not change.
 async fn replace_with_prefix(
     log: &LogInner,
     segment: &Segment,

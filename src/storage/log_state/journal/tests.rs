@@ -102,3 +102,32 @@ fn a_corrupt_frame_of_the_largest_size_hides_no_other() {
     };
     assert_eq!(scan(&ring, header, 1 << 20), batches[1..]);
 }
+
+/// Frames of one size lie where those of the previous lap did.
+#[test]
+fn no_mixture_of_two_laps_forms_a_frame() {
+    use crate::batch::{BatchBuilder, BatchOptions, HEAD_SIZE};
+
+    let batch = |offset, epoch, fill| {
+        let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
+        builder.append(0, None, Some(&[fill; 600]), &[]);
+        let bytes = builder.close();
+        let head = BatchHeader::parse(&bytes).unwrap().head(offset, epoch);
+        [&head[..], &bytes[HEAD_SIZE..]].concat()
+    };
+    for start in (400..=512).step_by(FRAME_ALIGNMENT) {
+        for new in [batch(9, 1, 8), batch(9, 2, 7), batch(3, 2, 7)] {
+            let mut laps = [0, 1].map(|_| vec![0; RING_SIZE as usize]);
+            write(&mut laps[0], start, &[batch(3, 1, 7)]);
+            write(&mut laps[1], RING_SIZE + start, std::slice::from_ref(&new));
+            for kept in 0..8_usize {
+                let sectors = (0..32).map(|it| &laps[(kept >> it) & 1][it * 512..][..512]);
+                let ring = sectors.collect::<Vec<_>>().concat();
+                let found = scan(&ring, header(RING_SIZE + start), 4096);
+                let valid = order_batches(found.into_iter().map(Bytes::from).collect(), 0);
+                assert!(valid.iter().all(|(_, it)| *it == new), "{start}, {kept:b}");
+                assert!(kept < 7 || valid.len() == 1, "{start}");
+            }
+        }
+    }
+}

@@ -157,3 +157,28 @@ fn offsets_that_cannot_be_are_no_checkpoint() {
     lowered.state.log_start_offset = 200;
     assert!(RecoveryCheckpoint::decode(&lowered.encode()).is_ok());
 }
+
+#[test]
+fn a_torn_slot_gives_the_new_checkpoint_or_the_other_slots() {
+    let [old, other, mut new] = [1, 2, 3].map(|number| checkpoint(number, 12));
+    new.state.epochs.assign(5, 140);
+    let slots = [&old, &new, &other].map(|it| {
+        let mut slot = it.encode();
+        slot.resize(4096, 0);
+        slot
+    });
+    for kept in 0..256_usize {
+        let sectors = (0..8).map(|it| &slots[(kept >> it) & 1][it * 512..][..512]);
+        let file = sectors.chain([&slots[2][..]]).collect::<Vec<_>>().concat();
+        let expected = if file.starts_with(&slots[1]) {
+            &new
+        } else {
+            &other
+        };
+        assert_eq!(
+            &RecoveryCheckpoint::newest(&file).unwrap().0,
+            expected,
+            "{kept:b}"
+        );
+    }
+}

@@ -42,7 +42,10 @@ pub(super) async fn load(reactor: &Reactor, journals: &Journals) -> LogDirectory
 }
 
 /// Opens a power-safe log `p` and a kill-safe log `k`, and waits until they use the journal.
-pub(super) async fn start(reactor: &Reactor, options: JournalOptions) -> (LogDirectory, [Log; 2]) {
+pub(in crate::log) async fn start(
+    reactor: &Reactor,
+    options: JournalOptions,
+) -> (LogDirectory, [Log; 2]) {
     let journals = Journals::default();
     let directory = load(reactor, &journals).await;
     let power_safe = open_log(&directory, "p", config(true)).await;
@@ -61,7 +64,7 @@ pub(super) async fn start(reactor: &Reactor, options: JournalOptions) -> (LogDir
 }
 
 /// Waits until an `acks=all` request for everything in `log` would be acknowledged.
-pub(super) async fn acknowledged(log: &Log) {
+pub(in crate::log) async fn acknowledged(log: &Log) {
     let (inner, end) = (&log.inner, log.state().log_end_offset);
     let waiting = inner.wait_until(|core| match inner.flushes_before_ack() {
         true => core.placement.durable.end >= end,

@@ -3,5 +3,5 @@
 mod behaviour;
 mod costs;
 mod distant;
-mod fixture;
+pub(super) mod fixture;
 mod model;

@@ -1,0 +1,187 @@
+//! Judges, reports and erases what follows a segment's last valid batch (rules 7 and 8).
+
+use std::cell::RefCell;
+
+use super::cut::{cut_file, zero_behind};
+use super::judgement::{Judgement, Unflushed};
+use super::open::Opening;
+use super::remainder::Remainder;
+use super::replay::{ScanStop, SegmentScan};
+use super::written_mark;
+use crate::log::segment::{align_up, extension, segment_path};
+use crate::log::{BrokenRule, DamageReport, Landmark, LogError};
+use crate::types::Offset;
+
+/// Where the valid batches of a scanned segment end.
+pub(super) struct SegmentEnd<'a> {
+    pub(super) scan: &'a SegmentScan<'a>,
+    pub(super) base_offset: Offset,
+    /// The position at which the scan began.
+    pub(super) from: u64,
+    pub(super) stop: &'a ScanStop,
+    pub(super) end_offset: Offset,
+    /// The base offsets of the later segments' files.
+    pub(super) later: &'a [Offset],
+}
+
+impl SegmentEnd<'_> {
+    /// Returns whether no later segment continues this one.
+    pub(super) fn ends_log(&self) -> bool {
+        self.later.first() != Some(&self.end_offset)
+    }
+}
+
+/// What follows the last valid batch, unless it is corruption.
+#[derive(Clone, Copy, Debug)]
+enum Tail {
+    /// Nothing that was written.
+    Empty,
+    /// Parts of batches that the journal has.
+    Journaled { bytes: u64 },
+    /// Writes that no flush had covered.
+    Torn { bytes: u64, batches: u64 },
+}
+
+impl Opening<'_> {
+    /// Truncates a segment to its valid batches, and the log too if it ends there. Fails without a
+    /// change if the rest is corruption.
+    pub(super) async fn truncate_at(
+        &mut self,
+        end: &SegmentEnd<'_>,
+        unflushed_bytes_max: u64,
+    ) -> Result<(), LogError> {
+        assert!(
+            end.stop.position <= end.scan.size,
+            "the batches are in the file"
+        );
+        let rest = self
+            .examine(end.scan, end.stop.position, end.base_offset, end.end_offset)
+            .await?;
+        let tail = self.judge(end, &rest, unflushed_bytes_max).await?;
+        // First, or a crash could leave a truncation that no recovery has reported.
+        self.report_tail(tail, end.end_offset);
+        if end.ends_log() {
+            // Before the torn batch is erased, or the next recovery could take them for corruption.
+            self.drop_behind(end.later, end.end_offset).await?;
+        }
+        self.erase(end, rest.nonzero_end).await
+    }
+
+    async fn judge(
+        &self,
+        end: &SegmentEnd<'_>,
+        rest: &Remainder,
+        unflushed_bytes_max: u64,
+    ) -> Result<Tail, LogError> {
+        let unflushed = if self.directory.breaks(BrokenRule::CutsCorruption) {
+            Unflushed::Unlimited
+        } else {
+            Unflushed::of(
+                unflushed_bytes_max,
+                self.options.config.waits_for_each_batch,
+            )
+        };
+        let (position, end_offset) = (end.stop.position, end.end_offset);
+        let claimed_end = end.scan.claimed_end(position).await?;
+        let mut judgement = Judgement::within(unflushed, end.scan.path, end.stop, claimed_end);
+        judgement.add_rest(rest, position)?;
+        let restores = |from, size| size == 0 || size <= self.claim.restored_size(end_offset, from);
+        let mut is_journaled = restores(end_offset, rest.live_end - position);
+        let dropped = if end.ends_log() { end.later } else { &[] };
+        for &base_offset in dropped {
+            let path = segment_path(&self.path, base_offset, extension::LOG);
+            let file = self.open_segment(&path).await?;
+            let scan = SegmentScan {
+                file: &file,
+                path: &path,
+                size: file.size(),
+                written_at_most: written_mark::read(&file, base_offset).await?,
+                aborted: RefCell::default(),
+                ..*end.scan
+            };
+            let rest = self.examine(&scan, 0, base_offset, end_offset).await?;
+            judgement.add_rest(&rest, 0)?;
+            is_journaled &= restores(base_offset, rest.live_end);
+        }
+        Ok(match (judgement.byte_count, judgement.batch_count) {
+            (0, _) => Tail::Empty,
+            (bytes, _) if is_journaled => Tail::Journaled { bytes },
+            (bytes, batches) => Tail::Torn { bytes, batches },
+        })
+    }
+
+    /// Returns what a segment has from position `from` on, in a log that ends at `end`.
+    async fn examine(
+        &self,
+        scan: &SegmentScan<'_>,
+        from: u64,
+        base_offset: Offset,
+        end: Offset,
+    ) -> Result<Remainder, LogError> {
+        let is_broken = self.directory.breaks(BrokenRule::BelievesOldBatches);
+        let (base_offset, end) = if is_broken {
+            (0, 0)
+        } else {
+            (base_offset, end)
+        };
+        let rest = scan.examine_rest(from, base_offset, end).await?;
+        if scan.written_at_most.is_some() {
+            self.directory.reached(Landmark::RecoveryOverRecycled);
+            if rest.batch_count > 0 {
+                self.directory.reached(Landmark::TornTailAmongOld);
+            }
+        }
+        Ok(rest)
+    }
+
+    fn report_tail(&mut self, tail: Tail, end: Offset) {
+        let partition = &self.options.partition;
+        match tail {
+            Tail::Empty => return,
+            Tail::Journaled { bytes } => logging::info!(%partition, end, bytes,
+                "recovery is replacing a partly written end of the log from the journal"),
+            Tail::Torn { bytes, batches } => {
+                self.report.dropped_batches += batches;
+                self.report.dropped_bytes += bytes;
+                logging::warn!(%partition, end, batches, bytes,
+                    "recovery is truncating the log after the last valid batch. This is normal for \
+                     unflushed writes after a crash; if disk corruption caused it, acknowledged \
+                     records are lost");
+            }
+        }
+        let log = self.path.clone();
+        self.directory
+            .landmarks()
+            .report(|| DamageReport::Cut { log, end });
+    }
+
+    /// Zeroes the file from its last valid batch to `nonzero_end`, truncates it there and syncs it,
+    /// which also makes the scanned batches durable.
+    async fn erase(&mut self, end: &SegmentEnd<'_>, nonzero_end: u64) -> Result<(), LogError> {
+        let (scan, position) = (end.scan, end.stop.position);
+        // The next write to the last unit must find zeros. That unit may have bytes beyond the file
+        // size, if a power loss kept a write without its size, or a recycled file's old batches.
+        let may_hide_bytes = end.ends_log()
+            && (scan.size < align_up(position) || scan.written_at_most.is_some())
+            && !self.directory.breaks(BrokenRule::LeavesHiddenBytes);
+        let zeros_end = if may_hide_bytes {
+            nonzero_end.max(align_up(position))
+        } else {
+            nonzero_end
+        };
+        let (disk, file) = (self.directory.disk(), (scan.file, scan.path));
+        if position == end.from && position == scan.size {
+            if zeros_end > position {
+                return zero_behind(disk, file, position, zeros_end).await;
+            }
+            // A killed process may have truncated the file without syncing it.
+            let synced = scan.file.sync_all().await;
+            return synced.map_err(|error| LogError::flush(scan.path, error));
+        }
+        self.is_changed = true;
+        if self.directory.breaks(BrokenRule::CutsNothing) {
+            return Ok(());
+        }
+        cut_file(disk, file, position, zeros_end).await
+    }
+}
