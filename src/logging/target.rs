@@ -4,6 +4,7 @@ const ROOT: &str = "ringlog";
 
 /// Paths within a crate, and what they are called in targets. The first match counts.
 const RENAMED: &[(&str, &str)] = &[
+    ("::log::recovery::log_end", "::log::recovery::judgement"),
     ("::shard::assembly", "::shard::startup"),
     ("::shard::kernel::lifecycle", "::shard::startup::lifecycle"),
     ("::shard::kernel::links", "::shard::transactions::links"),
