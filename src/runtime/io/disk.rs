@@ -1,6 +1,7 @@
 //! Files and directories.
 
 mod cached;
+mod caveats;
 mod detached;
 mod mapped;
 mod round_trip;
@@ -25,6 +26,7 @@ use crate::metrics::{BackgroundWork, Distribution, ShardCounter, ShardGauge, Sha
 use crate::types::Monotonic;
 
 pub use cached::{CachedFile, FileSlice, FileStamp};
+pub use caveats::{Caveat, FileSystemSetup};
 pub use detached::{DetachedCachedFile, DetachedFile};
 pub use mapped::MappedFile;
 pub use syncs::{DeviceSyncs, Devices, Urgency, may_be_of_flush};

@@ -38,8 +38,8 @@ pub mod uring;
 pub use buffer::{BufferFiller, WriteBuffer};
 pub use cpu_share::{CpuShare, timed};
 pub use disk::{
-    CachedFile, DetachedCachedFile, DetachedFile, DeviceSyncs, Devices, FileSlice, FileStamp,
-    MappedFile, Origin, Urgency, may_be_of_flush,
+    CachedFile, Caveat, DetachedCachedFile, DetachedFile, DeviceSyncs, Devices, FileSlice,
+    FileStamp, FileSystemSetup, MappedFile, Origin, Urgency, may_be_of_flush,
 };
 pub use disk::{
     DeviceFlush, DirEntry, Disk, DiskFacts, DiskSpace, File, FileLock, FileSystem, IoClass,
@@ -62,10 +62,10 @@ pub use tls::{TlsRole, explain_tls_error};
 #[cfg(feature = "broker")]
 pub use uring::CpuProfile;
 pub use uring::{HostTick, locked_memory_wanted, memory_limit, uses_huge_pages_of};
+pub use uring::{KernelFiles, MountEntry, ThreadDemand, Watchdog, device_name};
 pub use uring::{
     Shards, StartError, available_cpus, preflight, preflight_client, preflight_threads, start,
 };
-pub use uring::{ThreadDemand, Watchdog, device_name, xfs_hides_flush_errors};
 pub use uring::{
     allowed_cpus, pinnable_cpus, set_worker_limit, start_with_io_uring, use_huge_pages_for_code,
     warn_of_slow_paths,

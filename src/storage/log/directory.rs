@@ -32,7 +32,7 @@ use super::{
     BrokenRule, DirectoryFault, DirectoryState, Landmark, Landmarks, Log, LogError, TailBudget,
 };
 use crate::io::{
-    BufferFiller, DeviceFlush, Disk, DiskFacts, DiskSpace, FileSystem, Notify, OpenOptions, Permit,
+    BufferFiller, Caveat, DeviceFlush, Disk, DiskFacts, DiskSpace, Notify, OpenOptions, Permit,
     Reactor, Semaphore, Task, WriteCache,
 };
 use crate::metrics::ShardMetrics;
@@ -123,6 +123,7 @@ struct DirectoryInner {
     disk: Disk,
     options: DirectoryOptions,
     facts: DiskFacts,
+    caveats: Vec<Caveat>,
     device_flush: RefCell<DeviceFlush>,
     /// When the flush file was made, or could not be.
     flush_file_made_at: Cell<Monotonic>,
@@ -194,12 +195,14 @@ impl LogDirectory {
         };
         check_failed_flush(&disk, &path, &facts).await?;
         let device_flush = first_device_flush(&disk, reactor.shard(), &options, &facts).await?;
+        let caveats = disk.caveats(&path, &facts).await;
         let cold_reads = ColdReads::new(reactor.clone(), disk.clone(), options.sealed_files_max);
         let directory = LogDirectory {
             inner: Rc::new(DirectoryInner {
                 reactor: reactor.clone(),
                 disk,
                 facts,
+                caveats: caveats.map_err(|error| LogError::io(&path, error))?,
                 device_flush: RefCell::new(device_flush),
                 flush_file_made_at: Cell::new(reactor.now()),
                 committer: Committer::new(),
@@ -457,11 +460,14 @@ impl LogDirectory {
         &self.inner.options.tail_budget
     }
 
+    #[doc(hidden)]
+    pub fn caveats(&self) -> &[Caveat] {
+        &self.inner.caveats
+    }
+
     /// Whether one flush of the device may stand for those of many files (rule 5).
     pub(super) fn flushes_by_device(&self) -> bool {
-        let facts = &self.inner.facts;
-        let is_known = matches!(facts.file_system, FileSystem::Ext4 | FileSystem::Xfs);
-        is_known && !facts.barriers_off && facts.is_direct && facts.clean_sync_flushes
+        self.caveats().iter().all(|it| it.allows_shared_flush())
     }
 
     /// An error when no log can be opened or made at `log`: the directory has failed, or that is on

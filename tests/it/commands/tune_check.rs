@@ -243,3 +243,21 @@ fn xfs_on_a_kernel_that_hides_failed_flushes_is_reported() {
         );
     }
 }
+
+/// Before Linux 6.18, these counters are the only evidence.
+#[test]
+fn fast_commit_is_found_by_its_counters() {
+    let host = FakeHost::virtual_machine();
+    host.put("sys/fs/ext4/vda/journal_task", "212");
+    for (release, commits, ineligible, current) in [
+        ("5.10.0", 0, 9, "no harmful option"),
+        ("5.10.0", 10, 0, "fast_commit"),
+        ("6.1.0", 0, 0, "no harmful option"),
+        ("6.1.0", 0, 1, "fast_commit"),
+    ] {
+        host.put("proc/sys/kernel/osrelease", release);
+        let counters = format!("fc stats:\n{commits} commits\n{ineligible} ineligible");
+        host.put("proc/fs/ext4/vda/fc_info", &counters);
+        assert_eq!(host.check("").field("fs.options", "current"), current);
+    }
+}

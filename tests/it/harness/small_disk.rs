@@ -11,6 +11,7 @@ use std::process::Command;
 use nix::libc;
 
 use crate::broker::directory;
+use crate::eventually;
 
 /// EXT4_IOC_SHUTDOWN, `_IOR('X', 125, __u32)`: every operation fails with EIO from then on.
 const SHUT_DOWN: libc::Ioctl = 0x8004_587d;
@@ -100,7 +101,7 @@ pub(crate) fn fill(ballast: &Path) {
     while file.write_all(&zeros).is_ok() {}
 }
 
-/// A small ext4 with a journal; unmounted when dropped.
+/// A small XFS, or ext4 with a journal; unmounted when dropped.
 pub(crate) struct SmallDisk {
     directory: tempfile::TempDir,
     options: &'static str,
@@ -129,6 +130,28 @@ impl SmallDisk {
         is_mounted.then_some(disk)
     }
 
+    /// Makes an XFS with reflinks. Blocks larger than a page need Linux 6.12.
+    pub(crate) fn xfs(block_size: u32) -> Option<SmallDisk> {
+        let disk = SmallDisk {
+            directory: directory(),
+            options: "loop",
+        };
+        File::create(disk.image())
+            .unwrap()
+            .set_len(512 << 20)
+            .unwrap();
+        let mut mkfs = Command::new("mkfs.xfs");
+        mkfs.args(["-q", "-m", "reflink=1", "-b", &format!("size={block_size}")]);
+        if runs(mkfs.arg(disk.image())) && disk.mount_again() {
+            return Some(disk);
+        }
+        let reason = format!("cannot mount XFS with blocks of {block_size} bytes");
+        let is_expected = std::env::var(MOUNTS).is_ok_and(|it| it.contains("xfs"));
+        assert!(block_size > 4096 || !is_expected, "{reason}");
+        eprintln!("skipped: {reason}");
+        None
+    }
+
     fn image(&self) -> PathBuf {
         self.directory.path().join("image")
     }
@@ -153,7 +176,18 @@ impl SmallDisk {
     /// Takes what the system has in memory and has not written. Nobody has a file open.
     pub(crate) fn lose_memory(&self) {
         self.break_down();
-        unmount(&self.path());
+        self.while_unmounted(|_| {});
+    }
+
+    /// Unmounts the file system, passes its image to `change`, and mounts it again.
+    pub(crate) fn while_unmounted(&self, change: impl FnOnce(&Path)) {
+        // A killed process's ring or another test's mount namespace can keep it alive for a while.
+        eventually("the loop device is released", || {
+            unmount(&self.path());
+            let listed = Command::new("losetup").arg("-j").arg(self.image()).output();
+            listed.unwrap().stdout.is_empty().then_some(())
+        });
+        change(&self.image());
         assert!(self.mount_again());
     }
 

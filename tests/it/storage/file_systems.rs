@@ -53,10 +53,10 @@ impl Drop for Mount {
 }
 
 /// A loop device; detached when dropped.
-struct LoopDevice(String);
+pub(super) struct LoopDevice(pub(super) String);
 
 impl LoopDevice {
-    fn attach(image: &Path) -> Option<LoopDevice> {
+    pub(super) fn attach(image: &Path) -> Option<LoopDevice> {
         let mut losetup = Command::new("losetup");
         losetup.args(["--find", "--show", "--partscan"]).arg(image);
         let output = losetup.output().ok().filter(|done| done.status.success())?;
@@ -71,7 +71,7 @@ impl Drop for LoopDevice {
     }
 }
 
-fn stop(mut broker: BrokerProcess) {
+pub(super) fn stop(mut broker: BrokerProcess) {
     broker.signal(Signal::SIGTERM);
     assert!(broker.wait().success());
 }

@@ -5,6 +5,7 @@ pub(crate) mod cordon;
 pub(crate) mod corruption;
 pub(crate) mod directories;
 pub(crate) mod disk_errors;
+pub(crate) mod file_system_options;
 pub(crate) mod file_systems;
 pub(crate) mod formats;
 pub(crate) mod full_disk;

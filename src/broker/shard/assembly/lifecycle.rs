@@ -117,10 +117,8 @@ impl Shard {
         let core = &self.core;
         let cluster_id: Arc<str> = Arc::from(prepared.cluster_id.as_str());
         set_lease_cluster(core, &prepared.cluster_id);
-        let mut disk = Vec::new();
         let directories = prepared.directories.iter();
         for (directory, &was_formatted) in directories.zip(&prepared.were_formatted) {
-            disk.extend(prepare::describe(directory, prepared.directories.len() > 1));
             let is_used = was_formatted && directory.refused.is_none();
             if is_used && !directory.was_stopped_cleanly {
                 logging::info!(
@@ -130,6 +128,7 @@ impl Shard {
             }
         }
         let directories = core.open_prepared(&prepared.directories).await?;
+        let disk = prepare::report_disks(&prepared.directories, &core.opened_directories());
         journals::load_on_all_shards(core, directories).await?;
         let partition_count = match prepared.is_cluster {
             true => cluster::start::start(core, &prepared, sockets).await?,

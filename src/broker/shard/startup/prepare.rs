@@ -11,8 +11,8 @@ use super::membership::{self, Membership};
 use super::room;
 use super::takeover::{self, TakeOverError};
 use crate::config::BrokerConfig;
-use crate::io::{Disk, DiskFacts, FileLock, FileSystem, Reactor, WriteCache};
-use crate::log::is_foreign_entry;
+use crate::io::{Caveat, Disk, DiskFacts, FileLock, Reactor, WriteCache};
+use crate::log::{LogDirectory, is_foreign_entry};
 use crate::log_state::{FirstQuorum, MetaProperties};
 use crate::shard::kernel::directories::{METADATA_DIRECTORY, PreparedDirectory};
 use crate::shard::kernel::error::ShardError;
@@ -31,9 +31,6 @@ const LOCK_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The name of the metadata log's directory.
 const METADATA_LOG: &str = "__cluster_metadata-0";
-
-const NOT_DURABLE: &str = "the log directory is in memory (tmpfs), so nothing is durable: a reboot \
-    or unmount loses all records. To keep them, set log.dirs to a directory on a disk";
 
 /// The locks of the log directories. All shards hold them until they have ended with all that they
 /// have begun: a rename that the disk holds back must not happen to the next broker's files.
@@ -213,20 +210,8 @@ async fn examine(disk: &Disk, path: &Path) -> Result<DiskFacts, Trouble> {
             "cannot be created: {error}; check its parent directory, or change log.dirs"
         ))
     })?;
-    let facts = disk
-        .facts(path)
-        .await
-        .map_err(|error| fail(format!("cannot inspect its file system: {error}")))?;
-    if facts.file_system == FileSystem::Tmpfs {
-        logging::warn!(directory = %path.display(), "{NOT_DURABLE}");
-    }
-    if facts.hides_flush_errors() {
-        logging::warn!(directory = %path.display(),
-            "XFS before Linux 6.0 can report a failed flush as a success, so a failing disk can \
-             lose acknowledged records. Upgrade the kernel or use ext4, unless your kernel has \
-             Linux commit 7d839e325af2 as a backport");
-    }
-    Ok(facts)
+    let facts = disk.facts(path).await;
+    facts.map_err(|error| fail(format!("cannot inspect its file system: {error}")))
 }
 
 /// One directory under two names would be two to everybody.
@@ -563,8 +548,25 @@ pub(in crate::shard) async fn write_marker(disk: &Disk, path: &Path) -> Result<(
         .map_err(|error| ShardError::directory(path, error))
 }
 
+/// Logs the caveats of the `opened` directories, and returns the banner's lines about all disks.
+pub(in crate::shard) fn report_disks(
+    directories: &[PreparedDirectory],
+    opened: &[(usize, LogDirectory)],
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (index, directory) in directories.iter().enumerate() {
+        let opened = opened.iter().find(|(other, _)| *other == index);
+        let caveats = opened.map(|(_, it)| it.caveats()).unwrap_or_default();
+        for caveat in caveats {
+            logging::warn!(directory = %directory.path.display(), "{caveat}");
+        }
+        lines.extend(describe(directory, caveats, directories.len() > 1));
+    }
+    lines
+}
+
 /// What an operator should know of a directory's disk, a line each; one of several is named.
-pub(in crate::shard) fn describe(directory: &PreparedDirectory, is_named: bool) -> Vec<String> {
+fn describe(directory: &PreparedDirectory, caveats: &[Caveat], is_named: bool) -> Vec<String> {
     let Some(facts) = &directory.facts else {
         return Vec::new();
     };
@@ -584,23 +586,7 @@ pub(in crate::shard) fn describe(directory: &PreparedDirectory, is_named: bool) 
         facts.free_bytes as f64 / 1e9,
         facts.total_bytes as f64 / 1e9
     )];
-    if facts.barriers_off {
-        lines.push(
-            "write barriers are off, so a power loss can lose acknowledged records".to_owned(),
-        );
-    }
-    if facts.file_system == FileSystem::Tmpfs {
-        lines.push(NOT_DURABLE.to_owned());
-    } else if facts.journal == Some(false) {
-        let what = "without a journal, a power loss can lose acknowledged records; unmount the \
-             file system and run `tune2fs -O has_journal`";
-        lines.push(what.to_owned());
-    }
-    if !facts.is_direct {
-        let what = "the file system journals or encrypts data, so each file is synced separately, \
-             which is slower";
-        lines.push(what.to_owned());
-    }
+    lines.extend(caveats.iter().map(Caveat::to_string));
     match is_named {
         true => lines
             .into_iter()

@@ -18,8 +18,10 @@ pub(super) struct LogDir {
 
 pub(super) struct Mount {
     pub(super) file_system: String,
-    /// Of the mount and of its superblock.
-    pub(super) options: Vec<String>,
+    /// Of the mount and of its superblock, separated by commas.
+    pub(super) options: String,
+    /// As `major:minor`.
+    pub(super) device_number: String,
     /// The sysfs directory of the mounted disk, partition or volume.
     pub(super) device: Option<PathBuf>,
 }
@@ -83,10 +85,10 @@ fn mount_of(tree: &Tree, directory: &Path) -> io::Result<Mount> {
         tree.resolve(path).ok()
     };
     let device = tree.resolve(format!("/sys/dev/block/{}", head[2])).ok();
-    let options = head[5].split(',').chain(options.split(','));
     Ok(Mount {
         file_system: file_system.to_owned(),
-        options: options.map(str::to_owned).collect(),
+        options: format!("{},{options}", head[5]),
+        device_number: head[2].to_owned(),
         device: device.or_else(by_source),
     })
 }

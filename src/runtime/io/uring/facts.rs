@@ -1,18 +1,19 @@
 //! What can be found out about a disk: statfs, the mount's options, the device's queue.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Error, Result};
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use nix::libc;
 use nix::sys::{statfs, statvfs};
 
+use super::file_system::{KernelFiles, MountEntry};
 use super::handle::Handle;
-use super::preflight::{kernel_version, running_kernel};
-use crate::io::{DiskFacts, DiskSpace, FileSystem, WRITE_UNIT, WriteCache};
+use crate::io::{
+    Caveat, DiskFacts, DiskSpace, FileSystem, FileSystemSetup, WRITE_UNIT, WriteCache,
+};
 
 /// Block size where no device says one (tmpfs, network).
 const BLOCK_SIZE_UNKNOWN: u32 = WRITE_UNIT as u32;
@@ -20,33 +21,19 @@ const BLOCK_SIZE_UNKNOWN: u32 = WRITE_UNIT as u32;
 /// `RAMFS_MAGIC`. ramfs is treated as tmpfs.
 const RAMFS_MAGIC: statfs::FsType = statfs::FsType(0x8584_58f6);
 
-/// `FS_IOC_GETFLAGS`, `_IOR('f', 1, long)`.
-const GET_FLAGS: libc::Ioctl = 0x8008_6601_u32 as libc::Ioctl;
+struct ThisHost;
 
-/// `FS_ENCRYPT_FL` and `FS_JOURNAL_DATA_FL`; new files have them of their directory.
-const ENCRYPTED: u32 = 0x800;
-const JOURNALS_DATA: u32 = 0x4000;
+impl KernelFiles for ThisHost {
+    fn text(&self, path: &str) -> Option<String> {
+        // Mount points need not be UTF-8.
+        let bytes = fs::read(path).ok()?;
+        Some(String::from_utf8_lossy(&bytes).trim().to_owned())
+    }
 
-/// Before, ext4 without a journal ended the sync of a file that has nothing to sync without a flush
-/// of the device (Linux's commit 5b5b4ff8f92d).
-const CLEAN_SYNC_FLUSHES_SINCE: (u32, u32) = (6, 5);
-
-/// Earlier, `xfs_file_fsync` ignored the result of the device flush that it issues unless it has
-/// itself written the log (Linux commit 7d839e325af2). Changing the inode before each sync would
-/// not avoid that flush, because a concurrent sync may write the log first.
-const XFS_REPORTS_FLUSHES_SINCE: (u32, u32) = (6, 0);
-
-/// Returns whether XFS in a kernel of this release can report a failed flush as a success.
-pub fn xfs_hides_flush_errors(release: &str) -> bool {
-    kernel_version(release).is_some_and(|kernel| kernel < XFS_REPORTS_FLUSHES_SINCE)
-}
-
-impl DiskFacts {
-    /// Returns whether the running kernel can report a failed flush of this disk as a success.
-    #[doc(hidden)]
-    pub fn hides_flush_errors(&self) -> bool {
-        self.file_system == FileSystem::Xfs
-            && running_kernel().is_some_and(|kernel| kernel < XFS_REPORTS_FLUSHES_SINCE)
+    fn names(&self, path: &str) -> Vec<String> {
+        let entries = fs::read_dir(path).into_iter().flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        names.collect()
     }
 }
 
@@ -54,6 +41,11 @@ impl Handle {
     pub(in crate::io) async fn facts(&self, path: &Path) -> Result<DiskFacts> {
         let path = path.to_owned();
         self.blocking(move || facts_of(&path)).await
+    }
+
+    pub(in crate::io) async fn file_system_setup(&self, path: &Path) -> Result<FileSystemSetup> {
+        let path = path.to_owned();
+        self.blocking(move || setup_of(&path)).await
     }
 
     pub(in crate::io) async fn space(&self, path: &Path) -> Result<DiskSpace> {
@@ -102,13 +94,25 @@ fn memory_size(field: &str) -> Result<u64> {
     Ok(kib << 10)
 }
 
+fn setup_of(path: &Path) -> Result<FileSystemSetup> {
+    let device = fs::metadata(path)?.dev();
+    let number = format!("{}:{}", libc::major(device), libc::minor(device));
+    let mounts = ThisHost.text("/proc/self/mountinfo").unwrap_or_default();
+    let mount = MountEntry {
+        file_system: file_system_of(statfs::statfs(path)?.filesystem_type()),
+        device: &number,
+        device_name: device_name(device),
+        options: options_in(&mounts, &number),
+    };
+    Ok(FileSystemSetup::read(&ThisHost, &mount, Some(path)))
+}
+
 fn facts_of(path: &Path) -> Result<DiskFacts> {
     let space = space_of(path)?;
     let (device, _) = space.directory;
-    let file_system = file_system_of(statfs::statfs(path)?.filesystem_type());
+    let setup = setup_of(path)?;
+    let caveats = setup.caveats();
     let block_device = fs::canonicalize(device_directory(device)).ok();
-    let options = mount_options(block_device.as_deref(), device);
-    let journal = has_journal(file_system, block_device.as_deref());
     let disk = block_device.as_deref().and_then(disk_of);
     let queue = disk.as_ref().map(|disk| disk.join("queue"));
     let mut disks: BTreeSet<u64> = disk.map_or_else(BTreeSet::new, |disk| {
@@ -122,18 +126,20 @@ fn facts_of(path: &Path) -> Result<DiskFacts> {
         let text = fs::read_to_string(queue.as_ref()?.join(name)).ok()?;
         text.trim().parse().ok()
     };
+    // A realtime section can be on a device with another cache.
     let write_cache = queue
         .as_ref()
+        .filter(|_| !setup.has_realtime_section)
         .and_then(|queue| fs::read_to_string(queue.join("write_cache")).ok());
     Ok(DiskFacts {
         disks,
         directory: space.directory,
-        file_system,
-        journal,
-        barriers_off: has_option(&options, &["nobarrier", "barrier=0"]),
-        is_direct: !has_option(&options, &["data=journal"])
-            && flags_of(path) & (ENCRYPTED | JOURNALS_DATA) == 0,
-        clean_sync_flushes: clean_sync_flushes(journal, running_kernel()),
+        file_system: setup.file_system,
+        journal: setup.journal,
+        barriers_off: caveats.contains(&Caveat::NoBarriers),
+        is_direct: !caveats.contains(&Caveat::JournalsData)
+            && !caveats.contains(&Caveat::Encrypted),
+        clean_sync_flushes: !caveats.contains(&Caveat::NoCleanFlush),
         write_cache: match write_cache.as_deref().map(str::trim) {
             Some("write back") => WriteCache::WriteBack,
             Some("write through") => WriteCache::WriteThrough,
@@ -196,62 +202,13 @@ fn number_of(disk: &Path) -> Option<u64> {
     Some(libc::makedev(major.parse().ok()?, minor.parse().ok()?))
 }
 
-fn has_journal(file_system: FileSystem, device: Option<&Path>) -> Option<bool> {
-    match file_system {
-        FileSystem::Xfs => Some(true),
-        FileSystem::Tmpfs => Some(false),
-        FileSystem::Ext4 => {
-            let own = Path::new("/sys/fs/ext4").join(device?.file_name()?);
-            let task = fs::read_to_string(own.join("journal_task")).ok()?;
-            Some(task.trim() != "<none>")
-        }
-        FileSystem::Btrfs | FileSystem::Other(_) => None,
-    }
-}
-
-fn clean_sync_flushes(journal: Option<bool>, kernel: Option<(u32, u32)>) -> bool {
-    journal != Some(false) || kernel.is_some_and(|kernel| kernel >= CLEAN_SYNC_FLUSHES_SINCE)
-}
-
-/// What a file system is mounted with. ext4 has a list of its own: others do not name what its
-/// superblock says (`tune2fs -o`).
-fn mount_options(block_device: Option<&Path>, device: u64) -> String {
-    let name = block_device.and_then(Path::file_name);
-    let own = name.map(|name| Path::new("/proc/fs/ext4").join(name).join("options"));
-    match own.and_then(|own| fs::read_to_string(own).ok()) {
-        Some(own) => own,
-        None => {
-            let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-            options_in(&mounts, device).to_owned()
-        }
-    }
-}
-
 /// A line of mountinfo: id, parent, major:minor, root, mount point, options, optional fields, "-",
 /// type, source, options of the superblock.
-fn options_in(mountinfo: &str, device: u64) -> &str {
-    let number = format!("{}:{}", libc::major(device), libc::minor(device));
+fn options_in<'a>(mountinfo: &'a str, number: &str) -> &'a str {
     let mut lines = mountinfo.lines();
-    let line = lines.find(|line| line.split(' ').nth(2) == Some(&number));
+    let line = lines.find(|line| line.split(' ').nth(2) == Some(number));
     line.and_then(|line| line.rsplit(' ').next())
         .unwrap_or_default()
-}
-
-fn has_option(options: &str, any_of: &[&str]) -> bool {
-    let mut options = options.split([',', '\n']);
-    options.any(|option| any_of.contains(&option))
-}
-
-/// The flags of a directory (`lsattr -d`); none where the file system has none.
-fn flags_of(directory: &Path) -> u32 {
-    let Ok(directory) = File::open(directory) else {
-        return 0;
-    };
-    // The kernel writes the first, whatever the call's number says.
-    let mut flags = [0u32; 2];
-    // SAFETY: at most as many bytes are written as there are; after an error none.
-    let asked = unsafe { libc::ioctl(directory.as_raw_fd(), GET_FLAGS, flags.as_mut_ptr()) };
-    if asked == 0 { flags[0] } else { 0 }
 }
 
 #[cfg(test)]
@@ -264,23 +221,9 @@ mod tests {
     fn a_mount_without_barriers_is_found_by_its_device() {
         let mountinfo = "27 1 254:0 / / rw,relatime shared:1 - ext4 /dev/vda rw,nobarrier\n\
                          40 27 7:1 / /mnt rw - ext4 /dev/loop1 rw,barrier=1\n";
-        let is_off = |major, minor| {
-            let options = options_in(mountinfo, libc::makedev(major, minor));
-            has_option(options, &["nobarrier", "barrier=0"])
-        };
-        assert!(is_off(254, 0));
-        assert!(!is_off(7, 1));
-        assert!(!is_off(8, 0));
-        assert!(has_option("rw\nnobarrier\ndata=journal\n", &["nobarrier"]));
-    }
-
-    #[test]
-    fn a_clean_sync_flushes_with_a_journal_or_a_new_kernel() {
-        for kernel in [Some((5, 15)), Some((6, 4)), None] {
-            assert!(!clean_sync_flushes(Some(false), kernel), "{kernel:?}");
-        }
-        assert!(clean_sync_flushes(Some(false), Some((6, 5))));
-        assert!(clean_sync_flushes(Some(true), Some((5, 15))));
+        assert_eq!(options_in(mountinfo, "254:0"), "rw,nobarrier");
+        assert_eq!(options_in(mountinfo, "7:1"), "rw,barrier=1");
+        assert_eq!(options_in(mountinfo, "8:0"), "");
     }
 
     /// Logical volumes on partitions of one disk, one of them encrypted, of another, and of both.

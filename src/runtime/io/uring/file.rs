@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use super::direct::{self, Transfer};
-use super::extents;
 use super::handle::Handle;
 use super::memory::DmaMemory;
+use super::{extents, file_system};
 use super::{page_cache, primer};
 use crate::io::{Devices, OpenOptions, WRITE_UNIT};
 
@@ -32,6 +32,7 @@ pub struct UringFile {
     size: Cell<u64>,
     /// It was opened through a symbolic link.
     is_link_target: bool,
+    pub(in crate::io) allows_shared_flush: bool,
 }
 
 impl Handle {
@@ -43,7 +44,7 @@ impl Handle {
         let _in_flight = self.in_flight();
         let name = path.to_owned();
         let (write, create) = (options.write, options.create);
-        let (file, device, is_link_target) = self
+        let (file, device, is_link_target, allows_shared_flush) = self
             .blocking(move || {
                 let file = File::options()
                     .read(true)
@@ -59,7 +60,8 @@ impl Handle {
                     ));
                 }
                 direct::bypass_page_cache(&file)?;
-                Ok((file, metadata.dev(), name.is_symlink()))
+                let is_allowed = write && file_system::allows_shared_flush(&file, &name);
+                Ok((file, metadata.dev(), name.is_symlink(), is_allowed))
             })
             .await?;
         primer::prime(self, parent_of(path), device).await?;
@@ -68,6 +70,7 @@ impl Handle {
             file: Rc::new(file),
             size: Cell::new(0),
             is_link_target,
+            allows_shared_flush,
         };
         if let Some(patience) = options.lock_within {
             file.lock_within(path, patience).await?;
@@ -239,6 +242,7 @@ pub(in crate::io) struct DetachedFile {
     file: File,
     size: u64,
     is_link_target: bool,
+    allows_shared_flush: bool,
 }
 
 impl UringFile {
@@ -250,6 +254,7 @@ impl UringFile {
         DetachedFile {
             file: Rc::into_inner(self.file).expect("the file is idle"),
             size: self.size.get(),
+            allows_shared_flush: self.allows_shared_flush,
             is_link_target: self.is_link_target,
         }
     }
@@ -261,6 +266,7 @@ impl DetachedFile {
             handle: handle.clone(),
             file: Rc::new(self.file),
             size: Cell::new(self.size),
+            allows_shared_flush: self.allows_shared_flush,
             is_link_target: self.is_link_target,
         }
     }

@@ -17,6 +17,7 @@
 //! | `mapped` | files written through a shared mapping |
 //! | `cgroups`, `memory_limit` | the process's cgroups; RAM and their memory limit |
 //! | `directory`, `facts` | names, small files, locks, what the disk says of itself |
+//! | `file_system` | how a file system is formatted and mounted |
 //! | `origin` | the identity of a directory's disk and machine |
 //! | `descriptors` | how many there are |
 //! | `listener`, `stream` | connections |
@@ -51,6 +52,7 @@ mod extents;
 mod facts;
 mod fast_paths;
 mod file;
+mod file_system;
 mod handle;
 mod host_watch;
 mod huge_code;
@@ -86,10 +88,11 @@ mod workers;
 #[cfg(feature = "broker")]
 pub use cpu_profile::CpuProfile;
 pub use directory::UringFileLock;
-pub use facts::{device_name, xfs_hides_flush_errors};
+pub use facts::device_name;
 pub use fast_paths::warn_of_slow_paths;
 pub(super) use file::DetachedFile;
 pub use file::UringFile;
+pub use file_system::{KernelFiles, MountEntry};
 pub use handle::Handle;
 pub use host_watch::HostTick;
 pub use huge_code::use_huge_pages_for_code;

@@ -552,7 +552,7 @@ pub(in crate::log) async fn make_durable(
     directory: &LogDirectory,
     file: &File,
 ) -> Result<(), LogError> {
-    if directory.flushes_by_device() {
+    if directory.flushes_by_device() && file.allows_shared_flush() {
         return directory.committer().shared_device_flush().await;
     }
     let synced = file.sync_data().await;

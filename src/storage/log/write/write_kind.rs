@@ -41,7 +41,7 @@ impl WriteKind {
 
     pub(super) fn of(log: &LogInner, plan: &Plan, is_awaited: bool) -> WriteKind {
         let (start, end) = (align_down(plan.start), align_up(plan.end));
-        if plan.segment.covered.get().contains(start, end) {
+        if plan.segment.covered.get().contains(start, end) && plan.file.allows_shared_flush() {
             // One device flush for many files is as fast.
             WriteKind::Plain(Unflushed::InCoveredBlocks)
         } else if end - start >= DURABLE_SIZE_MIN

@@ -70,22 +70,15 @@ fn a_disk_that_may_lose_records_is_told() {
     let sound = sim.run(MachineId::FIRST, |reactor| async move {
         reactor.disk().facts(Path::new("/")).await.unwrap()
     });
-    let told = |change: fn(&mut DiskFacts)| {
-        let mut facts = sound.clone();
-        change(&mut facts);
-        let directory = PreparedDirectory {
-            path: PathBuf::from("/"),
-            directory_id: None,
-            facts: Some(facts),
-            refused: None,
-            was_stopped_cleanly: true,
-        };
-        describe(&directory, false)[1..].join(" ")
+    let directory = PreparedDirectory {
+        path: PathBuf::from("/"),
+        directory_id: None,
+        facts: Some(sound),
+        refused: None,
+        was_stopped_cleanly: true,
     };
-    assert_eq!(told(|_| {}), "");
-    assert!(told(|facts| facts.barriers_off = true).contains("barriers are off"));
-    assert!(told(|facts| facts.journal = Some(false)).contains("tune2fs -O has_journal"));
-    assert!(told(|facts| facts.is_direct = false).contains("each file is synced separately"));
-    let tmpfs = told(|facts| (facts.file_system, facts.journal) = (FileSystem::Tmpfs, Some(false)));
-    assert!(tmpfs.contains("nothing is durable") && !tmpfs.contains("tune2fs"));
+    assert_eq!(describe(&directory, &[], false).len(), 1);
+    let lines = describe(&directory, &[Caveat::NoJournal, Caveat::NoBarriers], false);
+    assert!(lines[1].contains("tune2fs -O has_journal"));
+    assert!(lines[2].contains("barriers are off"));
 }

@@ -1,13 +1,22 @@
-//! The type and the mount options of each log directory's file system. Nothing is remounted.
+//! The type and the options of each log directory's file system. Nothing is remounted.
+
+use std::path::Path;
 
 use crate::cli::tune::finding::{Advice, Finding};
 use crate::cli::tune::host::Host;
 use crate::cli::tune::storage::{LogDir, Mount};
 use crate::cli::tune::tree::{Tree, name_of};
-use crate::io::xfs_hides_flush_errors;
+use crate::io::{Caveat, FileSystem, FileSystemSetup, KernelFiles, MountEntry};
 
-/// The options that stop flushes, bypass direct I/O, or make every write synchronous.
-const HARMFUL_OPTIONS: [&str; 4] = ["nobarrier", "barrier=0", "data=journal", "sync"];
+impl KernelFiles for Tree {
+    fn text(&self, path: &str) -> Option<String> {
+        self.read(path).ok()
+    }
+
+    fn names(&self, path: &str) -> Vec<String> {
+        self.list(path)
+    }
+}
 
 pub(super) fn check(host: &Host) -> Vec<Finding> {
     let of_each = host.log_dirs.iter().map(|it| findings(host.tree, it));
@@ -25,28 +34,42 @@ fn findings(tree: &Tree, log_dir: &LogDir) -> [Finding; 2] {
     let options = Advice {
         check: "fs.options",
         subject: kind.subject.clone(),
-        recommended: format!("none of {}", HARMFUL_OPTIONS.join(", ")),
-        reason: "Without barriers, flushes do not reach the disk. Data journaling writes every \
-                 record twice, and `sync` defeats group commit.",
+        recommended: "the defaults of mkfs and mount".to_owned(),
+        reason: "Some options stop flushes or hide their failures, which can lose acknowledged \
+                 records. Others keep partitions from sharing a flush.",
     };
     match &log_dir.mount {
-        Ok(mount) => [
-            judge_type(tree, mount, kind),
-            judge_options(tree, mount, options),
-        ],
+        Ok(mount) => {
+            let setup = read_setup(tree, mount, &log_dir.path);
+            [
+                judge_type(tree, mount, &setup, kind),
+                judge_options(tree, &setup, options),
+            ]
+        }
         Err(error) => [kind.unknown(error), options.unknown(error)],
     }
 }
 
-fn device_name(mount: &Mount) -> String {
-    mount.device.as_deref().map(name_of).unwrap_or_default()
+fn read_setup(tree: &Tree, mount: &Mount, directory: &Path) -> FileSystemSetup {
+    let entry = MountEntry {
+        file_system: match &*mount.file_system {
+            "ext2" | "ext3" | "ext4" => FileSystem::Ext4,
+            "xfs" => FileSystem::Xfs,
+            _ => FileSystem::Other(0),
+        },
+        device: &mount.device_number,
+        device_name: mount.device.as_deref().map(name_of),
+        options: &mount.options,
+    };
+    // A directory that the broker creates inherits its parent's attributes.
+    let directory = Path::new(".").join(directory);
+    let existing = directory.ancestors().find(|it| it.is_dir());
+    FileSystemSetup::read(tree, &entry, existing.filter(|_| tree.is_this_host()))
 }
 
-fn judge_type(tree: &Tree, mount: &Mount, advice: Advice) -> Finding {
-    if mount.file_system == "xfs"
-        && let Ok(release) = tree.read("/proc/sys/kernel/osrelease")
-        && xfs_hides_flush_errors(&release)
-    {
+fn judge_type(tree: &Tree, mount: &Mount, setup: &FileSystemSetup, advice: Advice) -> Finding {
+    if setup.caveats().contains(&Caveat::OldXfs) {
+        let release = tree.read("/proc/sys/kernel/osrelease").unwrap_or_default();
         let advice = Advice {
             recommended: "Linux 6.0 or later, or ext4 with a journal".to_owned(),
             reason: "Without Linux commit 7d839e325af2, XFS can report a failed flush as a \
@@ -58,23 +81,32 @@ fn judge_type(tree: &Tree, mount: &Mount, advice: Advice) -> Finding {
     if mount.file_system != "ext4" {
         return advice.judge(mount.file_system == "xfs", &mount.file_system);
     }
-    match tree.read(format!("/sys/fs/ext4/{}/journal_task", device_name(mount))) {
-        Ok(task) if task == "<none>" => advice.judge(false, "ext4 without a journal"),
-        Ok(_) => advice.judge(true, "ext4 with a journal"),
-        Err(error) => advice.unknown(format!("ext4; {error}")),
+    match setup.journal {
+        Some(false) => advice.judge(false, "ext4 without a journal"),
+        Some(true) => advice.judge(true, "ext4 with a journal"),
+        None => advice.unknown("ext4; cannot read /sys/fs/ext4 or /proc/fs/ext4"),
     }
 }
 
-fn judge_options(tree: &Tree, mount: &Mount, advice: Advice) -> Finding {
-    // mountinfo omits the options that ext4 takes from its superblock.
-    let of_ext4 = tree.read(format!("/proc/fs/ext4/{}/options", device_name(mount)));
-    let of_ext4 = of_ext4.unwrap_or_default();
-    let is_set = |option: &&str| {
-        mount.options.iter().any(|it| it == option) || of_ext4.lines().any(|it| it == *option)
-    };
-    let harmful: Vec<&str> = HARMFUL_OPTIONS.into_iter().filter(is_set).collect();
-    match harmful.is_empty() {
-        true => advice.judge(true, "no harmful option"),
-        false => advice.judge(false, harmful.join(", ")),
+fn judge_options(tree: &Tree, setup: &FileSystemSetup, mut advice: Advice) -> Finding {
+    let mut caveats = setup.caveats();
+    caveats.retain(|caveat| match caveat {
+        // `fs.type` reports these.
+        Caveat::OtherFileSystem | Caveat::NoJournal | Caveat::NoCleanFlush | Caveat::OldXfs => {
+            false
+        }
+        // A copy of procfs and sysfs has no file system to query.
+        Caveat::Unreadable(_) => tree.is_this_host(),
+        _ => true,
+    });
+    if caveats.is_empty() {
+        return advice.judge(true, "no harmful option");
     }
+    let settings: Vec<String> = caveats.iter().map(|it| it.setting()).collect();
+    if caveats.iter().all(|it| matches!(it, Caveat::Unreadable(_))) {
+        return advice.unknown(settings.join(", "));
+    }
+    let messages: Vec<String> = caveats.iter().map(Caveat::to_string).collect();
+    advice.recommended = format!("{} ({})", advice.recommended, messages.join("; "));
+    advice.judge(false, settings.join(", "))
 }
