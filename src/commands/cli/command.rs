@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
 
-use super::cluster::{self, ClusterArgs};
+use super::cluster::{self, ClusterArgs, Unverified};
 use super::completions::{self, CompletionsArgs};
 use super::config::{self, ConfigCommand};
 use super::consume::{self, ConsumeArgs};
@@ -114,12 +114,19 @@ impl Command {
 }
 
 /// Runs the process. What fails is one sentence on stderr and exit code 1, or what a shell makes of
-/// the signal that came too early.
+/// the signal that came too early. `cluster verify` has exit codes for its findings.
 pub fn main() -> ExitCode {
     let command = parse_arguments::<Arguments>().command;
     log_to_stderr(command.log_level());
     let has_multiline_errors = command.has_multiline_errors();
-    process::exit_code(run(command), has_multiline_errors)
+    let outcome = run(command);
+    let unverified = outcome
+        .as_ref()
+        .err()
+        .and_then(|it| it.downcast_ref::<Unverified>());
+    let own_code = unverified.map(Unverified::exit_code);
+    let code = process::exit_code(outcome, has_multiline_errors);
+    own_code.unwrap_or(code)
 }
 
 fn run(command: Command) -> Result<()> {

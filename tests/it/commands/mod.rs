@@ -3,6 +3,7 @@
 pub(crate) mod client_properties;
 pub(crate) mod cluster;
 pub(crate) mod cluster_local;
+mod cluster_verify;
 pub(crate) mod config;
 pub(crate) mod consume;
 pub(crate) mod consume_group;

@@ -15,6 +15,7 @@ use super::rebalance::{self, RebalanceArgs};
 use super::recover::{self, RecoverArgs};
 use super::status::{self, StatusArgs};
 use super::time_plan::{self, TimePlanArgs};
+use super::verify::{self, VerifyArgs};
 use crate::cli::format::random_cluster_id;
 
 #[derive(Args, Debug)]
@@ -27,6 +28,8 @@ pub(in crate::cli) struct ClusterArgs {
 enum ClusterCommand {
     /// Show the quorum, the brokers, and the partitions that lack replicas or a leader
     Status(StatusArgs),
+    /// Compare the replicas of each partition, and list the offsets at which they differ
+    Verify(VerifyArgs),
     /// Show each broker's load and the controller's plan, or set the balancer's mode
     Balance(BalanceArgs),
     /// Have the controller move all replicas off a broker
@@ -59,6 +62,7 @@ enum ClusterCommand {
 pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
     match &args.command {
         ClusterCommand::Status(args) => status::run(args),
+        ClusterCommand::Verify(args) => verify::run(args),
         ClusterCommand::Balance(args) => balance::show(args),
         ClusterCommand::Drain(args) => balance::drain(args),
         ClusterCommand::Maintenance(args) => maintenance::run(args),

@@ -15,6 +15,7 @@ mod recover;
 mod status;
 mod throttles;
 mod time_plan;
+mod verify;
 
 pub(super) use command::{ClusterArgs, run};
 pub(super) use confirm::{counted, size_text};
@@ -22,3 +23,4 @@ pub(super) use copy_hold::explain_hold;
 pub(super) use mover::tell;
 use ringlog_launcher::cli::cluster::{local_files, local_nodes, local_security};
 pub(super) use throttles::parse_rate;
+pub(super) use verify::Unverified;
