@@ -13,7 +13,7 @@ use super::identity::{Identity, KnownTopics};
 use super::interrupted_moves::MovedSource;
 use super::offline::continue_without;
 use crate::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
-use crate::log::PARTITION_METADATA;
+use crate::log::{CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 use crate::log::{
     FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension, is_deleted_name,
     is_foreign_entry, is_future_name, move_by_entry, parse_moved_name, parse_segment_name,
@@ -161,7 +161,7 @@ async fn delete_replica(
 }
 
 /// The partitions of which a node has a replica, and where the metadata has that.
-fn own_partitions(
+pub(super) fn own_partitions(
     image: &MetadataImage,
     node_id: i32,
 ) -> impl Iterator<Item = (TopicIdPartition, DirectoryId)> {
@@ -334,13 +334,13 @@ async fn survey_directory(
                 survey.unknown.push(below);
                 continue;
             }
-            Some(Identity::Stray(topic_id)) if missed_deletion(known, topic_id, &text) => {
+            Some(Identity::Stray(id)) if is_obsolete(core, known, &below, id, &text).await => {
                 delete_replica(directory, name).await?;
                 continue;
             }
             Some(Identity::Stray(topic_id) | Identity::Unknown(topic_id)) => topic_id,
         };
-        let set_aside = put_aside(core, directory, &entry.name, topic_id, known.image);
+        let set_aside = put_aside(core, directory, &entry.name, topic_id, known);
         renamed |= set_aside.await?;
     }
     if renamed {
@@ -391,12 +391,32 @@ async fn add_found(
     })
 }
 
-/// Returns whether `text` names exactly a deleted topic, on a broker in a cluster. Such a
-/// broker misses every deletion while it is down.
-fn missed_deletion(known: &KnownTopics<'_>, topic_id: TopicId, text: &[u8]) -> bool {
-    known.is_cluster
-        && known.deleted.contains(&topic_id)
+/// Returns whether `text` names exactly a deleted topic, and startup deletes the replica in `path`.
+/// A broker in a cluster misses every deletion while it is down. A single node keeps records,
+/// because an operator may have restored them.
+async fn is_obsolete(
+    core: &Core,
+    known: &KnownTopics<'_>,
+    path: &Path,
+    topic_id: TopicId,
+    text: &[u8],
+) -> bool {
+    known.deleted.contains(&topic_id)
         && text == encode_partition_metadata(topic_id).as_bytes()
+        && (known.is_cluster || matches!(is_empty_log(core, path).await, Ok(true)))
+}
+
+/// Returns whether a directory has only the files of a log that ends at offset 0.
+async fn is_empty_log(core: &Core, path: &Path) -> std::io::Result<bool> {
+    use extension::{INDEX, LOG, SNAPSHOT, TIME_INDEX};
+    let is_expected = |entry: &DirEntry| {
+        let name = entry.name.strip_suffix(".tmp").unwrap_or(&entry.name);
+        let parsed = parse_segment_name(&entry.name);
+        [PARTITION_METADATA, CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT].contains(&name)
+            || matches!(parsed, Some((0, LOG | INDEX | TIME_INDEX | SNAPSHOT)))
+    };
+    let entries = core.reactor.disk().list_dir(path).await?;
+    Ok(entries.iter().all(is_expected) && !has_records(core, path).await?)
 }
 
 /// Returns whether a directory's name marks it as out of use, and removes it if it is obsolete.
@@ -435,15 +455,19 @@ async fn put_aside(
     directory: &LogDirectory,
     name: &str,
     topic_id: TopicId,
-    image: &MetadataImage,
+    known: &KnownTopics<'_>,
 ) -> Result<bool, Trouble> {
     let aside = directory.path_aside(name, STRAY_SUFFIX);
-    match image.topic(topic_id) {
+    match known.image.topic(topic_id) {
         Some(topic) => logging::warn!(
             directory = %name, aside = %aside.display(), topic = %topic.name,
             "marking this directory as stray: it was copied or renamed, and holds a partition \
              of a different topic than its name says. If that topic is missing records, stop \
              the broker and replace the partition's directory with this one"
+        ),
+        None if known.deleted.contains(&topic_id) => logging::warn!(
+            directory = %name, aside = %aside.display(), %topic_id,
+            "marking this directory as stray: its topic was deleted; delete it to free its space"
         ),
         None => logging::warn!(
             directory = %name, aside = %aside.display(), %topic_id,
