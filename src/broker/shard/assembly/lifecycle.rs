@@ -298,8 +298,10 @@ async fn start_single_node(
         // After an import, or a restore of the metadata log. The next start retries a failure.
         let _ = driver.raise_format_version().await;
     }
+    let previous = driver.controller().image().broker(core.config.node_id);
+    let previous_epoch = previous.map(|it| it.broker_epoch);
     register(core, &mut driver, first_release, endpoints).await?;
-    let missing = place(core, &mut driver, &deleted).await?;
+    let missing = place(core, &mut driver, &deleted, previous_epoch).await?;
     let image = Arc::new(driver.controller().image().clone());
     let opened = open_on_all_shards(core, Arc::clone(&image), missing, None).await?;
     core.publish(image);
@@ -367,6 +369,7 @@ async fn place(
     core: &Rc<Core>,
     driver: &mut ControllerDriver,
     deleted: &BTreeSet<TopicId>,
+    previous_epoch: Option<i64>,
 ) -> Result<Arc<BTreeSet<TopicIdPartition>>, ShardError> {
     let image = driver.controller().image().clone();
     let node_id = core.config.node_id;
@@ -391,7 +394,8 @@ async fn place(
             "recorded the log directory assignments of partitions"
         );
     }
-    Ok(Arc::new(find_absent(core, &survey, &image).await))
+    let absent = find_absent(core, &survey, &image, previous_epoch).await;
+    Ok(Arc::new(absent))
 }
 
 /// Shard 0 writes a directory's checkpoint files from what all shards say. Each has a task of its
@@ -403,7 +407,7 @@ async fn write_checkpoints(core: Rc<Core>, index: usize) {
             return;
         }
         if core.lifecycle.is_open.get() {
-            core.persist_sole_replicas().await;
+            core.persist_created_replicas().await;
         }
     }
 }

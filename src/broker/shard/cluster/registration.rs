@@ -41,7 +41,8 @@ pub(super) async fn register(
     let (node_id, mut image) = (core.config.node_id, node.loader.image());
     descriptors::check_start(core, &image)?;
     let mut survey = survey_by(core, &image).await?;
-    let offline = find_absent(core, &survey, &image).await;
+    let previous_epoch = image.broker(node_id).map(|it| it.broker_epoch);
+    let offline = find_absent(core, &survey, &image, previous_epoch).await;
     let mut request = registration(core, prepared, (&image, &survey), endpoints)?;
     for (partition, fault) in &mut request.faults {
         if offline.contains(partition) {
@@ -177,6 +178,8 @@ fn registration(
     let incarnation = (u128::from(core.reactor.random()) << 64) | u128::from(core.reactor.random());
     let previous = image.broker_directories(node_id).first();
     let defaults = TopicSettings::defaults(&core.config.settings);
+    let mut unused = survey.missing(image, node_id);
+    unused.retain(|it| core.created_replicas().was_unused(*it));
     Ok(Registration {
         broker: RegisterBroker {
             node_id,
@@ -194,6 +197,7 @@ fn registration(
         },
         directories,
         faults: faults(core, prepared, image, survey),
+        unused,
     })
 }
 

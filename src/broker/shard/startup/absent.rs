@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Result};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::survey::Survey;
+use super::survey::{Survey, own_partitions};
 use crate::io::Disk;
 use crate::log::{LogDirectory, extension, parse_segment_name};
 use crate::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
@@ -16,12 +16,17 @@ use crate::types::{TopicIdPartition, TopicPartition};
 const ABSENT_FILE_SIZE_MAX: usize = 64 << 20;
 
 /// On shard 0: returns the partitions that must stay offline, and logs those that start empty.
+/// `previous_epoch` is the broker epoch of the previous process.
 pub(in crate::shard) async fn find_absent(
     core: &Core,
     survey: &Survey,
     image: &MetadataImage,
+    previous_epoch: Option<i64>,
 ) -> BTreeSet<TopicIdPartition> {
-    let has_list = core.load_sole_replicas(image).await;
+    let assigned = own_partitions(image, core.config.node_id).map(|(of, _)| of);
+    let has_list = core
+        .load_created_replicas(image, assigned, previous_epoch, survey.is_cluster)
+        .await;
     let missing = survey.missing(image, core.config.node_id);
     if core.misses_directories() || (missing.is_empty() && !survey.had_absent) {
         return missing;
@@ -85,7 +90,8 @@ async fn select_absent(
     for (_, directory) in core.online_directories() {
         checkpoints.extend(directory.read_checkpoints().await);
     }
-    for &of in missing {
+    let created = core.created_replicas();
+    for &of in missing.iter().filter(|it| !created.was_unused(**it)) {
         let id = image
             .partition(of)
             .map(|it| it.directory_of(core.config.node_id));
@@ -108,7 +114,8 @@ async fn select_absent(
         }
         let had_records = checkpoints.get(&partition).is_some_and(|it| it.end > 0)
             || core.journals.has_frames(directory.path(), of);
-        if !core.is_sole_replica(image, of) {
+        let state = image.partition(of);
+        if state.is_none_or(|it| it.replicas != [core.config.node_id]) {
             if had_records {
                 logging::warn!(%partition, directory = %path.display(),
                     "the replica's directory is missing or empty; copying it from its leader");
@@ -116,9 +123,9 @@ async fn select_absent(
         } else if entries.iter().any(|it| it.name == UNREPLAYED_FILE) {
             logging::warn!(%partition,
                 "the loss of the partition's directory was accepted; it restarts at offset 0");
-        } else if core.sole_replicas().contains(of) || (had_records && !has_list) {
+        } else if created.contains(of) || (had_records && !has_list) {
             // Earlier releases keep no list, and the next checkpoint files omit the partition.
-            core.sole_replicas().insert(of);
+            created.insert(of);
             absent.insert(of);
         } else {
             logging::warn!(%partition, directory = %path.display(),

@@ -19,12 +19,15 @@ pub(in crate::shard) async fn open_on_all_shards(
     broker_epoch: Option<i64>,
 ) -> Result<OpenedLogs, ShardError> {
     journals::allow(core).await?;
+    // A node that is only a controller has not registered.
+    if broker_epoch.is_none_or(|it| it >= 0) {
+        core.seal_created_replicas(&image).await;
+    }
     let mut all = OpenedLogs::default();
     let open = async move |core| open_logs(&core, image, missing, broker_epoch).await;
     for reply in core.ask_all(open) {
         all.merge(reply.await.ok_or(ShardError::Stopped)??);
     }
-    core.persist_sole_replicas().await;
     journals::start_on_all_shards(core).await?;
     Ok(all)
 }

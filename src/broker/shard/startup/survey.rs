@@ -48,6 +48,7 @@ pub(in crate::shard) struct Survey {
     futures: Vec<(LogDirectory, String)>,
     /// A log directory has an [`ABSENT_FILE`].
     pub(super) had_absent: bool,
+    pub(super) is_cluster: bool,
 }
 
 /// What ends the survey of a directory.
@@ -185,7 +186,10 @@ pub(in crate::shard) async fn survey_directories(
     core: &Rc<Core>,
     known: &KnownTopics<'_>,
 ) -> Result<Survey, ShardError> {
-    let mut survey = Survey::default();
+    let mut survey = Survey {
+        is_cluster: known.is_cluster,
+        ..Survey::default()
+    };
     let metadata_path = core.metadata_directory().path().to_owned();
     for (directory_id, directory) in core.online_directories() {
         let surveyed = survey_directory(core, directory_id, &directory, known, &mut survey).await;

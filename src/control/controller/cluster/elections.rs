@@ -79,21 +79,38 @@ impl Controller {
                 return None;
             };
             let best = most_complete(&ends)?;
+            let may_lose_records = !self.is_unused(change, image);
             change.set_isr(vec![best.0]);
             change.extra.elr.clear();
             change.extra.last_known_elr.clear();
+            // This also applies to an unused partition: it only makes replicas keep more copies.
             change.record_unclean_election(image);
-            Some((best, reason))
+            Some((best, reason, may_lose_records))
         });
-        let Some(((leader, _, end), reason)) = elected.flatten() else {
+        let Some(((leader, _, end), reason, may_lose_records)) = elected.flatten() else {
             return false;
         };
-        draft.notices.push(format!(
-            "unclean leader election for {} ({reason}): the log of broker {leader} ends at offset \
-             {end}, and any records from that offset on are lost",
-            partition_name(&self.image, of)
-        ));
+        if may_lose_records {
+            draft.notices.push(format!(
+                "unclean leader election for {} ({reason}): the log of broker {leader} ends at \
+                 offset {end}, and any records from that offset on are lost",
+                partition_name(&self.image, of)
+            ));
+        }
         true
+    }
+
+    /// Returns whether every replica has reported that it has never held a record. After an unclean
+    /// election, a replica with records may have left the assignment without being copied.
+    fn is_unused(&self, change: &PartitionChange, image: &MetadataImage) -> bool {
+        let is_unused = |id: &NodeId| {
+            let report = self.report_of(change, image, *id);
+            report.is_some_and(|it| it.evidence.is_unused && matches!(it.end, Some((_, 0))))
+        };
+        let extra = &change.extra;
+        !extra.has_unclean_history
+            && extra.unclean_epoch.is_none()
+            && change.state.replicas.iter().all(is_unused)
     }
 
     /// Returns the log ends of the active, online replicas, or `None` until all active replicas

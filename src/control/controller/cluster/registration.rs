@@ -118,7 +118,8 @@ impl Controller {
                     directory = placer.next(node_id);
                 }
             }
-            lost_count += usize::from(faults.contains(&ReplicaFault::Lost));
+            let is_lost = faults.contains(&ReplicaFault::Lost) && !request.unused.contains(&of);
+            lost_count += usize::from(is_lost);
             let may_all_be_down = self.soft.may_all_be_down(&state.isr, node_id);
             draft.change(of, |change, image| {
                 change.set_directory(node_id, directory);

@@ -1,6 +1,8 @@
 //! Requests to the active controller and their responses. They travel between nodes as JSON, and
 //! unknown fields are ignored: a field that is added later needs `#[serde(default)]`.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{
@@ -102,6 +104,9 @@ pub struct Registration {
     /// The replicas that are not where the metadata says.
     pub found: Vec<(TopicIdPartition, DirectoryId)>,
     pub faults: Vec<(TopicIdPartition, ReplicaFault)>,
+    /// The missing replicas that have never held a record. Their faults apply, but are not logged.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unused: BTreeSet<TopicIdPartition>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -181,6 +186,10 @@ pub struct LogEvidence {
     /// The log may be an older copy: it has not been in the ISR since its broker started, and no
     /// clean shutdown accounts for its end.
     pub is_unverified: bool,
+    /// The replica had never held a record when its broker started, and has not been in the ISR
+    /// since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unused: bool,
     /// Records below the log's end are missing or corrupt.
     pub has_gaps: bool,
     pub high_watermark: Offset,

@@ -160,6 +160,7 @@ impl Cluster {
             has_offline_directories: false,
             found: Vec::new(),
             faults: Vec::new(),
+            unused: [].into(),
         }
     }
 

@@ -2,6 +2,8 @@
 
 mod balancer;
 mod connections;
+mod interrupted_changes;
 mod large_changes;
 mod rig;
 mod slow_links;
+mod warnings;

@@ -1,7 +1,8 @@
 //! Starts the nodes, and sends them requests.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -38,6 +39,34 @@ pub(super) struct Node {
     pub(super) machine: MachineId,
     pub(super) process: ProcessId,
     pub(super) stop: StopSignal,
+    is_ready: Arc<AtomicBool>,
+}
+
+impl Node {
+    fn start(
+        sim: &Simulation,
+        machine: MachineId,
+        config: BrokerConfig,
+        moves: &RandomMoves,
+    ) -> Node {
+        let (is_ready, stop) = (Arc::new(AtomicBool::new(false)), StopSignal::new());
+        let reported = Arc::clone(&is_ready);
+        let report = Arc::new(move |result: Result<_, _>| {
+            reported.store(result.is_ok(), Ordering::Relaxed);
+        });
+        let plan =
+            BrokerPlan::new(config, 2, stop.clone(), report).with_random_moves(Some(moves.clone()));
+        let process = sim.start(machine, 2, |reactor| {
+            let plan = plan.clone();
+            async move { run_shard(reactor, plan).await.unwrap() }
+        });
+        Node {
+            machine,
+            process,
+            stop,
+            is_ready,
+        }
+    }
 }
 
 fn config(machines: &[MachineId], id: NodeId, more: &[&str]) -> BrokerConfig {
@@ -75,31 +104,36 @@ impl Rig {
         );
         moves.set_suspended(true);
         let machines = Vec::from_iter((0..node_count).map(|_| sim.add_machine()));
-        let (ready, started) = mpsc::channel();
         let nodes = Vec::from_iter((1..).zip(&machines).map(|(id, &machine)| {
             let formatted = config(&machines, id, settings);
             sim.run(machine, |reactor| async move {
                 Shard::format(&reactor, &formatted).await.unwrap();
             });
-            let (ready, stop) = (ready.clone(), StopSignal::new());
-            let report = Arc::new(move |result: Result<_, _>| ready.send(result.is_ok()).unwrap());
-            let plan = BrokerPlan::new(config(&machines, id, settings), 2, stop.clone(), report)
-                .with_random_moves(Some(moves.clone()));
-            let process = sim.start(machine, 2, |reactor| {
-                let plan = plan.clone();
-                async move { run_shard(reactor, plan).await.unwrap() }
-            });
-            Node {
-                machine,
-                process,
-                stop,
-            }
+            Node::start(&sim, machine, config(&machines, id, settings), &moves)
         }));
-        for _ in &nodes {
-            sim.run_until(|_| started.try_recv() == Ok(true));
+        let rig = Rig { sim, moves, nodes };
+        rig.wait_until_serving();
+        rig
+    }
+
+    /// Starts the nodes that are not running.
+    pub(super) fn restart(&mut self, settings: &[&str]) {
+        let machines = Vec::from_iter(self.nodes.iter().map(|it| it.machine));
+        for (id, node) in (1..).zip(&mut self.nodes) {
+            if !self.sim.is_running(node.process) {
+                let config = config(&machines, id, settings);
+                *node = Node::start(&self.sim, node.machine, config, &self.moves);
+            }
         }
-        sim.run_for(2 * SECOND);
-        Rig { sim, moves, nodes }
+        self.wait_until_serving();
+    }
+
+    fn wait_until_serving(&self) {
+        for node in &self.nodes {
+            self.sim
+                .run_until(|_| node.is_ready.load(Ordering::Relaxed));
+        }
+        self.sim.run_for(2 * SECOND);
     }
 
     pub(super) fn node(&self, id: NodeId) -> &Node {

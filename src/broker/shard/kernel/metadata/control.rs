@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::log_work;
 use crate::controller::{
     AlterConfigs, ClusterReply, ClusterRequest, ConfigAlteration, ControllerRequest,
     ControllerResponse, CreatePartitions, CreateTopics, DeleteTopics, PartitionCreation,
@@ -45,19 +44,20 @@ impl Core {
                 let _ = deleted.await;
             }
         }
+        self.list_pending(&image, &delta).await;
         let (next, changes) = (Arc::clone(&image), Arc::clone(&delta));
         for reply in self.ask_all(async move |core| core.apply_image(next, &changes).await) {
             if let Some(Err(error)) = reply.await {
                 logging::error!(%error, "failed to apply a metadata change");
             }
         }
-        for &topic_id in delta.topics_deleted.keys() {
-            self.sole_replicas().remove_topic(topic_id);
-        }
-        log_work::list_late_logs(self);
-        // A deletion must not need space before it frees any.
-        if !delta.partitions_changed.is_empty() || !self.metadata_directory().is_low_on_space() {
-            self.persist_sole_replicas().await;
+        if !delta.topics_deleted.is_empty() {
+            let is_deleted = |topic_id| delta.topics_deleted.contains_key(&topic_id);
+            self.created_replicas().remove_topics(is_deleted);
+            // A deletion must not need space before it frees any.
+            if !self.metadata_directory().is_low_on_space() {
+                self.persist_created_replicas().await;
+            }
         }
         self.publish(Arc::clone(&image));
         Settling(self.ask_all(async move |core| core.settle_image(&image, &delta).await))

@@ -143,9 +143,6 @@ impl Core {
         } else {
             briefly(self, opening).await
         };
-        for &partition in &delta.partitions_changed {
-            self.list_if_sole(&image, partition);
-        }
         // From here on requests see the new image.
         self.set_image(image);
         self.assign_roles(delta.partitions_changed.iter().copied());
@@ -405,6 +402,8 @@ impl Core {
             let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
             logging::error!(partition = %name, %error,
                 "failed to mark a deleted partition's directory for removal");
+        } else if disposal == Disposal::Delete {
+            self.created_replicas().remove(partition);
         }
     }
 

@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -25,13 +24,10 @@ pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
 /// How often a shard looks at the other shards' work while it waits for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-const LISTING_INTERVAL: Duration = Duration::from_millis(200);
-
 /// Shared by the shards of a node.
 #[derive(Default)]
 pub(super) struct LogWork {
     is_change_waiting: AtomicBool,
-    is_listing: AtomicBool,
     removals: Mutex<BTreeMap<PathBuf, Vec<TopicId>>>,
 }
 
@@ -150,43 +146,4 @@ pub(in crate::shard) async fn finished(core: &Core) {
     while is_opening(core) || !LogWork::of(core).removals().is_empty() {
         core.reactor.sleep(POLL_INTERVAL).await;
     }
-}
-
-/// Holds back a sole replica that its change has not waited for, until the list on disk has it.
-pub(super) async fn list_if_late(core: &Core, of: TopicIdPartition) {
-    if !core.metadata.opening.has(&of) || !core.is_sole_replica(&core.image(), of) {
-        return;
-    }
-    let (list, deadline) = (core.sole_replicas(), core.reactor.now() + WAIT_MAX);
-    list.insert(of);
-    let version = list.version();
-    while !list.has_persisted(version) {
-        if core.reactor.now() >= deadline {
-            return logging::warn!(topic_id = %of.topic_id, partition = of.partition,
-                "serving a partition that the list of partitions on disk still lacks");
-        }
-        core.reactor.sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// On shard 0: persists the list of sole replicas while logs open in the background.
-pub(super) fn list_late_logs(core: &Rc<Core>) {
-    if !is_opening(core) || LogWork::of(core).is_listing.swap(true, Ordering::Relaxed) {
-        return;
-    }
-    let (reactor, core) = (&core.reactor, Rc::clone(core));
-    let listing = async move {
-        let mut has_more = true;
-        while has_more {
-            core.reactor.sleep(LISTING_INTERVAL).await;
-            has_more = is_opening(&core);
-            LogWork::of(&core)
-                .is_listing
-                .store(has_more, Ordering::Relaxed);
-            if core.lifecycle.is_open.get() {
-                core.persist_sole_replicas().await;
-            }
-        }
-    };
-    reactor.spawn(listing).detach();
 }

@@ -28,6 +28,9 @@ use crate::types::{DirectoryId, TopicIdPartition, TopicPartition};
 /// Logs that one shard opens, and so recovers, at the same time.
 const LOGS_OPENING_MAX: usize = 32;
 
+const NOT_LISTED: &str = "ringlog-partitions in the first log directory cannot be written; fix the \
+                          logged cause and restart the broker";
+
 /// Partitions of a shard whose logs are being opened or moved.
 #[derive(Default)]
 pub(in crate::shard) struct Opening {
@@ -178,18 +181,23 @@ impl Core {
         };
         let open = || self.open_log(partition, name.clone(), &config);
         let reset = image.producer_reset(partition);
-        let (log, report) = match open_with_retries(&directory, open, reset).await {
+        let (log, mut report) = match open_with_retries(&directory, open, reset).await {
             Ok(opened) => opened,
             Err(failure) => return self.open_failed(partition, &name, &directory, &failure),
         };
-        log_missing(&name, &report);
+        let is_empty = self.review_recovery(partition, &log, &mut report);
         if let Err(error) = continue_restored(&log, &config).await {
             self.not_opened(partition, &name, &error);
             return Ok(());
         }
         broken_promise::at_open(self, &log).await;
         drop(permit);
-        log_work::list_if_late(self, partition).await;
+        if !self.list_created(partition, is_empty).await {
+            // The partition is offline even if this fails.
+            let _ = log.stop().await;
+            self.not_opened(partition, &name, &NOT_LISTED);
+            return Ok(());
+        }
         let config = self.latest_config(&log, config);
         let replica = match self.is_cluster() {
             true => {
@@ -201,12 +209,28 @@ impl Core {
             false => Replica::lead(self, partition, log, led, &config),
         };
         self.replicas.insert(Rc::clone(&replica));
-        self.list_if_sole(image, partition);
         if directory.is_lost() && self.has_several_directories() {
             // It was told before this partition was there to hear it.
             self.take_offline(&replica);
         }
         Ok(())
+    }
+
+    /// Logs what recovery did not find. Returns whether it found no trace of a record.
+    fn review_recovery(
+        &self,
+        of: TopicIdPartition,
+        log: &Log,
+        report: &mut RecoveryReport,
+    ) -> bool {
+        let is_empty = log.state().log_end_offset == 0 && report.dropped_bytes == 0;
+        let created = self.created_replicas();
+        if is_empty && created.was_unused(of) && !created.contains(of) {
+            // A new log gets its first segment before its first checkpoint.
+            report.lost_checkpoint = false;
+        }
+        log_missing(log.partition(), report);
+        is_empty
     }
 
     /// Takes a partition offline whose log failed to open, or returns an error to end startup.
@@ -373,7 +397,6 @@ fn start_opening(
                 core.metadata.opening.end(&[partition]);
                 // Otherwise the change still waits for its logs, and does this itself.
                 if core.serves(&core.image(), partition) {
-                    core.list_if_sole(&core.image(), partition);
                     core.assign_roles([partition]);
                     if is_internal {
                         core.features.tell(|it| it.leadership_gained(&core));

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
+use super::created_replicas::CreatedReplicas;
 use super::log_work::LogWork;
-use super::sole_replicas::SoleReplicas;
 use crate::config::{BrokerConfig, DynamicBrokerConfig};
 use crate::metadata::MetadataImage;
 
@@ -14,7 +14,7 @@ use crate::metadata::MetadataImage;
 #[derive(Clone)]
 pub(in crate::shard) struct Published {
     now: Arc<RwLock<Metadata>>,
-    pub(super) sole_replicas: SoleReplicas,
+    pub(super) created_replicas: CreatedReplicas,
     pub(super) log_work: Arc<LogWork>,
 }
 
@@ -32,7 +32,7 @@ impl Published {
         };
         Published {
             now: Arc::new(RwLock::new(metadata)),
-            sole_replicas: SoleReplicas::default(),
+            created_replicas: CreatedReplicas::default(),
             log_work: Arc::default(),
         }
     }

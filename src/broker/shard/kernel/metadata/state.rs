@@ -34,7 +34,7 @@ pub(in crate::shard) struct MetadataState {
     pub(super) leaving: RefCell<BTreeSet<TopicIdPartition>>,
     /// Held while an image is applied.
     pub(super) applying: Semaphore,
-    /// Held while the list of sole replicas is written.
+    /// Held while the list of created replicas is written.
     pub(super) listing: Semaphore,
     pub(super) producer_ids: ProducerIds,
 }

@@ -105,6 +105,8 @@ impl Core {
         };
         let evidence = self.replica(&partition).map(|replica| LogEvidence {
             is_unverified: !replica.state.role.was_in_sync(),
+            is_unused: self.created_replicas().was_unused(partition)
+                && !replica.state.role.was_in_sync(),
             has_gaps: self.has_gaps(&replica),
             high_watermark: replica.high_watermark(),
             log_start_offset: replica.log().state().log_start_offset,

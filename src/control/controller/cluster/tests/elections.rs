@@ -138,6 +138,38 @@ fn lost_replicas_lead_automatically_only_if_no_better_log_can_exist() {
     }
 }
 
+#[test]
+fn an_unclean_election_is_logged_unless_every_replica_is_unused() {
+    let evidence = |is_unused| LogEvidence {
+        is_unused,
+        ..LogEvidence::default()
+    };
+    // What broker 2 reports, if it is running.
+    for (report, is_logged) in [
+        (Some((true, Some((-1, 0)))), false),
+        (Some((false, Some((-1, 0)))), true),
+        (Some((true, Some((0, 7)))), true),
+        (Some((true, None)), true),
+        (None, true),
+    ] {
+        let mut cluster = Cluster::of(2);
+        let of = cluster.partition_on(&[1, 2]);
+        cluster.configure((2, "t"), "unclean.leader.election.enable", "true");
+        // The second election follows an unclean one.
+        for is_logged in [is_logged, true] {
+            cluster.restart(1, &[(of, Lost)]);
+            cluster.restart(2, &[(of, Lost)]);
+            match report {
+                Some((is_unused, end)) => cluster.report_with(2, of, end, evidence(is_unused)),
+                None => cluster.kill(2),
+            }
+            cluster.report_with(1, of, Some((-1, 0)), evidence(true));
+            assert!(cluster.state(of).leader > 0 && cluster.show(of).ends_with("unclean"));
+            assert_eq!(cluster.notices.len(), usize::from(is_logged), "{report:?}");
+        }
+    }
+}
+
 /// Only broker 1, which is fenced, has every committed record.
 fn with_fenced_elr() -> (Cluster, TopicIdPartition) {
     let (mut cluster, of) = replicated();
