@@ -122,7 +122,7 @@ impl Broker {
         let plan = plan.with_progress(progress);
         let snapshot_requests = plan.snapshot_requests();
         let body = move |reactor| run_shard(reactor, plan.clone());
-        let shards = io::start_with_io_uring(options, workers.at_startup, body)
+        let shards = io::start_with_io_uring(options, workers, body)
             .map_err(|error| StartError::Machine(error.to_string()))?;
         match started.recv() {
             Ok(Ok(info)) => {

@@ -5,19 +5,14 @@ use std::io::Result;
 use bytes::Bytes;
 
 use crate::config::FetchPath;
-use crate::io::{FileSlice, Semaphore, SendCall, Writer};
+use crate::io::{FileSlice, SendCall, Writer};
 use crate::metrics::{ShardCounter, ShardMetrics};
 use crate::shard::DiskPath;
-
-/// Loads of evicted pages that a shard's connections run at a time. A disk that hangs can therefore
-/// not occupy all of the shard's threads for blocking calls.
-const RELOADS_MAX: usize = 2;
 
 /// Chooses how fetches read from disk, and sends the file slices that they return.
 pub(super) struct ZeroCopy {
     path: FetchPath,
     page_cache_bytes: Option<u64>,
-    reloads: Semaphore,
     metrics: ShardMetrics,
 }
 
@@ -30,7 +25,6 @@ impl ZeroCopy {
         ZeroCopy {
             path,
             page_cache_bytes,
-            reloads: Semaphore::new(RELOADS_MAX),
             metrics,
         }
     }
@@ -58,7 +52,7 @@ impl ZeroCopy {
             FetchPath::Splice => (SendCall::Splice, ShardCounter::FetchedBytesSplice),
             _ => (SendCall::Sendfile, ShardCounter::FetchedBytesSendfile),
         };
-        writer.send_file(before, slice, call, &self.reloads).await?;
+        writer.send_file(before, slice, call).await?;
         self.metrics.count(counter, slice.size() as u64);
         Ok(())
     }

@@ -209,6 +209,12 @@ impl Disk {
         }
     }
 
+    /// Returns a disk that uses the same threads, but counts neither as traffic nor as progress.
+    #[doc(hidden)]
+    pub fn unobserved(&self) -> Disk {
+        self.reactor.disk().on_devices(self.devices.clone())
+    }
+
     /// Makes the background traffic of this disk and its clones also wait for `budget`.
     #[doc(hidden)]
     pub fn share_background(&self, budget: &SharedSemaphore) {

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use bytes::{Bytes, BytesMut};
 
 use super::tls::{Established, TlsCloser, TlsReader, TlsWriter};
-use super::{FileSlice, Semaphore, sim, uring};
+use super::{FileSlice, sim, uring};
 
 /// A listening socket; lives on the shard that made it.
 pub struct Listener {
@@ -298,15 +298,14 @@ impl Writer {
     }
 
     /// Sends `before`, then `slice` without copying it. If pages have left the cache since the
-    /// slice was made, loads them off the reactor while holding one permit of `loads`. Fails if the
-    /// slice is revoked or the connection uses TLS; nothing more may be sent after an error.
+    /// slice was made, loads them off the reactor. Fails if the slice is revoked or the connection
+    /// uses TLS; nothing more may be sent after an error.
     #[doc(hidden)]
     pub async fn send_file(
         &mut self,
         before: &[Bytes],
         slice: &FileSlice,
         call: SendCall,
-        loads: &Semaphore,
     ) -> Result<()> {
         if self.tls.is_some() {
             let message = "file pages cannot be sent directly on a TLS connection";
@@ -314,7 +313,7 @@ impl Writer {
         }
         match (&mut self.side, slice) {
             (WriterSide::Uring(writer), FileSlice::Uring(slice)) => {
-                writer.send_file(before, slice, call, loads).await
+                writer.send_file(before, slice, call).await
             }
             (WriterSide::Sim(writer), FileSlice::Sim(slice)) => {
                 writer.send(before).await?;

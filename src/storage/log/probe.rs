@@ -9,7 +9,6 @@ const PROBE_FILE: &str = ".ringlog-probe";
 /// It lives on shard 0 of a cluster node.
 pub struct DiskProbe {
     directory: LogDirectory,
-    /// Not the directory's own handle, so that probes count neither as traffic nor as progress.
     disk: Disk,
     file: Option<File>,
 }
@@ -24,9 +23,8 @@ impl LogDirectory {
 
 impl DiskProbe {
     pub fn new(directory: LogDirectory) -> DiskProbe {
-        let devices = directory.disk().devices().clone();
         DiskProbe {
-            disk: directory.reactor().disk().on_devices(devices),
+            disk: directory.disk().unobserved(),
             directory,
             file: None,
         }

@@ -7,13 +7,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use io_uring::opcode;
+use io_uring::squeue::Flags;
 use io_uring::types::{Fd, FsyncFlags};
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
+use nix::libc::{EAGAIN, EOPNOTSUPP, RWF_DSYNC, RWF_NOWAIT};
 use nix::sys::statfs::{EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, fstatfs};
 
 use super::handle::Handle;
 use super::memory::DmaMemory;
+use super::worker_share::Route;
+use crate::io::Permit;
 
 /// How often a read or write is submitted again that the kernel has not taken, and after which
 /// pause: in 10 s any queue has moved.
@@ -77,33 +81,57 @@ impl Handle {
         let (target, position) = (Fd(file.as_raw_fd()), position + from as u64);
         let address = memory.address.as_ptr().wrapping_add(from);
         let size = (memory.size() - from).min(TRANSFER_SIZE_MAX) as u32;
-        let entry = match kind {
-            Transfer::Read => opcode::Read::new(target, address, size)
-                .offset(position)
-                .build(),
-            Transfer::Write => opcode::Write::new(target, address, size)
-                .offset(position)
-                .build(),
-            Transfer::DurableWrite => opcode::Write::new(target, address, size)
-                .offset(position)
-                .rw_flags(nix::libc::RWF_DSYNC)
-                .build(),
+        let entry = |route: Route| {
+            let flags = if route == Route::Shard { RWF_NOWAIT } else { 0 };
+            let write = || opcode::Write::new(target, address, size).offset(position);
+            let entry = match kind {
+                Transfer::Read => opcode::Read::new(target, address, size)
+                    .offset(position)
+                    .rw_flags(flags)
+                    .build(),
+                Transfer::Write => write().rw_flags(flags).build(),
+                Transfer::DurableWrite => write().rw_flags(flags | RWF_DSYNC).build(),
+            };
+            match route {
+                Route::Worker => entry.flags(Flags::ASYNC),
+                Route::Any | Route::Shard => entry,
+            }
+        };
+        let start = |route, permit: Option<Permit>| {
+            let resources = (Rc::clone(file), Rc::clone(memory), permit);
+            // SAFETY: the operation shares the file and the memory, and stays inside the latter.
+            unsafe { self.ring().start(entry(route), resources) }
         };
         let submit = || async {
-            let resources = (Rc::clone(file), Rc::clone(memory));
-            // SAFETY: the operation shares the file and the memory, and stays inside the latter.
-            unsafe { self.ring().start(entry.clone(), resources) }
-                .await
-                .0
+            let Some(share) = self.worker_share() else {
+                return start(Route::Any, None).await.0;
+            };
+            let mut would_block = false;
+            loop {
+                let (route, permit) = share.admit(self.recent(), would_block).await;
+                let result = start(route, permit).await.0;
+                match result {
+                    Err(it) if route == Route::Shard && needs_worker(kind, &it) => {
+                        would_block = true
+                    }
+                    ended => return ended.inspect(|_| share.transfer_completed(self.recent())),
+                }
+            }
         };
         until_taken(self, submit).await.map_err(explain)
+    }
+
+    /// Waits until this directory may occupy one more worker.
+    async fn worker_permit(&self) -> Option<Permit> {
+        Some(self.worker_share()?.permit().await)
     }
 
     pub(super) async fn sync_data(&self, file: &Rc<File>) -> Result<()> {
         let _in_flight = self.in_flight();
         let sync = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC);
+        let resources = (Rc::clone(file), self.worker_permit().await);
         // SAFETY: the operation shares the file.
-        let (synced, _) = unsafe { self.ring().start(sync.build(), Rc::clone(file)) }.await;
+        let (synced, _) = unsafe { self.ring().start(sync.build(), resources) }.await;
         // The error keeps its number, by which callers recognise a failed flush.
         if synced.as_ref().is_err_and(lacks_worker) {
             logging::error!("a sync failed: {NO_WORKER}");
@@ -114,8 +142,9 @@ impl Handle {
     pub(super) async fn allocate_range(&self, file: &Rc<File>, from: u64, size: u64) -> Result<()> {
         let _in_flight = self.in_flight();
         let entry = opcode::Fallocate::new(Fd(file.as_raw_fd()), size).offset(from);
+        let resources = (Rc::clone(file), self.worker_permit().await);
         // SAFETY: the operation shares the file.
-        let (allocated, _) = unsafe { self.ring().start(entry.build(), Rc::clone(file)) }.await;
+        let (allocated, _) = unsafe { self.ring().start(entry.build(), resources) }.await;
         allocated.map(drop).map_err(explain)
     }
 }
@@ -134,6 +163,16 @@ where
             ended => return ended,
         }
         handle.sleep(REFUSAL_PAUSE).await;
+    }
+}
+
+/// Returns whether the kernel has rejected a transfer because of `RWF_NOWAIT`.
+fn needs_worker(kind: Transfer, error: &Error) -> bool {
+    match error.raw_os_error() {
+        // Durable writes go only to ext4 and XFS, which support the flag. There the code can come
+        // from a failed flush, which is never retried (rule 10).
+        Some(EOPNOTSUPP) => kind != Transfer::DurableWrite,
+        code => code == Some(EAGAIN),
     }
 }
 

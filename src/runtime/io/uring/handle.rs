@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io::Result;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -19,6 +19,7 @@ use super::memory::{DmaMemory, Pool};
 use super::ring::Ring;
 use super::tasks::Tasks;
 use super::threads::Threads;
+use super::worker_share::WorkerShare;
 use crate::io::{Notify, ReactorLoad, ReactorOptions, Semaphore};
 use crate::types::{Monotonic, ShardId, Timestamp};
 
@@ -30,17 +31,40 @@ const WIND_UP_ROUNDS_MAX: usize = 10;
 /// Blocking calls of one log directory at a time.
 pub(super) const BLOCKING_CALLS_MAX: usize = 4;
 
+/// Loads of evicted pages that a shard's connections run at a time on one file system.
+const RELOADS_MAX: usize = 2;
+
 /// The reactor of one shard, on the real machine. Stays on its thread.
 #[derive(Clone)]
 pub struct Handle {
     inner: Rc<HandleInner>,
-    /// See [`BLOCKING_CALLS_MAX`].
+    share: Rc<Share>,
+}
+
+/// The threads that one log directory may occupy, or all work that belongs to none.
+struct Share {
     blocking_calls: Semaphore,
+    reloads: Semaphore,
+    workers: Option<WorkerShare>,
+}
+
+impl Share {
+    fn new(workers: Option<WorkerShare>) -> Rc<Share> {
+        Rc::new(Share {
+            blocking_calls: Semaphore::new(BLOCKING_CALLS_MAX),
+            reloads: Semaphore::new(RELOADS_MAX),
+            workers,
+        })
+    }
 }
 
 struct HandleInner {
     shard: ShardId,
     shard_count: usize,
+    directory_count: usize,
+    worker_count: u32,
+    /// With several log directories, the share of the first on each file system (`st_dev`).
+    device_shares: RefCell<BTreeMap<u64, Rc<Share>>>,
     driver: Driver,
     /// A reading of the wall clock, and the value of [`Handle::recent`] then.
     wall_clock: Cell<(Monotonic, Timestamp)>,
@@ -85,12 +109,16 @@ impl Handle {
         driver: Driver,
         threads: Threads,
         tasks: Tasks,
+        worker_count: u32,
     ) -> Handle {
         Handle {
-            blocking_calls: Semaphore::new(BLOCKING_CALLS_MAX),
+            share: Share::new(None),
             inner: Rc::new(HandleInner {
                 shard,
                 shard_count: options.shard_count,
+                directory_count: options.directory_count,
+                worker_count,
+                device_shares: RefCell::default(),
                 driver,
                 wall_clock: Cell::new((Monotonic::MAX, 0)),
                 threads,
@@ -110,12 +138,38 @@ impl Handle {
         }
     }
 
-    /// The same reactor, whose blocking calls do not wait for those of others.
+    /// Returns the same reactor with its own share of the threads and the kernel workers.
     pub(in crate::io) fn for_directory(&self) -> Handle {
+        let inner = Rc::clone(&self.inner);
+        let share = Share::new(WorkerShare::new(inner.worker_count, inner.directory_count));
+        Handle { inner, share }
+    }
+
+    pub(super) fn worker_share(&self) -> Option<&WorkerShare> {
+        self.share.workers.as_ref()
+    }
+
+    /// Records the file system of this handle's directory for [`Handle::for_device`].
+    pub(super) fn register_device(&self, device: u64) {
+        if self.share.workers.is_some() {
+            let mut shares = self.inner.device_shares.borrow_mut();
+            shares
+                .entry(device)
+                .or_insert_with(|| Rc::clone(&self.share));
+        }
+    }
+
+    /// Returns the handle for a file that may belong to another shard.
+    pub(super) fn for_device(&self, device: u64) -> Handle {
+        let shares = self.inner.device_shares.borrow();
         Handle {
             inner: Rc::clone(&self.inner),
-            blocking_calls: Semaphore::new(BLOCKING_CALLS_MAX),
+            share: Rc::clone(shares.get(&device).unwrap_or(&self.share)),
         }
+    }
+
+    pub(super) fn reloads(&self) -> &Semaphore {
+        &self.share.reloads
     }
 
     pub(in crate::io) fn shard(&self) -> ShardId {
@@ -234,7 +288,7 @@ impl Handle {
         calls: impl FnOnce() -> T + Send + 'static,
     ) -> T {
         let _in_flight = self.in_flight();
-        let _turn = self.blocking_calls.acquire(1).await;
+        let _turn = self.share.blocking_calls.acquire(1).await;
         self.inner.threads.run(calls).await
     }
 

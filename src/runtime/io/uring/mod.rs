@@ -12,6 +12,7 @@
 //! | `memory`, `huge_code` | aligned memory for direct I/O; huge pages for the code |
 //! | `locked_memory` | ring sizes and registered buffers under RLIMIT_MEMLOCK |
 //! | `thread_limit`, `workers` | threads and kernel workers under the thread limit |
+//! | `worker_share` | each log directory's part of the kernel workers |
 //! | `file`, `direct`, `primer`, `extents` | files opened for direct IO |
 //! | `page_cache` | files read through the page cache, for sendfile and splice |
 //! | `mapped` | files written through a shared mapping |
@@ -83,6 +84,7 @@ mod threads;
 mod timers;
 mod wakes;
 mod watchdog;
+mod worker_share;
 mod workers;
 
 #[cfg(feature = "broker")]

@@ -104,6 +104,10 @@ impl Ring {
         self.0.borrow().ring.is_some()
     }
 
+    pub(super) fn descriptor(&self) -> Option<RawFd> {
+        self.0.borrow().ring.as_ref().map(AsRawFd::as_raw_fd)
+    }
+
     fn of(ring: Option<IoUring>) -> Ring {
         Ring(Rc::new(RefCell::new(State {
             has_no_iowait: ring

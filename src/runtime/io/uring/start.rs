@@ -23,8 +23,9 @@ use super::plain_executor::PlainExecutor;
 use super::preflight::check_io_uring;
 use super::ring::Ring;
 use super::tasks::{GlommioTasks, Tasks};
+use super::thread_limit::WorkerLimits;
 use super::threads::Threads;
-use super::workers::{WORKERS_MAX, set_worker_limit};
+use super::workers::{WORKERS_MAX, set_own_worker_limit};
 use crate::io::reactor::Side;
 use crate::io::{Reactor, ReactorOptions};
 use crate::types::ShardId;
@@ -82,7 +83,10 @@ struct Go;
 
 #[derive(Clone, Copy)]
 enum Backend {
-    IoUring { ring_depth: usize, workers_max: u32 },
+    IoUring {
+        ring_depth: usize,
+        workers: WorkerLimits,
+    },
     Poll,
 }
 
@@ -104,16 +108,21 @@ where
     T: Send + 'static,
 {
     let Err(cause) = check_io_uring() else {
-        return start_with_io_uring(options, WORKERS_MAX, body);
+        let workers = WorkerLimits {
+            at_startup: WORKERS_MAX,
+            running: WORKERS_MAX,
+        };
+        return start_with_io_uring(options, workers, body);
     };
     logging::info!("using ppoll, which is slower with many connections, because {cause}");
     start_on(options, Backend::Poll, body)
 }
 
-/// Like [`start`], but never uses ppoll instead. `workers_max` limits each shard's kernel workers.
+/// Like [`start`], but never uses ppoll instead. The caller sets the limit `workers.running`
+/// after its startup.
 pub fn start_with_io_uring<F, Fut, T>(
     options: ReactorOptions,
-    workers_max: u32,
+    workers: WorkerLimits,
     body: F,
 ) -> Result<Shards<T>, StartError>
 where
@@ -126,7 +135,7 @@ where
         options,
         Backend::IoUring {
             ring_depth,
-            workers_max,
+            workers,
         },
         body,
     )
@@ -187,9 +196,6 @@ fn start_threads(
                 let (Some((executor, handle)), Ok(Go)) = (executor, go.recv()) else {
                     return;
                 };
-                if let Backend::IoUring { workers_max, .. } = backend {
-                    set_worker_limit(workers_max);
-                }
                 let outcome = run(executor, handle, options.spin_before_park, body);
                 let _ = outcome_sender.send((shard, outcome));
             })
@@ -221,7 +227,11 @@ fn make_shard(
     // Before the executor pins this thread, so that they are not pinned.
     let threads = Threads::start(blocking_thread_count(options.directory_count))?;
     let cpu = options.cpus.get(shard.index() % options.cpus.len().max(1));
-    let Backend::IoUring { ring_depth, .. } = backend else {
+    let Backend::IoUring {
+        ring_depth,
+        workers,
+    } = backend
+    else {
         if let Some(&cpu) = cpu {
             let mut cpus = CpuSet::new();
             cpus.set(cpu)?;
@@ -230,7 +240,7 @@ fn make_shard(
         let executor = Rc::<PlainExecutor>::default();
         let tasks = Tasks::Plain(Rc::clone(&executor));
         let driver = Driver::new(Ring::without_io_uring(), epoch)?;
-        let handle = Handle::new(shard, options, driver, threads, tasks);
+        let handle = Handle::new(shard, options, driver, threads, tasks, 0);
         return Ok((Executor::Plain(executor), handle));
     };
     let explain = |error| locked_memory::explain(error, options.shard_count, ring_depth);
@@ -245,9 +255,10 @@ fn make_shard(
     });
     let executor = executor.map_err(explain)?;
     let ring = locked_memory::with_retries(|| Ring::new(ring_depth)).map_err(explain)?;
+    set_own_worker_limit(&ring, workers.at_startup);
     let driver = Driver::new(ring, epoch)?;
     let tasks = Tasks::Glommio(GlommioTasks::default());
-    let handle = Handle::new(shard, options, driver, threads, tasks);
+    let handle = Handle::new(shard, options, driver, threads, tasks, workers.running);
     Ok((Executor::Glommio(Box::new(executor)), handle))
 }
 

@@ -29,6 +29,7 @@ pub struct ThreadDemand {
 }
 
 /// The kernel workers that each shard may have.
+#[derive(Clone, Copy)]
 pub struct WorkerLimits {
     pub at_startup: u32,
     pub running: u32,
@@ -58,9 +59,17 @@ impl ThreadDemand {
                 self.thread_count(wanted.into())
             );
         }
+        let (running, directory_count) = (allowed.min(wanted), self.directory_count);
+        if (running as usize) < directory_count {
+            logging::warn!(
+                "each shard has {running} io_uring workers for {directory_count} log directories, \
+                 so hung disks can stop the others; raise shard.kernel.workers.max or the thread \
+                 limit"
+            );
+        }
         Ok(WorkerLimits {
             at_startup: allowed.min(WORKERS_MAX),
-            running: allowed.min(wanted),
+            running,
         })
     }
 

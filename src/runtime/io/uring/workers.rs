@@ -12,6 +12,8 @@ use std::os::fd::RawFd;
 
 use nix::libc;
 
+use super::ring::Ring;
+
 /// Of each kind, for a shard: as many syncs of files as a directory has under way, and as many
 /// writes beside them.
 pub(super) const WORKERS_MAX: u32 = 32;
@@ -19,10 +21,18 @@ pub(super) const WORKERS_MAX: u32 = 32;
 /// `IORING_REGISTER_IOWQ_MAX_WORKERS`, since Linux 5.15.
 const REGISTER_MAX_WORKERS: libc::c_uint = 19;
 
-/// Sets the limit of every thread in this process that uses a ring. Starting a reactor resets it.
-/// A kernel that lacks the call keeps its own limit.
+/// Sets the limit of every thread in this process that uses a ring. A kernel that lacks the call
+/// keeps its own limit.
 pub fn set_worker_limit(limit: u32) {
     for ring in rings() {
+        register(ring, limit);
+    }
+}
+
+/// Sets the limit of the thread that owns `ring`. A client that starts in a broker's process must
+/// not lower the limit that the broker's directories have divided.
+pub(super) fn set_own_worker_limit(ring: &Ring, limit: u32) {
+    if let Some(ring) = ring.descriptor() {
         register(ring, limit);
     }
 }

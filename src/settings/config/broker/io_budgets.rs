@@ -29,6 +29,10 @@ impl BrokerConfig {
     pub fn io_budgets(&self) -> IoBudgets {
         // The table keeps these keys between 1 and 2^30.
         let number = |name| self.settings.number(name) as u32;
+        let mut kernel_workers_max = number("shard.kernel.workers.max");
+        if !self.settings.is_set("shard.kernel.workers.max") {
+            kernel_workers_max *= self.log_dirs.len().max(1) as u32;
+        }
         IoBudgets {
             write_window_max: number("shard.write.window.max.bytes") as usize,
             is_write_window_set: self.settings.is_set("shard.write.window.max.bytes"),
@@ -36,7 +40,7 @@ impl BrokerConfig {
             is_background_set: self.settings.is_set("shard.background.io.max.bytes"),
             flush_step: number("shard.flush.step.bytes") as usize,
             allows_dsync: self.settings.boolean("shard.write.dsync.enable"),
-            kernel_workers_max: number("shard.kernel.workers.max"),
+            kernel_workers_max,
             cleaner_rate: CleanerConfig::of(&self.settings).bytes_per_second,
             verify_rate: self.log_verify_bytes_per_second,
         }
@@ -66,6 +70,14 @@ impl fmt::Display for IoBudgets {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_default_workers_grow_with_the_directories() {
+        let overrides = ["log.dirs=/a,/b,/c", "shard.kernel.workers.max=32"].map(str::to_owned);
+        let load = |count: usize| BrokerConfig::load(None, &overrides[..count]).unwrap();
+        let workers = [1, 2].map(|count| load(count).io_budgets().kernel_workers_max);
+        assert_eq!(workers, [96, 32]);
+    }
 
     #[test]
     fn every_key_sets_its_own_budget() {

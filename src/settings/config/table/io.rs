@@ -72,7 +72,8 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::Between(1, 1024))
         .doc(
             "The maximum number of io_uring worker threads of a running shard, for all log \
-             directories together. They run file syncs and file-extending writes, and start on \
+             directories together, which get equal parts. Unless it is set, each directory gets \
+             32. They run file syncs and file-extending writes, and start on \
              demand. Needs Linux 5.15.",
         ),
 ];

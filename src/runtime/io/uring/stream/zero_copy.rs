@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io::{ErrorKind, Result};
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use nix::unistd::pipe2;
 
 use super::super::page_cache::{self, UringSlice};
 use super::{BYTES_PER_TURN_MAX, UringWriter};
-use crate::io::{Semaphore, SendCall};
+use crate::io::SendCall;
 
 /// Bytes of one system call, and of one load after an eviction.
 const CHUNK_SIZE: u64 = 1 << 20;
@@ -34,7 +35,6 @@ impl UringWriter {
         before: &[Bytes],
         slice: &UringSlice,
         call: SendCall,
-        loads: &Semaphore,
     ) -> Result<()> {
         self.prepare_zero_copy()?;
         self.send_with(before, libc::MSG_MORE).await?;
@@ -47,8 +47,7 @@ impl UringWriter {
             }
             if start >= resident_end || resident_at.elapsed() > RESIDENT_TIME_MAX {
                 resident_end = end.min(start + CHUNK_SIZE);
-                self.make_resident(slice, start..resident_end, loads)
-                    .await?;
+                self.make_resident(slice, start..resident_end).await?;
                 resident_at = Instant::now();
             }
             let chunk = start..resident_end.min(start + CHUNK_SIZE);
@@ -68,19 +67,16 @@ impl UringWriter {
         Ok(())
     }
 
-    async fn make_resident(
-        &self,
-        slice: &UringSlice,
-        range: Range<u64>,
-        loads: &Semaphore,
-    ) -> Result<()> {
+    async fn make_resident(&self, slice: &UringSlice, range: Range<u64>) -> Result<()> {
         if page_cache::is_resident(&*slice.file()?, range.clone()) {
             return Ok(());
         }
-        let _load = loads.acquire(1).await;
+        let device = slice.file()?.metadata()?.dev();
+        let handle = self.connection.handle.for_device(device);
+        let _load = handle.reloads().acquire(1).await;
         let file = slice.file()?;
         let load = move || page_cache::read(&file, range).map(drop);
-        self.connection.handle.blocking(load).await
+        handle.blocking(load).await
     }
 
     /// Sends part of a resident range and returns its size, or waits for a full socket.
