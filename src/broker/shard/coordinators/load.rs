@@ -9,9 +9,10 @@ use bytes::Bytes;
 use super::host::{Host, now};
 use crate::batch::{BatchError, BatchIter, BatchView, Codec, CrcCheck, Decompressor, RecordIter};
 use crate::coordinator::{Loader, Replay, Runtime, StateMachine};
-use crate::io::{Reactor, Semaphore};
+use crate::io::Reactor;
 use crate::log::{LogError, ReadRequest};
 use crate::shard::kernel::core::Core;
+use crate::shard::kernel::hanging_disk::DirectoryPermits;
 use crate::types::Offset;
 
 /// How often a failed read is repeated, and the pause before each attempt.
@@ -25,13 +26,13 @@ const RECORDS_PER_TURN: u64 = 1024;
 const RECORDS_SIZE_MAX: usize = 128 << 20;
 const INLINE_SIZE_MAX: usize = 256 << 10;
 
-/// The partitions of one topic that a shard loads at the same time.
+/// The partitions of one topic that a shard loads from a log directory at the same time.
 const LOADS_MAX: usize = 4;
 
 #[derive(Clone)]
 pub(in crate::shard) struct LoadOptions {
     /// Limits the loads, and so the read buffers, of one shard.
-    turns: Semaphore,
+    turns: DirectoryPermits,
     read_size: usize,
     commit_timeout: Duration,
 }
@@ -39,7 +40,7 @@ pub(in crate::shard) struct LoadOptions {
 impl LoadOptions {
     pub(in crate::shard) fn new(read_size: usize, commit_timeout: Duration) -> LoadOptions {
         LoadOptions {
-            turns: Semaphore::new(LOADS_MAX),
+            turns: DirectoryPermits::new(LOADS_MAX),
             read_size,
             commit_timeout,
         }
@@ -125,7 +126,7 @@ async fn read_log<L: Loader<Machine: 'static>>(
             return Ok(());
         }
         if turn.is_none() {
-            turn = Some(options.turns.acquire(1).await);
+            turn = Some(options.turns.of(log).acquire(1).await);
         }
         let request = ReadRequest {
             offset,

@@ -1,11 +1,15 @@
 //! A disk that hangs says nothing: whoever has other things to do as well waits for it only while
 //! it goes on.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
 
-use crate::io::{Reactor, Task};
+use crate::io::{Reactor, Semaphore, Task};
 use crate::log::Log;
 use crate::types::Monotonic;
 
@@ -30,4 +34,28 @@ pub(in crate::shard) async fn unless_it_hangs<T>(
         None
     };
     future::or(async { Some(task.await) }, hangs).await
+}
+
+/// A semaphore for each log directory, for permits that are held during I/O. Clones share them.
+#[derive(Clone)]
+pub(in crate::shard) struct DirectoryPermits {
+    capacity: usize,
+    semaphores: Rc<RefCell<BTreeMap<PathBuf, Semaphore>>>,
+}
+
+impl DirectoryPermits {
+    pub(in crate::shard) fn new(capacity: usize) -> DirectoryPermits {
+        DirectoryPermits {
+            capacity,
+            semaphores: Rc::default(),
+        }
+    }
+
+    pub(in crate::shard) fn of(&self, log: &Log) -> Semaphore {
+        let mut semaphores = self.semaphores.borrow_mut();
+        let entry = semaphores.entry(log.directory().to_owned());
+        entry
+            .or_insert_with(|| Semaphore::new(self.capacity))
+            .clone()
+    }
 }

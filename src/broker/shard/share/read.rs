@@ -21,7 +21,7 @@ use crate::shard::kernel::fetch::ranges::copied;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 
-/// Bytes of all read-ahead buffers of a shard. Further share partitions wait for their turn.
+/// Bytes of a shard's read-ahead buffers for one log directory. Further share partitions wait.
 pub(super) const READ_AHEAD_MEMORY_SIZE: usize = 32 << 20;
 
 /// A buffer that no fetch has used for this long is freed.
@@ -261,6 +261,7 @@ async fn load(
     }
     let mut memory = Shares::of(&core)
         .read_ahead_memory
+        .of(&log)
         .acquire(COLD_READ_SIZE)
         .await;
     let found = match has_arrived {

@@ -18,13 +18,14 @@ use super::watch::SessionWatch;
 use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
 use crate::coordinator::share::SharePartitionKey;
-use crate::io::{Notify, Semaphore};
+use crate::io::Notify;
 use crate::metrics::ShareCounts;
 use crate::partition::Isolation;
 use crate::protocol::StrBytes;
 use crate::shard::coordinators::share_states::share_group_settings;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::hanging_disk::DirectoryPermits;
 use crate::shard::kernel::links::Links;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::share_partition::{Holder, Limits, SessionEnd, SharePartition};
@@ -93,7 +94,7 @@ pub(in crate::shard) struct Shares {
     pub(super) sessions: SessionTable,
     pub(super) dead_letters: DeadLetters,
     pub(super) end_offset_links: Links<EndOffsetCall>,
-    pub(super) read_ahead_memory: Semaphore,
+    pub(super) read_ahead_memory: DirectoryPermits,
     /// The counts of share partitions that have been unloaded.
     pub(super) unloaded_counts: Cell<ShareCounts>,
     hosted: RefCell<BTreeMap<TopicIdPartition, Groups>>,
@@ -115,7 +116,7 @@ impl Shares {
             sessions,
             dead_letters: DeadLetters::new(),
             end_offset_links: Links::default(),
-            read_ahead_memory: Semaphore::new(READ_AHEAD_MEMORY_SIZE),
+            read_ahead_memory: DirectoryPermits::new(READ_AHEAD_MEMORY_SIZE),
             unloaded_counts: Cell::default(),
             hosted: RefCell::default(),
             used_slots: Cell::new(0),
@@ -518,7 +519,8 @@ fn tick(core: &Rc<Core>, hosted: &Hosted) {
             machine.advance_to(log_start_offset);
             machine.expire(now);
         }
-        let is_memory_wanted = Shares::of(core).read_ahead_memory.waiter_count() > 0;
+        let memory = Shares::of(core).read_ahead_memory.of(replica.log());
+        let is_memory_wanted = memory.waiter_count() > 0;
         state.reader.drop_unused(now, is_memory_wanted);
         state.wants_read |= state.should_repeat_read();
         state.failure.is_some()

@@ -253,7 +253,9 @@ async fn settle_future(
     }
     let path = directory.path().join(name);
     let source = name.rsplit_once('.').map_or(name, |(source, _)| source);
-    let partition = identify(core, &path, source).await.unwrap_or_default();
+    let partition = identify(&core.reactor.disk(), &path, source)
+        .await
+        .unwrap_or_default();
     let (image, node_id) = (known.image, core.config.node_id);
     let epoch = directory.peek_latest_epoch(&path).await;
     let is_elsewhere = |of| is_complete_elsewhere(image, of, epoch, node_id);
@@ -313,7 +315,7 @@ async fn survey_directory(
         let Some(name) = parse_partition(&entry.name) else {
             continue;
         };
-        let text = match read_metadata(core, &below).await {
+        let text = match read_metadata(&core.reactor.disk(), &below).await {
             Ok(Some(text)) => text,
             Ok(None) => continue,
             Err(error) if is_unreadable_foreign(&entry, &error) => continue,
@@ -515,7 +517,10 @@ pub(in crate::shard) async fn check_is_first_start(core: &Core) -> Result<(), Sh
         for entry in entries.iter().filter(|entry| entry.is_dir) {
             let below = path.join(&entry.name);
             if parse_partition(&entry.name).is_none()
-                || !matches!(read_metadata(core, &below).await, Ok(Some(_)))
+                || !matches!(
+                    read_metadata(&core.reactor.disk(), &below).await,
+                    Ok(Some(_))
+                )
             {
                 continue;
             }

@@ -11,7 +11,7 @@ use super::session::{Failure, Leadership};
 use super::state::{Tiering, pace};
 use super::transfer::Transfer;
 use crate::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, checksum, empty_batch};
-use crate::log::{LogError, ReadRequest};
+use crate::log::{LogError, ReadBatches, ReadRequest};
 use crate::metrics::ShardCounter;
 use crate::partition::Isolation;
 use crate::remote::{
@@ -19,6 +19,7 @@ use crate::remote::{
 };
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::fetch::partition_reads::read_in_turn;
+use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::types::{Offset, Release};
 
 /// One manifest confirms up to this many segments, and of a backlog at least this many bytes.
@@ -252,8 +253,7 @@ impl Leadership {
             size_max: Tiering::of(&self.core).sizes.chunk,
             end_bound: offsets.end,
         };
-        let turn = log.cold_turn(&request).await;
-        let batches = match read_in_turn(log, request, turn, |it| it).await {
+        let batches = match self.read_unless_hung(request).await? {
             // DeleteRecords has moved the start.
             Err(LogError::OffsetOutOfRange { .. }) => return Err(Failure::Interrupted),
             read => read.inspect_err(|error| self.core.report_unreadable(error))?,
@@ -270,6 +270,33 @@ impl Leadership {
             pieces => pieces.concat().into(),
         };
         Ok((bytes, batches.next_offset.min(offsets.end)))
+    }
+
+    /// Gives up on a hung disk, because an upload holds permits that all log directories share.
+    async fn read_unless_hung(
+        &self,
+        request: ReadRequest,
+    ) -> Result<Result<ReadBatches, LogError>, Failure> {
+        let (reactor, log) = (&self.core.reactor, self.replica.log());
+        let source = log.clone();
+        let reading = async move {
+            let turn = source.cold_turn(&request).await;
+            read_in_turn(&source, request, turn, |it| it).await
+        };
+        if !self.core.has_several_directories() {
+            return Ok(reading.await);
+        }
+        let hung = || {
+            let path = log.directory().display();
+            Failure::Blocked(format!("reads from {path} do not complete; check its disk"))
+        };
+        if !log.may_read_cold(HANGS_AFTER) {
+            return Err(hung());
+        }
+        let started = (reactor.now(), reactor.spawn(reading));
+        unless_it_hangs(reactor, log, started)
+            .await
+            .ok_or_else(hung)
     }
 
     /// Returns the producer snapshot at `offset`, or nothing if there is no valid one.

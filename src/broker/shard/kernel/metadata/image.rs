@@ -424,7 +424,7 @@ impl Core {
         };
         let name = TopicPartition::new(Arc::clone(&topic.name), partition.partition);
         let path = directory.path().join(name.to_string());
-        if is_of_another(self, &path, partition).await {
+        if is_of_another(directory.disk(), &path, partition).await {
             return Ok(());
         }
         match disposal {

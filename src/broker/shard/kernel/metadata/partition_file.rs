@@ -2,41 +2,41 @@
 
 use std::path::Path;
 
+use crate::io::Disk;
 use crate::log::PARTITION_METADATA;
 use crate::log_state::decode_partition_metadata;
 use crate::metadata::CLUSTER_METADATA_TOPIC;
-use crate::shard::kernel::core::Core;
 use crate::types::{PartitionIndex, TopicId, TopicIdPartition};
 
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;
 
 /// Whether a partition's directory is not there, or says that it holds another one.
 pub(in crate::shard) async fn is_of_another(
-    core: &Core,
+    disk: &Disk,
     path: &Path,
     partition: TopicIdPartition,
 ) -> bool {
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
         return true;
     };
-    if core.reactor.disk().list_dir(path).await.is_err() {
+    if disk.list_dir(path).await.is_err() {
         return true;
     }
     // What cannot be read says nothing.
-    let found = identify(core, path, name).await.unwrap_or_default();
+    let found = identify(disk, path, name).await.unwrap_or_default();
     found.is_some_and(|found| found != partition)
 }
 
 /// The partition that a directory says it holds; `None` when it says none.
 pub(in crate::shard) async fn identify(
-    core: &Core,
+    disk: &Disk,
     directory: &Path,
     name: &str,
 ) -> std::io::Result<Option<TopicIdPartition>> {
     let Some((_, partition)) = parse_partition(name) else {
         return Ok(None);
     };
-    let text = read_metadata(core, directory).await?.unwrap_or_default();
+    let text = read_metadata(disk, directory).await?.unwrap_or_default();
     let topic_id: Option<TopicId> = decode_partition_metadata(&String::from_utf8_lossy(&text)).ok();
     Ok(topic_id.map(|topic_id| TopicIdPartition {
         topic_id,
@@ -47,12 +47,11 @@ pub(in crate::shard) async fn identify(
 /// The text in which a directory says which topic it is of; `None` when there is none: a dead
 /// process may not have come to it, and then there is nothing in the log.
 pub(in crate::shard) async fn read_metadata(
-    core: &Core,
+    disk: &Disk,
     directory: &Path,
 ) -> std::io::Result<Option<Vec<u8>>> {
     let path = directory.join(PARTITION_METADATA);
-    let read = core.reactor.disk();
-    match read.read_file(&path, PARTITION_METADATA_SIZE_MAX).await {
+    match disk.read_file(&path, PARTITION_METADATA_SIZE_MAX).await {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
