@@ -22,6 +22,7 @@ mod fetch_sessions;
 mod frames;
 mod full_disk;
 mod hanging_disk;
+mod hung_disk_memory;
 mod list_offsets;
 mod log_dir_moves;
 mod log_model;

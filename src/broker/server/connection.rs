@@ -534,7 +534,7 @@ async fn read_request(
     state.expect_arrival(began, 0);
     let (budget, charged_size) = budget_of(node, &state.session, frames, reader, size).await?;
     state.arrival_deadline.set(None);
-    let admitted = async { Ok(node.admit(budget, charged_size).await) };
+    let admitted = async { Ok(state.memory.admit(node, budget, charged_size).await) };
     let memory = future::or(admitted, gone(frames, reader, size)).await?;
     let admitted = node.reactor.recent();
     state.expect_arrival(admitted, size);
@@ -692,7 +692,7 @@ async fn send_one_gather(
         OnDisconnect::Cancel => future::or(reply, state.gone()).await?,
         _ => reply.await?,
     };
-    charge.answered(answer.size_beside_records());
+    charge.shrink_to(answer.size_beside_records());
     lap(node, &clock, RequestStage::ReplyQueue);
     let mut answered = vec![(clock, charge)];
     let mut failed = None;
@@ -706,7 +706,7 @@ async fn send_one_gather(
                 break;
             }
             Some(Ok(more)) => {
-                next.charge.answered(more.size_beside_records());
+                next.charge.shrink_to(more.size_beside_records());
                 lap(node, &next.clock, RequestStage::ReplyQueue);
                 answer.append(more);
                 answered.push((next.clock, next.charge));

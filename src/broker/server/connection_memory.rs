@@ -1,8 +1,11 @@
 //! What the requests of one connection hold of their shard's memory, and what it does when others
 //! wait for that.
+//!
+//! Requests that wait for a hung disk can be *parked*: they stay in memory, but outside the budget.
+//! Their connection is admitted no further request until all of them have ended.
 
 use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 
 use super::node::Node;
 use super::request_memory::{PARTS, RequestMemory, RequestPermit};
@@ -41,12 +44,39 @@ pub(super) struct ConnectionMemory {
     frames: Held,
     more: Held,
     wanted: Notify,
+    shortage: Notify,
+    newest: Cell<Weak<RequestCharge>>,
+    parked_count: Cell<usize>,
+    unparked: Notify,
 }
 
 impl ConnectionMemory {
     /// Others wait for memory: what waits now for more to answer answers with what there is.
     pub(super) fn give_way(&self) {
         self.wanted.notify_all();
+    }
+
+    /// Reports that requests of the shard wait for memory, whichever connections hold it.
+    pub(super) fn report_shortage(&self) {
+        self.shortage.notify_all();
+    }
+
+    /// Waits for the memory of a frame of `size` bytes, and until no request is parked.
+    pub(super) async fn admit(
+        &self,
+        node: &Node,
+        budget: &RequestMemory,
+        size: usize,
+    ) -> RequestPermit {
+        loop {
+            while self.parked_count.get() > 0 {
+                self.unparked.notified().await;
+            }
+            let permit = node.admit(budget, size).await;
+            if self.parked_count.get() == 0 {
+                return permit;
+            }
+        }
     }
 
     /// Bytes that the connection holds.
@@ -67,6 +97,9 @@ pub(super) struct RequestCharge {
     frame: RefCell<RequestPermit>,
     /// For what the request and its answer take beyond the frame's size.
     more: RefCell<Vec<RequestPermit>>,
+    /// The connection's next request.
+    next: RefCell<Weak<RequestCharge>>,
+    is_parked: Cell<bool>,
 }
 
 impl RequestCharge {
@@ -75,11 +108,17 @@ impl RequestCharge {
         frame: RequestPermit,
     ) -> Rc<RequestCharge> {
         connection.frames.add(&frame);
-        Rc::new(RequestCharge {
+        let charge = Rc::new(RequestCharge {
             connection: Rc::clone(connection),
             frame: RefCell::new(frame),
             more: RefCell::default(),
-        })
+            next: RefCell::default(),
+            is_parked: Cell::new(false),
+        });
+        if let Some(previous) = connection.newest.replace(Rc::downgrade(&charge)).upgrade() {
+            previous.next.replace(Rc::downgrade(&charge));
+        }
+        charge
     }
 
     pub(super) fn add(&self, permit: RequestPermit) {
@@ -87,9 +126,25 @@ impl RequestCharge {
         self.more.borrow_mut().push(permit);
     }
 
-    /// The request is answered: there is nothing left of it but an answer of `answer_size` bytes.
-    pub(super) fn answered(&self, answer_size: usize) {
-        let mut left = answer_size;
+    /// Parks this request and the connection's later ones, whose responses must wait for it.
+    pub(super) fn park(self: &Rc<RequestCharge>) {
+        let next = |it: &Rc<RequestCharge>| it.next.borrow().upgrade();
+        for charge in std::iter::successors(Some(Rc::clone(self)), next) {
+            charge.shrink_to(0);
+            if !charge.is_parked.replace(true) {
+                self.connection.parked_count.update(|count| count + 1);
+            }
+        }
+    }
+
+    /// Completes at the next [`ConnectionMemory::report_shortage`].
+    pub(super) async fn shortage(&self) {
+        self.connection.shortage.notified().await;
+    }
+
+    /// Releases all but `size` bytes.
+    pub(super) fn shrink_to(&self, size: usize) {
+        let mut left = size;
         let mut shrink = |permit: &mut RequestPermit, held: &Held| {
             held.remove(permit);
             permit.shrink_to(left);
@@ -115,5 +170,9 @@ impl Drop for RequestCharge {
             self.connection.more.remove(permit);
         }
         self.connection.frames.remove(self.frame.get_mut());
+        if self.is_parked.get() {
+            self.connection.parked_count.update(|count| count - 1);
+            self.connection.unparked.notify_all();
+        }
     }
 }

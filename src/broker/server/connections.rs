@@ -239,6 +239,11 @@ impl Connections {
                 overdue.collect()
             };
             others_waited = node.waiting_for_memory() > 0;
+            if others_waited {
+                for state in self.inner.open.borrow().values() {
+                    state.memory.report_shortage();
+                }
+            }
             overdue.sort_by_key(|(quiet, ..)| Reverse(*quiet));
             for (_, why, state) in overdue {
                 let peer = state.peer;

@@ -152,6 +152,16 @@ impl SmallDisk {
         None
     }
 
+    /// Mounts a disk whose image is on this one. Its device hangs while this one is frozen.
+    pub(crate) fn nested(&self, size: u64) -> SmallDisk {
+        let disk = SmallDisk {
+            directory: tempfile::tempdir_in(self.path()).unwrap(),
+            options: "loop",
+        };
+        assert!(make_ext4(&disk.image(), size, &[]) && disk.mount_again());
+        disk
+    }
+
     fn image(&self) -> PathBuf {
         self.directory.path().join("image")
     }

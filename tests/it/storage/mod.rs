@@ -9,6 +9,7 @@ pub(crate) mod file_system_options;
 pub(crate) mod file_systems;
 pub(crate) mod formats;
 pub(crate) mod full_disk;
+pub(crate) mod hung_disk;
 pub(crate) mod journal;
 pub(crate) mod kafkas_directories;
 pub(crate) mod log_dir_moves;

@@ -140,7 +140,7 @@ impl Call {
     /// handler must hold no other slice of the frame.
     pub(super) fn release_frame(&mut self) {
         self.header.client_id = None;
-        self.charge.answered(0);
+        self.charge.shrink_to(0);
     }
 
     /// Takes the memory to encode one group's part of the response. It fails with an error that

@@ -28,6 +28,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_lite::future;
 
 use super::produce_transaction::{report, transaction_of};
 use super::topology::LeaderHints;
@@ -49,7 +50,7 @@ use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::quotas::throttle_time_ms;
 use crate::shard::{ListOffsetsItem, ProduceItem, ProduceResult, TopicView, Transaction};
-use crate::types::{KafkaErrorCode, TopicIdPartition, error_name};
+use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition, error_name};
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
@@ -163,9 +164,19 @@ fn send(
             .borrow_mut()
             .admit(now, items.1, time_max);
     }
+    let has_several_directories = call.node.config.log_dirs.len() > 1;
+    let partitions =
+        has_several_directories.then(|| items.0.iter().map(|it| it.partition).collect());
+    let sent_at = clock.last_lap_at();
     let produced = shard.produce_in(transaction, items, request.acks, timeout, clock);
     Box::pin(async move {
-        let produced = produced.await.ok_or(CloseReason::Stopping)?;
+        let produced = match partitions {
+            None => produced.await,
+            Some(partitions) => {
+                future::or(produced, Box::pin(watch_disks(&call, partitions, sent_at))).await
+            }
+        };
+        let produced = produced.ok_or(CloseReason::Stopping)?;
         if is_in_window {
             let is_acknowledged = produced.outcomes.iter().any(|it| !it.error.is_error());
             let mut window = call.session.produce_window.borrow_mut();
@@ -186,6 +197,22 @@ fn send(
         });
         answer(&call, request, outcomes.collect())
     })
+}
+
+/// Frees the connection's request memory for other log directories, if it is short while this
+/// request waits for a hung disk. Never completes.
+async fn watch_disks<T>(call: &Call, partitions: Vec<TopicIdPartition>, sent_at: Monotonic) -> T {
+    loop {
+        call.charge.shortage().await;
+        if call
+            .node
+            .shard
+            .declare_hung_disks(&partitions, sent_at)
+            .await
+        {
+            call.charge.park();
+        }
+    }
 }
 
 fn find_topic(

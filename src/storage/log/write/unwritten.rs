@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::io::Reactor;
+use crate::log::Log;
 use crate::log::log::Core;
 use crate::types::Monotonic;
 
@@ -37,6 +38,7 @@ pub(in crate::log) struct OwnUnwritten {
     all: UnwrittenBytes,
     /// When the disk last completed a write, or was given one after none.
     moved_at: Cell<Monotonic>,
+    declared_stuck_at: Cell<Monotonic>,
 }
 
 impl OwnUnwritten {
@@ -47,6 +49,7 @@ impl OwnUnwritten {
             published: Cell::new(0),
             all,
             moved_at: Cell::new(Monotonic(0)),
+            declared_stuck_at: Cell::new(Monotonic(0)),
         }
     }
 
@@ -59,7 +62,9 @@ impl OwnUnwritten {
     /// operation, at `changed_at`, need not be a write of records: a roll has many others.
     pub(in crate::log) fn is_stuck(&self, time: Duration, changed_at: Monotonic) -> bool {
         let moved_at = self.moved_at.get().max(changed_at);
-        self.sum.get().due > 0 && self.reactor.recent().since(moved_at) > time
+        self.sum.get().due > 0
+            && (self.reactor.recent().since(moved_at) > time
+                || self.declared_stuck_at.get() > moved_at)
     }
 
     /// Applies the changes of a log.
@@ -102,5 +107,14 @@ impl OwnUnwritten {
             let change = unwritten.wrapping_sub(self.published.replace(unwritten));
             self.all.0.fetch_add(change, Ordering::Relaxed);
         }
+    }
+}
+
+impl Log {
+    /// Makes [`Log::is_directory_stuck`] hold for any time, until the disk completes an operation.
+    #[doc(hidden)]
+    pub fn declare_directory_stuck(&self) {
+        let own = self.inner.directory.unwritten();
+        own.declared_stuck_at.set(own.reactor.recent());
     }
 }

@@ -80,6 +80,11 @@ impl Origin {
 
 /// Receives the progress of appended batches. It must not append from these calls.
 pub(in crate::shard) trait Completion {
+    /// Returns when a Produce request left its connection's shard, which tells requests apart.
+    fn sent_at(&self) -> Option<Monotonic> {
+        None
+    }
+
     /// A batch has been assigned offsets and queued for the disk.
     fn appended(&self) {}
 

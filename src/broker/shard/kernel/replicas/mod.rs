@@ -22,6 +22,7 @@ mod refused_producers;
 pub(in crate::shard) mod replica;
 pub(in crate::shard) mod retention;
 pub(in crate::shard) mod role;
+mod stalled_produce;
 pub(in crate::shard) mod state;
 mod transactional_batch;
 pub(in crate::shard) mod verification;

@@ -17,7 +17,7 @@ use crate::partition::{Acks, Event};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::items::ProduceItem;
-use crate::types::{KafkaErrorCode, NodeId, ShardId};
+use crate::types::{KafkaErrorCode, Monotonic, NodeId, ShardId};
 
 /// How late the timeout of a produce request may be answered.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -42,6 +42,7 @@ pub(crate) struct Produced {
 /// The part of a Produce request that one shard owns, until all of it is answered.
 pub(super) struct ProduceCall {
     to: RefCell<Option<ReplyTo<Produced>>>,
+    sent_at: Monotonic,
     unanswered: Cell<usize>,
     unwritten: Cell<usize>,
     unflushed: Cell<usize>,
@@ -65,6 +66,7 @@ impl ProduceCall {
     ) -> ProduceCall {
         ProduceCall {
             to: RefCell::new(Some(to)),
+            sent_at: clock.last_lap_at(),
             unanswered: Cell::new(count),
             unwritten: Cell::new(0),
             unflushed: Cell::new(0),
@@ -107,6 +109,10 @@ impl ProduceCall {
 }
 
 impl Completion for ProduceCall {
+    fn sent_at(&self) -> Option<Monotonic> {
+        Some(self.sent_at)
+    }
+
     fn appended(&self) {
         self.unwritten.set(self.unwritten.get() + 1);
         self.unflushed.set(self.unflushed.get() + 1);
