@@ -13,13 +13,20 @@ pub enum Release {
     V0_3,
     V0_4,
     V0_5,
+    V0_6,
 }
 
 impl Release {
-    pub const CURRENT: Release = Release::V0_5;
+    pub const CURRENT: Release = Release::V0_6;
 
     /// Oldest first.
-    pub const ALL: [Release; 4] = [Release::V0_2, Release::V0_3, Release::V0_4, Release::V0_5];
+    pub const ALL: [Release; 5] = [
+        Release::V0_2,
+        Release::V0_3,
+        Release::V0_4,
+        Release::V0_5,
+        Release::V0_6,
+    ];
 
     pub const fn name(self) -> &'static str {
         match self {
@@ -27,6 +34,7 @@ impl Release {
             Release::V0_3 => "0.3.0",
             Release::V0_4 => "0.4.0",
             Release::V0_5 => "0.5.0",
+            Release::V0_6 => "0.6.0",
         }
     }
 
@@ -38,7 +46,7 @@ impl Release {
     pub const fn metadata_level(self) -> i16 {
         match self {
             Release::V0_2 => 27,
-            Release::V0_3 | Release::V0_4 | Release::V0_5 => 33,
+            Release::V0_3 | Release::V0_4 | Release::V0_5 | Release::V0_6 => 33,
         }
     }
 
@@ -48,6 +56,7 @@ impl Release {
             Release::V0_2 | Release::V0_3 => 0,
             Release::V0_4 => 1,
             Release::V0_5 => 2,
+            Release::V0_6 => 3,
         }
     }
 
