@@ -21,8 +21,11 @@ def _identity(summary: Json) -> tuple[str, ...]:
     return (summary["kind"], *summary["path"])
 
 
-def join(documents: Mapping[str, Json], root: str) -> Json:
-    """Returns the document of the crate `root`, as if it defined the items of all the others."""
+def join(documents: Mapping[str, Json], root: str, *also_public: str) -> Json:
+    """Returns the document of the crate `root`, as if it defined the items of all the others.
+
+    Each crate in `also_public` becomes a module of `root`, so that its own paths are listed too.
+    """
     first_ids = {name: number * IDS_PER_CRATE for number, name in enumerate(documents)}
     defined = {
         _identity(summary): first_ids[name] + int(key)
@@ -50,9 +53,11 @@ def join(documents: Mapping[str, Json], root: str) -> Json:
             (content,) = index[target["id"]]["inner"].values()
             if key not in content.get("impls", [key]):
                 content["impls"].append(key)
+    roots = {name: first_ids[name] + document["root"] for name, document in documents.items()}
+    index[roots[root]]["inner"]["module"]["items"] += [roots[name] for name in also_public]
     return {
         "format_version": documents[root]["format_version"],
-        "root": first_ids[root] + documents[root]["root"],
+        "root": roots[root],
         "index": index,
         "paths": paths,
     }

@@ -157,8 +157,10 @@ COMPATIBLE = {
 }
 
 
-def facts_behind_facade(source: str, known: set[str], exported: str = "*") -> set[Fact]:
-    """The facts of a crate that exports everything from another crate with this source."""
+def facts_behind_facade(
+    source: str, known: set[str], exported: str = "*", also_public: tuple[str, ...] = ()
+) -> set[Fact]:
+    """The facts of a crate that re-exports from the crate `cases`, which has this source."""
     with tempfile.TemporaryDirectory() as out:
         documents = {"cases": document(out, "cases", source)}
         options = ["--edition=2024", "--crate-type=lib", "--emit=metadata", "--cap-lints=allow"]
@@ -167,7 +169,7 @@ def facts_behind_facade(source: str, known: set[str], exported: str = "*") -> se
         )
         extern = f"--extern=cases={out}/libcases.rmeta"
         documents["facade"] = document(out, "facade", f"pub use cases::{exported};", extern)
-        return Crate(join(documents, "facade"), known).facts()
+        return Crate(join(documents, "facade", *also_public), known).facts()
 
 
 def document(out: str, name: str, source: str, *options: str) -> Json:
@@ -218,6 +220,12 @@ class ApiCheck(unittest.TestCase):
     def test_a_move_to_another_crate_neither_hides_nor_adds_a_break(self) -> None:
         after = facts_behind_facade(source_of(1), described_paths(self.before))
         self.assertEqual(self.before - after, self.lost)
+
+    def test_a_second_public_crate_must_keep_its_own_paths(self) -> None:
+        before = facts_behind_facade("pub struct S;", set(), "S", ("cases",))
+        moved = "pub mod m { pub struct S; }"
+        after = facts_behind_facade(moved, described_paths(before), "m::S", ("cases",))
+        self.assertEqual(before - after, {("cases::S", "use S")})
 
     def test_hidden_members_count_only_if_they_were_released(self) -> None:
         source = """pub struct S { #[doc(hidden)] pub a: u8 }
