@@ -29,10 +29,10 @@ const REMEDY: &str = "`ringlog cluster finalize`";
 const RELEASE_0_2: [i16; 4] = [27, 1, 0, 0];
 const RELEASE_0_3: [i16; 4] = [33, 2, 1, 0];
 const RELEASE_0_4: [i16; 4] = [33, 2, 1, 1];
-const RELEASE_0_5: [i16; 4] = [33, 2, 1, 2];
-const FINALIZED: [i16; 4] = [33, 2, 1, 3];
+pub(crate) const RELEASE_0_5: [i16; 4] = [33, 2, 1, 2];
+pub(crate) const FINALIZED: [i16; 4] = [33, 2, 1, 3];
 
-fn levels(wire: &mut Wire) -> [i16; 4] {
+pub(crate) fn levels(wire: &mut Wire) -> [i16; 4] {
     let request = ApiVersionsRequest::default()
         .with_client_software_name("test".into())
         .with_client_software_version("1".into());

@@ -7,6 +7,7 @@ mod copy;
 mod fixture;
 mod groups;
 mod guide;
+mod level_2_sample;
 mod producers;
 mod proxy;
 mod restore;

@@ -13,6 +13,7 @@ use crate::storage::formats::{copy, copy_of, topic};
 use crate::topics::{create, produce, values};
 
 const FORMAT_4: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-4");
+const LARGE_FRAME: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-4-large");
 
 /// Topics and their `flush.before.ack`.
 const TOPICS: [(&str, &str); 2] = [("power-safe", "true"), ("kill-safe", "false")];
@@ -99,6 +100,21 @@ fn older_releases_are_refused_until_a_clean_shutdown_has_emptied_the_journals() 
     assert!(!format!("{names:?}").contains("journal"), "{names:?}");
     let segment = path.join("kill-safe-1/00000000000000000000.log");
     assert_eq!(dumped_values(&segment), VALUES);
+}
+
+#[test]
+fn a_large_batch_in_a_journal_of_release_0_5_is_replayed() {
+    let directory = copy_of(Path::new(LARGE_FRAME));
+    let ran = log("verify", &["--deep"], directory.path());
+    assert!(
+        ran.stdout.contains("offsets 0 to 2 are in the journal"),
+        "{}",
+        ran.stdout
+    );
+    let broker = BrokerProcess::start(directory.path(), &[]);
+    let wire = &mut broker.connect();
+    let topic = topic(wire, "t", 1);
+    assert!(values(wire, &topic, 0) == ["a", &"b".repeat(100_000), "c"]);
 }
 
 #[test]

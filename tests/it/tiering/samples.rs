@@ -1,4 +1,4 @@
-//! The leases, the roster and the uploaded producer snapshots of release 0.4.0.
+//! The leases, the roster and the uploaded producer snapshots of releases 0.4.0 and 0.5.0.
 
 use std::fs;
 use std::path::Path;
@@ -21,6 +21,10 @@ use crate::tiering::single_node::{TIERED, TestStore, delete_topic, read, wait_fo
 use crate::topics::{create, new_producer, produce};
 
 const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-1-tiered");
+const SAMPLE_0_5: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/data/format-1-tiered-0.5"
+);
 const MOVED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-3-moved");
 const NODES: [(i32, Roles); 3] = [
     (9, Roles::Controller),
@@ -85,11 +89,20 @@ fn a_tiered_node_of_this_release_opens() {
     check(data.path(), &store);
 }
 
+fn check_tiered_node(sample: &Path) {
+    let (data, store) = (copy_of(&sample.join("data")), TestStore::new());
+    copy(&sample.join("store"), &store.path());
+    check(data.path(), &store);
+}
+
 #[test]
 fn a_tiered_node_of_release_0_4_opens() {
-    let (data, store) = (copy_of(&Path::new(SAMPLE).join("data")), TestStore::new());
-    copy(&Path::new(SAMPLE).join("store"), &store.path());
-    check(data.path(), &store);
+    check_tiered_node(Path::new(SAMPLE));
+}
+
+#[test]
+fn a_tiered_node_of_release_0_5_opens() {
+    check_tiered_node(Path::new(SAMPLE_0_5));
 }
 
 /// Writes a controller and a broker that was moved. The broker has won an unclean election in `t`,
