@@ -18,6 +18,7 @@ use super::handlers;
 use super::node::Node;
 use super::quotas::Meter;
 use super::session::{Phase, Session};
+use super::telemetry::replace_null_metrics;
 use crate::metrics::{RequestStage, StageClock, Unread};
 use crate::profile::Client;
 use crate::protocol::{
@@ -225,7 +226,7 @@ pub(super) async fn dispatch(
             let clock = start_clock(node, header.api_key, arrival);
             let body = header
                 .api_key
-                .check_request(header.api_version, body)
+                .check_request(header.api_version, replace_null_metrics(&header, body))
                 .map_err(|error| malformed(&header, error))?;
             admit_answer(node, session, &header, &body, charge, gone).await?;
             let call = Call {

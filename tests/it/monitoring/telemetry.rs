@@ -5,10 +5,11 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 use kafka_protocol::messages::{
     ApiVersionsRequest, GetTelemetrySubscriptionsRequest, IncrementalAlterConfigsRequest,
+    PushTelemetryRequest,
 };
 use ringlog::types::KafkaErrorCode;
 
-use crate::broker::directory;
+use crate::broker::{TestBroker, directory};
 use crate::process::BrokerProcess;
 use crate::program::ringlog;
 use crate::topics::text;
@@ -76,4 +77,20 @@ fn a_subscription_needs_a_finalized_upgrade() {
         subscribe(&mut broker.connect(), 1),
         [KafkaErrorCode::INVALID_REQUEST.code()]
     );
+}
+
+#[test]
+fn a_push_with_null_metrics_is_accepted() {
+    let broker = TestBroker::start(&["metrics.client.telemetry.enable=true"]);
+    let mut wire = broker.connect();
+    let terms = wire.call(0, &GetTelemetrySubscriptionsRequest::default());
+    let push = PushTelemetryRequest::default()
+        .with_client_instance_id(terms.client_instance_id)
+        .with_subscription_id(terms.subscription_id);
+    for code in [0, KafkaErrorCode::THROTTLING_QUOTA_EXCEEDED.code()] {
+        let (frame, sent) = wire.frame(0, &push);
+        // The frame ends with the compact length of the metrics, and no tagged fields.
+        wire.write(&[frame.strip_suffix(&[1, 0]).unwrap(), &[0, 0]].concat());
+        assert_eq!(wire.receive(sent).error_code, code);
+    }
 }

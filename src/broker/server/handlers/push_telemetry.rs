@@ -2,6 +2,7 @@
 //!
 //! It is available like GetTelemetrySubscriptions. The broker keeps the latest queue time, request
 //! latency, throttle time and buffer use of at most 4,096 clients, and discards other metrics.
+//! Unlike Kafka, it reads null metrics as empty.
 
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
