@@ -154,7 +154,8 @@ fn options_reach_the_broker_and_mistakes_are_explained() {
     pair.create("t -c retention.ms").failed("KEY=VALUE");
     pair.create("t --source-config source.properties")
         .failed("absolute");
-    let created = pair.create("a,b --groups g.* -r 1 -c retention.ms=1d");
+    pair.create("a,b").failed("not a list with commas");
+    let created = pair.create("a|b --groups g.* -r 1 -c retention.ms=1d");
     assert!(
         created.stderr.contains("such as 'orders|logs-.*'"),
         "{}",

@@ -38,6 +38,33 @@ fn topics_are_added_and_excluded() {
 }
 
 #[test]
+fn comma_lists_are_rejected_and_other_commas_are_not() {
+    let pair = Pair::start();
+    let message = |what| format!("for {what} is one regular expression, not a list with commas");
+    for (options, what) in [
+        ("t,u", "topics"),
+        (r".* --exclude .*[\-\.]internal,.*\.replica", "exclusions"),
+        (".* --groups app-(a,b)", "groups"),
+        (".* --skip-to-start t{1,2},u", "skips"),
+    ] {
+        pair.create(options).failed(&message(what));
+    }
+    mirror_five(&pair);
+    pair.create("t.* --groups a,b").failed(&message("groups"));
+    pair.mirror("split m wave --topics t|u,v")
+        .failed(&message("topics"));
+
+    pair.create(r"t{1,2} --groups a[,]b|c\,d|\Qe,f\E").done();
+    let groups = ["a,b", "c,d", "e,f", "a"];
+    for group in groups {
+        commit(&pair.source, group, "t", 5);
+    }
+    pair.mirror("promote m --quiet-ms 0").done();
+    let is_copied = groups.map(|it| committed(&mut pair.destination.connect(), it) == Some(5));
+    assert_eq!(is_copied, [true, true, true, false]);
+}
+
+#[test]
 fn topics_are_promoted_one_by_one() {
     let mut pair = Pair::start();
     let (first, mut source) = (mirror_five(&pair), pair.source.connect());

@@ -20,7 +20,7 @@ impl Shard {
         spec: &MirrorSpec,
         start: Option<MirrorStart>,
     ) -> Result<(), MirrorRejection> {
-        check_mirror_spec(name, spec)?;
+        check_mirror_spec(name, spec, self.image().mirror(name).map(|it| &it.spec))?;
         if spec.needs_upgrade() || start.is_some() {
             // A controller of release 0.4.0 would ignore the option.
             MirrorRejection::unless_finalized(&self.image(), "This option of a mirror")?;

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::patterns::check_patterns;
 use super::request::{MirrorChange, MirrorRejection, MirrorRequest};
 use super::steps::PARTITIONS_MAX;
 use crate::config::{Overrides, RESTORED_FROM};
 use crate::controller::{Controller, DirectorySpace};
-use crate::metadata::{
-    AnyRecord, MirrorImage, MirrorRecord, can_be_mirrored, mirror_pattern, validate_topic_name,
-};
+use crate::metadata::{AnyRecord, MirrorImage, MirrorRecord, can_be_mirrored, validate_topic_name};
 use crate::protocol::MirrorSpec;
 use crate::types::{KafkaErrorCode, MirrorPhase, Release};
 
@@ -20,8 +19,12 @@ const SPEC_SIZE_MAX: usize = 64 << 10;
 
 pub(super) type Decided = Result<Vec<AnyRecord>, MirrorRejection>;
 
-/// Checks what depends on neither cluster.
-pub fn check_mirror_spec(name: &str, spec: &MirrorSpec) -> Result<(), MirrorRejection> {
+/// Checks what depends on neither cluster. `stored` has the options that `spec` replaces.
+pub fn check_mirror_spec(
+    name: &str,
+    spec: &MirrorSpec,
+    stored: Option<&MirrorSpec>,
+) -> Result<(), MirrorRejection> {
     let invalid = |message: &str| Err(MirrorRejection::invalid(message));
     if validate_topic_name(name).is_err() {
         return invalid("A mirror's name has 1 to 249 ASCII letters, digits, '.', '_' and '-'.");
@@ -29,18 +32,7 @@ pub fn check_mirror_spec(name: &str, spec: &MirrorSpec) -> Result<(), MirrorReje
     if !serde_json::to_vec(spec).is_ok_and(|json| json.len() <= SPEC_SIZE_MAX) {
         return invalid("The mirror's options exceed 64 KiB. Use shorter patterns.");
     }
-    for (what, pattern) in [
-        ("topics", Some(&spec.topics)),
-        ("groups", spec.groups.as_ref()),
-        ("exclusions", spec.excluded_topics.as_ref()),
-        ("skips", spec.skippable_topics.as_ref()),
-    ] {
-        if let Some(Err(error)) = pattern.map(|it| mirror_pattern(it)) {
-            return invalid(&format!(
-                "The pattern for {what} is not a valid regular expression: {error}"
-            ));
-        }
-    }
+    check_patterns(spec, stored)?;
     if spec.topics.is_empty() {
         return invalid("The pattern for topics is empty. Use .* for all topics.");
     }
@@ -161,7 +153,8 @@ impl Controller {
     }
 
     fn create_mirror(&self, new: MirrorImage, topics: &[String]) -> Decided {
-        check_mirror_spec(&new.name, &new.spec)?;
+        let old = self.image.mirror(&new.name);
+        check_mirror_spec(&new.name, &new.spec, old.map(|it| &it.spec))?;
         self.check_mirror_settings(&new.spec)?;
         if new.spec.needs_upgrade() || !new.start_offsets.is_empty() {
             MirrorRejection::unless_finalized(&self.image, "This option of a mirror")?;
@@ -170,7 +163,7 @@ impl Controller {
             let message = format!("A mirror has at most {PARTITIONS_MAX} partitions. Use several.");
             return Err(MirrorRejection::invalid(message));
         }
-        if let Some(old) = self.image.mirror(&new.name) {
+        if let Some(old) = old {
             return self.replace_mirror_options(old, new, topics);
         }
         self.check_mirror_count()?;

@@ -4,6 +4,7 @@
 //! the source: brokers read it, and send [`MirrorStep`]s that the mirror's epoch fences.
 
 mod commands;
+mod patterns;
 mod promotion;
 mod request;
 mod resume;

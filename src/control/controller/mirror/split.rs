@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::commands::{Decided, check_mirror_spec, successor};
+use super::patterns::reject_comma_list;
 use super::request::MirrorRejection;
 use crate::controller::Controller;
 use crate::metadata::{AnyRecord, MirrorImage, MirrorRecord, mirror_pattern};
@@ -23,6 +24,7 @@ impl Controller {
         index: u64,
     ) -> Decided {
         MirrorRejection::unless_finalized(&self.image, "Splitting a mirror")?;
+        reject_comma_list("topics", pattern)?;
         let pattern = mirror_pattern(pattern).map_err(|it| {
             MirrorRejection::invalid(format!("The pattern for topics is not valid: {it}"))
         })?;
@@ -54,7 +56,7 @@ impl Controller {
         };
         // Later topics stay with the old mirror, even if they match.
         new.spec.topics = Vec::from_iter(names.iter().map(|it| it.replace('.', r"\."))).join("|");
-        check_mirror_spec(into, &new.spec)?;
+        check_mirror_spec(into, &new.spec, Some(&old.spec))?;
         let name = Arc::clone(&new.name);
         let brokers = self.image.mirror_source_brokers(&old.name).to_vec();
         let mut records = vec![

@@ -55,6 +55,7 @@ pub struct Pattern {
     /// Why the pattern is not translated. `text` is then the pattern as written.
     untranslated: Option<PatternError>,
     compiled_size_max: usize,
+    has_bare_comma: bool,
 }
 
 impl Pattern {
@@ -70,6 +71,7 @@ impl Pattern {
             position: 0,
             flags: Flags::default(),
             text: String::new(),
+            has_bare_comma: false,
         };
         let mut error = translator.alternatives(0).err();
         if error.is_none() && translator.peek().is_some() {
@@ -86,7 +88,13 @@ impl Pattern {
             text,
             untranslated: error,
             compiled_size_max: COMPILED_SIZE_MAX,
+            has_bare_comma: translator.has_bare_comma,
         })
+    }
+
+    /// Returns whether the pattern has an unescaped comma outside of classes and counts.
+    pub fn has_bare_comma(&self) -> bool {
+        self.has_bare_comma
     }
 
     pub fn with_compiled_size_max(mut self, size: usize) -> Pattern {
@@ -154,6 +162,7 @@ pub(super) struct Translator {
     flags: Flags,
     /// The translation so far.
     text: String,
+    has_bare_comma: bool,
 }
 
 /// Whether a part of the pattern can match without consuming a character.
@@ -275,6 +284,7 @@ impl Translator {
                 "a repetition such as `*` follows nothing; write `.*`",
             ));
         }
+        self.has_bare_comma |= self.is_at(",");
         let is_re2 = self.dialect == Dialect::Re2;
         let set = match self.next().expect("the caller has seen a character") {
             '(' => return self.group(depth + 1),

@@ -116,10 +116,10 @@ fn a_mirror_takes_no_existing_internal_or_mirrored_topic() {
 fn a_copy_keeps_the_sources_replication_and_compaction() {
     assert_eq!(Cluster::mirroring().state(FIRST).replicas.len(), 2);
     let mut spec = MirrorSpec::new("source:9092", "t");
-    assert_eq!(check_mirror_spec("m", &spec), Ok(()));
+    assert_eq!(check_mirror_spec("m", &spec, None), Ok(()));
     spec.configs
         .insert("cleanup.policy".into(), "delete".into());
-    assert!(check_mirror_spec("m", &spec).is_err());
+    assert!(check_mirror_spec("m", &spec, None).is_err());
 }
 
 #[test]
@@ -313,4 +313,30 @@ fn a_split_topic_keeps_its_stops_its_restore_and_the_sources_epoch() {
             .unwrap()
             .contains("t")
     );
+}
+
+#[test]
+fn a_stored_pattern_with_a_comma_survives_changes_and_splits() {
+    let mut cluster = Cluster::mirroring();
+    let mut stored = MirrorImage::clone(cluster.image().mirror("m").unwrap());
+    stored.spec.groups = Some("a,b".into());
+    let mut spec = stored.spec.clone();
+    assert_eq!(
+        cluster.mirror("m", definition("a", spec.clone(), &[])),
+        INVALID
+    );
+    let entry = encode_entry(&[AnyRecord::Mirror(MirrorRecord::Mirror(Arc::new(stored)))]);
+    cluster.controller.replay_entry(&entry).unwrap();
+
+    spec.rate_limit = Some(1000);
+    assert_eq!(
+        cluster.mirror("m", definition("a", spec.clone(), &[])),
+        Ok(true)
+    );
+    spec.excluded_topics = spec.groups.clone();
+    assert_eq!(cluster.mirror("m", definition("a", spec, &[])), INVALID);
+    assert_eq!(cluster.mirror("m", split("n", "t")), Ok(true));
+    let groups = &cluster.image().mirror("n").unwrap().spec.groups;
+    let groups = mirror_pattern(groups.as_deref().unwrap()).unwrap();
+    assert!(groups.is_match("a,b") && !groups.is_match("a"));
 }
