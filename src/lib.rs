@@ -1,14 +1,15 @@
 //! Ringlog is a Kafka-compatible broker for Linux. It runs one thread (a *shard*) per core, each
 //! with its own io_uring reactor, and assigns every partition to one shard.
 //!
-//! This crate contains the broker, a Kafka client and the `ringlog` command line. A program
-//! that needs only the client builds faster with `ringlog-client`, which has the same paths.
+//! This crate re-exports the broker, a Kafka client and the `ringlog` command line from the other
+//! crates of the workspace. A program that needs only the client builds faster with
+//! `ringlog-client`, which has the same paths.
 //!
 //! # What to build on
 //!
 //! - [`server::Broker`] runs a broker inside your process; an [`io::StopSignal`] stops it.
 //! - [`config::Settings`] and [`config::BrokerConfig`] load and validate its configuration.
-//! - [`client`] produces, fetches and administers topics. It runs on an [`io::Reactor`].
+//! - [`client`] produces, consumes and administers a cluster. It runs on an [`io::Reactor`].
 //! - [`batch`] builds, validates and reads record batches.
 //! - [`profile`] explains why a broker's slowest requests were slow.
 //! - [`types`] defines offsets, IDs and Kafka error codes.
@@ -47,11 +48,11 @@
 //! | 4 | [`metadata`] | Metadata records, images and deltas |
 //! | 4 | `remote` | Formats and fencing of partitions in an object store (private) |
 //! | 4 | [`purgatory`] | Delayed produce and fetch operations |
-//! | 4 | [`client`] | Kafka client: connections, producer, fetcher and admin calls |
-//! | 4 | [`http`] | Minimal HTTP server for `/metrics` and `/status` |
-//! | 5 | [`partition`] | Partition leader state machine: sequences and high watermark |
-//! | 5 | [`controller`] | Turns admin and producer ID requests into metadata records |
-//! | 5 | `coordinator` | Coordinator runtime and the group coordinator (private) |
+//! | 4 | [`client`] | Kafka client: connections, producer, consumers and admin calls |
+//! | 4 | [`http`] | Minimal HTTP server and client for the metrics listener |
+//! | 5 | [`partition`] | Leader and follower state machines: sequences, ISR and high watermark |
+//! | 5 | [`controller`] | Turns requests, elections and balancing into metadata records |
+//! | 5 | `coordinator` | Group, transaction and share coordinators, and their runtime (private) |
 //! | 5 | `quorum` | Raft quorum that replicates the metadata of a cluster (private) |
 //! | 5 | [`inspect`] | Offline reading and verification of log files |
 //! | 5 | [`profile`] | Slow requests with their causes, and profiling windows |
@@ -76,7 +77,7 @@ pub mod cli {
     };
 }
 
-/// Turns admin and producer ID requests into metadata records.
+/// Turns requests, elections and balancing into metadata records.
 ///
 /// See the [overview](ringlog_control::controller).
 pub mod controller {
@@ -99,7 +100,7 @@ pub mod fetch_session {
     };
 }
 
-/// Minimal HTTP server for `/metrics` and `/status`.
+/// Minimal HTTP server and client for the metrics listener.
 ///
 /// See the [overview](ringlog_runtime::http).
 pub mod http {
@@ -190,7 +191,7 @@ pub mod metrics {
     }
 }
 
-/// Partition leader state machine: sequences and high watermark.
+/// Leader and follower state machines: sequences, ISR and high watermark.
 ///
 /// See the [overview](ringlog_machines::partition).
 pub mod partition {

@@ -1,9 +1,9 @@
-//! The per-core driver: runs the state machines of the partitions and of the controller on the
-//! shard's disk, and carries requests between shards. No protocol, no decisions: those are made in
-//! [`partition`](crate::partition) and [`controller`](crate::controller).
+//! The per-core driver: performs the I/O for the state machines of partitions, coordinators and the
+//! controller, and carries requests between shards and to other brokers. It also makes the
+//! decisions that depend on I/O, such as the choice of a fetch path and the checks at startup.
 //!
-//! A [`Shard`] is one core's handle, used by the connections that live there. Whatever they ask of
-//! a partition goes to the shard that owns it, as a plain call when that is this one.
+//! A [`Shard`] is the handle that one core's connections use. A request for a partition goes to the
+//! shard that owns it, as a plain call if that is the same shard.
 //!
 //! [`kernel`] serves replicas, [`assembly`] connects it to the features, and each other folder is
 //! one feature. `docs/architecture.md` says what each may use.
