@@ -22,8 +22,9 @@ pub(super) const REAP_INTERVAL: Duration = Duration::from_secs(1);
 /// No connection moves to a shard that has this many more than the mean.
 const MOVED_ABOVE_MEAN_MAX: usize = 4;
 
-/// Who holds no more memory than this, bytes, is seldom in somebody's way: it takes tens of
-/// thousands of such connections to use up a shard's, or a request that needs all there is.
+/// Under memory pressure, connections that hold at most this many bytes keep their long polls and
+/// may read slowly, because only tens of thousands of them exhaust a shard's budget. The exemption
+/// ends if their memory is all that a waiting request lacks.
 const NEGLIGIBLE_SIZE_MAX: usize = 4 << 10;
 
 /// How many connections each shard has, and each address: the acceptors send a new one to the least

@@ -20,11 +20,12 @@ use crate::log::log::LogInner;
 use crate::log::segment::align_down;
 use crate::types::Monotonic;
 
-/// The window is to hold what the disk makes durable in this time.
+/// The window holds what the disk makes durable in this time. A longer target raises other clients'
+/// p99, and a permanently shorter one costs throughput on some disks.
 const HELD_TIME_WANTED: Duration = Duration::from_millis(10);
 
-/// ... and in this while somebody writes a little now and then, who would wait for all of it twice:
-/// for the flush that runs, and for the next.
+/// The target while an acknowledgement waits for a log that makes only small writes. It is half the
+/// usual one, because that log waits for both the current and the next flush.
 const HELD_TIME_BESIDE_SMALL: Duration = Duration::from_millis(5);
 
 /// So long after a small write that had to wait, another is expected.
@@ -59,8 +60,8 @@ pub(in crate::log) const SMALL_WRITE_SIZE_MAX: usize = 64 << 10;
 /// ... as long as so many bytes are with the disk beyond the window.
 const SMALL_WRITES_SIZE_MAX: usize = 4 << 20;
 
-/// After so many small writes in succession a log is one that writes a little at a time: a busy one
-/// does so now and then.
+/// A log counts as making only small writes after this many in a row. One write, or the mean size,
+/// would misclassify busy logs.
 pub(in crate::log) const SMALL_LOG_WRITES: u32 = 16;
 
 /// Room in the window, and since when.

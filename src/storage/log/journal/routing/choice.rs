@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::types::Monotonic;
 
-/// The load is light or heavy if on average fewer or more bytes than these wait for the disk.
+/// The load is light or heavy if on average fewer or more bytes than these wait for the disk. A
+/// light load leaves the bandwidth to write large batches twice. The gap keeps the route steady.
 const LIGHT_SIZE_MAX: f64 = 192e3;
 const HEAVY_SIZE_MIN: f64 = 512e3;
 
