@@ -14,4 +14,5 @@ pub(crate) mod journal;
 pub(crate) mod kafkas_directories;
 pub(crate) mod log_dir_moves;
 pub(crate) mod procedures;
+pub(crate) mod recycled;
 pub(crate) mod retention;

@@ -6,6 +6,7 @@ use crate::broker::TestBroker;
 use crate::eventually;
 use crate::process::BrokerProcess;
 use crate::records::{batch, now, timed};
+use crate::tiering::single_node::metric;
 use crate::topics::{
     EARLIEST, FETCH_VERSION, FetchOptions, LIST_OFFSETS_VERSION, Topic, code, create, end_offset,
     fetch_in, list_offset_in, produce, read_from,
@@ -156,4 +157,20 @@ fn timed_with_key() -> bytes::Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
     builder.append(now(), Some(b"key"), Some(b"value"), &[]);
     builder.close()
+}
+
+#[test]
+fn a_metric_shows_the_space_after_the_active_segment() {
+    let broker = TestBroker::start(&["metrics.listener=127.0.0.1:0"]);
+    let mut wire = broker.connect();
+    let topic = create(&mut wire, "t", 1, &[("segment.bytes", "67108864")]);
+    for index in 0..9 {
+        produce(&mut wire, &topic, 0, &large(index));
+    }
+    let path = broker.directory().join("t-0/00000000000000000000.log");
+    let used = (metric(&broker, "log_size_bytes") as u64).next_multiple_of(4096);
+    eventually("the metric agrees with the file", || {
+        let ahead = path.metadata().unwrap().len().checked_sub(used)?;
+        (metric(&broker, "preallocated_bytes") as u64 == ahead).then_some(())
+    });
 }
