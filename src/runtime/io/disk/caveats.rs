@@ -86,7 +86,9 @@ pub enum Caveat {
     NoBarriers,
     /// overlayfs skips all syncs.
     Volatile,
-    /// `ext4_fc_commit` repeats a failed fast commit as a full one.
+    /// `ext4_fc_commit` repeats a failed fast commit as a full one. It also returns once a fast
+    /// commit that was already running ends, which may lack the file's new size and blocks. With a
+    /// shared flush, all later writes to those blocks would be lost too.
     FastCommit,
     /// `jbd2_journal_commit_transaction` ignores the result of its flush.
     AsyncCommit,
@@ -199,7 +201,6 @@ impl Caveat {
             self,
             Caveat::NoJournal
                 | Caveat::OldXfs
-                | Caveat::FastCommit
                 | Caveat::AsyncCommit
                 | Caveat::ExternalJournal
                 | Caveat::LargeSectors(_)
@@ -245,7 +246,11 @@ impl Caveat {
                 "write barriers are off, so a power loss can lose acknowledged records"
             }
             Caveat::Volatile => "syncs do nothing, so a power loss can lose acknowledged records",
-            Caveat::OldXfs | Caveat::FastCommit | Caveat::AsyncCommit | Caveat::ExternalJournal => {
+            Caveat::FastCommit => {
+                "ext4 can end a sync too early or report a failed flush as a success, so a power \
+                 loss can lose acknowledged records even though each file is synced separately"
+            }
+            Caveat::OldXfs | Caveat::AsyncCommit | Caveat::ExternalJournal => {
                 "the kernel can report a failed flush as a success, so a failing disk can lose \
                  acknowledged records"
             }

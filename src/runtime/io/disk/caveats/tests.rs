@@ -63,7 +63,6 @@ fn defaults_and_harmless_settings_have_no_caveat() {
 fn caveats_that_affect_every_sync_keep_the_shared_flush() {
     let rows: &[Row] = &[
         (Ext4, |it| it.journal = Some(false), &[NoJournal]),
-        (Ext4, |it| it.has_fast_commit = true, &[FastCommit]),
         (
             Ext4,
             |it| it.has_external_journal = true,
@@ -84,6 +83,7 @@ fn caveats_that_affect_every_sync_keep_the_shared_flush() {
 #[test]
 fn settings_that_break_a_condition_sync_each_file() {
     let rows: &[Row] = &[
+        (Ext4, |it| it.has_fast_commit = true, &[FastCommit]),
         (Ext4, |it| mount(it, "nobarrier"), &[NoBarriers]),
         (Ext4, |it| mount(it, "data=journal"), &[JournalsData]),
         (Ext4, |it| it.inode_flags = Some(0x4000), &[JournalsData]),
