@@ -3,6 +3,7 @@ of its own, mounted from an image, which can be filled to the last block and los
 
 import errno
 import os
+import random
 import shutil
 import subprocess
 import sys
@@ -120,10 +121,16 @@ class Volatile(Image):
     # Not later, through the disk.
     FORMAT = (*Image.FORMAT, "-E", "lazy_itable_init=0,lazy_journal_init=0")
 
+    def __init__(self, atomic_size: int = 4096, seed: int | None = None) -> None:
+        self.atomic_size = atomic_size
+        self.seeds = random.Random(seed)
+        super().__init__()
+
     def mount(self):
         self.disk = self.above / "volatile"
         self.disk.mkdir(exist_ok=True)
         command = [sys.executable, str(VOLATILE_DISK), str(self.image), str(self.disk)]
+        command += [str(self.atomic_size), str(self.seeds.getrandbits(32))]
         self.server = subprocess.Popen(command)
         deadline = time.monotonic() + SERVED_TIMEOUT_S
         while not (self.disk / "image").exists():
@@ -144,6 +151,10 @@ class Volatile(Image):
     def unserve(self):
         unmount(self.disk)
         self.server.wait()
+
+    def schedule_power_cut(self, pid: int, flush_count: int, size_min: int) -> None:
+        """Kills `pid` and cuts the power in the `flush_count`-th flush of at least that size."""
+        os.setxattr(self.disk / "power", "user.cut", b"%d %d %d" % (pid, flush_count, size_min))
 
     def lose_power(self):
         (self.disk / "power").unlink()
