@@ -35,8 +35,8 @@ def crc_table():
 CRC_TABLE = crc_table()
 
 
-def crc32c(content):
-    crc = 0xFFFFFFFF
+def crc32c(content, prefix_crc=0):
+    crc = prefix_crc ^ 0xFFFFFFFF
     for byte in content:
         crc = CRC_TABLE[(crc ^ byte) & 0xFF] ^ crc >> 8
     return crc ^ 0xFFFFFFFF

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import tempfile
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -192,7 +192,7 @@ class Nodes:
 
     def reachable(self) -> list[int]:
         self.check_alive()
-        return [each for each in NODE_IDS if self[each].process and each not in self.silent]
+        return [each for each in self.all if self[each].process and each not in self.silent]
 
     def call(
         self, api: str, version: int, content: dict[str, Any], node_id: int | None = None
@@ -234,7 +234,7 @@ class Nodes:
 
     def create_topic(self, name: str, count: int, configs: dict[str, str]) -> None:
         topic = {
-            "Name": name, "NumPartitions": count, "ReplicationFactor": len(NODE_IDS),
+            "Name": name, "NumPartitions": count, "ReplicationFactor": len(self.all),
             "Configs": [{"Name": key, "Value": value} for key, value in configs.items()],
         }
 
@@ -247,8 +247,8 @@ class Nodes:
 
     def check_in_sync(self) -> None:
         """Checks that every node reports all brokers, and a leader and a full ISR everywhere."""
-        for node_id in NODE_IDS:
-            check_equal(self.brokers(node_id), set(NODE_IDS), f"brokers on node {node_id}")
+        for node_id in self.all:
+            check_equal(self.brokers(node_id), set(self.all), f"brokers on node {node_id}")
             for partition, state in self.partitions(node_id).items():
                 is_in_sync = state.leader in state.isr and state.isr == set(state.replicas)
                 check(is_in_sync, f"node {node_id} reports {partition} as {state}")
@@ -263,7 +263,7 @@ class Nodes:
 @contextmanager
 def started(
     arguments: argparse.Namespace, network: Loopback, settings: dict[str, object],
-    kind: type[Nodes] = Nodes,
+    kind: Callable[[argparse.Namespace, Loopback], Nodes] = Nodes,
 ) -> Iterator[Nodes]:
     """Runs a new cluster. Keeps its directory after a failure."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
@@ -271,7 +271,7 @@ def started(
     has_passed = False
     try:
         nodes.format(settings)
-        nodes.start(*NODE_IDS)
+        nodes.start(*nodes.all)
         eventually(nodes.check_in_sync)
         yield nodes
         nodes.check_alive()

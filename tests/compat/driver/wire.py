@@ -65,8 +65,16 @@ def ask(address, api, version, body, timeout=TIMEOUT_S):
 
 
 def exchange(connection: socket.socket, api: int, version: int, body: bytes) -> bytes:
+    send_request(connection, api, version, body)
+    return receive_response(connection)
+
+
+def send_request(connection: socket.socket, api: int, version: int, body: bytes) -> None:
     request = struct.pack(">hhi", api, version, 1) + string("compat") + body
     connection.sendall(struct.pack(">i", len(request)) + request)
+
+
+def receive_response(connection: socket.socket) -> bytes:
     (size,) = struct.unpack(">i", receive(connection, 4))
     response = receive(connection, size)
     assert response[:4] == struct.pack(">i", 1), "another correlation id"
