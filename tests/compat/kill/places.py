@@ -131,7 +131,8 @@ class Volatile(Image):
         self.disk.mkdir(exist_ok=True)
         command = [sys.executable, str(VOLATILE_DISK), str(self.image), str(self.disk)]
         command += [str(self.atomic_size), str(self.seeds.getrandbits(32))]
-        self.server = subprocess.Popen(command)
+        # Ctrl-C must not end the server before its file system is unmounted.
+        self.server = subprocess.Popen(command, start_new_session=True)
         deadline = time.monotonic() + SERVED_TIMEOUT_S
         while not (self.disk / "image").exists():
             if self.server.poll() is not None or time.monotonic() > deadline:
