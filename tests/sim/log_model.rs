@@ -133,7 +133,7 @@ pub(crate) fn run_seed_with(
         recoveries_inside += u64::from(was_interrupted && is_interrupted && !has_opened);
         was_interrupted = is_interrupted;
         end(&sim, &shared, process, ending);
-        if sim.fault_counts().flush_errors > flush_errors {
+        if sim.take_failed_durable_writes() > 0 || sim.fault_counts().flush_errors > flush_errors {
             flush_errors = sim.fault_counts().flush_errors;
             refusals += u64::from(is_refused(&sim));
             end(&sim, &shared, process, Ending::PowerCut);
@@ -267,6 +267,12 @@ pub(crate) fn check_seeds(announce: fn(u64)) {
     let is_missing = |name: &&&str| missing.contains(*name);
     let missing: Vec<_> = COMMON_STATES.iter().filter(is_missing).collect();
     assert!(!is_range || missing.is_empty(), "never came: {missing:?}");
+}
+
+/// A failed `RWF_DSYNC` write needs a reboot, like a failed flush.
+#[test]
+fn a_seed_with_a_failed_durable_write_passes() {
+    assert!(run_seed(598, STEPS_DEFAULT, false).restarts > 0);
 }
 
 #[test]
