@@ -359,7 +359,11 @@ fn the_loss_of_a_journal_must_be_accepted() {
     }
     assert_eq!(node.read("t"), served);
     let dumped = log("dump", &["--records"], &node.find("ringlog-unclaimed")[0]);
-    assert!(dumped.stdout.contains("third"));
+    // While the ring is still growing, a batch may bypass it and be served from its segment.
+    assert!(dumped.stdout.contains(VALUES[0]), "{}", dumped.stdout);
+    for value in &VALUES[served.len()..] {
+        assert!(dumped.stdout.contains(value), "{value} is lost");
+    }
 }
 
 #[test]
