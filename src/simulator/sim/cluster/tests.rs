@@ -40,7 +40,7 @@ fn assert_caught(broken: BrokenReplication, known_seed: u64) {
 
 #[test]
 fn truncating_to_the_high_watermark_is_caught() {
-    assert_caught(BrokenReplication::TruncatesToHighWatermark, 5);
+    assert_caught(BrokenReplication::TruncatesToHighWatermark, 0);
 }
 
 #[test]
@@ -50,12 +50,12 @@ fn acknowledging_before_the_isr_is_caught() {
 
 #[test]
 fn reporting_before_the_flush_is_caught() {
-    assert_caught(BrokenReplication::ReportsBeforeFlush, 48);
+    assert_caught(BrokenReplication::ReportsBeforeFlush, 35);
 }
 
 #[test]
 fn counting_pushed_records_as_stored_is_caught() {
-    assert_caught(BrokenReplication::CountsPushedAsStored, 1);
+    assert_caught(BrokenReplication::CountsPushedAsStored, 0);
 }
 
 fn wait_for_topics(cluster: &mut Cluster) {
