@@ -183,13 +183,22 @@ impl Cluster {
         }
         let root = Arc::new(errors.root);
         let failing = Arc::downgrade(&root);
-        let is_failing =
-            move |path: &Path| failing.upgrade().is_some_and(|it| path.starts_with(*it));
+        let (sender, failed_paths) = std::sync::mpsc::channel();
+        let is_failing = move |path: &Path| {
+            failing.upgrade().is_some_and(|it| path.starts_with(*it))
+                && sender.send(path.to_owned()).is_ok()
+        };
         self.sim
             .fail_disk(self.machine(id), errors.kind, errors.count, is_failing);
         self.node(id).may_fail = true;
         body(self);
         drop(root);
+        if errors.kind == DiskFault::Name {
+            let names = failed_paths
+                .try_iter()
+                .filter_map(|it| Some(it.file_name()?.to_str()?.to_owned()));
+            self.node(id).unlisted.extend(names);
+        }
         self.end_and_wait(id, self.shared.pick(&ENDINGS[..2]));
         if self.sim.take_failed_durable_writes() > 0 || errors.kind == DiskFault::Flush {
             // The directory stays offline until a reboot has discarded the cache.

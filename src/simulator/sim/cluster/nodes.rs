@@ -42,6 +42,8 @@ pub(super) struct Node {
     pub(super) may_fail: bool,
     /// The replicas that it has had in both log directories at a start.
     pub(super) second_copies: BTreeSet<String>,
+    /// The names of the directories that an injected error has kept it from listing.
+    pub(super) unlisted: BTreeSet<String>,
     slow_until: Option<Monotonic>,
     /// The sum of the steps of its wall clock.
     clock_offset_ms: i64,

@@ -187,9 +187,10 @@ impl Cluster {
                         && name.ends_with("-stray")
                         && (it.loss.is_permitted || it.was_ever_unclean())
                 });
-                let is_second_copy = self.nodes[&id]
+                // A broker deletes neither a second copy nor a replica that it cannot inspect.
+                let is_doubtful = self.nodes[&id]
                     .second_copies
-                    .iter()
+                    .union(&self.nodes[&id].unlisted)
                     .any(|it| name.starts_with(&format!("{it}.")) && name.ends_with("-stray"));
                 // Segments that recovery took out of a log outlive their replica.
                 let mut files = self.shared.plan.directories.iter().flat_map(|root| {
@@ -201,7 +202,7 @@ impl Cluster {
                 if !is_expected
                     && !is_unserved
                     && !is_saved
-                    && !is_second_copy
+                    && !is_doubtful
                     && !name.starts_with("__cluster_metadata")
                 {
                     return Err(format!("node {id} still has the directory {name}"));

@@ -196,6 +196,15 @@ fn full_replication_returns_while_a_broker_stays_down() {
     assert_eq!(run_script(&options, adjust, script).violation, None);
 }
 
+#[test]
+fn a_reassigned_replica_that_cannot_be_listed_may_stay() {
+    let options = ClusterOptions {
+        has_balancer: true,
+        ..ClusterOptions::new(1_000_000_019)
+    };
+    assert_eq!(run_cluster_seed(&options).violation, None);
+}
+
 /// Records 0 to 2 of one producer, with the keys 0, 1 and 0. Record 1 is committed at offset 5.
 fn three_records() -> PartitionRecords {
     let mut records = PartitionRecords::default();
