@@ -12,6 +12,7 @@ use std::rc::Rc;
 use ringlog::io::sim::{FaultPlan, MachineId, ProcessId, Random, SimOptions, Simulation};
 use ringlog::log::{BrokenRule, Landmark, LogDirectory, LogError};
 use ringlog::sim::Tally;
+use ringlog_storage::log::{Journals, SpaceBudget};
 
 use crate::{from_env, seeds};
 use actor::{Actor, Shared};
@@ -196,7 +197,11 @@ fn check_a_last_time(sim: &Simulation, shared: &Rc<Shared>) {
 fn is_refused(sim: &Simulation) -> bool {
     sim.set_faults(FaultPlan::none());
     sim.run(MachineId::FIRST, |reactor| async move {
-        let directory = LogDirectory::open(&reactor, actor::directory_options(1 << 20)).await;
+        // `LogDirectory::open` would also remove the journals, which is unsafe after a flush
+        // failure that was not recorded (docs/durability.md, "Undetected flush failures").
+        let (options, budget) = (actor::directory_options(1 << 20), SpaceBudget::unmanaged());
+        let directory =
+            LogDirectory::open_shared(&reactor, options, budget, Journals::default()).await;
         matches!(directory, Err(LogError::NotTrusted { .. }))
     })
 }
@@ -273,6 +278,11 @@ pub(crate) fn check_seeds(announce: fn(u64)) {
 #[test]
 fn a_seed_with_a_failed_durable_write_passes() {
     assert!(run_seed(598, STEPS_DEFAULT, false).restarts > 0);
+}
+
+#[test]
+fn a_seed_with_a_journal_and_an_unrecorded_flush_failure_passes() {
+    assert!(run_seed(1933, STEPS_DEFAULT, false).restarts > 0);
 }
 
 #[test]

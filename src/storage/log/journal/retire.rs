@@ -14,10 +14,10 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::backlog::{BrokenJournal, Entry};
-use crate::io::DirEntry;
+use crate::io::{DirEntry, OpenOptions};
 use crate::log::recovery::cut::remove_files;
 use crate::log::recovery::open::PARTITION_METADATA;
-use crate::log::{LogDirectory, LogError};
+use crate::log::{CHECKPOINT_FILE, LogDirectory, LogError};
 use crate::log_state::decode_partition_metadata;
 use crate::log_state::journal::{
     JOURNAL_HEADER_SIZE, Ring, UNREPLAYED_FILE, journal_shard, order_batches, parse_ring_name,
@@ -83,7 +83,9 @@ impl LogDirectory {
         let mut is_kept = entry.is_obsolete || self.breaks_journal(BrokenJournal::DropsUnclaimed);
         for log in logs {
             let link = self.peek_checkpoint(&log).await.map(|(_, link)| link);
-            is_kept |= link == Some(JournalLink::Stored(set.journal));
+            if link == Some(JournalLink::Stored(set.journal)) {
+                is_kept |= self.sync_checkpoint(&log).await?;
+            }
             if set.journal != JournalId::UNLINKED && link != Some(JournalLink::Needs(set.journal)) {
                 continue;
             }
@@ -111,6 +113,18 @@ impl LogDirectory {
             }
         }
         Ok(())
+    }
+
+    /// Syncs the checkpoint of a log that is not open, and returns whether it could be opened.
+    /// If a killed process left the newest slot unflushed, a power loss would restore the link.
+    async fn sync_checkpoint(&self, log: &Path) -> Result<bool, LogError> {
+        let path = log.join(CHECKPOINT_FILE);
+        let Ok(file) = self.disk().open(&path, OpenOptions::default()).await else {
+            return Ok(false);
+        };
+        let synced = file.sync_data().await;
+        synced.map_err(|error| LogError::flush(&path, error))?;
+        Ok(true)
     }
 
     /// Adds batches to a file.

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use super::super::*;
 use super::fixture::{OPTIONS, acknowledged, config, load, start, timestamps};
+use crate::io::FileSystem;
 use crate::io::sim::DiskFault;
+use crate::log_state::FoundCheckpoints;
+use crate::log_state::journal_link::JournalLink;
 use crate::metrics::ShardCounter;
 
 /// Runs a process until its future ends, and kills it with whatever it has in flight.
@@ -143,6 +146,35 @@ fn a_log_that_cannot_open_keeps_its_batches_for_later() {
             assert_eq!(timestamps(log).await, [1], "the saved batches are gone");
         }
     });
+}
+
+#[test]
+fn a_journal_stays_until_the_checkpoint_that_ends_its_link_is_durable() {
+    let path = Path::new(DIRECTORY).join("p-0").join(CHECKPOINT_FILE);
+    for seed in 0..8 {
+        let sim = simulation(seed);
+        sim.sync_files_alone(MachineId::FIRST, |it| it.file_system = FileSystem::Btrfs);
+        crash_with_journaled_batches(&sim);
+        let replaying = sim.start(MachineId::FIRST, 1, |reactor| async move {
+            let _open = start(&reactor, OPTIONS).await;
+            std::future::pending().await
+        });
+        sim.run_until(|sim| {
+            let contents = sim.file_contents(MachineId::FIRST, &path).unwrap();
+            matches!(
+                FoundCheckpoints::with_link(&contents).1,
+                JournalLink::Stored(_)
+            )
+        });
+        sim.kill(replaying);
+        // This removes the journal without opening a log.
+        run(&sim, async |reactor| drop(open_directory(&reactor).await));
+        sim.power_cut(MachineId::FIRST);
+        run(&sim, async move |reactor| {
+            let (_directory, [log, _]) = start(&reactor, OPTIONS).await;
+            assert_eq!(timestamps(&log).await, [1, 2, 3], "seed {seed}");
+        });
+    }
 }
 
 #[test]
