@@ -509,6 +509,7 @@ impl LogDirectory {
         );
         let is_open = before.is_some_and(|before| before.strong_count() > 0);
         assert!(!is_open, "{} is opened once", log.partition);
+        self.need_journal();
     }
 
     /// The directory's checkpoint files go on naming a log that was stopped.

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use crate::config::FULL_BUDGET_SHARDS_MAX;
 use crate::log::JournalOptions;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::directories::{DirectoryPlan, storage};
@@ -54,7 +55,12 @@ pub(super) async fn start_on_all_shards(core: &Rc<Core>) -> Result<(), ShardErro
 
 async fn start(core: Rc<Core>) -> Result<(), ShardError> {
     for (_, directory) in core.online_directories() {
-        directory.start_journal(options(&core)).await;
+        // A few shards all get partitions soon, and their first topic should not wait.
+        if core.reactor.shard_count() <= FULL_BUDGET_SHARDS_MAX {
+            directory.start_journal(options(&core)).await;
+        } else {
+            directory.defer_journal(options(&core)).await;
+        }
     }
     check_metadata_directory(&core)
 }

@@ -124,6 +124,7 @@ impl Opening<'_> {
     ) -> Result<(), OpenError> {
         let (directory, partition) = (self.directory, self.options.key());
         if self.report.created {
+            directory.await_deferred_journal().await;
             self.claim.link = self.first_link();
             return Ok(());
         }

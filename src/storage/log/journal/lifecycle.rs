@@ -5,9 +5,9 @@
 //! 1. Every shard calls [`LogDirectory::load_journals`].
 //! 2. One shard calls [`LogDirectory::allow_journals`].
 //! 3. Every shard opens its logs, which replay their batches.
-//! 4. Every shard calls [`LogDirectory::start_journal`].
+//! 4. Every shard calls [`LogDirectory::start_journal`] or [`LogDirectory::defer_journal`].
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -45,6 +45,10 @@ pub struct JournalOptions {
 pub(in crate::log) struct JournalState {
     shared: Journals,
     running: OnceCell<Rc<Journal>>,
+    /// The settings of a journal that waits for the shard's first log in this directory.
+    deferred: Cell<Option<JournalOptions>>,
+    /// Held during the first attempt to start a deferred journal.
+    starting: Semaphore,
     /// Held while journal files are created or removed.
     changing: Semaphore,
     /// Limits the checkpoints that end links to old journals.
@@ -58,6 +62,8 @@ impl JournalState {
             router: shared.pinned_route.map(Router::pinned).unwrap_or_default(),
             shared,
             running: OnceCell::new(),
+            deferred: Cell::new(None),
+            starting: Semaphore::new(1),
             changing: Semaphore::new(1),
             unlinking: Semaphore::new(checkpoint::IN_FLIGHT_MAX),
         }
@@ -157,6 +163,37 @@ impl LogDirectory {
             }
         };
         self.reactor().spawn(starting).detach();
+    }
+
+    /// Like [`LogDirectory::start_journal`], but only once this shard has a log in the directory.
+    /// Shard 0 does not wait for that, because it removes the old journals.
+    #[doc(hidden)]
+    pub async fn defer_journal(&self, options: JournalOptions) {
+        if self.reactor().shard() == ShardId(0) || self.visit_logs().next().is_some() {
+            return self.start_journal(options).await;
+        }
+        self.journal_state().deferred.set(Some(options));
+    }
+
+    /// Starts a deferred journal in the background. No log links to it before it is durable.
+    #[doc(hidden)]
+    pub fn need_journal(&self) {
+        let state = self.journal_state();
+        let Some(options) = state.deferred.take().filter(|_| !self.is_stopped()) else {
+            return;
+        };
+        let (directory, turn) = (self.clone(), state.starting.try_acquire(1));
+        let starting = async move {
+            directory.start_journal(options).await;
+            drop(turn);
+        };
+        self.reactor().spawn(starting).detach();
+    }
+
+    /// Lets a deferred journal start, so that a new log's first checkpoint has the link.
+    pub(super) async fn await_deferred_journal(&self) {
+        self.need_journal();
+        drop(self.journal_state().starting.acquire(1).await);
     }
 
     /// Returns `false` if it must be tried again later.

@@ -178,6 +178,39 @@ fn a_journal_stays_until_the_checkpoint_that_ends_its_link_is_durable() {
 }
 
 #[test]
+fn a_deferred_journal_starts_with_the_first_log_and_survives_a_power_cut() {
+    for seed in 0..4 {
+        let (sim, is_done) = (simulation(seed), Rc::new(std::cell::Cell::new(false)));
+        sim.start(MachineId::FIRST, 2, |reactor| {
+            let is_done = Rc::clone(&is_done);
+            async move {
+                if reactor.shard().index() == 0 {
+                    return std::future::pending().await;
+                }
+                let journals = Journals::default();
+                let directory = load(&reactor, &journals).await;
+                journals.logs_opened();
+                directory.defer_journal(OPTIONS).await;
+                reactor.sleep(Duration::from_secs(10)).await;
+                assert!(directory.journal().is_none());
+                let log = open_log(&directory, "p", config(true)).await;
+                append_at(&log, 0, 1, 1);
+                acknowledged(&log).await;
+                assert_eq!(log.inner.core.borrow().submitted_bytes, 0);
+                is_done.set(true);
+                std::future::pending().await
+            }
+        });
+        sim.run_until(|_| is_done.get());
+        sim.power_cut(MachineId::FIRST);
+        run(&sim, async |reactor| {
+            let (_directory, [log, _]) = start(&reactor, OPTIONS).await;
+            assert_eq!(timestamps(&log).await, [1]);
+        });
+    }
+}
+
+#[test]
 fn the_released_api_opens_a_directory_with_a_journal_whole() {
     let sim = simulation(5);
     crash_with_journaled_batches(&sim);
