@@ -30,6 +30,7 @@ mod manifest;
 mod producer_entry;
 mod producer_reset;
 mod producer_state;
+mod producer_table;
 mod recovery_checkpoint;
 mod released;
 mod state;

@@ -55,12 +55,19 @@ pub struct ProducerEntry {
     pub last_timestamp: Timestamp,
     /// First offset of the open transaction.
     pub current_txn_first_offset: Option<Offset>,
-    /// The first look at it by `ProducerState::expire` since its last batch or marker, or since the
-    /// log was opened. In memory only.
-    pub(super) silent_since: Option<Monotonic>,
-    batches: [BatchMetadata; BATCHES_RETAINED],
-    batch_count: u8,
+    /// The first check for expiry or eviction since its last batch or marker, or since the log was
+    /// opened; [`Monotonic::MAX`] before that. In memory only.
+    pub(super) silent_since: Monotonic,
+    batches: Batches,
     earlier: Option<Box<EarlierBatches>>,
+}
+
+/// A producer's last batches. Most short-lived producers send only one to a partition.
+#[derive(Clone, Debug)]
+enum Batches {
+    None,
+    One(BatchMetadata),
+    Several(Box<[BatchMetadata; BATCHES_RETAINED]>, usize),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -79,16 +86,32 @@ impl ProducerEntry {
             coordinator_epoch: -1,
             last_timestamp: -1,
             current_txn_first_offset: None,
-            silent_since: None,
-            batches: [BatchMetadata::default(); BATCHES_RETAINED],
-            batch_count: 0,
+            silent_since: Monotonic::MAX,
+            batches: Batches::None,
             earlier: None,
         }
     }
 
     /// The batches kept, oldest first.
     pub fn batches(&self) -> &[BatchMetadata] {
-        &self.batches[..usize::from(self.batch_count)]
+        match &self.batches {
+            Batches::None => &[],
+            Batches::One(batch) => std::slice::from_ref(batch),
+            Batches::Several(batches, count) => &batches[..*count],
+        }
+    }
+
+    /// Returns the bytes that the entry and its batches take.
+    pub(super) fn memory_size(&self) -> usize {
+        let is_boxed = matches!(self.batches, Batches::Several(..));
+        let batch_count = usize::from(is_boxed) * BATCHES_RETAINED + self.earlier_batches().len();
+        size_of::<ProducerEntry>() + batch_count * size_of::<BatchMetadata>()
+    }
+
+    /// Returns how long the producer is known to have been silent, and starts that clock.
+    pub(super) fn silence(&mut self, now: Monotonic) -> Duration {
+        self.silent_since = self.silent_since.min(now);
+        now.since(self.silent_since)
     }
 
     fn earlier_batches(&self) -> &[BatchMetadata] {
@@ -135,7 +158,7 @@ impl ProducerEntry {
     pub(super) fn enter_epoch(&mut self, producer_epoch: ProducerEpoch) {
         if self.producer_epoch != producer_epoch {
             self.producer_epoch = producer_epoch;
-            self.batch_count = 0;
+            self.batches = Batches::None;
             self.earlier = None;
         }
     }
@@ -158,7 +181,10 @@ impl ProducerEntry {
         if count == self.batches().len() {
             return false;
         }
-        self.batch_count = count as u8;
+        match &mut self.batches {
+            Batches::Several(_, kept) => *kept = count,
+            single => *single = Batches::None,
+        }
         self.last_timestamp = self.batches().last().map_or(-1, |last| last.timestamp);
         true
     }
@@ -171,7 +197,7 @@ impl ProducerEntry {
             return;
         };
         let all = [&other.batches()[..count], self.batches()].concat();
-        self.batch_count = 0;
+        self.batches = Batches::None;
         all.into_iter().for_each(|batch| self.push(batch));
     }
 
@@ -209,19 +235,29 @@ impl ProducerEntry {
     /// Adds a batch of the leader epoch that starts at `epoch_start`. If it displaces a batch from
     /// before that offset, that one is among the last five of its own leader epoch.
     pub(super) fn push_in_epoch(&mut self, batch: BatchMetadata, epoch_start: Offset) {
-        if self.batches().len() == BATCHES_RETAINED && self.batches[0].last_offset < epoch_start {
-            self.push_earlier(self.batches[0]);
+        if self.batches().len() == BATCHES_RETAINED && self.batches()[0].last_offset < epoch_start {
+            self.push_earlier(self.batches()[0]);
         }
         self.push(batch);
     }
 
     pub(super) fn push(&mut self, batch: BatchMetadata) {
-        if usize::from(self.batch_count) == BATCHES_RETAINED {
-            self.batches.rotate_left(1);
-            self.batch_count -= 1;
+        match &mut self.batches {
+            Batches::None => self.batches = Batches::One(batch),
+            Batches::One(first) => {
+                let mut batches = Box::new([batch; BATCHES_RETAINED]);
+                batches[0] = *first;
+                self.batches = Batches::Several(batches, 2);
+            }
+            Batches::Several(batches, count) => {
+                if *count == BATCHES_RETAINED {
+                    batches.copy_within(1.., 0);
+                } else {
+                    *count += 1;
+                }
+                batches[*count - 1] = batch;
+            }
         }
-        self.batches[usize::from(self.batch_count)] = batch;
-        self.batch_count += 1;
     }
 }
 

@@ -1,10 +1,10 @@
 //! The idempotent producers of a partition (KIP-98): which retry is a duplicate, which sequence a
 //! gap. Semantics of Kafka's `ProducerStateManager` and `ProducerAppendInfo`.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::producer_entry::{BATCHES_RETAINED, BatchMetadata, NO_SEQUENCE, ProducerEntry};
+use super::producer_table::ProducerTable;
 use super::transactions::{Ended, Transactions};
 use super::{AbortedTransaction, FormatError};
 use crate::types::{KafkaErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
@@ -58,7 +58,7 @@ pub enum SequenceVerdict {
 /// The producers that have written to a partition, by id.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ProducerState {
-    entries: BTreeMap<ProducerId, ProducerEntry>,
+    entries: ProducerTable,
     #[doc(hidden)]
     pub transactions: Transactions,
 }
@@ -70,7 +70,7 @@ impl ProducerState {
     /// by retention.
     #[doc(hidden)]
     pub fn check_sequence(&self, batch: &ProducerBatch) -> SequenceVerdict {
-        let Some(entry) = self.entries.get(&batch.producer_id) else {
+        let Some(entry) = self.entries.get(batch.producer_id) else {
             return SequenceVerdict::New;
         };
         if batch.producer_epoch < entry.producer_epoch {
@@ -108,23 +108,29 @@ impl ProducerState {
         timestamp: Timestamp,
         epoch_start: Offset,
     ) {
-        let entry = self.entry(batch.producer_id, batch.producer_epoch);
-        entry.enter_epoch(batch.producer_epoch);
-        entry.last_timestamp = timestamp;
-        entry.silent_since = None;
         let last_offset = base_offset + i64::from(batch.last_offset_delta);
-        // A coordinator's transactional batches may have no sequence.
-        if batch.base_sequence >= 0 || !batch.is_transactional {
-            let metadata = BatchMetadata {
-                last_sequence: batch.last_sequence(),
-                last_offset,
-                offset_delta: batch.last_offset_delta,
-                timestamp,
-            };
-            entry.push_in_epoch(metadata, epoch_start);
-        }
-        if batch.is_transactional {
-            let first_offset = *entry.current_txn_first_offset.get_or_insert(base_offset);
+        let metadata = BatchMetadata {
+            last_sequence: batch.last_sequence(),
+            last_offset,
+            offset_delta: batch.last_offset_delta,
+            timestamp,
+        };
+        let opened = self.update(
+            batch.producer_id,
+            batch.producer_epoch,
+            timestamp,
+            |entry| {
+                // A coordinator's transactional batches may have no sequence.
+                if batch.base_sequence >= 0 || !batch.is_transactional {
+                    entry.push_in_epoch(metadata, epoch_start);
+                }
+                let first_offset = &mut entry.current_txn_first_offset;
+                batch
+                    .is_transactional
+                    .then(|| *first_offset.get_or_insert(base_offset))
+            },
+        );
+        if let Some(first_offset) = opened {
             self.transactions.begin(batch.producer_id, first_offset);
             self.transactions.end_offset = last_offset.saturating_add(1);
         }
@@ -161,12 +167,11 @@ impl ProducerState {
         coordinator_epoch: i32,
         timestamp: Timestamp,
     ) {
-        let entry = self.entry(producer_id, producer_epoch);
-        entry.enter_epoch(producer_epoch);
-        entry.coordinator_epoch = coordinator_epoch;
-        entry.last_timestamp = timestamp;
-        entry.silent_since = None;
-        if let Some(first_offset) = entry.current_txn_first_offset.take() {
+        let ended = self.update(producer_id, producer_epoch, timestamp, |entry| {
+            entry.coordinator_epoch = coordinator_epoch;
+            entry.current_txn_first_offset.take()
+        });
+        if let Some(first_offset) = ended {
             self.transactions.forget(producer_id, first_offset);
         }
     }
@@ -178,22 +183,32 @@ impl ProducerState {
     /// does not decrease; how many were forgotten.
     pub fn expire(&mut self, now: Monotonic, wall_clock: Timestamp, expiration: Duration) -> usize {
         let expiration_ms = i64::try_from(expiration.as_millis()).unwrap_or(i64::MAX);
-        let count = self.entries.len();
-        self.entries.retain(|_, entry| {
+        self.entries.retain(|entry| {
             entry.expire_earlier_batches(now);
-            let silent_since = *entry.silent_since.get_or_insert(now);
             let is_young = wall_clock.saturating_sub(entry.last_timestamp) < expiration_ms;
-            let was_heard = now.since(silent_since) < expiration;
+            let was_heard = entry.silence(now) < expiration;
             entry.current_txn_first_offset.is_some() || is_young || was_heard
-        });
-        count - self.entries.len()
+        })
+    }
+
+    /// Like [`ProducerState::expire`], but ignores timestamps, which clients choose.
+    #[doc(hidden)]
+    pub fn evict_idle(&mut self, now: Monotonic, idle_time: Duration) -> usize {
+        self.entries
+            .retain(|it| it.silence(now) < idle_time || it.current_txn_first_offset.is_some())
+    }
+
+    /// Returns the bytes that the producers take in memory. A checkpoint needs fewer.
+    #[doc(hidden)]
+    pub fn memory_size(&self) -> usize {
+        self.entries.memory_size()
     }
 
     /// Forgets all producers without an open transaction.
     #[doc(hidden)]
     pub fn reset(&mut self) {
         self.entries
-            .retain(|_, it| it.current_txn_first_offset.is_some());
+            .retain(|it| it.current_txn_first_offset.is_some());
     }
 
     /// Drops the batches that end at or after `offset`. Returns the producers whose state before
@@ -201,7 +216,7 @@ impl ProducerState {
     #[doc(hidden)]
     pub fn cut(&mut self, offset: Offset) -> Vec<ProducerId> {
         let (mut ids, cuts_transactions) = (Vec::new(), self.may_have_transactions_from(offset));
-        self.entries.retain(|&id, entry| {
+        self.entries.retain(|entry| {
             let is_whole = entry.producer_epoch == 0 && entry.has_first_batch();
             let is_cut = entry.cut(offset);
             let is_affected = match entry.is_transactional() {
@@ -209,7 +224,7 @@ impl ProducerState {
                 false => is_cut && !is_whole,
             };
             if is_affected {
-                ids.push(id);
+                ids.push(entry.producer_id);
             }
             entry.is_transactional() || !is_cut || !entry.batches().is_empty()
         });
@@ -219,7 +234,7 @@ impl ProducerState {
     /// Returns whether a transactional batch or a marker may be at or after `offset`.
     pub(crate) fn may_have_transactions_from(&self, offset: Offset) -> bool {
         match self.transactions.end_offset {
-            0 => self.entries.values().any(ProducerEntry::is_transactional),
+            0 => self.entries.iter().any(ProducerEntry::is_transactional),
             end => offset < end,
         }
     }
@@ -228,11 +243,11 @@ impl ProducerState {
     #[doc(hidden)]
     pub fn restore(&mut self, ids: &[ProducerId], replayed: &ProducerState) {
         for id in ids {
-            let kept = self.entries.remove(id);
+            let kept = self.entries.remove(*id);
             if let Some(first_offset) = kept.as_ref().and_then(|it| it.current_txn_first_offset) {
                 self.transactions.forget(*id, first_offset);
             }
-            let mut found = replayed.entries.get(id).cloned();
+            let mut found = replayed.get(*id).cloned();
             if let Some((found, kept)) = found.as_mut().zip(kept.as_ref()) {
                 found.extend_history(kept);
             }
@@ -249,17 +264,18 @@ impl ProducerState {
 
     /// Adds the older batches that `other`, the state at another offset, has of these producers.
     pub(crate) fn extend_history(&mut self, other: &ProducerState) {
-        for (id, entry) in &mut self.entries {
-            if let Some(other) = other.entries.get(id) {
+        self.entries.retain(|entry| {
+            if let Some(other) = other.get(entry.producer_id) {
                 entry.extend_history(other);
                 entry.merge_earlier_batches(other);
             }
-        }
+            true
+        });
     }
 
     /// Returns whether a producer's last five batches are known, or all of its epoch.
     pub(crate) fn has_recent_batches(&self, id: ProducerId) -> bool {
-        let entry = self.entries.get(&id);
+        let entry = self.entries.get(id);
         entry.is_some_and(|it| it.batches().len() == BATCHES_RETAINED || it.has_first_batch())
     }
 
@@ -269,19 +285,22 @@ impl ProducerState {
     }
 
     pub fn get(&self, producer_id: ProducerId) -> Option<&ProducerEntry> {
-        self.entries.get(&producer_id)
+        self.entries.get(producer_id)
     }
 
     /// The lowest id above those of all producers. One that a client has made up near the largest
     /// does not count: it would leave no ids to others.
     pub fn next_id(&self) -> ProducerId {
-        let last = self.entries.range(0..GIVEN_IDS_END).next_back();
-        last.map_or(0, |(id, _)| id + 1)
+        let last = self
+            .entries
+            .iter()
+            .rfind(|it| it.producer_id < GIVEN_IDS_END);
+        last.map_or(0, |it| (it.producer_id + 1).max(0))
     }
 
     /// The producers, by id.
     pub fn iter(&self) -> impl Iterator<Item = &ProducerEntry> {
-        self.entries.values()
+        self.entries.iter()
     }
 
     pub fn len(&self) -> usize {
@@ -289,13 +308,15 @@ impl ProducerState {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.len() == 0
     }
 
     pub(super) fn insert(&mut self, entry: ProducerEntry) {
         let (id, first_offset) = (entry.producer_id, entry.current_txn_first_offset);
-        let replaced = self.entries.insert(id, entry);
-        if let Some(first_offset) = replaced.and_then(|it| it.current_txn_first_offset) {
+        let replaced = self
+            .entries
+            .update(id, 0, |it| std::mem::replace(it, entry));
+        if let Some(first_offset) = replaced.current_txn_first_offset {
             self.transactions.forget(id, first_offset);
         }
         if let Some(first_offset) = first_offset {
@@ -318,8 +339,12 @@ impl ProducerState {
         // Clients choose timestamps, so those only order the producers that have no batch.
         let ranks = idle.map(|it| {
             let last_offset = it.batches().last().map_or(Offset::MAX, |it| it.last_offset);
-            let silent_since = it.silent_since.unwrap_or(Monotonic::MAX);
-            (silent_since, last_offset, it.last_timestamp, it.producer_id)
+            (
+                it.silent_since,
+                last_offset,
+                it.last_timestamp,
+                it.producer_id,
+            )
         });
         let mut ranks: Vec<_> = ranks.collect();
         let count = self.len() + EVICTION_COUNT - PRODUCERS_MAX;
@@ -328,19 +353,29 @@ impl ProducerState {
             ranks.truncate(count);
         }
         for (.., id) in ranks {
-            self.entries.remove(&id);
+            self.entries.remove(id);
         }
     }
 
-    fn entry(&mut self, id: ProducerId, epoch: ProducerEpoch) -> &mut ProducerEntry {
+    /// Changes a producer that has written a batch or a marker with this epoch and timestamp.
+    fn update<T>(
+        &mut self,
+        id: ProducerId,
+        epoch: ProducerEpoch,
+        timestamp: Timestamp,
+        change: impl FnOnce(&mut ProducerEntry) -> T,
+    ) -> T {
         let count = self.len();
         if count >= PRODUCERS_MAX && count.is_multiple_of(EVICTION_COUNT) && self.get(id).is_none()
         {
             self.evict();
         }
-        self.entries
-            .entry(id)
-            .or_insert_with(|| ProducerEntry::new(id, epoch))
+        self.entries.update(id, epoch, |entry| {
+            entry.enter_epoch(epoch);
+            entry.last_timestamp = timestamp;
+            entry.silent_since = Monotonic::MAX;
+            change(entry)
+        })
     }
 
     /// The bytes of Kafka's `.snapshot` file. It keeps only the last batch of each producer.
@@ -355,7 +390,7 @@ impl ProducerState {
     }
 
     fn encode_batches(&self, count_max: usize) -> Vec<u8> {
-        let rows = self.entries.values().flat_map(|entry| {
+        let rows = self.entries.iter().flat_map(|entry| {
             let count = entry.batches().len().max(1);
             (count.saturating_sub(count_max)..count)
                 .map(move |index| (entry, index, index + 1 == count))

@@ -349,3 +349,24 @@ fn only_a_snapshot_with_history_recognizes_retries_of_the_last_five_batches() {
         assert!(known.eq(expected));
     }
 }
+
+#[test]
+fn eviction_spares_recent_producers_and_open_transactions() {
+    let (mut state, idle_time) = (ProducerState::default(), Duration::from_mins(15));
+    for (producer_id, is_transactional) in [(5, true), (6, false), (7, false)] {
+        let first = ProducerBatch {
+            producer_id,
+            is_transactional,
+            ..batch(0, 0, 1)
+        };
+        state.apply(&first, producer_id, Timestamp::MAX);
+    }
+    let first_check = Monotonic(0) + idle_time;
+    assert_eq!(state.evict_idle(first_check, idle_time), 0);
+    state.apply(&batch(0, 1, 1), 8, 0);
+    assert_eq!(state.evict_idle(first_check + idle_time, idle_time), 1);
+    assert_eq!(
+        Vec::from_iter(state.iter().map(|it| it.producer_id)),
+        [5, 7]
+    );
+}
