@@ -409,3 +409,76 @@ fn a_log_that_lost_its_checkpoint_and_is_killed_at_once_can_be_stopped() {
         directory.stop().await.unwrap();
     });
 }
+
+fn first_batch(producer_id: i64) -> ProducerBatch {
+    ProducerBatch {
+        producer_id,
+        producer_epoch: 0,
+        base_sequence: 0,
+        last_offset_delta: 0,
+        is_transactional: false,
+    }
+}
+
+#[test]
+fn a_trickle_is_flushed_without_rewriting_many_producers() {
+    const ROUNDS: Duration = Duration::from_secs(12);
+    for flush_before_ack in [false, true] {
+        let sim = simulation(1);
+        let config = move || LogConfig {
+            flush_before_ack,
+            ..LogConfig::default()
+        };
+        run(&sim, async move |reactor| {
+            let (_directory, log) = open(&reactor, config()).await;
+            for (end, recovery_point) in [(500, 500), (502, 500), (560, 560), (562, 560)] {
+                let start = log.state().log_end_offset;
+                (start..end).for_each(|id| append_of(&reactor, &log, first_batch(id)));
+                reactor.sleep(ROUNDS).await;
+                assert_eq!(log.inner.checkpoint.recovery_point(), recovery_point);
+                assert_eq!(log.durable_end(), end);
+            }
+        });
+        sim.power_cut(MachineId::FIRST);
+        run(&sim, async move |reactor| {
+            let (_directory, log) = open(&reactor, config()).await;
+            assert_eq!(log.state().producers.len(), 562);
+        });
+    }
+}
+
+#[test]
+fn a_power_cut_at_any_step_of_a_large_checkpoint_keeps_all_producers() {
+    for step_count in 0.. {
+        let (sim, done_count) = (simulation(step_count), Rc::new(std::cell::Cell::new(0)));
+        sim.start(MachineId::FIRST, 1, |reactor| {
+            let done_count = Rc::clone(&done_count);
+            async move {
+                let (_directory, log) = open(&reactor, LogConfig::default()).await;
+                (0..200).for_each(|id| append_of(&reactor, &log, first_batch(id)));
+                log.flush_all().await.unwrap();
+                // The first checkpoint replaces the file, and the others overwrite its slots.
+                for count in 1.. {
+                    done_count.set(count);
+                    checkpoint::make(&log.inner).await.unwrap();
+                }
+            }
+        });
+        sim.run_until(|_| done_count.get() > 0);
+        (0..step_count).for_each(|_| assert!(sim.step()));
+        sim.power_cut(MachineId::FIRST);
+        run(&sim, async |reactor| {
+            let (_directory, log) = open(&reactor, LogConfig::default()).await;
+            assert!(
+                log.state()
+                    .producers
+                    .iter()
+                    .map(|it| it.producer_id)
+                    .eq(0..200)
+            );
+        });
+        if done_count.get() > 3 {
+            break;
+        }
+    }
+}

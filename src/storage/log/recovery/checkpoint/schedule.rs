@@ -33,6 +33,14 @@ const ROUND_BYTES_MAX: u64 = 256 << 20;
 /// Checkpoints made at the same time, per directory and shard.
 pub(in crate::log) const IN_FLIGHT_MAX: usize = 32;
 
+/// A checkpoint rewrites all producers of its log. With more bytes of them than this, a timed one
+/// waits for as many bytes of new records, so that its cost follows what has changed.
+const SMALL_STATE_SIZE_MAX: usize = 32 << 10;
+
+/// Each running checkpoint holds several copies of its producers. This many bytes of them count as
+/// one more checkpoint against [`IN_FLIGHT_MAX`].
+const STATE_SIZE_PER_SLOT: usize = 256 << 10;
+
 /// When the logs of a directory get checkpoints.
 #[derive(Default)]
 pub(in crate::log) struct Schedule {
@@ -125,8 +133,38 @@ impl Round {
     }
 }
 
+/// Returns whether a round has work for a log: a checkpoint, or only its flush.
 fn is_behind(log: &LogInner) -> bool {
-    log.core.borrow().appended_bytes > log.checkpoint.covered_bytes.get()
+    let core = log.core.borrow();
+    if is_too_costly(log) {
+        return core.appended_bytes > core.durable_bytes;
+    }
+    core.appended_bytes > log.checkpoint.covered_bytes.get()
+}
+
+fn state_size(log: &LogInner) -> usize {
+    log.state.borrow().producers.memory_size()
+}
+
+fn is_too_costly(log: &LogInner) -> bool {
+    let size = state_size(log);
+    size > SMALL_STATE_SIZE_MAX
+        && log.core.borrow().appended_bytes < log.checkpoint.covered_bytes.get() + size as u64
+}
+
+/// Makes the checkpoint of a log whose turn it is.
+async fn serve(log: &Rc<LogInner>) {
+    let is_wanted = log.checkpoint.is_wanted.replace(false);
+    if log.is_closed.get() || log.is_leaving.get() || !(is_wanted || is_behind(log)) {
+        return;
+    }
+    if is_wanted || !is_too_costly(log) {
+        // An error has failed the directory.
+        let _ = advance(log).await;
+    } else {
+        let bytes = log.core.borrow().appended_bytes;
+        log.demand_flush(bytes);
+    }
 }
 
 /// Returns whether a power-safe log has new records, but only in the journal. A checkpoint would
@@ -159,15 +197,11 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
             continue;
         }
         for log in due.iter().filter_map(Weak::upgrade) {
-            let permit = slots.acquire(1).await;
+            let weight = 1 + state_size(&log) / STATE_SIZE_PER_SLOT;
+            let permit = slots.acquire(weight.min(IN_FLIGHT_MAX / 2)).await;
             reactor
                 .spawn(async move {
-                    let wanted = log.checkpoint.is_wanted.replace(false);
-                    let is_staying = !log.is_closed.get() && !log.is_leaving.get();
-                    if (wanted || is_behind(&log)) && is_staying {
-                        // What went wrong was told to the directory.
-                        let _ = advance(&log).await;
-                    }
+                    serve(&log).await;
                     drop(permit);
                 })
                 .detach();
