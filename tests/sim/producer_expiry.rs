@@ -215,6 +215,52 @@ fn the_time_can_be_changed_while_the_broker_runs() {
     });
 }
 
+#[test]
+fn above_the_budget_idle_producers_are_evicted_and_their_creator_is_slowed() {
+    const BUDGET: &[&str] = &[
+        "producer.state.max.bytes=4000",
+        "producer.state.eviction.idle.ms=60000",
+    ];
+    simulate(0, BUDGET, |reactor, _| async move {
+        let mut established = create(&reactor).await;
+        let mut crowd = Writer::new(&reactor).await;
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
+        let mut admitted = 0;
+        for _ in 0..300 {
+            let response = crowd.frames.call(4, &request).await;
+            if response.error_code == 0 {
+                crowd.producer_id = response.producer_id.0;
+                crowd.write(0, reactor.wall_clock()).await;
+                admitted += 1;
+            } else {
+                assert_eq!(response.error_code, 14, "COORDINATOR_LOAD_IN_PROGRESS");
+            }
+            reactor.sleep(Duration::from_millis(20)).await;
+        }
+        assert!((66..90).contains(&admitted), "{admitted} producers");
+        for sequence in 0..7 {
+            let offset = established.write(sequence, 0).await;
+            reactor.sleep(LOOKS).await;
+            assert_eq!(established.write(sequence, 0).await, offset);
+            let count = established.known_producers().await.len();
+            assert!(sequence >= 2 || count == admitted + 1, "evicted too early");
+        }
+        assert_eq!(
+            established.known_producers().await,
+            [established.producer_id]
+        );
+        let page = scrape(&reactor).await;
+        let sum = |name: &str| page.sum(name, &[]) as usize;
+        assert_eq!(sum("ringlog_producers_evicted_total"), admitted);
+        assert_eq!(sum("ringlog_producer_ids_deferred_total"), 300 - admitted);
+        assert_eq!(sum("ringlog_producer_state_limit_bytes"), 4_000);
+        assert!((1..400).contains(&sum("ringlog_producer_state_bytes")));
+        for _ in 0..3 {
+            assert_eq!(crowd.frames.call(4, &request).await.error_code, 0);
+        }
+    });
+}
+
 async fn set_expiration(reactor: &Reactor, value: &str) {
     let client = connect(reactor).await;
     let edits = [(

@@ -73,6 +73,10 @@ metrics! {
         ProducesExpired, "produces_expired", Count,
             "Produced batches that timed out waiting for the disk or the high watermark.";
         ProducersForgotten, "producers_forgotten", Count, "Idempotent producer IDs that expired.";
+        ProducersEvicted, "producers_evicted", Count,
+            "Idle producers that replicas evicted because of producer.state.max.bytes.";
+        ProducerIdsDeferred, "producer_ids_deferred", Count,
+            "InitProducerId requests that must be retried because of producer.state.max.bytes.";
         DiskWrites, "disk_writes", Count, "Writes submitted to log files.";
         DiskWrittenBytes, "disk_written_bytes", Bytes,
             "Bytes written to log files, including padding.";
@@ -188,6 +192,9 @@ metrics! {
         TailCacheBytes, "tail_cache_bytes", Bytes, "Memory used by the tail cache.";
         PreallocatedBytes, "preallocated_bytes", Bytes,
             "Disk space that is zeroed or allocated after the ends of active segments.";
+        ProducerStateBytes, "producer_state_bytes", Bytes, "Memory used by producer state.";
+        ProducerStateLimitBytes, "producer_state_limit_bytes", Bytes,
+            "The node's budget for producer state. Only shard 0 reports it.";
         UnwrittenBytes, "unwritten_bytes", Bytes, "Bytes appended but not yet written.";
         UnflushedBytes, "unflushed_bytes", Bytes, "Bytes written but not yet flushed.";
         ParkedProduces, "parked_produces", Count,

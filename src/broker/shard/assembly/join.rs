@@ -24,7 +24,7 @@ use crate::shard::kernel::lifecycle::Lifecycle;
 use crate::shard::kernel::metadata::state::MetadataState;
 use crate::shard::kernel::replicas::cleaner::Cleaner;
 use crate::shard::kernel::replicas::state::Replicas;
-use crate::shard::kernel::replicas::{produce, producer_expiry};
+use crate::shard::kernel::replicas::{produce, producer_budget, producer_expiry};
 use crate::shard::kernel::replication::state::Replication;
 use crate::shard::kernel::routing::Routing;
 use crate::shard::kernel::seams::Seams;
@@ -92,7 +92,7 @@ impl Shard {
                 probe: RefCell::new(None),
                 connection_sampler: OnceCell::new(),
                 metadata: MetadataState::new(&plan.config, plan.published),
-                replicas: Replicas::new(plan.offline),
+                replicas: Replicas::new(plan.offline, plan.producer_usage),
                 cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
                 fetches: Fetches::new(&plan.config, reactor),
                 lifecycle: Lifecycle::default(),
@@ -121,6 +121,9 @@ fn start_tasks(core: &Rc<Core>) {
         .detach();
     reactor
         .spawn(producer_expiry::run(Rc::clone(core)))
+        .detach();
+    reactor
+        .spawn(producer_budget::run(Rc::clone(core)))
         .detach();
     reactor.spawn(tiering::run(Rc::clone(core))).detach();
     reactor

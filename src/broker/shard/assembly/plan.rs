@@ -19,6 +19,7 @@ use crate::shard::kernel::calls::Message;
 use crate::shard::kernel::image_log::ImageLog;
 use crate::shard::kernel::metadata::published::Published;
 use crate::shard::kernel::progress::StartupProgress;
+use crate::shard::kernel::replicas::producer_budget::ProducerUsage;
 use crate::shard::kernel::replicas::state::OfflinePartitions;
 use crate::shard::kernel::replication::BrokenReplication;
 use crate::shard::kernel::replication::throttle::Throttles;
@@ -37,6 +38,7 @@ pub struct ShardPlan {
     pub(super) transaction_memory: MemoryBudget,
     pub(super) cleaner: CleanerResources,
     pub(super) journals: Journals,
+    pub(super) producer_usage: ProducerUsage,
     pub(super) share_sessions: SessionTable,
     pub(super) mesh: MeshBuilder<Message>,
     pub(super) broken: Broken,
@@ -71,6 +73,7 @@ impl ShardPlan {
             config,
             produced_bytes: ProducedBytes::default(),
             journals: Journals::default(),
+            producer_usage: ProducerUsage::default(),
             mesh: MeshBuilder::new(shard_count),
             broken: Broken::default(),
             broken_replication: None,

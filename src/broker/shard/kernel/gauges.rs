@@ -55,6 +55,7 @@ impl Core {
         self.set_stable_offset_gauges();
         self.features.tell(|it| it.set_gauges(self));
         super::replicas::cleaner::set_gauges(self);
+        super::replicas::producer_budget::set_gauges(self);
         if let Some(load) = self.reactor.load() {
             metrics.set_gauge(ShardGauge::ReactorTasks, gauge(load.tasks));
             metrics.set_gauge(ShardGauge::ReactorOperations, gauge(load.operations));

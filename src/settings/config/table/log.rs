@@ -323,4 +323,24 @@ pub(super) const KEYS: &[Key] = &[
         .default("600000")
         .valid(Valid::AtLeast(1))
         .doc("How often the broker checks for expired producer IDs."),
+    Key::broker("producer.state.max.bytes", Kind::Long)
+        .own()
+        .dynamic()
+        .default("0")
+        .valid(Valid::AtLeast(0))
+        .doc(
+            "The node's memory budget for the state of idempotent producers. Above it, idle \
+             producers are evicted, and the clients that create the most are slowed. 0 means the \
+             request memory of all shards, and at least 256 MiB.",
+        ),
+    Key::broker("producer.state.eviction.idle.ms", Kind::Int)
+        .own()
+        .dynamic()
+        .default("900000")
+        .valid(Valid::AtLeast(1000))
+        .doc(
+            "The idle time after which a producer without an open transaction is evicted, while \
+             the state exceeds `producer.state.max.bytes`. Keep it above the producers' \
+             `delivery.timeout.ms`.",
+        ),
 ];

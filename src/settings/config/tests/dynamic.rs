@@ -103,6 +103,8 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
         "max.connections",
         "max.connections.per.ip",
         "producer.id.expiration.ms",
+        "producer.state.eviction.idle.ms",
+        "producer.state.max.bytes",
         "shard.balance.enable",
         "transaction.partition.verification.enable",
         "log.cleaner.threads",

@@ -17,6 +17,7 @@ pub(in crate::shard) mod moves;
 mod partition_map;
 pub(in crate::shard) mod produce;
 mod produce_limits;
+pub(in crate::shard) mod producer_budget;
 pub(in crate::shard) mod producer_expiry;
 mod refused_producers;
 pub(in crate::shard) mod replica;

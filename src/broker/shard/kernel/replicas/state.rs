@@ -8,6 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use super::handover::Handovers;
 use super::moves::Moves;
 use super::partition_map::PartitionMap;
+use super::producer_budget::{ProducerBudget, ProducerUsage};
 use super::replica::Replica;
 use crate::io::Notify;
 use crate::metrics::{Baseline, Traffic};
@@ -30,6 +31,7 @@ pub(in crate::shard) struct Replicas {
     /// Partitions whose log has progressed since their leader last stepped.
     pub(super) progressed: RefCell<Vec<TopicIdPartition>>,
     pub(super) progress: Notify,
+    pub(super) producers: ProducerBudget,
     pub(super) moves: Moves,
     pub(super) handovers: Handovers,
     /// Empty between steps, which reuse its memory.
@@ -50,8 +52,12 @@ impl Shard {
 }
 
 impl Replicas {
-    pub(in crate::shard) fn new(offline_on_node: OfflinePartitions) -> Replicas {
+    pub(in crate::shard) fn new(
+        offline_on_node: OfflinePartitions,
+        producers: ProducerUsage,
+    ) -> Replicas {
         Replicas {
+            producers: ProducerBudget::new(producers),
             offline_on_node,
             ..Replicas::default()
         }
