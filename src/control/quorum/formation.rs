@@ -140,7 +140,7 @@ impl Node {
                     || peers.iter().any(|peer| peer.node_id == voter.node_id)
             });
             let present = present.count();
-            if !self.is_listed() || present <= listed.len() / 2 {
+            if !self.is_listed() || present < self.options.founder_count_min() {
                 majority_since = None;
             } else if present == listed.len()
                 || now.since(*majority_since.get_or_insert(now)) >= STRAGGLER_WAIT
@@ -157,6 +157,13 @@ impl Node {
     fn has_promised(&self) -> bool {
         let replica = self.replica.borrow();
         replica.writes.wanted > 0 || replica.has_log()
+    }
+
+    /// Returns whether a handshake has shown that this node's cluster already has a quorum.
+    pub(super) fn knows_peer_with_log(&self) -> bool {
+        let links = self.links.borrow();
+        let mut peers = links.handshakes.values();
+        peers.any(|peer| peer.cluster_id == self.options.cluster_id && peer.has_log)
     }
 
     /// The handshakes of the reachable configured peers that have this node's cluster ID.
@@ -215,9 +222,7 @@ impl Node {
         }
         let (own_id, voters) = (&self.options.cluster_id, self.options.listed_voters());
         let links = self.links.borrow();
-        let mut peers = links.handshakes.values();
-        let is_established = self.replica.borrow().has_log()
-            || peers.any(|peer| peer.cluster_id == *own_id && peer.has_log);
+        let is_established = self.replica.borrow().has_log() || self.knows_peer_with_log();
         for (address, peer) in &links.handshakes {
             let agreeing = voters.iter().map(|it| &it.endpoint).filter(|voter| {
                 let other = links.handshakes.get(&(voter.host.clone(), voter.port));

@@ -272,11 +272,16 @@ impl Quorum {
         } else if replica.is_voter() {
             let majority = majority_of(replica.membership.voters.len());
             format!("the metadata quorum needs {majority} to elect a leader")
+        } else if node.is_listed() && !replica.has_log() && node.knows_peer_with_log() {
+            "this node has no metadata log, and needs the leader of the existing quorum; if most \
+             voters have lost their data, see `ringlog cluster recover`"
+                .to_owned()
         } else if node.is_listed() && !replica.has_log() {
             format!(
                 "this node has no metadata log; it needs the leader of an existing quorum, or a \
-                 new quorum needs {}",
-                majority_of(node.options.listed_voters().len())
+                 new quorum needs {} of its {} voters",
+                node.options.founder_count_min(),
+                node.options.listed_voters().len()
             )
         } else {
             "this node is not a voter and has not found the leader".to_owned()

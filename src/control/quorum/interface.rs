@@ -48,6 +48,16 @@ impl QuorumOptions {
         };
         self.config.voters.iter().cloned().map(unassigned).collect()
     }
+
+    /// Returns how many of the listed voters must be present to form a new quorum.
+    pub(super) fn founder_count_min(&self) -> usize {
+        let listed_count = self.listed_voters().len();
+        if self.config.waits_for_all_voters {
+            listed_count
+        } else {
+            listed_count / 2 + 1
+        }
+    }
 }
 
 /// A connection to the controller listener that speaks Kafka's protocol. The TLS handshake is

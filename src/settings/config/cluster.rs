@@ -45,6 +45,8 @@ pub struct ClusterConfig {
     pub bootstrap_servers: Vec<(String, u16)>,
     /// Whether this controller asks to become a voter although no list of voters names it.
     pub auto_join: bool,
+    /// Whether a new quorum needs every listed voter, instead of a majority.
+    pub waits_for_all_voters: bool,
     /// Whether the configuration alone selects cluster mode. False for Kafka's single-node files.
     pub names_other_nodes: bool,
     /// The address to bind. `None` on a broker-only node.
@@ -160,6 +162,7 @@ impl ClusterConfig {
             voters,
             bootstrap_servers,
             auto_join: settings.boolean(AUTO_JOIN),
+            waits_for_all_voters: settings.boolean("controller.quorum.wait.for.all.voters"),
             controller_listener,
             controller_address: controller_address.filter(|_| is_controller),
             controller_listener_name: controller_name

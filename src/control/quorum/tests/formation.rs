@@ -66,9 +66,62 @@ fn a_minority_waits_and_a_late_voter_joins() {
 }
 
 #[test]
+fn waiting_for_all_voters_delays_only_the_first_election() {
+    let mut cluster = Cluster::new(1, 3);
+    cluster.configure(|options| options.config.waits_for_all_voters = true);
+    cluster.start(0);
+    cluster.start(1);
+    cluster.sim.run_for(SECOND * 15);
+    assert_eq!(cluster.active(), None);
+    cluster.start(2);
+    cluster.await_voters(&[0, 1, 2]);
+    cluster.replace_disk(0);
+    cluster.start(0);
+    cluster.await_voters(&[0, 1, 2]);
+    (0..3).for_each(|node| cluster.kill(node));
+    cluster.start(0);
+    cluster.start(1);
+    cluster.converge();
+}
+
+#[test]
+fn two_empty_voters_that_wait_for_all_never_replace_the_quorum() {
+    for survivor in 0..3 {
+        let mut cluster = Cluster::started(survivor as u64, 3);
+        cluster.configure(|options| options.config.waits_for_all_voters = true);
+        cluster.converge();
+        cluster.kill(survivor);
+        let lost = [(survivor + 1) % 3, (survivor + 2) % 3];
+        for node in lost {
+            cluster.replace_disk(node);
+            cluster.start(node);
+        }
+        let assert_waiting = |cluster: &Cluster, expected: &str| {
+            cluster.sim.run_for(SECOND * 15);
+            assert_eq!(cluster.active(), None);
+            for node in lost {
+                assert_eq!(cluster.file(node), None);
+                let reason = cluster.quorum(node).unwrap().waiting_reason();
+                assert!(reason.contains(expected), "{reason}");
+            }
+        };
+        assert_waiting(&cluster, "needs 3 of its 3 voters");
+        cluster.start(survivor);
+        assert_waiting(&cluster, "ringlog cluster recover");
+        cluster.isolate(survivor);
+        for node in lost {
+            cluster.kill(node);
+            cluster.start(node);
+        }
+        assert_waiting(&cluster, "needs 3 of its 3 voters");
+    }
+}
+
+#[test]
 fn formation_survives_power_loss_at_any_time() {
-    for seed in 0..40 {
+    for seed in 0..50 {
         let mut cluster = Cluster::new(seed, 3);
+        cluster.configure(|options| options.config.waits_for_all_voters = seed >= 40);
         let mut random = cluster.sim.random("cuts");
         for _ in 0..4 {
             for node in 0..3 {
