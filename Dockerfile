@@ -1,11 +1,9 @@
-# An unprivileged image with `ringlog`, `ringlog-monitor` and `bench`:
+# An unprivileged image with `ringlog`, `ringlog-monitor` and `bench`, which replaces apache/kafka:
 #
 #     docker build -t ringlog .
-#     docker run --security-opt seccomp=tuning/seccomp.json \
-#         --ulimit memlock=-1 --ulimit nofile=1000000 -v ringlog:/var/lib/ringlog -p 9092:9092 \
-#         -e KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://HOST:9092 ringlog
+#     docker run -p 9092:9092 ringlog
 #
-# docs/containers.md explains these options.
+# docs/containers.md has the options for production.
 
 FROM rust:1.95.0-slim-bookworm AS build
 # The base image has a C compiler. glommio's build also needs git, and jemalloc's needs make.
@@ -24,27 +22,21 @@ COPY workspace-hack workspace-hack
 RUN cargo build --profile dist --locked --workspace --bins
 
 FROM debian:bookworm-slim
-# The monitor verifies the certificates of webhooks and mail servers.
+# The monitor verifies the certificates of webhooks and mail servers. Health checks use nc.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates \
+    && apt-get install -y --no-install-recommends ca-certificates netcat-openbsd \
     && rm -rf /var/lib/apt/lists/*
-RUN groupadd --gid 10001 ringlog \
-    && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /var/lib/ringlog \
-        --shell /usr/sbin/nologin ringlog \
-    && install -d -o ringlog -g ringlog -m 0750 /var/lib/ringlog \
-    && install -d /etc/ringlog \
-    && printf '%s\n' log.dirs=/var/lib/ringlog listeners=PLAINTEXT://:9092 \
-        >/etc/ringlog/server.properties
+COPY packaging/image /usr/lib/ringlog
+RUN bash /usr/lib/ringlog/install
 COPY --from=build /src/target/dist/ringlog /src/target/dist/ringlog-monitor \
     /src/target/dist/bench /usr/local/bin/
 USER 10001:10001
 # Logs need a real disk: the container's own layer is slow and is deleted with it.
-VOLUME /var/lib/ringlog
+VOLUME /var/lib/ringlog /var/lib/kafka/data
 # The monitor's default database is a file in the working directory.
 WORKDIR /var/lib/ringlog
 EXPOSE 9092 8048
 # A clean shutdown finishes pending requests and flushes the logs. Allow it 60 s: docker stop -t 60.
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["/usr/local/bin/ringlog"]
-# KAFKA_* environment variables override the file.
-CMD ["start", "--env", "-c", "/etc/ringlog/server.properties"]
+ENTRYPOINT ["/usr/lib/ringlog/entrypoint"]
+CMD ["/etc/kafka/docker/run"]

@@ -27,9 +27,7 @@ x-settings: &settings
 
 x-node: &node
   build: .
-  # Formatting leaves a formatted volume unchanged.
-  entrypoint: [/bin/sh, -c]
-  command: ["ringlog format --env && exec ringlog start --env"]
+  # Allows io_uring.
   security_opt: ["seccomp=tuning/seccomp.json"]
   ulimits:
     memlock: -1

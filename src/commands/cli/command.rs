@@ -11,6 +11,7 @@ use super::config::{self, ConfigCommand};
 use super::consume::{self, ConsumeArgs};
 use super::format::{self, FormatArgs};
 use super::group::{self, GroupArgs};
+use super::image::{self, ImageCommand};
 use super::log::{self, LogArgs};
 use super::man::ManArgs;
 use super::mirror::{self, MirrorArgs};
@@ -80,13 +81,16 @@ enum Command {
     Completions(CompletionsArgs),
     /// Write the man pages to a directory
     Man(ManArgs),
+    /// Internal commands for the scripts of the container image
+    #[command(subcommand, hide = true)]
+    Image(ImageCommand),
 }
 
 impl Command {
     /// What is logged unless `RINGLOG_LOG` says otherwise.
     fn log_level(&self) -> &'static str {
         match self {
-            Command::Format(_) | Command::Start(_) => "info",
+            Command::Format(_) | Command::Start(_) | Command::Image(ImageCommand::Run(_)) => "info",
             // The simulated brokers have every reason to complain.
             Command::Sim(_) => "off",
             _ => "warn",
@@ -149,6 +153,7 @@ fn run(command: Command) -> Result<()> {
         Command::Top(args) => top::run(&args),
         Command::Tune(args) => tune::run(&args),
         Command::Log(args) => log::run(&args),
+        Command::Image(command) => image::run(&command),
         Command::Sim(args) => sim::run(&args),
         Command::Completions(args) => completions::run(&args, Arguments::command()),
         Command::Man(args) => args.write_pages(Arguments::command()),

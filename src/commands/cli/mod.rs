@@ -23,6 +23,7 @@ mod consume;
 #[doc(hidden)]
 pub mod fuzzing;
 mod group;
+mod image;
 mod log;
 mod mirror;
 mod monitor;

@@ -296,7 +296,7 @@ async fn delete(admin: &Admin, args: &DeleteArgs) -> Result<()> {
 }
 
 /// The first failure, if there is one that is not accepted.
-fn all_done(results: Vec<TopicResult>, accepted: Option<KafkaErrorCode>) -> Result<()> {
+pub(super) fn all_done(results: Vec<TopicResult>, accepted: Option<KafkaErrorCode>) -> Result<()> {
     let failures = results.into_iter().filter_map(|topic| topic.result.err());
     let failures: Vec<ClientError> = failures
         .filter(|error| error.broker_code().is_none() || error.broker_code() != accepted)

@@ -100,6 +100,21 @@ pub fn random_cluster_id() -> Result<String> {
 }
 
 impl FormatArgs {
+    /// Returns the arguments of a command that has no option besides its configuration.
+    pub fn new(config: ConfigArgs) -> FormatArgs {
+        FormatArgs {
+            config,
+            cluster_id: None,
+            standalone: false,
+            initial_controllers: None,
+            no_initial_controllers: false,
+            add_scram: Vec::new(),
+            ignore_formatted: false,
+            release_version: None,
+            feature: Vec::new(),
+        }
+    }
+
     fn load_config(&self) -> Result<BrokerConfig> {
         let mut config = self.config.load()?;
         if let Some(id) = &self.cluster_id

@@ -50,6 +50,11 @@ impl ConfigArgs {
         }
     }
 
+    /// Adds a `key=value` setting that overrides all others.
+    pub fn add_override(&mut self, setting: &str) {
+        self.overrides.push(setting.to_owned());
+    }
+
     pub fn file(&self) -> Option<&Path> {
         self.config.as_deref()
     }
@@ -106,6 +111,11 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
 
 /// Runs the broker until SIGTERM, SIGINT or SIGHUP, or until it fails.
 pub fn run(args: &ConfigArgs) -> Result<()> {
+    run_and_announce(args, &|| ())
+}
+
+/// Works like [`run`], and calls `announce` once the broker serves.
+pub fn run_and_announce(args: &ConfigArgs, announce: &dyn Fn()) -> Result<()> {
     let config = args.load()?;
     directories::check_persistent(&config)?;
     directories::log_sandbox_errors(&config);
@@ -127,6 +137,7 @@ pub fn run(args: &ConfigArgs) -> Result<()> {
     };
     service.ready(broker.info());
     banner(broker.info(), broker.memory_budget(), &config);
+    announce();
     if let Err(error) = broker.wait() {
         bail!("the broker ended: {error}");
     }

@@ -6,6 +6,7 @@ pub(super) mod fetch_path;
 pub(super) mod ineffective;
 pub(super) mod io_budgets;
 pub(super) mod listener;
+mod localhost;
 pub(super) mod memory;
 mod profiling;
 pub(super) mod shard_cpus;
@@ -133,6 +134,7 @@ impl BrokerConfig {
         let log_dirs = log_dirs(&settings)?;
         tiering::check_on_load(&mut settings, &log_dirs)?;
         check_together(&settings)?;
+        localhost::check(&settings)?;
         settings.shard_cpus()?;
         let node_id = int(&settings, "node.id");
         let cluster = ClusterConfig::read(&settings, node_id);

@@ -162,7 +162,7 @@ impl ClusterConfig {
             voters,
             bootstrap_servers,
             auto_join: settings.boolean(AUTO_JOIN),
-            waits_for_all_voters: settings.boolean("controller.quorum.wait.for.all.voters"),
+            waits_for_all_voters: settings.boolean("controller.quorum.wait.for.all.voters.enable"),
             controller_listener,
             controller_address: controller_address.filter(|_| is_controller),
             controller_listener_name: controller_name

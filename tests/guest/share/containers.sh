@@ -5,7 +5,7 @@
 PROGRAMS=/opt/bin:/usr/local/bin:ro
 
 import_base_image() {
-    local tools=(/bin/{sh,rm,install} /usr/sbin/{useradd,groupadd})
+    local tools=(/bin/{sh,bash,rm,install,chmod,ln,hostname} /usr/sbin/{useradd,groupadd})
     mkdir -p base/{etc,tmp}
     ldd "${tools[@]}" /opt/bin/* | grep -o '/lib[^ ]*' | sort -u |
         xargs cp -L --parents -t base "${tools[@]}" /etc/{passwd,group,login.defs}
@@ -23,6 +23,7 @@ build_runtime_stage() {
     systemctl start docker
     import_base_image
     mkdir -p context/dist
+    cp -r /share/packaging context
     touch context/dist/{ringlog,ringlog-monitor,bench}
     {
         printf '%s\n' 'FROM scratch AS build' 'COPY dist /src/target/dist'

@@ -6,6 +6,7 @@ pub(crate) mod blocked_shards;
 pub(crate) mod controller_listener;
 pub(crate) mod failures;
 pub(crate) mod format;
+mod image;
 pub(crate) mod leader_moves;
 pub(crate) mod metrics;
 pub(crate) mod owners;

@@ -9,6 +9,7 @@ pub(crate) mod consume;
 pub(crate) mod consume_group;
 pub(crate) mod conventions;
 pub(crate) mod group;
+mod image;
 pub(crate) mod log_files;
 pub(crate) mod man;
 pub(crate) mod produce;

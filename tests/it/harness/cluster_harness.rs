@@ -244,12 +244,17 @@ impl TestCluster {
 
     /// Starts a node's process without waiting for it.
     pub(crate) fn spawn(&mut self, id: i32) {
+        self.spawn_as(id, "start");
+    }
+
+    /// Works like [`TestCluster::spawn`], with another subcommand that runs a node.
+    pub(crate) fn spawn_as(&mut self, id: i32, subcommand: &str) {
         assert!(self.nodes[&id].process.is_none(), "node {id} is running");
         let path = self.file(id, "log");
         let log = OpenOptions::new().create(true).append(true).open(path);
         let log = log.unwrap();
         let log_start = log.metadata().unwrap().len() as usize;
-        let mut command = self.command(id, "start");
+        let mut command = self.command(id, subcommand);
         command.stdout(log.try_clone().unwrap()).stderr(log);
         let node = self.node(id);
         (node.process, node.log_start) = (Some(command.spawn().unwrap()), log_start);

@@ -47,12 +47,19 @@ impl Topology<'_> {
         let image = call.node.shard.image();
         let listener = &call.session.security.name;
         let text = |text: &str| StrBytes::from_string(text.to_owned());
+        let (config, client) = (&call.node.config, call.session.peer.ip());
+        let is_local = image.brokers().all(|it| it.node_id == config.node_id)
+            && config.advertises_localhost(listener, client);
         let brokers = image.brokers().filter_map(|broker| {
             let mut endpoints = broker.endpoints.iter();
             let endpoint = endpoints.find(|endpoint| *endpoint.listener == **listener)?;
             Some(BrokerNode {
                 id: BrokerId(broker.node_id),
-                host: text(&endpoint.host),
+                host: text(if is_local {
+                    "localhost"
+                } else {
+                    &endpoint.host
+                }),
                 port: i32::from(endpoint.port),
                 rack: broker.rack.as_deref().map(text),
                 is_fenced: !image.is_unfenced(broker.node_id),

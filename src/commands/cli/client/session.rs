@@ -20,6 +20,8 @@ const API_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long no broker may answer before a command that goes on says so.
 const OUTAGE_TOLD_AFTER: Duration = Duration::from_secs(5);
 
+const CONNECT_RETRY_PAUSE: Duration = Duration::from_millis(250);
+
 const FAREWELL: &str = "ringlog: exiting immediately after a second signal\n";
 
 // Not a doc comment, because clap would use it as the description of the command.
@@ -90,6 +92,20 @@ where
     F: Fn(Session) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = Result<()>> + 'static,
 {
+    run_when_reachable(properties, role, Duration::ZERO, body)
+}
+
+/// Works like [`run`], but keeps trying to reach the cluster for `wait_max`.
+pub(in crate::cli) fn run_when_reachable<F, Fut>(
+    properties: &ClientProperties,
+    role: ClientRole,
+    wait_max: Duration,
+    body: F,
+) -> Result<()>
+where
+    F: Fn(Session) -> Fut + Clone + Send + 'static,
+    Fut: Future<Output = Result<()>> + 'static,
+{
     let stop = StopSignal::new();
     let signal = FirstSignal::register(&[SIGINT, SIGTERM], &stop, FAREWELL)?;
     preflight_client()?;
@@ -104,7 +120,20 @@ where
         let (options, body) = (client_options.clone(), body.clone());
         let security = security.clone();
         async move {
-            let client = Client::with_security(&reactor, options, security).await?;
+            let (deadline, mut has_warned) = (reactor.now() + wait_max, false);
+            let client = loop {
+                let result = Client::with_security(&reactor, options.clone(), security.clone());
+                let may_retry = || reactor.now() < deadline && !stop.is_set();
+                match result.await {
+                    Err(error) if error.is_retriable() && may_retry() => {
+                        if !std::mem::replace(&mut has_warned, true) {
+                            logging::warn!("{error}; retrying for {} s", wait_max.as_secs());
+                        }
+                        reactor.sleep(CONNECT_RETRY_PAUSE).await;
+                    }
+                    result => break result?,
+                }
+            };
             body(Session {
                 reactor,
                 client,

@@ -45,14 +45,17 @@ pub(in crate::config) const KEYS: &[Key] = &[
             "Whether this controller adds itself to the voters of a dynamic quorum once it has \
              caught up. A voter that was removed stays an observer.",
         ),
-    Key::broker("controller.quorum.wait.for.all.voters", Kind::Boolean)
-        .default("false")
-        .own()
-        .doc(
-            "Whether a new quorum forms only with every listed voter present, instead of a \
+    Key::broker(
+        "controller.quorum.wait.for.all.voters.enable",
+        Kind::Boolean,
+    )
+    .default("false")
+    .own()
+    .doc(
+        "Whether a new quorum forms only with every listed voter present, instead of a \
              majority. Enable it wherever empty directories are formatted automatically, as the \
              container image does. It has no effect on an existing quorum.",
-        ),
+    ),
     at_least(
         "controller.quorum.election.timeout.ms",
         Kind::Int,

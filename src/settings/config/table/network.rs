@@ -14,6 +14,13 @@ pub(super) const KEYS: &[Key] = &[
         "The addresses that clients are given, with the same names as in `listeners`. If not \
              set or empty, `listeners` applies.",
     ),
+    Key::broker("advertised.localhost.clients", Kind::StringList)
+        .own()
+        .doc(
+            "The IP addresses of clients that are given `localhost` instead of this machine's \
+             name, because they connect through a forwarded port. It applies only to a sole \
+             broker, and to listeners whose advertised host is empty.",
+        ),
     Key::broker("listener.security.protocol.map", Kind::StringList)
         .default("PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL")
         .doc(

@@ -1,0 +1,114 @@
+//! The image's default command, which formats a new cluster node as Kafka's image does.
+//!
+//! An empty directory may be a lost or unmounted volume, so three rules protect the data:
+//!
+//! - A node is formatted only if all of its directories are empty.
+//! - The default cluster ID is used only for that, and is never compared with stored data.
+//! - A new quorum needs every voter, because the absent one may hold the cluster's metadata. This
+//!   applies at every startup, since a node may restart between formatting and the first election.
+
+use std::fs;
+use std::io::{ErrorKind, Write};
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use clap::Args;
+
+use crate::cli::format::{self, FormatArgs};
+use crate::cli::start::{self, ConfigArgs};
+use crate::config::{BrokerConfig, Source};
+use crate::log::is_foreign_entry;
+
+/// The ID that `apache/kafka` uses without `CLUSTER_ID`.
+const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+
+const WAIT_FOR_ALL_VOTERS: &str = "controller.quorum.wait.for.all.voters.enable=true";
+
+/// Where Kafka's images keep their data unless `log.dirs` is set.
+const KAFKA_DIRECTORIES: [&str; 3] = [
+    "/var/lib/kafka/data",
+    "/tmp/kafka-logs",
+    "/tmp/kraft-combined-logs",
+];
+
+#[derive(Args, Clone, Debug)]
+pub(in crate::cli) struct NodeArgs {
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Set one key unless the configuration sets it (repeatable)
+    #[arg(long = "default", value_name = "KEY=VALUE")]
+    defaults: Vec<String>,
+}
+
+impl NodeArgs {
+    fn with_defaults(&self) -> Result<ConfigArgs> {
+        let (given, mut args) = (self.config.load_silently()?, self.config.clone());
+        let defaults = self.defaults.iter().map(String::as_str);
+        for setting in defaults.chain([WAIT_FOR_ALL_VOTERS]) {
+            let (key, _) = setting
+                .split_once('=')
+                .context("--default needs KEY=VALUE")?;
+            let current = given.settings.get(key);
+            if current.is_none_or(|it| it.source == Source::Default) {
+                args.add_override(setting);
+            }
+        }
+        Ok(args)
+    }
+}
+
+pub(super) fn run(args: &NodeArgs) -> Result<()> {
+    let args = args.with_defaults()?;
+    let config = args.load_silently()?;
+    warn_of_unused_data(&config);
+    // A single node formats itself at startup.
+    if config.cluster().names_other_nodes && config.log_dirs.iter().all(|it| is_empty(it)) {
+        let mut args = args.clone();
+        if config.cluster_id.is_none() {
+            logging::warn!(
+                "CLUSTER_ID is not set, so this node gets the default ID {DEFAULT_CLUSTER_ID}, \
+                 which does not keep it out of other clusters with that ID"
+            );
+            args.add_override(&format!("cluster.id={DEFAULT_CLUSTER_ID}"));
+        }
+        format::run(&FormatArgs::new(args))?;
+    }
+    start::run_and_announce(&args, &|| {
+        // A closed pipe must not stop the broker.
+        let _ = writeln!(
+            std::io::stdout(),
+            "Ready. For tools that wait for Kafka's log lines: [KafkaServer id={}] started; Kafka \
+             Server started; Transitioning from RECOVERY to RUNNING",
+            config.node_id
+        );
+    })
+}
+
+/// Returns whether a directory is missing, or shows no use by a broker. An unreadable directory is
+/// not empty.
+fn is_empty(directory: &Path) -> bool {
+    let is_ignored = |name: &str| match name {
+        // Left by an interrupted format.
+        "meta.properties.tmp" => true,
+        ".kafka_cleanshutdown" => false,
+        _ => is_foreign_entry(name),
+    };
+    match fs::read_dir(directory) {
+        Ok(mut entries) => {
+            entries.all(|entry| entry.is_ok_and(|it| is_ignored(&it.file_name().to_string_lossy())))
+        }
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
+}
+
+fn warn_of_unused_data(config: &BrokerConfig) {
+    for name in KAFKA_DIRECTORIES {
+        let path = Path::new(name);
+        if path.join("meta.properties").exists() && !config.log_dirs.iter().any(|it| it == path) {
+            logging::warn!(
+                "{name} holds a broker's data, but is not a log directory; to use it, set \
+                 KAFKA_LOG_DIRS={name}"
+            );
+        }
+    }
+}
