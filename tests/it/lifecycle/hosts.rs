@@ -166,10 +166,26 @@ fn a_flame_graph_needs_no_writable_temporary_directory() {
     assert!(std::fs::read_to_string(file).unwrap().contains("<svg"));
 }
 
-fn affinity(thread: Pid) -> Vec<usize> {
-    let mask = sched_getaffinity(thread).unwrap();
+#[test]
+fn an_idle_broker_with_32_shards_and_8_log_directories_has_at_most_200_threads() {
+    let directory = directory();
+    let paths = (0..8).map(|index| format!("{}/{index}", directory.path().display()));
+    let log_dirs = format!("log.dirs={}", Vec::from_iter(paths).join(","));
+    // A host with one CPU allows only 16.
+    let shards = format!("shards={}", 32.min(16 * ringlog::io::available_cpus().len()));
+    let broker = BrokerProcess::start(directory.path(), &[&shards, &log_dirs]);
+    works(&mut broker.connect(), "t");
+    crate::eventually("the threads of the startup have exited", || {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap();
+        (tasks.count() <= 200).then_some(())
+    });
+}
+
+/// Returns `None` if the thread has exited.
+fn affinity(thread: Pid) -> Option<Vec<usize>> {
+    let mask = sched_getaffinity(thread).ok()?;
     let cpus = 0..CpuSet::count();
-    cpus.filter(|&cpu| mask.is_set(cpu).unwrap()).collect()
+    Some(cpus.filter(|&cpu| mask.is_set(cpu).unwrap()).collect())
 }
 
 /// Starts a broker and returns the affinity mask of each shard.
@@ -188,6 +204,7 @@ fn shard_masks(settings: &[&str]) -> Vec<Vec<usize>> {
         let mask = affinity(Pid::from_raw(
             task.file_name().to_str().unwrap().parse().unwrap(),
         ));
+        let Some(mask) = mask else { continue };
         let narrowest = masks.entry(shard.parse().unwrap()).or_insert(mask.clone());
         if mask.len() < narrowest.len() {
             *narrowest = mask;
@@ -198,7 +215,7 @@ fn shard_masks(settings: &[&str]) -> Vec<Vec<usize>> {
 
 #[test]
 fn shards_are_pinned_only_if_they_fill_the_mask_or_cpus_are_listed() {
-    let all = affinity(Pid::from_raw(0));
+    let all = affinity(Pid::from_raw(0)).unwrap();
     let one_per_cpu = format!("shards={}", all.len());
     let singles: Vec<_> = all.iter().map(|&cpu| vec![cpu]).collect();
     assert_eq!(shard_masks(&[&one_per_cpu]), singles);

@@ -163,6 +163,9 @@ def shard_waits(pid):
     """Seconds that each shard's thread has waited for a core."""
     waits = {}
     for task in Path(f"/proc/{pid}/task").iterdir():
-        if (task / "comm").read_text().startswith("shard-"):
-            waits[task.name] = int((task / "schedstat").read_text().split()[1]) / 1e9
+        try:
+            if (task / "comm").read_text().startswith("shard-"):
+                waits[task.name] = int((task / "schedstat").read_text().split()[1]) / 1e9
+        except (FileNotFoundError, ProcessLookupError):
+            continue  # An idle blocking thread has exited.
     return waits
