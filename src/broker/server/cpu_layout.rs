@@ -54,7 +54,13 @@ impl CpuLayout {
         let cpus = cpus.map_err(|error| error.to_string())?;
         // A controller-only node does all of its work on shard 0.
         let shards = config.shards.or(config.listeners.is_empty().then_some(1));
-        CpuLayout::choose(shards, cpus, host)
+        let is_listed = matches!(cpus, ShardCpus::List(_));
+        let mut layout = CpuLayout::choose(shards, cpus, host)?;
+        if !is_listed {
+            // A light load runs on the lowest shards, which should not share cores.
+            layout.pinned_to = io::physical_cores_first(&layout.pinned_to);
+        }
+        Ok(layout)
     }
 
     fn choose(

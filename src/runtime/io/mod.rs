@@ -61,6 +61,7 @@ pub use thread_clock::{ThreadClock, ThreadTimes};
 pub use tls::{TlsRole, explain_tls_error};
 #[cfg(feature = "broker")]
 pub use uring::CpuProfile;
+pub use uring::physical_cores_first;
 pub use uring::{HostTick, locked_memory_wanted, memory_limit, uses_huge_pages_of};
 pub use uring::{KernelFiles, MountEntry, ThreadDemand, Watchdog, device_name};
 pub use uring::{

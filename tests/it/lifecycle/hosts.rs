@@ -218,7 +218,9 @@ fn shards_are_pinned_only_if_they_fill_the_mask_or_cpus_are_listed() {
     let all = affinity(Pid::from_raw(0)).unwrap();
     let one_per_cpu = format!("shards={}", all.len());
     let singles: Vec<_> = all.iter().map(|&cpu| vec![cpu]).collect();
-    assert_eq!(shard_masks(&[&one_per_cpu]), singles);
+    let mut pinned = shard_masks(&[&one_per_cpu]);
+    pinned.sort();
+    assert_eq!(pinned, singles);
     assert_eq!(shard_masks(&["shards=1"]), [&all[..]]);
     let unpinned = shard_masks(&[&one_per_cpu, "shard.cpus=none"]);
     assert_eq!(unpinned, vec![all.clone(); all.len()]);

@@ -20,6 +20,7 @@
 //! | `directory`, `facts` | names, small files, locks, what the disk says of itself |
 //! | `file_system` | how a file system is formatted and mounted |
 //! | `origin` | the identity of a directory's disk and machine |
+//! | `topology` | physical cores and NUMA nodes |
 //! | `descriptors` | how many there are |
 //! | `listener`, `stream` | connections |
 //! | `host_watch`, `socket_times` | evidence for the profile: CPU quotas, pauses, network delays |
@@ -82,6 +83,7 @@ mod thread_limit;
 mod thread_usage;
 mod threads;
 mod timers;
+mod topology;
 mod wakes;
 mod watchdog;
 mod worker_share;
@@ -116,5 +118,6 @@ pub use stream::{UringCloser, UringReader, UringStream, UringWriter};
 pub use thread_limit::ThreadDemand;
 pub use thread_limit::preflight_threads;
 pub(crate) use thread_usage::ThreadUsage;
+pub use topology::physical_cores_first;
 pub use watchdog::Watchdog;
 pub use workers::set_worker_limit;

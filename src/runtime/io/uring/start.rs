@@ -224,6 +224,9 @@ fn make_shard(
     backend: Backend,
     epoch: Instant,
 ) -> std::io::Result<(Executor, Handle)> {
+    if !options.cpus.is_empty() {
+        super::topology::keep_memory_local();
+    }
     // Before the executor pins this thread, so that they are not pinned.
     let threads = Threads::start(blocking_thread_count(options.directory_count))?;
     let cpu = options.cpus.get(shard.index() % options.cpus.len().max(1));
