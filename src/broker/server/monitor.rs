@@ -11,7 +11,7 @@ use super::listeners;
 use super::profiling::Profiling;
 use crate::config::{BrokerConfig, HostPort, MetricsListener};
 use crate::http::{Request, Response, Status};
-use crate::io::{Listener, Mailbox, Reactor, SocketBuffers};
+use crate::io::{Listener, Mailbox, Reactor, Semaphore, SocketBuffers};
 use crate::metadata::Endpoint;
 use crate::metrics::{
     Broker, Buckets, CONTENT_TYPE, LogDirSpace, ShardCounter, ShardGauge, Snapshot,
@@ -42,6 +42,8 @@ pub(super) struct Monitor {
     pub(super) endpoints: Arc<[Option<Endpoint>]>,
     pub(super) started: Monotonic,
     pub(super) profiling: Profiling,
+    /// Keeps concurrent scrapes from taking the threads of file operations.
+    pub(super) rendering: Semaphore,
 }
 
 /// Binds `metrics.listener`. One that was not asked for and cannot be had is gone without.
@@ -105,38 +107,48 @@ impl Monitor {
         let log_dirs = self.shard.log_dirs().await;
         match request.path.as_str() {
             "/metrics" => {
-                let groups = self.shard.scrape_groups().await;
-                let replication = self.shard.scrape_replication().await;
-                let replication = replication.map(|it| it.text()).unwrap_or_default();
-                let shares = self.shard.scrape_shares(None).await.text();
-                let mirrors = self.shard.scrape_mirrors().await;
                 let is_fine = query.split('&').any(|it| it == "buckets=fine");
                 let buckets = if is_fine {
                     Buckets::Fine
                 } else {
                     Buckets::Fixed
                 };
-                let text = self.metrics(&shards, &log_dirs, buckets) + &replication + &mirrors;
-                Response::ok(CONTENT_TYPE, text + &shares + &groups.text())
+                Response::ok(CONTENT_TYPE, self.metrics(shards, &log_dirs, buckets).await)
             }
             _ => Response::ok("application/json", self.status(&shards, &log_dirs)),
         }
     }
 
-    fn metrics(&self, shards: &[Snapshot], log_dirs: &[LogDirState], buckets: Buckets) -> String {
-        let log_dirs = log_dirs.iter().map(|state| {
+    /// Merges and formats on another thread, because that work grows with the number of shards.
+    async fn metrics(&self, shards: Vec<Snapshot>, log_dirs: &[LogDirState], buckets: Buckets) -> String {
+        let groups = self.shard.scrape_groups().await;
+        let replication = self.shard.scrape_replication().await;
+        let shares = self.shard.scrape_shares(None).await;
+        let mirrors = self.shard.scrape_mirrors().await;
+        let log_dirs = Vec::from_iter(log_dirs.iter().map(|state| {
             let free_bytes = state.offline.is_none().then_some(state.free_bytes);
             (state.path.display().to_string(), free_bytes)
-        });
-        let broker = Broker {
-            cluster_id: &self.cluster_id,
-            node_id: self.config.node_id,
-            uptime: self.reactor.now().since(self.started),
-            log_dirs: &log_dirs.collect::<Vec<_>>(),
-            api_name: |key| Api::from_code(key).map(Api::name),
+        }));
+        let (cluster_id, node_id) = (Arc::clone(&self.cluster_id), self.config.node_id);
+        let uptime = self.reactor.now().since(self.started);
+        let spaces = log_dir_space_text(&self.shard.log_dir_spaces());
+        let render = move || {
+            let broker = Broker {
+                cluster_id: &cluster_id,
+                node_id,
+                uptime,
+                log_dirs: &log_dirs,
+                api_name: |key| Api::from_code(key).map(Api::name),
+            };
+            prometheus_text_with(&broker, &shards, buckets)
+                + &spaces
+                + &replication.map(|it| it.text()).unwrap_or_default()
+                + &mirrors
+                + &shares.text()
+                + &groups.text()
         };
-        prometheus_text_with(&broker, shards, buckets)
-            + &log_dir_space_text(&self.shard.log_dir_spaces())
+        let _permit = self.rendering.acquire(1).await;
+        self.reactor.beside(render).await
     }
 
     fn status(&self, shards: &[Snapshot], log_directories: &[LogDirState]) -> String {

@@ -371,6 +371,7 @@ async fn start(
         bound: addresses,
         endpoints,
         started,
+        rendering: Semaphore::new(1),
         profiling: Profiling::new(plan.watchdog.clone(), plan.telemetry.clone()),
     };
     Ok(Started {
