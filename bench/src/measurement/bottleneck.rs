@@ -35,19 +35,28 @@ pub(crate) struct Busiest {
 impl Busiest {
     /// The first `producer_count` client threads are the producers.
     pub(crate) fn of(watched: &Watched, producer_count: usize) -> Busiest {
-        let share = |kind: &str, count: usize| {
-            let index = |name: &str| name.strip_prefix(kind)?.strip_prefix('-')?.parse().ok();
-            let threads = watched.threads.iter();
-            let threads =
-                threads.filter(|(name, _)| index(name).is_some_and(|it: usize| it < count));
-            let seconds = threads.map(|(_, seconds)| *seconds).reduce(f64::max)?;
-            Some(seconds / watched.elapsed.as_secs_f64().max(1e-9))
-        };
+        let producers = shares(watched, THREAD_NAME).filter(|it| it.0 < producer_count);
         Busiest {
-            producer_share: share(THREAD_NAME, producer_count).unwrap_or(0.0),
-            shard_share: share("shard", usize::MAX),
+            producer_share: producers.map(|it| it.1).fold(0.0, f64::max),
+            shard_share: shares(watched, "shard").map(|it| it.1).reduce(f64::max),
         }
     }
+
+    /// Subtracts the share of its time in which each shard polled for work.
+    pub(crate) fn without_polling(mut self, watched: &Watched, polling: &[f64]) -> Busiest {
+        let busy = shares(watched, "shard")
+            .map(|(shard, share)| share - polling.get(shard).unwrap_or(&0.0));
+        self.shard_share = self.shard_share.map(|_| busy.fold(0.0, f64::max));
+        self
+    }
+}
+
+/// Returns the number and the CPU share of each thread that is named `kind-NUMBER`.
+fn shares(watched: &Watched, kind: &str) -> impl Iterator<Item = (usize, f64)> {
+    watched.threads.iter().filter_map(move |(name, seconds)| {
+        let number = name.strip_prefix(kind)?.strip_prefix('-')?.parse().ok()?;
+        Some((number, seconds / watched.elapsed.as_secs_f64().max(1e-9)))
+    })
 }
 
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
@@ -161,6 +170,17 @@ mod tests {
         (report.cpu.client_cores, report.cpu.broker_cores) = (1.9, Some(2.0));
         change(&mut report);
         Bottleneck::of(&report).side
+    }
+
+    #[test]
+    fn a_polling_shard_does_not_count_as_busy() {
+        let watched = Watched {
+            elapsed: std::time::Duration::from_secs(2),
+            threads: vec![("shard-0".to_owned(), 2.0), ("shard-1".to_owned(), 1.0)],
+            ..Watched::default()
+        };
+        let busiest = Busiest::of(&watched, 1).without_polling(&watched, &[0.75, 0.0]);
+        assert_eq!(busiest.shard_share, Some(0.5));
     }
 
     #[test]

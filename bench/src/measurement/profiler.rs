@@ -111,6 +111,8 @@ pub(crate) struct Profiled {
     pub(crate) profiles: Vec<BrokerProfile>,
     /// `None` if no broker was profiled.
     pub(crate) verdict: Option<Verdict>,
+    /// The share of its time in which each shard polled for work, broker by broker.
+    pub(crate) polling_shares: Vec<f64>,
     /// Warnings for the report.
     pub(crate) failures: Vec<String>,
     /// Folded stacks, in which the nodes of a cluster are merged.
@@ -259,10 +261,12 @@ impl<'a> Profiler<'a> {
         let followers = Followers::of_profiles(ended.iter().flatten());
         let is_profiled = ended.iter().any(Result::is_ok);
         let verdict = is_profiled.then(|| Waits::of_profiles(ended.iter().flatten()).verdict());
-        let mut stacks = String::new();
+        let (mut stacks, mut polling_shares) = (String::new(), Vec::new());
         for (window, ended) in self.windows.iter().zip(ended) {
             match ended {
                 Ok(profile) => {
+                    let share = |us: &u64| *us as f64 / 1e3 / profile.duration_ms.max(1) as f64;
+                    polling_shares.extend(profile.polling_us.iter().map(share));
                     let sampled = self.is_sampling.then(|| {
                         window.stacks(profile.node_id, self.windows.len() > 1, &mut failures)
                     });
@@ -283,6 +287,7 @@ impl<'a> Profiler<'a> {
         Profiled {
             profiles,
             verdict,
+            polling_shares,
             failures,
             stacks,
         }

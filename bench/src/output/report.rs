@@ -43,6 +43,8 @@ pub(crate) struct CpuReport {
     /// Milliseconds, user and system, for 10^6 bytes of record values.
     pub(crate) broker_ms_per_mb: Option<f64>,
     pub(crate) broker_cores: Option<f64>,
+    /// The part of `broker_cores` in which shards polled for work. Known from a profile.
+    pub(crate) broker_polling_cores: Option<f64>,
     pub(crate) client_ms_per_mb: f64,
     pub(crate) client_cores: f64,
     /// Share of the machine's time that its host gave to others.
@@ -56,10 +58,22 @@ impl CpuReport {
         CpuReport {
             broker_ms_per_mb: cpu.broker.map(per_mb),
             broker_cores: cpu.broker.map(cores),
+            broker_polling_cores: None,
             client_ms_per_mb: per_mb(cpu.client),
             client_cores: cores(cpu.client),
             steal_percent,
         }
+    }
+
+    pub(crate) fn with_polling(mut self, shard_shares: &[f64]) -> CpuReport {
+        self.broker_polling_cores = shard_shares.iter().copied().reduce(|sum, it| sum + it);
+        self
+    }
+
+    /// Returns the text that follows the broker's CPU time, if it has polled.
+    fn polling_text(&self) -> String {
+        let cores = self.broker_polling_cores.filter(|it| *it > 0.0);
+        cores.map_or_else(String::new, |it| format!(" with {it:.2} cores of polling"))
     }
 }
 
@@ -459,9 +473,10 @@ impl RateReport {
 impl Display for CpuReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self.broker_ms_per_mb.zip(self.broker_cores) {
-            Some((cost, cores)) => write!(f, "broker {cost:.2} ms/MB ({cores:.2} cores), ")?,
-            None => f.write_str("broker unknown (see --broker-pid), ")?,
+            Some((cost, cores)) => write!(f, "broker {cost:.2} ms/MB ({cores:.2} cores)")?,
+            None => f.write_str("broker unknown (see --broker-pid)")?,
         }
+        write!(f, "{}, ", self.polling_text())?;
         let (cost, cores) = (self.client_ms_per_mb, self.client_cores);
         write!(
             f,

@@ -118,6 +118,8 @@ metrics! {
         IsrShrinks, "isr_shrinks", Count, "Changes that removed replicas from an ISR led here.";
         IsrExpansions, "isr_expansions", Count, "Changes that added replicas to an ISR led here.";
         ShardCpuTime, "shard_cpu", Nanoseconds, "User and system CPU time of the shard's thread.";
+        ShardPollingTime, "shard_polling", Nanoseconds,
+            "Time in which the shard's thread polled for work instead of sleeping.";
         ShardWakeups, "shard_wakeups", Count,
             "Times the shard's thread slept and was woken (voluntary context switches).";
         ShareDelivered, "share_delivered_records", Count,

@@ -114,6 +114,8 @@ struct Window {
     until: Monotonic,
     filter: Arc<WindowFilter>,
     part: WindowPart,
+    /// The shard's polling time when the window began.
+    polled_before: Duration,
 }
 
 /// A request with a smaller delay that ends before `until` needs no work.
@@ -228,14 +230,23 @@ impl Recorder {
         let sample = self.sample(now);
         self.last_sample.set(sample);
         if self.timelines.try_push(self.reactor.shard(), sample) {
-            let is_profiled = self.windows.borrow().iter().any(|it| now < it.until);
-            let interval = if is_profiled {
+            let interval = if self.is_profiled(now) {
                 FINE_INTERVAL
             } else {
                 COARSE_INTERVAL
             };
             self.next_sample_at.set(now + interval);
             self.next_fine_sample_at.set(now + FINE_INTERVAL);
+        }
+    }
+
+    fn is_profiled(&self, now: Monotonic) -> bool {
+        self.windows.borrow().iter().any(|it| now < it.until)
+    }
+
+    fn count_polling(&self, now: Monotonic) {
+        for window in self.windows.borrow_mut().iter_mut().filter(|it| now < it.until) {
+            window.part.polling_time = self.reactor.polling_time() - window.polled_before;
         }
     }
 
@@ -379,6 +390,7 @@ impl Recorder {
     /// Takes a sample when the shard's periodic timer fires, and records a stall if it is late.
     pub(crate) fn timer_fired(&self, now: Monotonic, next_due_at: Monotonic) {
         self.tick(now);
+        self.count_polling(now);
         let span = self.timer_due_at.replace(next_due_at)..now;
         let late = now.since(span.start);
         self.timer_delay.set(late);
@@ -494,6 +506,7 @@ impl Recorder {
             until,
             filter,
             part,
+            polled_before: self.reactor.polling_time(),
         });
         self.next_sample_at.set(self.next_fine_sample_at.get());
         for threshold in &self.thresholds {
@@ -503,6 +516,7 @@ impl Recorder {
 
     /// Returns `None` if the window is unknown or has been discarded.
     pub(crate) fn end_window(&self, id: WindowId) -> Option<WindowPart> {
+        self.count_polling(self.reactor.now());
         let mut windows = self.windows.borrow_mut();
         let index = windows.iter().position(|it| it.id == id)?;
         Some(windows.swap_remove(index).part)

@@ -254,6 +254,9 @@ pub struct Activity {
 pub struct Profile {
     pub node_id: NodeId,
     pub duration_ms: u64,
+    /// How long each shard polled for work instead of sleeping. Empty from an older broker.
+    #[serde(default)]
+    pub polling_us: Vec<u64>,
     /// The APIs that had requests, by descending total delay.
     pub apis: Vec<ApiProfile>,
     /// What delayed this broker as a follower, the oldest first. `None` from an older broker.

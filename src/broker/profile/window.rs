@@ -44,9 +44,13 @@ impl fmt::Display for WindowId {
     }
 }
 
-/// What one shard has recorded in a window, by API key.
+/// What one shard has recorded in a window.
 #[derive(Debug, Default)]
-pub(crate) struct WindowPart(BTreeMap<i16, ApiPart>);
+pub(crate) struct WindowPart {
+    /// By API key.
+    apis: BTreeMap<i16, ApiPart>,
+    pub(super) polling_time: Duration,
+}
 
 #[derive(Debug)]
 struct ApiPart {
@@ -76,7 +80,7 @@ impl Start {
 impl WindowPart {
     /// Counts a request, and calls `request` if it is among the slowest.
     pub(super) fn record(&mut self, clock: &StageClock, request: impl Fn() -> Arc<Kept>) {
-        let part = self.0.entry(clock.api_key()).or_insert_with_key(|key| {
+        let part = self.apis.entry(clock.api_key()).or_insert_with_key(|key| {
             let capacity = match Api::from_code(*key) {
                 Some(Api::Produce | Api::Fetch) => DATA_REQUESTS_MAX,
                 _ => OTHER_REQUESTS_MAX,
@@ -110,7 +114,7 @@ pub(crate) fn summarize(
     shards: &[WindowPart],
 ) -> Profile {
     let mut by_api = BTreeMap::<i16, Vec<&ApiPart>>::new();
-    for (key, part) in shards.iter().flat_map(|it| &it.0) {
+    for (key, part) in shards.iter().flat_map(|it| &it.apis) {
         by_api.entry(*key).or_default().push(part);
     }
     let apis = by_api.iter();
@@ -120,6 +124,7 @@ pub(crate) fn summarize(
     Profile {
         node_id: reporter.node_id,
         duration_ms: duration.as_millis() as u64,
+        polling_us: Vec::from_iter(shards.iter().map(|it| it.polling_time.as_micros() as u64)),
         apis,
         follower_delays: Some(reporter.follower_delays()),
         stalls: reporter.stalls(),

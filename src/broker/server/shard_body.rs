@@ -201,6 +201,9 @@ impl BrokerPlan {
 
 /// Runs one shard until the plan's stop signal is set or the shard fails.
 pub async fn run_shard(reactor: Reactor, plan: BrokerPlan) -> Result<(), ShardError> {
+    if plan.config.shard_spin_before_park.is_none() {
+        reactor.adapt_polling();
+    }
     let shard = Shard::join(&reactor, plan.shards.clone()).await;
     if let Some(watchdog) = plan.watchdog.clone() {
         reactor.spawn(watchdog.report(reactor.clone())).detach();

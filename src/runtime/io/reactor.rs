@@ -127,6 +127,23 @@ impl Reactor {
         )
     }
 
+    /// Returns how long this shard has polled without finding work.
+    #[doc(hidden)]
+    pub fn polling_time(&self) -> Duration {
+        match &self.side {
+            Side::Uring(handle) => handle.spin_time(),
+            Side::Sim(_) => Duration::ZERO,
+        }
+    }
+
+    /// Makes this shard poll before a sleep only while recent polls have found work.
+    #[doc(hidden)]
+    pub fn adapt_polling(&self) {
+        if let Side::Uring(handle) = &self.side {
+            handle.adapt_polling();
+        }
+    }
+
     /// 64 random bits: from the system, or from the simulation's seed.
     pub fn random(&self) -> u64 {
         on_side!(self, handle => handle.random())

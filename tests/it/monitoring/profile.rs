@@ -82,6 +82,18 @@ fn the_command_explains_the_recent_past_and_reports_failures() {
 }
 
 #[test]
+fn polling_shows_in_the_metrics_and_the_profile() {
+    let broker = TestBroker::start(&["shard.spin.before.park.us=50"]);
+    let pages = broker.info().metrics_address.unwrap();
+    eventually("a window has polling", || {
+        let text = printed(profile(pages, &["--seconds", "0.2"]));
+        text.contains("polling for work").then_some(())
+    });
+    let page = crate::monitoring::metrics::page(pages);
+    assert!(page.sum("ringlog_shard_polling_seconds_total", &[]) > 0.0);
+}
+
+#[test]
 fn a_window_counts_only_the_requests_that_match_its_filter() {
     let broker = TestBroker::start(&[]);
     let (pages, mut wire) = (broker.info().metrics_address.unwrap(), broker.connect());

@@ -37,7 +37,7 @@ impl Run<'_> {
         let elapsed_s = produced.elapsed.as_secs_f64();
         let (records, bytes) = (produced.records, produced.bytes);
         let watched_s = watched.elapsed.as_secs_f64();
-        let size = self.args.record_size;
+        let (size, polling) = (self.args.record_size, &loaded.profiled.polling_shares);
         let ended_by = self.ended_by(&loaded);
         let mut latencies = Latencies::new(loaded.measured_from);
         latencies.add("batch", &produced.acknowledgement, produced.elapsed);
@@ -61,7 +61,7 @@ impl Run<'_> {
             sizing: self.sizing.clone(),
             workload: self.args.workload.clone(),
             stacks: loaded.profiled.stacks,
-            busiest_threads: loaded.busiest,
+            busiest_threads: loaded.busiest.without_polling(watched, polling),
             shares_cores: self.sizing.client_cpus.is_empty()
                 && loaded.agents.is_empty()
                 && target.is_local(),
@@ -75,7 +75,7 @@ impl Run<'_> {
             records_per_batch: records as f64 / produced.batches.max(1) as f64,
             transactions: produced.commits.as_ref().map(Commits::report),
             // The bytes of the same interval as the CPU time.
-            cpu: CpuReport::new(watched.cpu, watched.bytes, watched_s, watched.steal_percent),
+            cpu: CpuReport::new(watched.cpu, watched.bytes, watched_s, watched.steal_percent).with_polling(polling),
             disk: loaded.disk,
             ended_by,
             broker_stages: loaded.stages,

@@ -73,6 +73,8 @@ impl Core {
             let cpu_time = u64::try_from(usage.cpu_time.as_nanos()).unwrap_or(u64::MAX);
             let metrics = &self.metrics;
             metrics.raise(ShardCounter::ShardCpuTime, cpu_time);
+            let polling_time = self.reactor.polling_time().as_nanos() as u64;
+            metrics.raise(ShardCounter::ShardPollingTime, polling_time);
             metrics.raise(ShardCounter::ShardWakeups, usage.wakeups);
         }
     }

@@ -13,6 +13,7 @@ use io_uring::opcode;
 use io_uring::types::Timespec;
 
 use super::idle::SleepRate;
+use super::polling::Polling;
 use super::ring::{Awaited, Operation, Ring};
 use super::timers::Timers;
 use super::wakes::Wakes;
@@ -34,6 +35,8 @@ pub(super) struct Driver {
     pub(super) recent: Cell<Monotonic>,
     /// The time of all polls that found no work.
     pub(super) spin_time: Cell<Duration>,
+    /// Whether [`Polling`] decides which waits poll. Otherwise all do.
+    pub(super) adapts_polling: Cell<bool>,
     postponed: RefCell<Vec<Waker>>,
 }
 
@@ -56,6 +59,7 @@ impl Driver {
             epoch,
             recent: Cell::default(),
             spin_time: Cell::default(),
+            adapts_polling: Cell::new(false),
             postponed: RefCell::default(),
         })
     }
@@ -73,13 +77,17 @@ impl Driver {
         self.postponed.borrow_mut().push(waker);
     }
 
-    /// Drives the shard until `has_ended` is set. It polls for `spin` before each sleep.
+    /// Drives the shard until `has_ended` is set. It polls for at most `spin` before a sleep.
     pub(super) async fn run(&self, spin: Duration, has_ended: &Cell<bool>) {
         let (mut alarms, mut served_at) = (Alarms::default(), self.now());
+        let mut polling = Polling::default();
         while !has_ended.get() {
             self.postponed.borrow_mut().drain(..).for_each(Waker::wake);
             if !self.wakes.take_scheduled() {
-                served_at = self.wait(&mut alarms, spin);
+                let allowed = if self.adapts_polling.get() { polling.duration(spin) } else { spin };
+                let before = self.spin_time.get();
+                served_at = self.wait(&mut alarms, allowed);
+                polling.record(allowed, self.spin_time.get() - before);
             } else if self.now().since(served_at) >= BUSY_INTERVAL {
                 self.ring.enter(false);
                 served_at = self.now();

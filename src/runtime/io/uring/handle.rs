@@ -188,6 +188,10 @@ impl Handle {
         self.driver().recent.get()
     }
 
+    pub(in crate::io) fn adapt_polling(&self) {
+        self.driver().adapts_polling.set(true);
+    }
+
     pub(in crate::io) fn spin_time(&self) -> Duration {
         self.driver().spin_time.get()
     }

@@ -20,6 +20,7 @@
 //! | `directory`, `facts` | names, small files, locks, what the disk says of itself |
 //! | `file_system` | how a file system is formatted and mounted |
 //! | `origin` | the identity of a directory's disk and machine |
+//! | `polling` | whether to poll before a sleep |
 //! | `topology` | physical cores and NUMA nodes |
 //! | `descriptors` | how many there are |
 //! | `listener`, `stream` | connections |
@@ -69,6 +70,7 @@ mod origin;
 mod page_cache;
 mod plain_executor;
 mod poll_set;
+mod polling;
 mod preflight;
 mod primer;
 mod ring;

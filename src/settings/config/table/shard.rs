@@ -68,6 +68,7 @@ pub(super) const KEYS: &[Key] = &[
         .doc(
             "How long an idle shard polls before it sleeps. Polling lowers cross-shard latency \
              and costs CPU time. -1 selects 50 with four or more cores, and 0 with fewer cores, \
-             with more shards than cores, or if cluster nodes share the host.",
+             with more shards than cores, or if cluster nodes share the host. With -1, a shard \
+             also stops polling while its polls find no work.",
         ),
 ];
