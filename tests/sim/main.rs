@@ -23,6 +23,7 @@ mod frames;
 mod full_disk;
 mod hanging_disk;
 mod hung_disk_memory;
+mod idle;
 mod list_offsets;
 mod log_dir_moves;
 mod log_model;

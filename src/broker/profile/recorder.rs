@@ -15,11 +15,17 @@ use super::filter::WindowFilter;
 use super::slowest::{Kept, Minutes};
 use super::timeline::{Meanwhile, STALL_MIN, Sample, Timelines};
 use super::window::{WINDOW_GRACE, WindowId, WindowPart};
-use crate::io::{Closer, Reactor, ThreadClock};
+use crate::io::{Closer, Notified, Notify, Reactor, ThreadClock};
 use crate::metadata::OwnerTable;
 use crate::metrics::{RequestStage, ShardMetrics, StageClock};
 use crate::protocol::Api;
 use crate::types::{Monotonic, NodeId, ShardId};
+
+/// The interval of an active shard's periodic timer, and so how late a Produce request may time out.
+pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A shard stays active for this long after a stage of a request.
+const ACTIVE_TIME: Duration = Duration::from_millis(200);
 
 /// The least time between two samples of a shard, during a profile and after a stage this long.
 const FINE_INTERVAL: Duration = Duration::from_millis(2);
@@ -143,6 +149,10 @@ pub(crate) struct Recorder {
     serving_since: Cell<Monotonic>,
     last_sample: Cell<Sample>,
     timer_due_at: Cell<Monotonic>,
+    active_at: Cell<Monotonic>,
+    /// Whether the timer is stopped or slowed down.
+    is_idle: Cell<bool>,
+    resumed: Notify,
     /// How late the timer last fired.
     timer_delay: Cell<Duration>,
     /// The replication streams to followers.
@@ -183,6 +193,9 @@ impl Recorder {
             serving_since: Cell::new(Monotonic::MAX),
             last_sample: Cell::default(),
             timer_due_at: Cell::new(Monotonic::MAX),
+            active_at: Cell::default(),
+            is_idle: Cell::new(true),
+            resumed: Notify::new(),
             timer_delay: Cell::default(),
             links: RefCell::default(),
             next_link_check_at: Cell::new(start),
@@ -205,9 +218,61 @@ impl Recorder {
         self.thread.thread_id()
     }
 
+    /// Keeps the periodic timer running until shortly after `time`.
+    #[inline]
+    pub(crate) fn keep_active(&self, time: Monotonic) {
+        self.active_at.update(|it| it.max(time));
+        if self.is_idle.replace(false) {
+            // The timer's task cannot do this, because the caller may stall the shard first.
+            let due_at = self.reactor.now() + TICK_INTERVAL;
+            self.timer_due_at.update(|it| it.min(due_at));
+            self.resumed.notify_all();
+        }
+    }
+
+    pub(crate) fn may_idle(&self, now: Monotonic) -> bool {
+        now.since(self.active_at.get()) >= ACTIVE_TIME && !self.is_profiled(now)
+    }
+
+    /// Postpones the timer to `due_at`, or until the next [`Recorder::keep_active`].
+    pub(crate) fn idle_until(&self, due_at: Monotonic) {
+        self.is_idle.set(true);
+        self.timer_due_at.set(due_at);
+        self.timer_delay.take();
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_idle.get()
+    }
+
+    /// Completes when an idle shard becomes active.
+    pub(crate) fn resumed(&self) -> Notified {
+        self.resumed.notified()
+    }
+
+    pub(crate) fn timer_due_at(&self) -> Monotonic {
+        self.timer_due_at.get()
+    }
+
+    /// Like [`Recorder::tick`], for a request that could have been read since `readable_at`. On an
+    /// idle shard, that wait shows a stall as a late timer would.
+    #[inline]
+    pub(crate) fn request_began(&self, readable_at: Monotonic, now: Monotonic) {
+        if self.is_idle.get() && now.since(readable_at) >= STALL_MIN {
+            self.timer_due_at.update(|it| it.min(readable_at));
+        }
+        self.tick(now);
+    }
+
     /// Takes a sample if one is due. Call it wherever a request begins or ends a stage.
     #[inline]
     pub(crate) fn tick(&self, now: Monotonic) {
+        self.keep_active(now);
+        self.sample_if_due(now);
+    }
+
+    #[inline]
+    fn sample_if_due(&self, now: Monotonic) {
         if now >= self.next_sample_at.get() {
             self.push_sample(now);
         }
@@ -389,7 +454,7 @@ impl Recorder {
 
     /// Takes a sample when the shard's periodic timer fires, and records a stall if it is late.
     pub(crate) fn timer_fired(&self, now: Monotonic, next_due_at: Monotonic) {
-        self.tick(now);
+        self.sample_if_due(now);
         self.count_polling(now);
         let span = self.timer_due_at.replace(next_due_at)..now;
         let late = now.since(span.start);
@@ -499,6 +564,7 @@ impl Recorder {
 
     pub(crate) fn begin_window(&self, id: WindowId, until: Monotonic, filter: Arc<WindowFilter>) {
         let (now, part) = (self.reactor.now(), WindowPart::default());
+        self.keep_active(now);
         let mut windows = self.windows.borrow_mut();
         windows.retain(|it| now < it.until + WINDOW_GRACE);
         windows.push(Window {

@@ -128,6 +128,7 @@ impl Connections {
             state.stop_reading();
         }
         self.inner.open.borrow_mut().insert(number, state);
+        self.inner.changed.notify_all();
         Registration {
             inner: Rc::clone(&self.inner),
             number,
@@ -220,6 +221,9 @@ impl Connections {
     pub(super) async fn reap(&self, node: &Node) {
         let mut others_waited = false;
         while !self.inner.draining.get() {
+            while self.inner.open.borrow().is_empty() {
+                self.inner.changed.notified().await;
+            }
             node.reactor.sleep(REAP_INTERVAL).await;
             let now = node.reactor.now();
             let spared_size_max = match others_waited {

@@ -25,6 +25,7 @@ mod mesh;
 mod net;
 mod options;
 mod reactor;
+mod shared_notify;
 mod shared_semaphore;
 pub mod sim;
 #[cfg(feature = "broker")]
@@ -52,6 +53,7 @@ pub use net::SendCall;
 pub use net::{Accepted, Closer, Listener, Reader, SentBytes, SocketBuffers, Stream, Writer};
 pub use options::{Descriptors, Mailbox, ReactorOptions, StopSignal};
 pub use reactor::{Reactor, ReactorLoad};
+pub use shared_notify::SharedNotify;
 pub use shared_semaphore::{SharedPermit, SharedSemaphore};
 pub use sync::{
     Acquire, Notified, Notify, OneshotReceiver, OneshotSender, Permit, Semaphore, oneshot,

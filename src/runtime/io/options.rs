@@ -70,7 +70,7 @@ impl Waiters {
         self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn wake(&self) {
+    pub(super) fn wake(&self) {
         let wakers = std::mem::take(&mut *self.locked());
         wakers.into_iter().for_each(Waker::wake);
     }

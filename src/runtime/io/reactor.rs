@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use super::net::ListenerSide;
 use super::net::StreamSide;
-use super::options::Waiters;
 use super::{
     Accepted, Descriptors, Disk, Listener, Mailbox, SocketBuffers, StopSignal, Stream, Task, sim,
     uring,
@@ -153,6 +152,14 @@ impl Reactor {
         on_side!(self, handle => handle.sleep(duration).await)
     }
 
+    /// Returns the time until the clock next shows a multiple of `interval`. Periodic tasks that
+    /// sleep for this time share one wake-up.
+    #[doc(hidden)]
+    pub fn until_multiple_of(&self, interval: Duration) -> Duration {
+        let passed = u128::from(self.now().0) % interval.as_nanos().max(1);
+        interval - Duration::from_nanos(passed as u64)
+    }
+
     /// Lets other tasks and completions in; for long work on the CPU.
     pub async fn yield_now(&self) {
         on_side!(self, handle => handle.yield_now().await)
@@ -173,17 +180,7 @@ impl Reactor {
 
     /// Waits until the signal is set. A store to [`StopSignal::flag`] is seen within 100 ms.
     pub async fn stopped(&self, signal: &StopSignal) {
-        self.found(&signal.waiters, || signal.is_set().then_some(()))
-            .await;
-    }
-
-    /// The next value that another thread has put into a mailbox.
-    pub async fn next_mail<T: Send>(&self, mailbox: &Mailbox<T>) -> T {
-        self.found(&mailbox.waiters, || mailbox.take()).await
-    }
-
-    /// What `look` finds sooner or later, put there from outside of all reactors.
-    async fn found<T>(&self, waiters: &Waiters, look: impl Fn() -> Option<T>) -> T {
+        let (waiters, look) = (&signal.waiters, || signal.is_set().then_some(()));
         let Side::Uring(handle) = &self.side else {
             return poll_fn(|cx| waiters.poll(cx, &look)).await;
         };
@@ -194,6 +191,11 @@ impl Reactor {
             }
         };
         futures_lite::future::or(waiters.wait(look), beats).await
+    }
+
+    /// The next value that another thread has put into a mailbox.
+    pub async fn next_mail<T: Send>(&self, mailbox: &Mailbox<T>) -> T {
+        mailbox.waiters.wait(|| mailbox.take()).await
     }
 
     /// Gives `future` at most `duration`; `None` when it took longer, and then it is dropped.

@@ -431,6 +431,10 @@ impl LogDirectory {
         self.inner.device_flush.borrow().clone()
     }
 
+    pub(super) fn until_flush_renewal(&self) -> std::time::Duration {
+        (self.inner.flush_file_made_at.get() + FLUSH_FILE_AGE_MAX).since(self.reactor().now())
+    }
+
     /// Makes the flush file anew when it is old ([`FLUSH_FILE_AGE_MAX`]).
     pub(super) async fn renew_device_flush(&self) {
         let (now, made_at) = (self.reactor().now(), &self.inner.flush_file_made_at);
@@ -503,6 +507,8 @@ impl LogDirectory {
     }
 
     pub(super) fn insert(&self, log: &Rc<LogInner>) {
+        self.checkpoints().resume();
+        self.high_watermark_file().mark_changed();
         let before = self.inner.logs.borrow_mut().insert(
             (log.partition.clone(), log.path.clone()),
             Rc::downgrade(log),
@@ -521,6 +527,7 @@ impl LogDirectory {
     pub(super) fn forget(&self, log: &LogInner) {
         let key = (log.partition.clone(), log.path.clone());
         self.inner.logs.borrow_mut().remove(&key);
+        self.high_watermark_file().mark_changed();
     }
 
     /// A write or flush has failed: nothing is written here any more, by no shard (rule 10).

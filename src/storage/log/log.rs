@@ -418,6 +418,7 @@ impl LogInner {
         drop(core);
         self.directory.space().charge(size);
         self.directory.tail_budget().add_unwritten(size);
+        self.directory.checkpoints().resume();
         self.directory.mark_dirty(self);
     }
 

@@ -132,8 +132,10 @@ fn a_window_counts_only_the_requests_that_match_its_filter() {
 fn a_request_to_a_paused_broker_counts_from_its_arrival() {
     let (directory, pages) = (directory(), free_address());
     let broker = BrokerProcess::start(directory.path(), &[&format!("metrics.listener={pages}")]);
-    let mut wire = broker.connect();
+    let (_on_shard_0, mut wire) = (broker.connect(), broker.connect());
     let topic = create(&mut wire, "t", 1, &[]);
+    // The connection's shard usually stops its timer meanwhile. The result is the same either way.
+    assert!(!wire.answers_within(Duration::from_millis(500)));
     broker.signal(Signal::SIGSTOP);
     waitpid(
         Pid::from_raw(broker.pid() as i32),

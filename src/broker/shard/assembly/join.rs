@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::plan::ShardPlan;
 use crate::batch::Decompressor;
-use crate::io::Reactor;
+use crate::io::{Reactor, SharedNotify};
 use crate::log::TailBudget;
 use crate::metadata::OwnerTable;
 use crate::metrics::ShardMetrics;
@@ -28,6 +28,7 @@ use crate::shard::kernel::replicas::{produce, producer_budget, producer_expiry};
 use crate::shard::kernel::replication::state::Replication;
 use crate::shard::kernel::routing::Routing;
 use crate::shard::kernel::seams::Seams;
+use crate::shard::kernel::tick;
 use crate::shard::mirror::copy::Copies;
 use crate::shard::mirror::supervisor::Supervisor;
 use crate::shard::mirror::writer::MirrorWriter;
@@ -108,12 +109,12 @@ impl Shard {
                 config: plan.config,
             }),
         };
-        start_tasks(&shard.core);
+        start_tasks(&shard.core, plan.step_received);
         shard
     }
 }
 
-fn start_tasks(core: &Rc<Core>) {
+fn start_tasks(core: &Rc<Core>, step_received: SharedNotify) {
     let reactor = &core.reactor;
     reactor.spawn(receive_messages(Rc::clone(core))).detach();
     reactor
@@ -127,6 +128,6 @@ fn start_tasks(core: &Rc<Core>) {
         .detach();
     reactor.spawn(tiering::run(Rc::clone(core))).detach();
     reactor
-        .spawn(produce::expire_waiters(Rc::clone(core)))
+        .spawn(tick::run(Rc::clone(core), step_received))
         .detach();
 }

@@ -402,7 +402,8 @@ async fn place(
 /// own: a disk that hangs holds up only its own.
 async fn write_checkpoints(core: Rc<Core>, index: usize) {
     loop {
-        core.reactor.sleep(CHECKPOINT_INTERVAL).await;
+        let pause = core.reactor.until_multiple_of(CHECKPOINT_INTERVAL);
+        core.reactor.sleep(pause).await;
         if !core.write_checkpoint_files(index).await {
             return;
         }

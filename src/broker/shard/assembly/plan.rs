@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
-use crate::io::MeshBuilder;
+use crate::io::{MeshBuilder, SharedNotify};
 use crate::io::store::{self, ObjectStore};
 use crate::log::{
     BrokenCleaning, BrokenJournal, CleanerResources, Journals, Landmarks, ProducedBytes,
@@ -53,6 +53,8 @@ pub struct ShardPlan {
     pub(super) published: Published,
     pub(super) offline: OfflinePartitions,
     pub(super) timelines: Timelines,
+    /// Wakes idle shards to release memory.
+    pub(super) step_received: SharedNotify,
     pub(crate) startup: StartupProgress,
     pub(super) locks: DirectoryLocks,
     pub(super) inter_broker: InterBrokerSecurity,
@@ -82,6 +84,7 @@ impl ShardPlan {
             image_log: None,
             random_moves: None,
             offline: OfflinePartitions::default(),
+            step_received: SharedNotify::default(),
             timelines: Timelines::new(shard_count),
             startup: StartupProgress::default(),
             locks: DirectoryLocks::default(),

@@ -27,3 +27,4 @@ pub(super) mod replicas;
 pub(super) mod replication;
 pub(super) mod routing;
 pub(super) mod seams;
+pub(super) mod tick;

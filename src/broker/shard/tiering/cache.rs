@@ -133,6 +133,8 @@ pub(super) struct ReadCache {
     readers: RefCell<BTreeMap<u64, Reader>>,
     /// Notified when a block has been loaded or has failed.
     pub(super) changed: Notify,
+    /// Notified when the shard's periodic work may be due sooner.
+    pub(super) rescheduled: Notify,
     blocks: RefCell<BTreeMap<Key, Block>>,
     indexes: RefCell<BTreeMap<IndexKey, (Rc<SegmentIndex>, Monotonic)>>,
     index_size: Cell<usize>,
@@ -146,6 +148,7 @@ impl ReadCache {
             shortage_count: Cell::new(0),
             readers: RefCell::default(),
             changed: Notify::new(),
+            rescheduled: Notify::new(),
             blocks: RefCell::default(),
             indexes: RefCell::default(),
             index_size: Cell::new(0),
@@ -242,6 +245,7 @@ impl ReadCache {
             touched_at: now,
         };
         self.blocks.borrow_mut().insert(key, block);
+        self.rescheduled.notify_all();
         self.readers.borrow_mut().entry(key.0).or_insert_with(|| {
             self.node.reader_count.fetch_add(1, Relaxed);
             Reader {
@@ -300,6 +304,11 @@ impl ReadCache {
             drop(blocks);
             self.remove(key);
         }
+    }
+
+    /// Returns whether the shard holds none of the memory for which other shards may wait.
+    pub(super) fn is_idle(&self) -> bool {
+        self.blocks.borrow().is_empty() && self.readers.borrow().is_empty()
     }
 
     /// Frees what has been idle for too long, and forgets old failures.

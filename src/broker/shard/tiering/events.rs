@@ -13,6 +13,7 @@ use crate::types::{Monotonic, ShardId};
 impl Feature for Tiering {
     fn configure(&self, settings: &Settings) {
         self.settings.set(RemoteSettings::of(settings));
+        self.cache.rescheduled.notify_all();
     }
 
     fn metadata_was_current(&self, time: Monotonic) {
@@ -85,5 +86,6 @@ impl Feature for Tiering {
 
     fn drain(&self, _core: &Core) {
         self.is_draining.set(true);
+        self.cache.rescheduled.notify_all();
     }
 }

@@ -96,9 +96,15 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
     let (mut polled_at, mut held_lease) = (core.reactor.now(), false);
     while !Tiering::of(&core).is_draining.get() {
         let interval = Tiering::of(&core).settings.get().task_interval;
-        core.reactor.sleep(interval.min(TICK_MAX)).await;
+        let cache = &Tiering::of(&core).cache;
+        if cache.is_idle() {
+            let left = interval.saturating_sub(core.reactor.now().since(polled_at));
+            core.reactor.timeout(left, cache.rescheduled.notified()).await;
+        } else {
+            core.reactor.sleep(interval.min(TICK_MAX)).await;
+        }
         let now = core.reactor.now();
-        Tiering::of(&core).cache.expire(now);
+        cache.expire(now);
         if now.since(polled_at) < interval {
             continue;
         }

@@ -23,6 +23,10 @@ use crate::types::{Monotonic, ShardId};
 /// Virtual nanoseconds that one poll of a task takes, at most.
 const POLL_DURATION_MAX: u64 = 2_048;
 
+/// A shard that has not run for this many virtual nanoseconds has slept. All shards share one
+/// clock, so a shorter gap can be the time of the others' tasks.
+const SLEEP_MIN: u64 = 100_000;
+
 /// A seeded world of machines, disks, a network and processes on one virtual clock, all on the
 /// calling thread.
 ///
@@ -104,6 +108,8 @@ impl Simulation {
                 is_paused: false,
                 paused_at: 0,
                 paused_ns: 0,
+                ran_at: vec![started_at; shard_count],
+                wakeup_count: 0,
                 started_at,
             });
             ProcessId(world.processes.len() as u32 - 1)
@@ -232,6 +238,9 @@ impl Simulation {
             }
             let (process, shard) = (owner.process.0, owner.shard.0);
             let now = world.now;
+            let running = world.process(owner.process);
+            let ran_at = std::mem::replace(&mut running.ran_at[owner.shard.index()], now);
+            running.wakeup_count += u64::from(now - ran_at >= SLEEP_MIN);
             world.trace.record(
                 now,
                 Step::Run {
@@ -285,6 +294,12 @@ impl Simulation {
 
     pub fn step_count(&self) -> u64 {
         self.step_count.get()
+    }
+
+    /// Returns how often a shard of the process has run after a sleep.
+    #[doc(hidden)]
+    pub fn wakeup_count(&self, process: ProcessId) -> u64 {
+        self.world.lock().process(process).wakeup_count
     }
 
     /// A hash of all that happened, in order.

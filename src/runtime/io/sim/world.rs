@@ -75,6 +75,9 @@ pub(super) struct Process {
     /// When the current pause began, and the nanoseconds of all earlier pauses.
     pub(super) paused_at: u64,
     pub(super) paused_ns: u64,
+    /// When each shard last ran a task.
+    pub(super) ran_at: Vec<u64>,
+    pub(super) wakeup_count: u64,
     pub(super) started_at: u64,
 }
 

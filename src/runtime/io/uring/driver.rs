@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use io_uring::opcode;
 use io_uring::types::Timespec;
 
-use super::idle::SleepRate;
+use super::idle::{self, SleepRate};
 use super::polling::Polling;
 use super::ring::{Awaited, Operation, Ring};
 use super::timers::Timers;
@@ -23,7 +23,7 @@ use crate::types::Monotonic;
 const BUSY_INTERVAL: Duration = Duration::from_micros(200);
 
 /// A timeout in the ring is never cancelled, so this bounds how long an obsolete one stays.
-const TIMEOUT_MAX: Duration = Duration::from_secs(1);
+const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 pub(super) struct Driver {
     pub(super) ring: Ring,
@@ -115,6 +115,10 @@ impl Driver {
                 }
                 let is_outside = !has_io_uring
                     || (self.ring.always_counts_iowait() && alarms.sleep_rate.record(now));
+                if self.ring.always_counts_iowait() && !is_outside {
+                    // If the load has ended, no timer may be left to end this iowait.
+                    self.set_timeout(alarms, now, now + idle::WINDOW);
+                }
                 let timeout = || deadline.map_or(TIMEOUT_MAX, |it| it.since(now).min(TIMEOUT_MAX));
                 let outside = is_outside.then(timeout);
                 self.wakes

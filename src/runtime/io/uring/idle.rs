@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::types::Monotonic;
 
-const WINDOW: Duration = Duration::from_millis(250);
+pub(super) const WINDOW: Duration = Duration::from_millis(250);
 
 /// Timers and heartbeats stay below this many sleeps in a window.
 const IDLE_SLEEPS_MAX: u32 = 100;

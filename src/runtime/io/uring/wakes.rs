@@ -82,6 +82,11 @@ impl Wakes {
         }
     }
 
+    /// Returns whether the shard has gone to sleep, and no other thread has woken it since.
+    pub(super) fn is_asleep(&self) -> bool {
+        self.is_asleep.load(Relaxed) && !self.has_remote.load(Relaxed)
+    }
+
     /// Notes that the executor has a task to run.
     pub(super) fn scheduled(&self) {
         self.has_scheduled.store(true, Relaxed);

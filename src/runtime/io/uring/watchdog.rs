@@ -2,6 +2,9 @@
 //! file system. It responds to health checks, and closes connections so that clients go elsewhere.
 //!
 //! Time is counted in ticks and not measured, so that a pause of the whole process counts as one.
+//!
+//! Each tick probes shard 0, every shard that is awake or has been woken, and one other in turn.
+//! The last finds a shard that blocks in the system call in which it also sleeps.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{ErrorKind, Read, Result};
@@ -15,9 +18,10 @@ use nix::sys::socket::{Shutdown, shutdown};
 use socket2::Socket;
 
 use super::host_watch::{HostTick, HostWatch};
-use super::wakes::locked;
+use super::wakes::{Wakes, locked};
 use crate::io::net::ListenerSide;
-use crate::io::{Accepted, Listener, Reactor};
+use crate::io::reactor::Side;
+use crate::io::{Accepted, Listener, Mailbox, Reactor};
 use crate::types::Monotonic;
 
 const TICK: Duration = Duration::from_millis(250);
@@ -44,14 +48,24 @@ pub struct Watchdog {
 
 #[derive(Default)]
 struct State {
-    /// The time since each shard last reported; `None` before its first report.
-    silences: Vec<Option<Duration>>,
+    shards: Vec<ProbedShard>,
+    tick_count: usize,
     /// The silence after which clients are disconnected.
     patience: Option<Duration>,
     client_listeners: Vec<Weak<Socket>>,
     connections: BTreeSet<RawFd>,
     /// A listener of shard 0.
     health: Option<(Weak<Socket>, Respond)>,
+}
+
+#[derive(Default)]
+struct ProbedShard {
+    /// `None` until the shard has started.
+    wakes: Option<Arc<Wakes>>,
+    /// At most one.
+    probes: Mailbox<()>,
+    /// The age of the probe to which the shard has not responded yet.
+    silence: Option<Duration>,
 }
 
 /// Lets the watchdog shut a socket down.
@@ -84,7 +98,7 @@ impl Drop for Watched {
 impl Watchdog {
     pub fn start(shard_count: usize, watches_host: bool) -> Result<Watchdog> {
         let state = Arc::new(Mutex::new(State {
-            silences: vec![None; shard_count],
+            shards: (0..shard_count).map(|_| ProbedShard::default()).collect(),
             ..State::default()
         }));
         let (shared, (sender, ended)) = (Arc::clone(&state), mpsc::channel());
@@ -99,11 +113,20 @@ impl Watchdog {
         })
     }
 
-    /// Reports that the reactor's shard runs, until it ends.
+    /// Responds to the probes of the reactor's shard, until it ends.
     pub async fn report(self, reactor: Reactor) {
+        let Side::Uring(handle) = &reactor.side else {
+            return;
+        };
+        let (index, probes) = (reactor.shard().index(), Mailbox::default());
+        locked(&self.state).shards[index] = ProbedShard {
+            wakes: Some(Arc::clone(&handle.driver().wakes)),
+            probes: probes.clone(),
+            silence: None,
+        };
         loop {
-            locked(&self.state).silences[reactor.shard().index()] = Some(Duration::ZERO);
-            reactor.sleep(TICK).await;
+            reactor.next_mail(&probes).await;
+            locked(&self.state).shards[index].silence = None;
         }
     }
 
@@ -152,8 +175,22 @@ fn socket_of(listener: &Listener) -> Weak<Socket> {
 }
 
 impl State {
+    fn probe_shards(&mut self) {
+        self.tick_count += 1;
+        let in_turn = 1 + self.tick_count % self.shards.len().saturating_sub(1).max(1);
+        for (index, shard) in self.shards.iter_mut().enumerate() {
+            let is_due = |it: &Wakes| index == 0 || index == in_turn || !it.is_asleep();
+            if let Some(silence) = &mut shard.silence {
+                *silence += TICK;
+            } else if shard.wakes.as_deref().is_some_and(is_due) {
+                shard.silence = Some(Duration::ZERO);
+                shard.probes.put(());
+            }
+        }
+    }
+
     fn silent_shard(&self, time: Duration) -> Option<usize> {
-        self.silences.iter().position(|it| *it >= Some(time))
+        self.shards.iter().position(|it| it.silence >= Some(time))
     }
 
     fn overdue_shard(&self) -> Option<usize> {
@@ -179,11 +216,7 @@ fn run(state: &Mutex<State>, ended: &mpsc::Receiver<()>, host: Option<&Mutex<Hos
     let (mut checks, mut was_overdue) = (VecDeque::<Check>::new(), false);
     while ended.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
         let mut state = locked(state);
-        state
-            .silences
-            .iter_mut()
-            .flatten()
-            .for_each(|it| *it += TICK);
+        state.probe_shards();
         let overdue = state.overdue_shard();
         if overdue.is_some() {
             state.disconnect_clients();

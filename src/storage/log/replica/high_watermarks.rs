@@ -6,6 +6,9 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::log::log::LogInner;
 use crate::log::{Log, LogDirectory, LogError};
@@ -43,9 +46,15 @@ pub(in crate::log) struct HighWatermarkFile {
     stopped: RefCell<ReplicationOffsets>,
     /// What this shard last wrote.
     written: RefCell<ReplicationOffsets>,
+    has_changed: Arc<AtomicBool>,
 }
 
 impl HighWatermarkFile {
+    /// Must be called whenever [`LogDirectory::high_watermarks`] would have another result.
+    pub(in crate::log) fn mark_changed(&self) {
+        self.has_changed.store(true, Relaxed);
+    }
+
     pub(in crate::log) fn load(&self, entries: BTreeMap<TopicPartition, Offset>) {
         let found = entries.into_iter().filter_map(|(entry, offset)| {
             let (topic, topic_id) = match entry.topic.split_once(ID_SEPARATOR) {
@@ -72,11 +81,13 @@ impl HighWatermarkFile {
     }
 
     pub(in crate::log) fn stopped(&self, log: &LogInner) {
+        self.mark_changed();
         self.stopped.borrow_mut().extend(HighWatermark::of(log));
     }
 
     /// Forgets and returns the high watermark of a partition whose log is not open.
     pub(in crate::log) fn take(&self, partition: &TopicPartition) -> Option<HighWatermark> {
+        self.mark_changed();
         let found = self.found.borrow_mut().remove(partition);
         self.stopped.borrow_mut().remove(partition).or(found)
     }
@@ -86,7 +97,9 @@ impl Log {
     /// Sets the high watermark for the next `replication-offset-checkpoint`.
     #[doc(hidden)]
     pub fn set_high_watermark(&self, offset: Offset) {
-        self.inner.replication.high_watermark.set(Some(offset));
+        if self.inner.replication.high_watermark.replace(Some(offset)) != Some(offset) {
+            self.inner.directory.high_watermark_file().mark_changed();
+        }
     }
 
     /// Returns the high watermark that was checkpointed when the log was opened, within the log's
@@ -100,6 +113,14 @@ impl Log {
 }
 
 impl LogDirectory {
+    /// Clears and returns the flag that the next change of this shard's high watermarks sets.
+    #[doc(hidden)]
+    pub fn watch_high_watermarks(&self) -> Arc<AtomicBool> {
+        let flag = &self.high_watermark_file().has_changed;
+        flag.store(false, Relaxed);
+        Arc::clone(flag)
+    }
+
     /// Returns the high watermarks of this shard's open and stopped logs.
     #[doc(hidden)]
     pub fn high_watermarks(&self) -> ReplicationOffsets {

@@ -173,6 +173,7 @@ pub(in crate::log) fn take_back(
     drop(core);
     log.state.replace(cut.state);
     log.replication.truncated_to(end);
+    log.directory.high_watermark_file().mark_changed();
     log.cleaner.truncated();
     log.generation.update(|generation| generation + 1);
     log.read_ahead.borrow_mut().clear();

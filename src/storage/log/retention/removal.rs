@@ -30,9 +30,6 @@ const STEP_SIZE: u64 = 1 << 20;
 /// left alone for half of the time. 4 GB take 3.5 s (measured).
 const PAUSE_MIN: Duration = Duration::from_micros(600);
 
-/// How often a delayed removal checks whether disk space is low, which ends the delay.
-const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-
 /// How much longer a file stays for a response that has yet to send part of it.
 const SEND_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -168,8 +165,8 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
         match removals.next_due() {
             None => changed.await,
             Some(at) if at > now && !directory.is_low_on_space() => {
-                let wait = (at - now).min(SPACE_CHECK_INTERVAL);
-                reactor.timeout(wait, changed).await;
+                let low = directory.space_budget().until_low();
+                reactor.timeout(at - now, futures_lite::future::or(changed, low)).await;
             }
             Some(_) => {
                 let next = removals.due.borrow_mut().pop_first();

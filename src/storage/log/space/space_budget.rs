@@ -15,6 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize};
 
+use crate::io::SharedNotify;
+
 /// Bytes that a shard claims in advance, or settles, at a time.
 const STEP: u64 = 64 << 10;
 
@@ -57,6 +59,19 @@ pub struct SpaceClaims(Arc<Claims>);
 struct Claims {
     claimed: AtomicU64,
     settled: AtomicU64,
+    /// Whether the next claim must notify `grown`.
+    is_watched: AtomicBool,
+    grown: SharedNotify,
+}
+
+impl Claims {
+    /// A notification that is lost in a race only delays a measurement.
+    fn report_growth(&self) {
+        if self.is_watched.load(Relaxed) {
+            self.is_watched.store(false, Relaxed);
+            self.grown.notify_all();
+        }
+    }
 }
 
 /// The space of one log directory, as all shards see it. Clones share it.
@@ -70,6 +85,7 @@ struct Budget {
     reserve: Option<u64>,
     limit: AtomicU64,
     level: AtomicU8,
+    level_changed: SharedNotify,
     /// Operations that failed for lack of space and wait to be retried.
     waiter_count: AtomicUsize,
     needs_reserve_file: AtomicBool,
@@ -160,7 +176,35 @@ impl SpaceBudget {
         } else {
             SpaceLevel::Plenty
         };
-        SpaceLevel::decode(self.0.level.swap(level as u8, Relaxed))
+        self.replace_level(level)
+    }
+
+    fn replace_level(&self, level: SpaceLevel) -> SpaceLevel {
+        let before = SpaceLevel::decode(self.0.level.swap(level as u8, Relaxed));
+        if before != level {
+            self.0.level_changed.notify_all();
+        }
+        before
+    }
+
+    /// Waits until space is low or has run out.
+    pub async fn until_low(&self) {
+        let is_low = || self.level() != SpaceLevel::Plenty;
+        self.0.level_changed.until(is_low).await;
+    }
+
+    pub(in crate::log) fn claimed(&self) -> u64 {
+        self.0.claims.0.claimed.load(Relaxed)
+    }
+
+    /// Waits until [`SpaceBudget::claimed`] exceeds `size`.
+    pub(in crate::log) async fn until_claimed_above(&self, size: u64) {
+        let claims = &self.0.claims.0;
+        let has_grown = || {
+            claims.is_watched.store(true, Relaxed);
+            self.claimed() > size
+        };
+        claims.grown.until(has_grown).await;
     }
 
     /// Lifts the limit when free space cannot be measured: an old limit would end all writes.
@@ -169,7 +213,7 @@ impl SpaceBudget {
     }
 
     pub(in crate::log) fn mark_full(&self) {
-        self.0.level.store(SpaceLevel::Full as u8, Relaxed);
+        self.replace_level(SpaceLevel::Full);
     }
 
     /// Claims `size` bytes if that leaves `margin` bytes of headroom.
@@ -177,7 +221,9 @@ impl SpaceBudget {
         let limit = self.0.limit.load(Relaxed).saturating_sub(margin);
         let add = |claimed: u64| Some(claimed + size).filter(|&sum| sum <= limit);
         let claimed = &self.0.claims.0.claimed;
-        claimed.fetch_update(Relaxed, Relaxed, add).is_ok()
+        let is_claimed = claimed.fetch_update(Relaxed, Relaxed, add).is_ok();
+        self.0.claims.0.report_growth();
+        is_claimed
     }
 
     pub(in crate::log) fn needs_reserve_file(&self) -> bool {
@@ -252,6 +298,7 @@ impl ShardSpace {
         }
         let claimed = &self.budget.0.claims.0.claimed;
         claimed.fetch_add(size - credit + STEP, Relaxed);
+        self.budget.0.claims.0.report_growth();
         self.credit.set(STEP);
     }
 

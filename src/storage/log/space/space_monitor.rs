@@ -7,6 +7,8 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use futures_lite::future;
+
 use super::space_budget::{SpaceBudget, SpaceLevel};
 use crate::log::{Log, LogDirectory, LogError};
 use crate::types::Monotonic;
@@ -129,16 +131,28 @@ impl Log {
     }
 }
 
+/// Waits for the longest interval, unless space is low or more than `claimed` bytes are claimed.
+/// Other programs can fill the disk of an idle directory too.
+async fn until_next_measurement(directory: &LogDirectory, claimed: u64) {
+    let (reactor, budget) = (directory.reactor(), directory.space_budget());
+    let in_use = async {
+        future::or(budget.until_claimed_above(claimed), budget.until_low()).await;
+        let interval = Duration::from_millis(budget.headroom() / WRITE_RATE_MAX);
+        reactor.sleep(interval.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+    };
+    reactor.timeout(reactor.until_multiple_of(INTERVAL_MAX), in_use).await;
+}
+
 /// Measures until the directory stops or fails, and logs when it fills up and when it recovers.
 async fn run(directory: LogDirectory) {
     let (reactor, budget) = (directory.reactor(), directory.space_budget());
     let path = directory.path().display();
     let mut logged_at: Option<Monotonic> = None;
     let mut is_logged_as_full = false;
+    let mut claimed = 0;
     loop {
-        let interval = Duration::from_millis(budget.headroom() / WRITE_RATE_MAX);
-        let interval = interval.clamp(INTERVAL_MIN, INTERVAL_MAX);
-        reactor.sleep(interval).await;
+        until_next_measurement(&directory, claimed).await;
+        claimed = budget.claimed();
         if directory.is_stopped() {
             return;
         }

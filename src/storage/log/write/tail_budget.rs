@@ -174,7 +174,8 @@ impl TailBudget {
     }
 
     /// Returns the bytes of all produce requests that the broker has received.
-    pub(in crate::log) fn received_size(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn received_size(&self) -> u64 {
         self.inner.borrow().produced.0.load(Ordering::Relaxed)
     }
 

@@ -1,30 +1,44 @@
 //! Shard 0 writes each log directory's `replication-offset-checkpoint` from all shards' replicas.
 
 use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::log::ReplicationOffsets;
 use crate::shard::kernel::core::Core;
+
+/// Whether each shard's high watermarks have changed since a write. Reading them wakes no shard.
+type Changes = Vec<Arc<AtomicBool>>;
 
 /// Writes the file of the directory at `index` periodically, until the broker stops.
 pub(in crate::shard) async fn run(core: Rc<Core>, index: usize) {
     let interval = core.config.cluster().high_watermark_checkpoint_interval;
     let is_open = || core.lifecycle.is_open.get();
+    let mut changes: Option<Changes> = None;
     loop {
-        core.reactor.sleep(interval).await;
+        core.reactor.sleep(core.reactor.until_multiple_of(interval)).await;
         if !is_open() {
             return;
         }
-        write(&core, index, is_open).await;
+        if changes.as_ref().is_none_or(|all| all.iter().any(|it| it.load(Relaxed))) {
+            changes = write(&core, index, is_open).await;
+        }
     }
 }
 
-/// Writes the file if a high watermark has changed. An outdated file loses no record.
-pub(in crate::shard) async fn write(core: &Rc<Core>, index: usize, is_wanted: impl Fn() -> bool) {
-    let mut offsets = ReplicationOffsets::new();
-    for reply in core.ask_all(async move |it| Some(it.directory_at(index)?.high_watermarks())) {
-        match reply.await {
-            Some(of_shard) => offsets.extend(of_shard.unwrap_or_default()),
-            _ => return,
+/// Writes the file if a high watermark has changed. An outdated file loses no record. Returns
+/// `None` after a failure.
+pub(in crate::shard) async fn write(core: &Rc<Core>, index: usize, is_wanted: impl Fn() -> bool) -> Option<Changes> {
+    let (mut offsets, mut changes) = (ReplicationOffsets::new(), Changes::new());
+    let collect = async move |core: Rc<Core>| {
+        let directory = core.directory_at(index)?;
+        Some((directory.high_watermarks(), directory.watch_high_watermarks()))
+    };
+    for reply in core.ask_all(collect) {
+        if let Some((of_shard, has_changed)) = reply.await? {
+            offsets.extend(of_shard);
+            changes.push(has_changed);
         }
     }
     let directory = core
@@ -34,5 +48,7 @@ pub(in crate::shard) async fn write(core: &Rc<Core>, index: usize, is_wanted: im
         && let Err(error) = directory.write_high_watermarks(offsets).await
     {
         logging::warn!(%error, "failed to checkpoint the high watermarks");
+        return None;
     }
+    Some(changes)
 }

@@ -12,15 +12,12 @@ use super::enlistment::Transaction;
 use super::replica::{ProduceResult, Replica};
 use super::transactional_batch::TransactionalBatch;
 use crate::log::COPIED_BODY_SIZE_MAX;
-use crate::metrics::{Distribution, RequestStage, StageClock};
+use crate::metrics::{RequestStage, StageClock};
 use crate::partition::{Acks, Event};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::items::ProduceItem;
 use crate::types::{KafkaErrorCode, Monotonic, NodeId, ShardId};
-
-/// How late the timeout of a produce request may be answered.
-const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A request waits at least so long for its leader's own disk, whatever its timeout: Kafka's
 /// timeout is for the other replicas, and what the leader's flush takes is not counted there.
@@ -336,25 +333,6 @@ pub(in crate::shard) async fn step_progressed(core: Rc<Core>) {
                 replica.is_noted.set(false);
                 replica.log_progressed(&core);
             }
-        }
-    }
-}
-
-/// Gives the machines their timers: requests whose timeout has passed are answered.
-pub(in crate::shard) async fn expire_waiters(core: Rc<Core>) {
-    while !core.has_ended() {
-        let due_at = core.reactor.now() + EXPIRY_INTERVAL;
-        core.reactor.sleep(EXPIRY_INTERVAL).await;
-        let now = core.reactor.now();
-        let late = now.since(due_at);
-        core.metrics
-            .record_time(Distribution::ReactorStallTime, late);
-        core.recorder.timer_fired(now, now + EXPIRY_INTERVAL);
-        // A shard without appends must still release frames that it shares with other shards.
-        core.tail_budget.evict();
-        core.fetches.release_memory(now);
-        for replica in core.replicas.take_due(now) {
-            replica.fire_timer(&core, now);
         }
     }
 }

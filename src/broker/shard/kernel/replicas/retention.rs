@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::replica::Replica;
 use crate::io::{Reactor, Semaphore};
-use crate::log::{LogDirectory, LogError};
+use crate::log::LogError;
 use crate::shard::kernel::calls::ShardMoves;
 use crate::shard::kernel::core::Core;
 
@@ -31,17 +31,14 @@ pub(in crate::shard) async fn run(core: Rc<Core>, directory: usize) {
 
 /// Sleeps for `time`, or until the directory is low on space.
 async fn pause(core: &Core, directory: usize, time: Duration) {
-    let (directory, began) = (core.directory_at(directory), core.reactor.now());
-    loop {
-        let left = time.saturating_sub(core.reactor.now().since(began));
-        core.reactor.sleep(left.min(LOW_SPACE_INTERVAL)).await;
-        let is_low = directory
-            .as_ref()
-            .is_some_and(LogDirectory::is_low_on_space);
-        if is_low || left <= LOW_SPACE_INTERVAL {
-            return;
-        }
-    }
+    let low = async {
+        let Some(directory) = core.directory_at(directory) else {
+            return std::future::pending().await;
+        };
+        core.reactor.sleep(LOW_SPACE_INTERVAL).await;
+        directory.space_budget().until_low().await;
+    };
+    core.reactor.timeout(time, low).await;
 }
 
 /// First the starts of the logs move, in their own checkpoints and in the directory's file, and

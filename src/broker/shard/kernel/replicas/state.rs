@@ -39,6 +39,8 @@ pub(in crate::shard) struct Replicas {
     next_ticket: Cell<u64>,
     /// No open partition has a timer before this.
     earliest_timer: Cell<Option<Monotonic>>,
+    /// Notified when a timer is set.
+    pub(in crate::shard) timer_added: Notify,
 }
 
 impl Shard {
@@ -107,6 +109,16 @@ impl Replicas {
     pub(super) fn timer_set(&self, at: Monotonic) {
         let earliest = self.earliest_timer.get().map_or(at, |it| it.min(at));
         self.earliest_timer.set(Some(earliest));
+        self.timer_added.notify_all();
+    }
+
+    pub(in crate::shard) fn earliest_timer(&self) -> Option<Monotonic> {
+        self.earliest_timer.get()
+    }
+
+    /// Returns whether an append waits for its result.
+    pub(in crate::shard) fn has_waiters(&self) -> bool {
+        self.open.borrow().values().any(|it| it.waiting_count() > 0)
     }
 
     /// The partitions whose timers are due. The caller must fire them.

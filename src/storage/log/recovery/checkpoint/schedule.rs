@@ -49,9 +49,18 @@ pub(in crate::log) struct Schedule {
     /// Written to segments since the last round.
     round_bytes: Cell<u64>,
     round_count: Cell<usize>,
+    /// Checkpoints cover all records, so no rounds run.
+    is_idle: Cell<bool>,
 }
 
 impl Schedule {
+    /// Restarts the rounds, because a log may have new records.
+    pub(in crate::log) fn resume(&self) {
+        if self.is_idle.replace(false) {
+            self.changed.notify_all();
+        }
+    }
+
     /// Makes a checkpoint of `log` soon.
     pub(in crate::log) fn want(&self, log: &Rc<LogInner>) {
         if !log.checkpoint.is_wanted.replace(true) {
@@ -99,6 +108,11 @@ impl Round {
                 is_behind(&it.inner) && (turn % turn_count == 0 || !is_quiet(&it.inner))
             });
         let waiting: VecDeque<_> = due.map(|(it, _)| Rc::downgrade(&it.inner)).collect();
+        let is_covered = |log: &LogInner| {
+            log.core.borrow().appended_bytes <= log.checkpoint.covered_bytes.get()
+        };
+        let is_idle = waiting.is_empty() && logs.iter().all(|it| is_covered(&it.inner));
+        directory.checkpoints().is_idle.set(is_idle);
         let now = directory.reactor().now();
         Round {
             began_at: now,
@@ -115,6 +129,12 @@ impl Round {
             true => self.began_at + INTERVAL,
             false => self.next_step_at,
         }
+    }
+
+    /// Omits the rounds that were due before `now`.
+    fn skip_to(&mut self, now: Monotonic) {
+        let passed = now.since(self.began_at).as_nanos() % INTERVAL.as_nanos();
+        self.began_at = now.before(Duration::from_nanos(passed as u64));
     }
 
     /// Adds the logs of the next step to `due`, if it is time for that.
@@ -193,7 +213,14 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
         round.step(&directory, &mut due);
         if due.is_empty() {
             let wait = round.due_at().since(reactor.now());
-            reactor.timeout(wait, changed).await;
+            if schedule.is_idle.get() {
+                let wait = wait.max(directory.until_flush_renewal());
+                if reactor.timeout(wait, changed).await.is_some() {
+                    round.skip_to(reactor.now());
+                }
+            } else {
+                reactor.timeout(wait, changed).await;
+            }
             continue;
         }
         for log in due.iter().filter_map(Weak::upgrade) {
