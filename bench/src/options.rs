@@ -232,9 +232,9 @@ pub(crate) struct LoadArgs {
     #[command(flatten)]
     pub(crate) broker: BrokerArgs,
     /// Parent directory for the embedded broker's data [default: target/bench-data if ./target
-    /// exists, otherwise bench-data]
+    /// exists, otherwise bench-data]. Repeat it for several log directories
     #[arg(long, value_name = "DIR", conflicts_with = "bootstrap_server")]
-    pub(crate) dir: Option<PathBuf>,
+    pub(crate) dir: Vec<PathBuf>,
     /// Start this many brokers as a local cluster, with replication factor 3 and
     /// min.insync.replicas=2 if there are at least three. --shards and -o apply to each
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=16))]

@@ -77,6 +77,22 @@ fn a_cold_verification_works_in_any_directory() {
 }
 
 #[test]
+fn each_dir_becomes_a_log_directory_and_is_cleaned_up() {
+    let directory = directory();
+    let arguments = format!("{SHORT_RUN} --dir a --dir b --verify cold");
+    let report = report(&mut bench(directory.path(), &arguments));
+    assert_eq!(report["verified"]["rate"]["records"], 1000);
+    let broker = report["broker"].as_str().unwrap();
+    assert!(broker.contains("2 log directories"), "{broker}");
+    for name in ["a", "b"] {
+        let mut left = std::fs::read_dir(directory.path().join(name)).unwrap();
+        assert!(left.all(|it| it.unwrap().path().is_file()));
+    }
+    let kept = bench(directory.path(), &format!("{arguments} --keep")).output();
+    assert!(String::from_utf8_lossy(&kept.unwrap().stderr).contains("only one --dir"));
+}
+
+#[test]
 fn options_override_properties_and_the_report_shows_the_result() {
     let directory = directory();
     let file = "acks=1\nlinger.ms=1\nbatch.size=1000\nbootstrap.servers=127.0.0.1:1\n";

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ringlog::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
+use ringlog::io::sim::{MachineId, SimOptions, Simulation};
 use ringlog::types::ErrorCode;
 
 use crate::frames::{launch, scrape, start_broker};
@@ -39,13 +39,17 @@ fn an_idle_broker_with_32_shards_and_8_log_directories_rarely_wakes() {
     let rate = (sim.wakeup_count(broker.process) - before) / 60;
     eprintln!("{rate} wake-ups a second");
     // The target is 100. A real broker also has the watchdog's probes and the check for signals.
-    assert!((1..=50).contains(&rate), "{rate} wake-ups a second");
+    assert!((1..=20).contains(&rate), "{rate} wake-ups a second");
 }
 
 /// Returns a broker with two shards whose partition on shard 1 has had one record long ago.
 fn idle_broker(settings: &[&str]) -> (Simulation, i32) {
     let sim = Simulation::new(SimOptions::with_seed(1));
-    start_broker(&sim, 2, &[&["shard.balance.enable=false"], settings].concat());
+    start_broker(
+        &sim,
+        2,
+        &[&["shard.balance.enable=false"], settings].concat(),
+    );
     let far = sim.run(FIRST, |reactor| async move {
         let mut client = Client::connect(&reactor, 2).await;
         let far = (0..8).find(|it| client.owner(*it, 2).index() == 1).unwrap();
@@ -59,7 +63,7 @@ fn idle_broker(settings: &[&str]) -> (Simulation, i32) {
 #[test]
 fn a_request_to_an_idle_shard_with_a_hung_disk_times_out() {
     let (sim, far) = idle_broker(&[]);
-    sim.delay_disk(FIRST, DiskFault::Flush, Duration::from_secs(600));
+    sim.hang_disk(FIRST, Path::new("/data"), Duration::from_secs(600));
     sim.run(FIRST, move |reactor| async move {
         let mut client = Client::connect_again(&reactor, 2).await;
         let request = client.produce_request(far, 100).with_timeout_ms(2000);

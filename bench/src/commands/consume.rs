@@ -198,7 +198,8 @@ pub(crate) fn read_back(
         is_cold: reading.is_cold,
         is_checked: !reading.args.no_check,
         rate: RateReport::new(records, bytes, elapsed_s, &watched.windows),
-        cpu: CpuReport::new(watched.cpu, bytes, elapsed_s, watched.steal_percent).with_polling(&profiled.polling_shares),
+        cpu: CpuReport::new(watched.cpu, bytes, elapsed_s, watched.steal_percent)
+            .with_polling(&profiled.polling_shares),
         faults,
         ..ConsumeReport::default()
     };

@@ -3,7 +3,7 @@
 mod loaded;
 mod summary;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -20,7 +20,7 @@ use crate::commands::sweep::sustainable_rate;
 use crate::environment::local_cluster::{self, Cluster};
 use crate::environment::machine::{Machine, on_cpus};
 use crate::environment::target::{Target, inspect_host};
-use crate::environment::workspace::{Base, Manifest, Workspace};
+use crate::environment::workspace::{self, Bases, Manifest, Workspace};
 use crate::limits::appends::AppendPlan;
 use crate::limits::disk_baselines::DiskBaselines;
 use crate::limits::raw;
@@ -125,7 +125,12 @@ pub(crate) fn measure(
     properties: &ClientProperties,
     interrupt: &Interrupt,
 ) -> Result<ProduceReport> {
-    let external = Target::external(&args.load.broker, args.load.dir.as_deref(), properties)?;
+    ensure!(
+        args.load.dir.len() <= 1 || (args.load.brokers.is_none() && !args.keep),
+        "--brokers and --keep take only one --dir"
+    );
+    let directory = args.load.dir.first().map(PathBuf::as_path);
+    let external = Target::external(&args.load.broker, directory, properties)?;
     let machine = Machine::detect();
     let mut report = match external.filter(|_| args.load.brokers.is_none()) {
         Some(target) => {
@@ -222,8 +227,8 @@ fn run_embedded(
     machine: &Machine,
     interrupt: &Interrupt,
 ) -> Result<ProduceReport> {
-    let base = Base::create(args.load.dir.as_deref())?;
-    let free_size = base.free_size()?;
+    let bases = Bases::create(&args.load.dir)?;
+    let free_size = bases.free_size()?;
     let factor = (args.load.brokers)
         .map(|count| local_cluster::replication_factor(count, &args.load.broker));
     let factor = factor
@@ -235,14 +240,14 @@ fn run_embedded(
     let probe_duration = args
         .report
         .baseline_duration()
-        .filter(|_| !base.is_in_memory());
+        .filter(|_| bases.is_one_disk());
     let probe_size = probe_duration.map_or(0, |_| raw::FILE_SIZE);
     let needed = run
         .space_needed()
         .saturating_mul(copies)
         .saturating_add(probe_size);
-    let mut workspace = Workspace::create(base.path(), needed)?;
-    let data = workspace.data();
+    let mut workspaces = bases.workspaces(needed)?;
+    let (data, workspace) = (workspace::log_dirs(&workspaces), &workspaces[0]);
     let start = || run.start_brokers(properties, &data, interrupt);
 
     let mut target = start()?;
@@ -271,15 +276,16 @@ fn run_embedded(
     target.stop()?;
 
     run.add_baselines(&mut report, baselines)?;
-    report.warnings.extend(workspace.durability_warning());
+    let in_memory = workspaces.iter().filter_map(Workspace::durability_warning);
+    report.warnings.extend(in_memory.chain(bases.warning()));
     let (host, warnings) = inspect_host(&args.load.broker.overrides, workspace.path(), report.mode);
     report.host = host;
     report.warnings.extend(warnings);
     report.verified = report.verified.or(verified);
     if args.keep {
         let topic = run.topics[0].clone();
-        workspace.keep(&Manifest { topic, written })?;
         report.kept = Some(workspace.path().display().to_string());
+        workspaces[0].keep(&Manifest { topic, written })?;
     }
     Ok(report)
 }
@@ -668,7 +674,7 @@ mod tests {
         let Command::Produce(mut command) = Cli::parse_from(line.split(' ')).command else {
             panic!("not produce");
         };
-        command.run.load.dir = Some(directory.path().to_owned());
+        command.run.load.dir = vec![directory.path().to_owned()];
         let (args, read_back) = (&command.run, ReadBack::Afterwards(Verify::Hot));
         let (properties, interrupt) = (args.properties().unwrap(), Interrupt::install().unwrap());
         let report = run_embedded(args, read_back, &properties, &machine, &interrupt).unwrap();

@@ -120,7 +120,11 @@ impl Target {
             Target::Embedded(embedded) => {
                 let shard_count = embedded.broker.info().shard_count;
                 let config = embedded.config.join(" ");
-                format!("embedded, {shard_count} shards {config}")
+                let log_dirs = match embedded.broker.info().log_dirs.len() {
+                    0 | 1 => String::new(),
+                    count => format!(", {count} log directories"),
+                };
+                format!("embedded, {shard_count} shards{log_dirs} {config}")
                     .trim_end()
                     .to_owned()
             }

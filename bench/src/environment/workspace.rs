@@ -6,6 +6,7 @@
 //!   to a dead run. Making and sweeping directories happens under one lock of the base directory,
 //!   so that a directory which has no lock yet is not taken for a dead one.
 
+use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -80,6 +81,42 @@ impl Base {
         let _lock = lock_and_sweep(&self.path)?;
         free_bytes(&self.path)
     }
+}
+
+/// One base for each log directory of a broker, and at least one.
+pub(crate) struct Bases(Vec<Base>);
+
+impl Bases {
+    pub(crate) fn create(chosen: &[PathBuf]) -> Result<Bases> {
+        let paths = (0..chosen.len().max(1)).map(|index| chosen.get(index).map(PathBuf::as_path));
+        paths.map(Base::create).collect::<Result<_>>().map(Bases)
+    }
+
+    /// Returns the least free space of any, because they may share a file system.
+    pub(crate) fn free_size(&self) -> Result<u64> {
+        (self.0.iter()).try_fold(u64::MAX, |least, it| Ok(least.min(it.free_size()?)))
+    }
+
+    pub(crate) fn is_one_disk(&self) -> bool {
+        matches!(&self.0[..], [base] if !base.is_in_memory())
+    }
+
+    pub(crate) fn warning(&self) -> Option<String> {
+        let text = "with several --dir, the disk limit is not measured, and the facts and counts \
+                    of the disk are those of the first";
+        (self.0.len() > 1).then(|| text.to_owned())
+    }
+
+    pub(crate) fn workspaces(&self, needed: u64) -> Result<Vec<Workspace>> {
+        let create = |base: &Base| Workspace::create(base.path(), needed);
+        self.0.iter().map(create).collect()
+    }
+}
+
+/// Returns the value of `log.dirs` for a broker that uses all `workspaces`.
+pub(crate) fn log_dirs(workspaces: &[Workspace]) -> PathBuf {
+    let paths = Vec::from_iter(workspaces.iter().map(|it| it.data().into_os_string()));
+    paths.join(OsStr::new(",")).into()
 }
 
 fn make_writable(directory: &Path) -> std::io::Result<()> {

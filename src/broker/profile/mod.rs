@@ -67,7 +67,7 @@ pub use explanation::format_us;
 pub(crate) use filter::WindowFilter;
 pub use filter::{Filter, parse_api};
 pub use followers::Followers;
-pub(crate) use recorder::{TICK_INTERVAL, Client, Recorder, kept_client_id};
+pub(crate) use recorder::{Client, Recorder, TICK_INTERVAL, kept_client_id};
 pub use report::{
     Activity, ApiProfile, CauseCount, CauseTime, Disk, FollowerDelay, Origin, Profile, SlowRequest,
     SlowRequests, Stacks, StageTime, Stall, Tail,

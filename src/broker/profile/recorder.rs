@@ -21,7 +21,7 @@ use crate::metrics::{RequestStage, ShardMetrics, StageClock};
 use crate::protocol::Api;
 use crate::types::{Monotonic, NodeId, ShardId};
 
-/// The interval of an active shard's periodic timer, and so how late a Produce request may time out.
+/// The interval of an active shard's timer, and so how late a Produce request may time out.
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A shard stays active for this long after a stage of a request.
@@ -310,7 +310,12 @@ impl Recorder {
     }
 
     fn count_polling(&self, now: Monotonic) {
-        for window in self.windows.borrow_mut().iter_mut().filter(|it| now < it.until) {
+        for window in self
+            .windows
+            .borrow_mut()
+            .iter_mut()
+            .filter(|it| now < it.until)
+        {
             window.part.polling_time = self.reactor.polling_time() - window.polled_before;
         }
     }
@@ -454,7 +459,10 @@ impl Recorder {
 
     /// Takes a sample when the shard's periodic timer fires, and records a stall if it is late.
     pub(crate) fn timer_fired(&self, now: Monotonic, next_due_at: Monotonic) {
+        // The timer starts with a request, so it must not displace the sample of a long stage.
+        let fine_at = self.next_fine_sample_at.get();
         self.sample_if_due(now);
+        self.next_fine_sample_at.set(fine_at);
         self.count_polling(now);
         let span = self.timer_due_at.replace(next_due_at)..now;
         let late = now.since(span.start);

@@ -516,7 +516,9 @@ async fn read_request(
     }
     let mut began = node.reactor.now();
     let arrived_at = reader.arrived_at().unwrap_or(began);
-    node.shard.recorder().request_began(arrived_at.max(ready_at), began);
+    node.shard
+        .recorder()
+        .request_began(arrived_at.max(ready_at), began);
     state.is_receiving.set(true);
     state.expect_arrival(began, 0);
     let prefix = frames.prefix(reader).await.map_err(CloseReason::Io)?;

@@ -120,7 +120,12 @@ impl Monitor {
     }
 
     /// Merges and formats on another thread, because that work grows with the number of shards.
-    async fn metrics(&self, shards: Vec<Snapshot>, log_dirs: &[LogDirState], buckets: Buckets) -> String {
+    async fn metrics(
+        &self,
+        shards: Vec<Snapshot>,
+        log_dirs: &[LogDirState],
+        buckets: Buckets,
+    ) -> String {
         let groups = self.shard.scrape_groups().await;
         let replication = self.shard.scrape_replication().await;
         let shares = self.shard.scrape_shares(None).await;

@@ -172,7 +172,10 @@ fn an_idle_broker_with_32_shards_and_8_log_directories_has_at_most_200_threads()
     let paths = (0..8).map(|index| format!("{}/{index}", directory.path().display()));
     let log_dirs = format!("log.dirs={}", Vec::from_iter(paths).join(","));
     // A host with one CPU allows only 16.
-    let shards = format!("shards={}", 32.min(16 * ringlog::io::available_cpus().len()));
+    let shards = format!(
+        "shards={}",
+        32.min(16 * ringlog::io::available_cpus().len())
+    );
     let broker = BrokerProcess::start(directory.path(), &[&shards, &log_dirs]);
     works(&mut broker.connect(), "t");
     crate::eventually("the threads of the startup have exited", || {

@@ -75,7 +75,8 @@ impl Run<'_> {
             records_per_batch: records as f64 / produced.batches.max(1) as f64,
             transactions: produced.commits.as_ref().map(Commits::report),
             // The bytes of the same interval as the CPU time.
-            cpu: CpuReport::new(watched.cpu, watched.bytes, watched_s, watched.steal_percent).with_polling(polling),
+            cpu: CpuReport::new(watched.cpu, watched.bytes, watched_s, watched.steal_percent)
+                .with_polling(polling),
             disk: loaded.disk,
             ended_by,
             broker_stages: loaded.stages,

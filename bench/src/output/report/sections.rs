@@ -282,7 +282,10 @@ pub(super) fn cpu_facts(cpu: &CpuReport) -> Facts {
     let broker = cpu.broker_ms_per_mb.zip(cpu.broker_cores);
     let unknown = || "unknown; see --broker-pid".to_owned();
     vec![
-        ("Broker CPU", broker.map_or_else(unknown, text) + &cpu.polling_text()),
+        (
+            "Broker CPU",
+            broker.map_or_else(unknown, text) + &cpu.polling_text(),
+        ),
         ("Client CPU", text((cpu.client_ms_per_mb, cpu.client_cores))),
         ("Steal time", format!("{:.1} %", cpu.steal_percent)),
     ]

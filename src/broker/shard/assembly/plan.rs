@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
-use crate::io::{MeshBuilder, SharedNotify};
 use crate::io::store::{self, ObjectStore};
+use crate::io::{MeshBuilder, SharedNotify};
 use crate::log::{
     BrokenCleaning, BrokenJournal, CleanerResources, Journals, Landmarks, ProducedBytes,
 };

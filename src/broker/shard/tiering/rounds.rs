@@ -99,7 +99,9 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
         let cache = &Tiering::of(&core).cache;
         if cache.is_idle() {
             let left = interval.saturating_sub(core.reactor.now().since(polled_at));
-            core.reactor.timeout(left, cache.rescheduled.notified()).await;
+            core.reactor
+                .timeout(left, cache.rescheduled.notified())
+                .await;
         } else {
             core.reactor.sleep(interval.min(TICK_MAX)).await;
         }

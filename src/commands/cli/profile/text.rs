@@ -33,10 +33,17 @@ pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> 
     };
     for profile in &findings.profiles {
         write_window(out, profile, requests)?;
-        let polling_us = profile.polling_us.iter().copied().fold(0, u64::saturating_add);
+        let polling_us = profile
+            .polling_us
+            .iter()
+            .copied()
+            .fold(0, u64::saturating_add);
         if polling_us > 0 {
             let time = format_us(polling_us);
-            writeln!(out, "\nIts shards spent {time} of CPU time polling for work.")?;
+            writeln!(
+                out,
+                "\nIts shards spent {time} of CPU time polling for work."
+            )?;
         }
         writeln!(out)?;
     }

@@ -84,7 +84,11 @@ impl Driver {
         while !has_ended.get() {
             self.postponed.borrow_mut().drain(..).for_each(Waker::wake);
             if !self.wakes.take_scheduled() {
-                let allowed = if self.adapts_polling.get() { polling.duration(spin) } else { spin };
+                let allowed = if self.adapts_polling.get() {
+                    polling.duration(spin)
+                } else {
+                    spin
+                };
                 let before = self.spin_time.get();
                 served_at = self.wait(&mut alarms, allowed);
                 polling.record(allowed, self.spin_time.get() - before);

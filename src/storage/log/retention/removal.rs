@@ -166,7 +166,9 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
             None => changed.await,
             Some(at) if at > now && !directory.is_low_on_space() => {
                 let low = directory.space_budget().until_low();
-                reactor.timeout(at - now, futures_lite::future::or(changed, low)).await;
+                reactor
+                    .timeout(at - now, futures_lite::future::or(changed, low))
+                    .await;
             }
             Some(_) => {
                 let next = removals.due.borrow_mut().pop_first();

@@ -138,9 +138,13 @@ async fn until_next_measurement(directory: &LogDirectory, claimed: u64) {
     let in_use = async {
         future::or(budget.until_claimed_above(claimed), budget.until_low()).await;
         let interval = Duration::from_millis(budget.headroom() / WRITE_RATE_MAX);
-        reactor.sleep(interval.clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+        reactor
+            .sleep(interval.clamp(INTERVAL_MIN, INTERVAL_MAX))
+            .await;
     };
-    reactor.timeout(reactor.until_multiple_of(INTERVAL_MAX), in_use).await;
+    reactor
+        .timeout(reactor.until_multiple_of(INTERVAL_MAX), in_use)
+        .await;
 }
 
 /// Measures until the directory stops or fails, and logs when it fills up and when it recovers.

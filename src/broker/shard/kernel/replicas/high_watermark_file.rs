@@ -17,11 +17,16 @@ pub(in crate::shard) async fn run(core: Rc<Core>, index: usize) {
     let is_open = || core.lifecycle.is_open.get();
     let mut changes: Option<Changes> = None;
     loop {
-        core.reactor.sleep(core.reactor.until_multiple_of(interval)).await;
+        core.reactor
+            .sleep(core.reactor.until_multiple_of(interval))
+            .await;
         if !is_open() {
             return;
         }
-        if changes.as_ref().is_none_or(|all| all.iter().any(|it| it.load(Relaxed))) {
+        if changes
+            .as_ref()
+            .is_none_or(|all| all.iter().any(|it| it.load(Relaxed)))
+        {
             changes = write(&core, index, is_open).await;
         }
     }
@@ -29,11 +34,18 @@ pub(in crate::shard) async fn run(core: Rc<Core>, index: usize) {
 
 /// Writes the file if a high watermark has changed. An outdated file loses no record. Returns
 /// `None` after a failure.
-pub(in crate::shard) async fn write(core: &Rc<Core>, index: usize, is_wanted: impl Fn() -> bool) -> Option<Changes> {
+pub(in crate::shard) async fn write(
+    core: &Rc<Core>,
+    index: usize,
+    is_wanted: impl Fn() -> bool,
+) -> Option<Changes> {
     let (mut offsets, mut changes) = (ReplicationOffsets::new(), Changes::new());
     let collect = async move |core: Rc<Core>| {
         let directory = core.directory_at(index)?;
-        Some((directory.high_watermarks(), directory.watch_high_watermarks()))
+        Some((
+            directory.high_watermarks(),
+            directory.watch_high_watermarks(),
+        ))
     };
     for reply in core.ask_all(collect) {
         if let Some((of_shard, has_changed)) = reply.await? {

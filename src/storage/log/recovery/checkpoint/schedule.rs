@@ -108,9 +108,8 @@ impl Round {
                 is_behind(&it.inner) && (turn % turn_count == 0 || !is_quiet(&it.inner))
             });
         let waiting: VecDeque<_> = due.map(|(it, _)| Rc::downgrade(&it.inner)).collect();
-        let is_covered = |log: &LogInner| {
-            log.core.borrow().appended_bytes <= log.checkpoint.covered_bytes.get()
-        };
+        let is_covered =
+            |log: &LogInner| log.core.borrow().appended_bytes <= log.checkpoint.covered_bytes.get();
         let is_idle = waiting.is_empty() && logs.iter().all(|it| is_covered(&it.inner));
         directory.checkpoints().is_idle.set(is_idle);
         let now = directory.reactor().now();
