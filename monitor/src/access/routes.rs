@@ -15,7 +15,7 @@ pub(crate) enum Scope {
     /// A visible cluster. A change affects all topics. The handler must filter whatever does not
     /// come from the snapshot.
     Cluster,
-    /// Can name any topic. A change grants access to the cluster, so it needs the admin role.
+    /// Can name any topic or user. A change grants access to the cluster, so it needs an admin.
     Security,
     /// The handler checks the name of a new topic.
     TopicList,
@@ -73,6 +73,7 @@ pub(super) const ROUTES: &[(&str, Scope)] = &[
     ("/clusters/{cluster}/schemas/subject", Scope::Cluster),
     ("/clusters/{cluster}/sql", Scope::Cluster),
     ("/clusters/{cluster}/sql/export", Scope::Cluster),
+    ("/clusters/{cluster}/brokers/creators", Scope::Security),
     ("/clusters/{cluster}/security", Scope::Security),
     ("/clusters/{cluster}/security/users", Scope::Security),
     ("/clusters/{cluster}/security/users/password", Scope::Security),

@@ -1,6 +1,7 @@
 //! History: samples of snapshots and of brokers' metrics, and charts of them.
 
 mod charts;
+mod creators;
 mod deliveries;
 mod discovery;
 mod exposition;
@@ -10,6 +11,7 @@ mod scraper;
 mod signals;
 
 pub(crate) use charts::{Line, Range, charts};
+pub(crate) use creators::{Creator, creators};
 pub(crate) use deliveries::{Deliveries, backlogs, deliveries};
 pub(crate) use exposition::{Activity, Family};
 pub(crate) use metric::Metric;

@@ -414,6 +414,7 @@ async fn pages_report_an_outage_and_recover_from_it() {
         "/brokers",
         "/brokers/balance",
         "/brokers/transactions",
+        "/brokers/creators",
         "/brokers/mirrors",
         "/topics",
         "/topics/t",

@@ -1,8 +1,11 @@
 //! Permissions and masks of local accounts. The browser test covers every route.
 
+use std::io::Write;
+use std::net::TcpStream;
+
 use ringlog_monitor::Config;
 
-use crate::harness::{PASSWORD, Site};
+use crate::harness::{PASSWORD, Site, eventually};
 
 /// Restarts the monitor with other settings, and a second cluster named `other`.
 pub(crate) async fn reconfigure(site: &mut Site, text: &str) {
@@ -106,4 +109,35 @@ async fn a_dead_letter_has_the_masks_and_the_format_of_its_source() {
             .await;
         assert_eq!(page.contains("are masked for you"), expected != clear);
     }
+}
+
+#[tokio::test]
+async fn creators_are_shown_only_to_users_who_see_all_topics() {
+    const PAGE: &str = "/clusters/test/brokers/creators";
+    let mut site = Site::start().await;
+    let (admin, operator) = (site.admin().await, site.user("operator").await);
+    let text = "[[permissions]]\nto = 'user:operator'\ntopics = 'own'\nallow = 'change'";
+    reconfigure(&mut site, text).await;
+    // InitProducerId v0 without a transactional ID, from the client `<leak>`.
+    let request = b"\0\0\0\x16\0\x16\0\0\0\0\0\x01\0\x06<leak>\xff\xff\0\0\0\0";
+    let mut client = TcpStream::connect(site.bootstrap_server()).unwrap();
+    client.write_all(request).unwrap();
+    let search = format!("{PAGE}?q=leak");
+    let page = admin
+        .json_when(&search, |it| it["creators"]["total"] == 1)
+        .await;
+    let row = &page["creators"]["rows"][0];
+    assert_eq!(
+        [&row["name"], &row["kind"], &row["broker"]],
+        ["<leak>", "producers", "1"]
+    );
+    // A page omits a broker that responds late.
+    let cells = "&#60;leak&#62;</b></td><td>Client ID";
+    eventually("the row", async || {
+        admin.html(PAGE).await.contains(cells).then_some(())
+    })
+    .await;
+    assert_eq!(operator.get(PAGE).await.status(), 403);
+    assert_eq!(operator.get(&format!("/api{PAGE}")).await.status(), 403);
+    assert!(!operator.html("/clusters/test/brokers").await.contains(PAGE));
 }

@@ -29,6 +29,23 @@ pub struct Activity {
     pub stages: Vec<StageActivity>,
     pub partitions: Vec<PartitionActivity>,
     pub connections: Vec<ConnectionActivity>,
+    /// Absent before release 0.6.0.
+    #[serde(default)]
+    pub creators: Vec<CreatorActivity>,
+}
+
+/// The recent creations of one user, client ID or address. They are not limited to the interval.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CreatorActivity {
+    /// `producers`, `transactional_ids`, `groups` or `handshakes`.
+    pub kind: String,
+    /// `user`, `client_id` or `address`.
+    pub by: String,
+    pub name: String,
+    /// A lower bound.
+    pub count: u64,
+    /// The count of all names with this `kind` and `by`.
+    pub total: u64,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -37,8 +37,8 @@ mod totals;
 mod traffic;
 
 pub use activity::{
-    ACTIVITY_INTERVAL, Activity, ConnectionActivity, PartitionActivity, ShardActivity,
-    StageActivity, TOTAL_STAGE,
+    ACTIVITY_INTERVAL, Activity, ConnectionActivity, CreatorActivity, PartitionActivity,
+    ShardActivity, StageActivity, TOTAL_STAGE,
 };
 pub use groups::{GroupMetrics, GroupScrape};
 pub use histogram::Summary;

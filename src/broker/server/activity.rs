@@ -1,4 +1,4 @@
-//! The contents of `/activity`.
+//! The contents of `/activity` and `/creators`.
 
 use std::net::SocketAddr;
 
@@ -45,9 +45,21 @@ impl Measurements {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             node_id: monitor.config.node_id,
             uptime_ms: u64::try_from(uptime.as_millis()).unwrap_or(u64::MAX),
+            creators: monitor.creators.report(monitor.reactor.now()),
             ..measured
         };
         let json = serde_json::to_string(&activity).expect("plain data becomes JSON");
         Response::ok("application/json", json)
+    }
+}
+
+impl Monitor {
+    /// Returns the creators of `/activity` without waiting for a measurement.
+    pub(super) fn creators_page(&self, peer: Option<SocketAddr>) -> Response {
+        if let Err(rejection) = self.check_profiling_access(peer) {
+            return rejection;
+        }
+        let page = serde_json::json!({ "creators": self.creators.report(self.reactor.now()) });
+        Response::ok("application/json", page.to_string())
     }
 }

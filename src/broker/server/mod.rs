@@ -19,6 +19,7 @@ mod connection_memory;
 mod connections;
 mod controller_listener;
 mod cpu_layout;
+mod creators;
 mod descriptor_share;
 mod dispatch;
 mod follower_memory;

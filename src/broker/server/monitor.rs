@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::creators::Creators;
 use super::listeners;
 use super::profiling::Profiling;
 use crate::config::{BrokerConfig, HostPort, MetricsListener};
@@ -42,6 +43,7 @@ pub(super) struct Monitor {
     pub(super) endpoints: Arc<[Option<Endpoint>]>,
     pub(super) started: Monotonic,
     pub(super) profiling: Profiling,
+    pub(super) creators: Creators,
     /// Keeps concurrent scrapes from taking the threads of file operations.
     pub(super) rendering: Semaphore,
 }

@@ -7,6 +7,7 @@ use super::audit::Audit;
 use super::authentication::Gate;
 use super::authorization::Authorizer;
 use super::connections::Connections;
+use super::creators::Creators;
 use super::follower_memory::FollowerMemory;
 use super::quotas::QuotaBuckets;
 use super::request_memory::{RequestMemory, RequestPermit};
@@ -39,6 +40,7 @@ pub(super) struct Node {
     pub(super) zero_copy: ZeroCopy,
     pub(super) connections: Connections,
     pub(super) gate: Gate,
+    pub(super) creators: Creators,
     /// Set if a listener uses TLS.
     pub(super) stores: Option<Arc<ListenerStores>>,
     /// Set if `authorizer.class.name` is.

@@ -97,6 +97,7 @@ impl Pages {
                 let monitor = self.monitor.get().map(Rc::as_ref);
                 self.measurements.respond(monitor, peer).await
             }
+            "/creators" => self.monitor().await.creators_page(peer),
             "/metrics" | "/status" => self.monitor().await.page(request, query).await,
             "/share-groups" => self.monitor().await.share_groups_page(query).await,
             path @ ("/slow-requests" | "/profile/start" | "/profile/stop" | "/profile/stacks") => {
@@ -104,7 +105,7 @@ impl Pages {
             }
             _ => Response::refused(
                 Status::NotFound,
-                "not found; the available paths are /metrics, /status, /activity, \
+                "not found; the available paths are /metrics, /status, /activity, /creators, \
                  /share-groups, /slow-requests, /profile/start, /healthz and /readyz",
             ),
         }

@@ -15,6 +15,7 @@ use super::broker::BrokerInfo;
 use super::connection::serve;
 use super::connections::{ConnectionCounts, Connections};
 use super::controller_listener;
+use super::creators::Creators;
 use super::descriptor_share::DescriptorShare;
 use super::follower_memory::FollowerMemory;
 use super::listeners;
@@ -55,6 +56,7 @@ pub struct BrokerPlan {
     config: Arc<BrokerConfig>,
     shards: ShardPlan,
     counts: ConnectionCounts,
+    creators: Creators,
     stop: StopSignal,
     report: Report,
     snapshot_requests: SnapshotRequests,
@@ -84,6 +86,7 @@ impl BrokerPlan {
             telemetry: config.telemetry_size_max().map(Telemetry::new),
             config,
             counts: ConnectionCounts::new(shard_count),
+            creators: Creators::default(),
             stop,
             report,
             snapshot_requests: SnapshotRequests::default(),
@@ -375,6 +378,7 @@ async fn start(
         endpoints,
         started,
         rendering: Semaphore::new(1),
+        creators: plan.creators.clone(),
         profiling: Profiling::new(plan.watchdog.clone(), plan.telemetry.clone()),
     };
     Ok(Started {
@@ -455,6 +459,7 @@ fn serve_connections(
         connections: Connections::new(),
         telemetry: plan.telemetry.clone(),
         gate: Gate::new(&plan.config, &security.listeners),
+        creators: plan.creators.clone(),
         stores: security.stores.clone(),
         acl_authorizer: security.authorizer.clone(),
         authorizer: plan.authorizer.clone(),

@@ -34,6 +34,7 @@ pub use assembly::plan::ShardPlan;
 pub use balance::RandomMoves;
 pub use cluster::quorum_recovery::QuorumRecovery;
 pub(crate) use cluster::start::Sockets;
+pub(crate) use coordinators::new_groups::OnNewGroup;
 pub(crate) use kernel::activity::ConnectionSample;
 pub use kernel::broken_promise::{Broken, BrokenPromise};
 pub(crate) use kernel::broker_connection::REPLICA_CLIENT_ID;

@@ -6,7 +6,7 @@ use axum::routing::{get, post};
 use ringlog::client::ConfigTarget;
 use serde::Serialize;
 
-use super::{balance, mirrors, transactions};
+use super::{balance, creators, mirrors, transactions};
 use crate::cluster::{Broker, Quorum, Snapshot};
 use crate::history::{Metric, charts};
 use crate::pages::settings::{self, Change, Setting};
@@ -22,6 +22,7 @@ pub(in crate::pages) fn routes() -> Routes {
         .route(&path("/reassign"), post(balance::reassign))
         .route(&path("/reassign/cancel"), post(balance::cancel))
         .route(&path("/transactions"), get(transactions::show))
+        .route(&path("/creators"), get(creators::show))
         .route(&path("/mirrors"), get(mirrors::show))
         .route(&path("/{broker}"), get(show))
         .route(&path("/{broker}/configuration"), post(configure))

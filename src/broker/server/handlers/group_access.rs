@@ -113,7 +113,11 @@ impl Call {
             client: self.group_client(),
             call,
         };
-        let asked = self.node.shard.ask_group_coordinator(partition, request);
+        let on_new_group = self.on_new_group(&request.call);
+        let asked = self
+            .node
+            .shard
+            .ask_group_coordinator(partition, request, on_new_group);
         async move {
             let body = T::try_from(asked.await?).ok();
             Ok(body.expect("the response has the type of its call"))

@@ -10,12 +10,14 @@
 //! PRODUCER_FENCED and aborts nothing; Kafka first aborts the newer producer's transaction.
 //!
 //! While the controller cannot allocate IDs, the error is COORDINATOR_LOAD_IN_PROGRESS, as in
-//! Kafka (KAFKA-14417), because many clients treat any other code as fatal.
+//! Kafka (KAFKA-14417), because many clients treat any other code as fatal. The heaviest creators
+//! of idempotent producers also get it while producer state is at its limit.
 
 use crate::coordinator::transactions::{Producer, TransactionCall};
 use crate::protocol::CheckedBody;
 use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::server::authorization::{AclOperation, Resource};
+use crate::server::creators::Creation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::types::KafkaErrorCode;
 
@@ -49,7 +51,18 @@ async fn init(call: &Call, request: InitProducerIdRequest) -> Result<Producer, i
             current: Some(Producer { id, epoch }).filter(|it| *it != Producer::NONE),
         };
         let asked = call.ask_as_producer(transactional_id.0, init);
-        return asked.await.map_err(|error| error.code());
+        let producer = asked.await.map_err(|error| error.code())?;
+        if producer.epoch == 0 {
+            call.count_creation(Creation::TransactionalId);
+            call.count_creation(Creation::Producer);
+        }
+        return Ok(producer);
+    }
+    // Deferred attempts count too, so that a client stays heavy while it retries.
+    call.count_creation(Creation::Producer);
+    let is_heavy = || call.is_heavy_creator(Creation::Producer);
+    if !call.node.shard.admits_producer(is_heavy) {
+        return Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.code());
     }
     match call.node.shard.allocate_producer_id().await {
         Ok(id) => Ok(Producer { id, epoch: 0 }),

@@ -64,7 +64,11 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         client: call.group_client(),
         call: GroupCall::CommitInTransaction(producer, commit),
     };
-    let asked = call.node.shard.commit_in_transaction(transaction, request);
+    let on_new_group = call.on_new_group(&request.call);
+    let asked = call
+        .node
+        .shard
+        .commit_in_transaction(transaction, request, on_new_group);
     Ok(Box::pin(async move {
         match asked.await {
             Ok(body) => {

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use super::groups::GroupCoordinators;
 use super::host::{Caller, Host, Outcome};
+use super::new_groups::{self, OnNewGroup};
 use crate::batch::TransactionMarker;
 use crate::coordinator::Failure;
 use crate::coordinator::groups::{
@@ -31,9 +32,11 @@ impl Shard {
         &self,
         transaction: Transaction,
         request: GroupRequest,
+        on_new_group: Option<OnNewGroup>,
     ) -> impl Future<Output = Result<GroupResponse, Failure>> + use<> {
         let asked = self.group_partition(&request.group_id).map(|partition| {
             self.core.ask(self.core.owner(partition), move |core, to| {
+                new_groups::report(core, partition, &request, on_new_group);
                 commit(core, to, partition, (transaction, request))
             })
         });

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::host::{Caller, Outcome};
 use super::hosts::Hosts;
 use super::load::{LoadOptions, load};
+use super::new_groups::{self, OnNewGroup};
 use super::share_calls;
 use crate::config::{BrokerConfig, GroupSettings};
 use crate::coordinator::groups::{GroupCoordinator, GroupLoader, GroupRequest, GroupResponse};
@@ -139,9 +140,11 @@ impl Shard {
         &self,
         partition: Option<TopicIdPartition>,
         request: GroupRequest,
+        on_new_group: Option<OnNewGroup>,
     ) -> impl Future<Output = Result<GroupResponse, Failure>> + use<> {
         let asked = partition.map(|partition| {
             self.core.ask(self.core.owner(partition), move |core, to| {
+                new_groups::report(core, partition, &request, on_new_group);
                 start(core, to, partition, request)
             })
         });

@@ -6,6 +6,7 @@ pub(super) mod groups;
 pub(super) mod host;
 pub(super) mod hosts;
 pub(super) mod load;
+pub(super) mod new_groups;
 mod placement;
 mod share_calls;
 pub(super) mod share_states;

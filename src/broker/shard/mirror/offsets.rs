@@ -226,7 +226,8 @@ impl Shard {
                 },
                 call: GroupCall::CommitMirrored(commit.mirror_epoch, offsets),
             };
-            let response = self.ask_group_coordinator(self.group_partition(&group_id), request);
+            let response =
+                self.ask_group_coordinator(self.group_partition(&group_id), request, None);
             pending.push((group_id, response));
         }
         let mut uncopied = BTreeMap::new();

@@ -38,6 +38,7 @@ pub(super) fn write(out: &mut impl Write, url: &str, activity: &Activity) -> Res
         (Section::Cores, usize::MAX),
         (Section::Disk, usize::MAX),
         (Section::Stages, usize::MAX),
+        (Section::Creators, usize::MAX),
         (Section::Partitions, BUSIEST_ROWS_MAX),
         (Section::Connections, BUSIEST_ROWS_MAX),
     ] {

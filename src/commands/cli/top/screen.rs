@@ -122,7 +122,7 @@ fn key_line(state: &State) -> Line<'static> {
         });
         line.push_span("  ");
     }
-    line.push_span("s sort  p pause  q quit");
+    line.push_span("s sort p pause q quit");
     line
 }
 

@@ -45,6 +45,14 @@ const CONNECTION_COLUMNS: &[Column] = &[
     ("ADDRESS", Text),
 ];
 
+const CREATOR_COLUMNS: &[Column] = &[
+    ("NEW", Text),
+    ("BY", Text),
+    ("NAME", Name),
+    ("RECENT", Number),
+    ("SHARE", Number),
+];
+
 const STAGE_COLUMNS: &[Column] = &[
     ("STAGE", Name),
     ("P99", Number),
@@ -75,6 +83,7 @@ pub(super) enum Section {
     /// The stages that delay Produce and Fetch requests.
     SlowestStages,
     Disk,
+    Creators,
 }
 
 impl Section {
@@ -87,6 +96,7 @@ impl Section {
             Section::Stages => &["STAGE", "P99", "MAX", "COUNT"],
             Section::SlowestStages => &["P99"],
             Section::Disk => &["CORE", "DISK Q", "WRITE B/s", "READ B/s", "FLUSH P99"],
+            Section::Creators => &["RECENT", "SHARE", "NEW"],
         }
     }
 
@@ -104,6 +114,7 @@ impl Section {
                 (STAGE_COLUMNS, delays.map(stage_row).collect())
             }
             Section::Disk => (DISK_COLUMNS, shards.map(disk_row).collect()),
+            Section::Creators => (CREATOR_COLUMNS, creator_rows(activity)),
         };
         let order = self.orders()[order % self.orders().len()];
         let mut table = Table {
@@ -212,6 +223,23 @@ fn connection_rows(activity: &Activity) -> Vec<Vec<Cell>> {
         row.extend(traffic_cells(activity, it.shard, it.traffic()));
         row.push(Cell::text(&it.client_address));
         row
+    });
+    rows.collect()
+}
+
+fn creator_rows(activity: &Activity) -> Vec<Vec<Cell>> {
+    let rows = activity.creators.iter().map(|it| {
+        vec![
+            Cell::text(&it.kind),
+            Cell::text(&it.by),
+            Cell::text(if it.name.is_empty() {
+                "-"
+            } else {
+                it.name.as_str()
+            }),
+            Cell::number(it.count as f64),
+            Cell::percent(it.count as f64 / it.total.max(1) as f64),
+        ]
     });
     rows.collect()
 }

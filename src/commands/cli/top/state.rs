@@ -19,13 +19,14 @@ const RESTART_NOTICE_TIME: Duration = Duration::from_secs(60);
 const PAGE_ROWS: usize = 15;
 
 /// The name of each view and its table, in the order of the digit keys. The overview has several.
-pub(super) const VIEWS: [(&str, Option<Section>); 6] = [
+pub(super) const VIEWS: [(&str, Option<Section>); 7] = [
     ("all", None),
     ("cores", Some(Section::Cores)),
     ("parts", Some(Section::Partitions)),
     ("conns", Some(Section::Connections)),
     ("stages", Some(Section::Stages)),
     ("disk", Some(Section::Disk)),
+    ("new", Some(Section::Creators)),
 ];
 
 /// Times are measured from the start of the program.

@@ -10,7 +10,7 @@ use super::state::{State, VIEWS};
 use super::table::{age_text, number_text, time_text};
 use super::{plain, screen, terminal};
 use crate::metrics::{
-    Activity, ConnectionActivity, PartitionActivity, ShardActivity, StageActivity,
+    Activity, ConnectionActivity, CreatorActivity, PartitionActivity, ShardActivity, StageActivity,
 };
 
 const URL: &str = "http://127.0.0.1:9640";
@@ -68,6 +68,13 @@ fn activity(shard_count: u64) -> Activity {
         stages: stages.map(stage).into(),
         partitions: (0..100).map(partition).collect(),
         connections: (0..100).map(connection).collect(),
+        creators: vec![CreatorActivity {
+            kind: "groups".to_owned(),
+            by: "user".to_owned(),
+            name: "User:etl".to_owned(),
+            count: 1500,
+            total: 2000,
+        }],
     }
 }
 
@@ -123,7 +130,7 @@ fn the_overview_shows_every_subject_at_80x24() {
     for (index, line) in expected {
         assert_eq!(lines[index], line, "{lines:#?}");
     }
-    assert!(lines[23].ends_with("6 disk s sort p pause q quit"));
+    assert!(lines[23].ends_with("6 disk 7 new s sort p pause q quit"));
 }
 
 #[test]
@@ -154,6 +161,7 @@ fn keys_select_sort_and_scroll() {
     assert!(press(&mut state, "4ss")[3].starts_with("client-99 "));
     assert!(press(&mut state, "5s")[3].starts_with("Fetch wait_records 500ms"));
     assert!(press(&mut state, "69")[3].starts_with("0 2.5 0 0 - 0 -"));
+    assert_eq!(press(&mut state, "7")[3], "groups user User:etl 1.50k 75%");
     state.on_key(KeyCode::Tab);
     assert!(press(&mut state, "")[2].starts_with("CORE CPU"));
 }
@@ -205,6 +213,7 @@ fn malformed_activity() -> Activity {
     activity.stages[0].stage.clone_from(&text);
     activity.partitions[0].topic.clone_from(&text);
     activity.connections[0].client_id.clone_from(&text);
+    activity.creators[0].name.clone_from(&text);
     activity.connections[1].client_address = text;
     activity.partitions[0].shard = usize::MAX;
     activity.partitions[0].bytes_out = u64::MAX;

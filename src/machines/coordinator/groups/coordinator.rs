@@ -91,6 +91,10 @@ impl GroupCoordinator {
         coordinator
     }
 
+    pub fn has_group(&self, group_id: &StrBytes) -> bool {
+        self.groups.contains_key(group_id)
+    }
+
     /// The estimated memory of all groups in bytes.
     pub fn memory_size(&self) -> usize {
         self.shared.memory.size()
@@ -330,7 +334,8 @@ fn was_never_stored(group: &Group) -> bool {
     !classic.is_stored && !has_members && group.offsets.is_empty()
 }
 
-fn creates_group(call: &GroupCall) -> bool {
+/// Returns whether `call` creates its group if that does not exist.
+pub fn creates_group(call: &GroupCall) -> bool {
     match call {
         GroupCall::Join(request) => request.member_id.is_empty(),
         GroupCall::StreamsHeartbeat(request) => request.member_epoch == 0,

@@ -28,7 +28,7 @@ mod request;
 mod share;
 mod streams;
 
-pub use coordinator::GroupCoordinator;
+pub use coordinator::{GroupCoordinator, creates_group};
 pub use loader::GroupLoader;
 pub use request::{Client, GroupCall, GroupRequest, GroupResponse, Subscriber};
 pub use share::{ShareFailures, ShareTask};
