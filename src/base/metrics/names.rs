@@ -143,6 +143,12 @@ metrics! {
             "Connections that completed authentication on a TLS or SASL listener.";
         AuthenticationsFailed, "authentication_failures", Count,
             "TLS or SASL handshakes that were rejected.";
+        HandshakesDropped, "handshakes_dropped", Count,
+            "TLS or SASL handshakes that were closed because the shard had too many.";
+        HandshakeTimeouts, "handshake_timeouts", Count,
+            "Handshakes that clients began, but did not complete in authentication.timeout.ms.";
+        HandshakeWaitTime, "handshake_wait", Nanoseconds,
+            "Time for which handshakes waited for their share of the CPU.";
         Reauthentications, "reauthentications", Count, "SASL sessions that were renewed.";
         AuthorizationsDenied, "authorizations_denied", Count, "Operations that ACLs denied.";
         RequestsThrottled, "throttled_requests", Count, "Requests that exceeded a client quota.";
@@ -179,6 +185,8 @@ metrics! {
     /// Goes up and down; the value of the broker is the sum over its shards.
     pub ShardGauge {
         Connections, "connections", Count, "Open connections.";
+        Handshakes, "handshakes", Count, "Connections whose TLS or SASL handshake is incomplete.";
+        HandshakesLimit, "handshakes_limit", Count, "Limit on incomplete handshakes.";
         Partitions, "partitions", Count, "Partitions with an open log.";
         OfflinePartitions, "offline_partitions", Count, "Partitions whose log cannot be opened.";
         LogSizeBytes, "log_size_bytes", Bytes, "Total size of the batches in all logs.";

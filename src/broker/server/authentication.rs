@@ -10,12 +10,14 @@ use bytes::Bytes;
 use futures_lite::future;
 
 use super::answer::Answer;
-use super::dispatch::{ReplyFuture, ready};
+use super::dispatch::{CloseReason, ReplyFuture, ready};
+use super::handshakes::Handshakes;
 use super::node::Node;
+use super::origin::Origins;
 use super::request_memory::RequestMemory;
 use super::session::{Phase, Session};
 use crate::config::BrokerConfig;
-use crate::io::{CpuShare, Stream};
+use crate::io::{Priority, Stream};
 use crate::metrics::ShardCounter;
 use crate::quorum::KafkaClient;
 use crate::security::listener::ListenerSecurity;
@@ -30,21 +32,23 @@ const SESSION_TIME_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// A shard's listeners, and what it grants to clients that have not authenticated.
 pub(super) struct Gate {
     listeners: Vec<Arc<ListenerSecurity>>,
-    /// `authentication.timeout.ms`
-    timeout: Duration,
-    pub(super) cpu: CpuShare,
+    origins: Origins,
+    handshakes: Rc<Handshakes>,
     pub(super) memory: RequestMemory,
 }
 
 impl Gate {
-    pub(super) fn new(config: &BrokerConfig, listeners: &[Arc<ListenerSecurity>]) -> Gate {
-        let timeout_ms = config.settings.number("authentication.timeout.ms");
+    pub(super) fn new(
+        config: &BrokerConfig,
+        listeners: &[Arc<ListenerSecurity>],
+        handshakes: Rc<Handshakes>,
+    ) -> Gate {
         let size_max = listeners.iter().map(|it| it.token_size_max).max();
         let size_max = size_max.unwrap_or(0);
         Gate {
             listeners: listeners.to_vec(),
-            timeout: Duration::from_millis(timeout_ms.unsigned_abs()),
-            cpu: CpuShare::new(),
+            origins: Origins::new(config),
+            handshakes,
             memory: RequestMemory::new(TOKEN_MEMORY_SIZE.max(2 * size_max), size_max),
         }
     }
@@ -58,18 +62,26 @@ pub(super) async fn open_session(
 ) -> Option<(Stream, Session)> {
     let (peer, reactor, gate) = (stream.peer_address(), &node.reactor, &node.gate);
     let security = &gate.listeners[listener];
-    let deadline = reactor.now() + gate.timeout;
-    let session = Session::new(peer, Arc::clone(security), deadline);
+    let (cpu, timeout) = (&gate.handshakes.cpu, gate.handshakes.timeout);
+    let session = Session::new(peer, Arc::clone(security), reactor.now() + timeout);
+    if security.is_plaintext() {
+        return Some((stream, session));
+    }
+    let origin = gate.origins.of(&node.shard, listener, session.peer_ip());
+    let handshake = gate.handshakes.begin(session.peer_ip(), origin);
+    session.set_handshake(Rc::clone(&handshake));
     let Some(tls) = &security.tls else {
         return Some((stream, session));
     };
+    let pace = |has_started| handshake.wait(has_started);
     // Boxed, so that connections without TLS do not carry the handshake's state.
-    let handshake = Box::pin(gate.cpu.run(reactor, stream.accept_tls(tls.config())));
+    let accepting = Box::pin(cpu.charged(reactor, stream.accept_tls_paced(tls.config(), pace)));
     let stopping = async {
         node.connections.stopping().await;
         None
     };
-    let ended = future::or(reactor.timeout(gate.timeout, handshake), stopping).await;
+    let interrupted = future::or(handshake.dropped(), stopping);
+    let ended = future::or(reactor.timeout(timeout, accepting), interrupted).await;
     let stream = match ended.unwrap_or(Err(ErrorKind::TimedOut.into())) {
         Ok(stream) => stream,
         Err(error) if error.kind() == ErrorKind::InvalidData => {
@@ -92,6 +104,24 @@ pub(super) async fn open_session(
     Some((stream, session))
 }
 
+/// Dispatches a request of a client that is authenticating, when the CPU share allows it.
+pub(super) async fn paced<T>(
+    node: &Node,
+    session: &Session,
+    dispatching: impl Future<Output = Result<T, CloseReason>>,
+) -> Result<T, CloseReason> {
+    let cpu = &node.gate.handshakes.cpu;
+    match session.handshake() {
+        Some(handshake) => handshake
+            .wait(handshake.has_steps())
+            .await
+            .map_err(CloseReason::Io)?,
+        // A re-authentication, or an administrator on the controller listener.
+        None => cpu.wait(&node.reactor, Priority::Medium).await,
+    }
+    cpu.charged(&node.reactor, dispatching).await
+}
+
 /// Starts the session of a client of the controller listener.
 pub(super) fn controller_session(
     node: &Node,
@@ -101,7 +131,7 @@ pub(super) fn controller_session(
     let mut session = Session::new(
         client.peer,
         security,
-        node.reactor.now() + node.gate.timeout,
+        node.reactor.now() + node.gate.handshakes.timeout,
     );
     session.is_on_controller = true;
     if session.security.tls.is_some() && session.security.sasl.is_none() {

@@ -27,7 +27,7 @@ use futures_lite::future;
 
 use super::affinity::Affinity;
 use super::answer::Answer;
-use super::authentication::open_session;
+use super::authentication::{open_session, paced};
 use super::connection_memory::{ConnectionMemory, RequestCharge};
 use super::connections::{ConnectionCounts, REAP_INTERVAL};
 use super::dispatch::{self, Arrival, CloseReason, Dispatched, ReplyFuture, SharedClock, lap};
@@ -329,6 +329,9 @@ pub(super) async fn serve(
             return None;
         }
     };
+    if let Some(handshake) = session.handshake() {
+        handshake.close_with(&halves.2);
+    }
     serve_session(node, counts, session, halves, FrameBuffer::new()).await
 }
 
@@ -465,7 +468,7 @@ async fn read_requests(
             ordering,
         } = match state.session.is_authenticated() {
             true => dispatching.await?,
-            false => Box::pin(node.gate.cpu.run(&node.reactor, dispatching)).await?,
+            false => Box::pin(paced(node, &state.session, dispatching)).await?,
         };
         state.unanswered.set(state.unanswered.get() + 1);
         state.queue.borrow_mut().push_back(Queued {

@@ -14,6 +14,7 @@ use super::answer::Answer;
 use super::authentication;
 use super::connection_memory::RequestCharge;
 use super::controller_listener::CONTROLLER_APIS;
+use super::creators::{Attribute, Creation};
 use super::handlers;
 use super::node::Node;
 use super::quotas::Meter;
@@ -222,7 +223,7 @@ pub(super) async fn dispatch(
         }),
         Parsed::Request { header, body } => {
             let row = header.api_key.row();
-            client.set_id(header.client_id.as_deref().unwrap_or_default());
+            identify(node, session, client, &header);
             let clock = start_clock(node, header.api_key, arrival);
             let body = header
                 .api_key
@@ -249,6 +250,17 @@ pub(super) async fn dispatch(
             })
         }
         _ => Err(CloseReason::UnsupportedVersion { api, version }),
+    }
+}
+
+/// Records the client ID of a request.
+fn identify(node: &Node, session: &Session, client: &Client, header: &Header) {
+    let id = header.client_id.as_deref().unwrap_or_default();
+    client.set_id(id);
+    if session.has_uncounted_handshake.take() {
+        let now = node.reactor.recent();
+        node.creators
+            .add(now, Creation::Handshake, Attribute::ClientId, id);
     }
 }
 

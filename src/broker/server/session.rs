@@ -2,8 +2,10 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
 use std::sync::Arc;
 
+use super::handshakes::Handshake;
 use super::produce_window::ProduceWindow;
 use super::quotas::Throttle;
 use crate::io::Notify;
@@ -53,6 +55,10 @@ pub struct Session {
     /// When the first authentication must be complete, and then when the session expires.
     deadline: Cell<Option<Monotonic>>,
     frame_count: Cell<u32>,
+    /// Set until the first authentication is complete.
+    handshake: RefCell<Option<Rc<Handshake>>>,
+    /// Set until the first request gives the client ID for which the handshake counts.
+    pub(super) has_uncounted_handshake: Cell<bool>,
     /// The name and version of the client's library. Kept only for client telemetry.
     pub(super) software: OnceCell<[String; 2]>,
     pub(super) throttle: Throttle,
@@ -95,6 +101,8 @@ impl Session {
             mechanism: OnceCell::new(),
             deadline: Cell::new(has_sasl.then_some(deadline)),
             frame_count: Cell::new(0),
+            handshake: RefCell::new(None),
+            has_uncounted_handshake: Cell::new(false),
             software: OnceCell::new(),
             throttle: Throttle::default(),
             produce_window: RefCell::default(),
@@ -132,7 +140,19 @@ impl Session {
         self.exchange.take();
         self.deadline.set(expires_at);
         self.frame_count.set(0);
+        if let Some(handshake) = self.handshake.take() {
+            handshake.complete(principal);
+        }
         true
+    }
+
+    pub(super) fn set_handshake(&self, handshake: Rc<Handshake>) {
+        self.handshake.replace(Some(handshake));
+        self.has_uncounted_handshake.set(true);
+    }
+
+    pub(super) fn handshake(&self) -> Option<Rc<Handshake>> {
+        self.handshake.borrow().clone()
     }
 
     pub(super) fn is_authenticated(&self) -> bool {

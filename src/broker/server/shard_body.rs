@@ -18,6 +18,7 @@ use super::controller_listener;
 use super::creators::Creators;
 use super::descriptor_share::DescriptorShare;
 use super::follower_memory::FollowerMemory;
+use super::handshakes::Handshakes;
 use super::listeners;
 use super::monitor::{self, Monitor, SnapshotRequests};
 use super::node::Node;
@@ -440,6 +441,7 @@ fn serve_connections(
 ) -> Rc<Node> {
     let security = plan.security.get().expect("loaded before the logs open");
     shard.recorder().begin_serving();
+    let handshakes = Handshakes::new(reactor, &plan.config, shard.metrics(), &plan.creators);
     let node = Rc::new(Node {
         reactor: reactor.clone(),
         config: Arc::clone(&plan.config),
@@ -458,7 +460,7 @@ fn serve_connections(
         ),
         connections: Connections::new(),
         telemetry: plan.telemetry.clone(),
-        gate: Gate::new(&plan.config, &security.listeners),
+        gate: Gate::new(&plan.config, &security.listeners, handshakes),
         creators: plan.creators.clone(),
         stores: security.stores.clone(),
         acl_authorizer: security.authorizer.clone(),

@@ -37,7 +37,7 @@ mod tls;
 pub mod uring;
 
 pub use buffer::{BufferFiller, WriteBuffer};
-pub use cpu_share::{CpuShare, timed};
+pub use cpu_share::{CpuShare, Priority, timed};
 pub use disk::{
     CachedFile, Caveat, DetachedCachedFile, DetachedFile, DeviceSyncs, Devices, FileSlice,
     FileStamp, FileSystemSetup, MappedFile, Origin, Urgency, may_be_of_flush,

@@ -1,5 +1,6 @@
 //! Metrics, logging and the profiler.
 
+mod creators;
 pub(crate) mod log_output;
 pub(crate) mod loggers;
 pub(crate) mod metrics;

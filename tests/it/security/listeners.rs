@@ -169,6 +169,26 @@ fn frames_requests_and_time_are_limited_before_authentication() {
 }
 
 #[test]
+fn a_stalled_exchange_gives_way_at_the_limit_and_a_complete_one_does_not() {
+    let broker = start(&[
+        "shards=1",
+        "shard.handshakes.max=1",
+        "authentication.timeout.ms=3600000",
+    ]);
+    let mut established = log_in(&broker, "alice");
+    let mut stalled = broker.connect();
+    assert_eq!(handshake(&mut stalled, 1, "SCRAM-SHA-256"), 0);
+    crate::eventually("a new client is served", || {
+        let mut wire = broker.connect();
+        let sent = wire.send(0, &ApiVersionsRequest::default());
+        wire.try_receive(sent)
+    });
+    assert!(total(&broker, "ringlog_handshakes_dropped_total") >= 1.0);
+    assert!(is_closed(&mut stalled));
+    works(&mut established, "t");
+}
+
+#[test]
 fn sasl_requests_are_illegal_where_no_authentication_is_due() {
     let (open, secured) = (TestBroker::start(&[]), start(&[]));
     for mut wire in [open.connect(), log_in(&secured, "alice")] {

@@ -240,6 +240,27 @@ fn a_stalled_handshake_is_closed() {
 }
 
 #[test]
+fn stalled_handshakes_at_the_limit_give_way_to_a_new_client() {
+    let secured = Secured::start(&[
+        "shards=1",
+        "shard.handshakes.max=3",
+        "authentication.timeout.ms=3600000",
+    ]);
+    let mut stalled = [(); 3].map(|()| secured.broker.connect());
+    eventually("three handshakes", || {
+        (secured.total("ringlog_handshakes") == 3.0).then_some(())
+    });
+    secured.connect(&secured.authority, None).unwrap();
+    assert!(secured.total("ringlog_handshakes_dropped_total") >= 1.0);
+    assert_eq!(secured.total("ringlog_handshakes_limit"), 3.0);
+    assert!(matches!(stalled[0].read(), Outcome::Closed));
+    drop(stalled);
+    eventually("no handshake", || {
+        (secured.total("ringlog_handshakes") == 0.0).then_some(())
+    });
+}
+
+#[test]
 fn a_stopping_broker_sends_close_notify() {
     let mut secured = Secured::start(&[]);
     let mut tls = secured.connect(&secured.authority, None).unwrap();

@@ -1,6 +1,7 @@
 //! The TLS handshake of a client or a server.
 
 use std::cell::RefCell;
+use std::future::ready;
 use std::io::{Error, ErrorKind, Result};
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -39,9 +40,20 @@ impl Stream {
     /// that closes before its first byte, like a health check, causes `UnexpectedEof`.
     #[doc(hidden)]
     pub async fn accept_tls(self, config: Arc<ServerConfig>) -> Result<Stream> {
+        self.accept_tls_paced(config, |_| ready(Ok(()))).await
+    }
+
+    /// Like [`Stream::accept_tls`], but awaits `pace` between each read and the work on its bytes.
+    /// The argument of `pace` says whether the server has sent anything yet.
+    #[doc(hidden)]
+    pub async fn accept_tls_paced<F: Future<Output = Result<()>>>(
+        self,
+        config: Arc<ServerConfig>,
+        pace: impl Fn(bool) -> F,
+    ) -> Result<Stream> {
         let connection = UnbufferedServerConnection::new(config).map_err(Error::other)?;
         let session = Rc::new(RefCell::new(Session::new(Connection::Server(connection))));
-        Box::pin(handshake(self, session)).await
+        Box::pin(handshake(self, session, pace)).await
     }
 
     /// Performs the client's handshake with `host`, which is a DNS name or an IP address.
@@ -57,7 +69,7 @@ impl Stream {
         })?;
         let connection = UnbufferedClientConnection::new(config, name).map_err(Error::other)?;
         let session = Rc::new(RefCell::new(Session::new(Connection::Client(connection))));
-        Box::pin(handshake(self, session)).await
+        Box::pin(handshake(self, session, |_| ready(Ok(())))).await
     }
 
     /// Returns the verified certificate of a TLS peer in DER, if it presented one.
@@ -70,7 +82,11 @@ impl Stream {
     }
 }
 
-async fn handshake(stream: Stream, session: Rc<RefCell<Session>>) -> Result<Stream> {
+async fn handshake<F: Future<Output = Result<()>>>(
+    stream: Stream,
+    session: Rc<RefCell<Session>>,
+    pace: impl Fn(bool) -> F,
+) -> Result<Stream> {
     assert!(
         !matches!(stream.side, StreamSide::Tls(_)),
         "the connection already uses TLS"
@@ -105,6 +121,8 @@ async fn handshake(stream: Stream, session: Rc<RefCell<Session>>) -> Result<Stre
         if received > HANDSHAKE_SIZE_MAX {
             return Err(Error::new(ErrorKind::InvalidData, errors::TOO_LARGE));
         }
+        let has_sent = writer.sent_bytes().get() > 0;
+        pace(has_sent).await?;
     }
     let certificate = (session.borrow().state().peer_certificates())
         .and_then(|chain| Some(chain.first()?.to_vec()));

@@ -161,6 +161,12 @@ pub(in crate::config) const AUTHENTICATION_KEYS: &[Key] = &[
     at_least("authentication.timeout.ms", Kind::Long, "10000", 1)
         .own()
         .doc("The time in which a new connection must complete its TLS and SASL handshakes."),
+    at_least("shard.handshakes.max", Kind::Int, "2048", 1)
+        .own()
+        .doc(
+            "The maximum number of incomplete TLS and SASL handshakes on each shard. A further \
+         connection closes the one that has gone longest without progress.",
+        ),
     at_least(
         "connection.failed.authentication.delay.ms",
         Kind::Int,
