@@ -11,6 +11,7 @@ mod break_flags;
 mod broker;
 mod cluster;
 mod config_changes;
+mod connection_rate;
 mod connections;
 mod corruption;
 mod damage;

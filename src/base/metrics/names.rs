@@ -50,7 +50,9 @@ metrics! {
         ConnectionsAccepted, "connections_accepted", Count, "Connections accepted.";
         ConnectionsClosed, "connections_closed", Count, "Connections closed by either side.";
         ConnectionsRefused, "connections_refused", Count,
-            "Connections rejected because of a per-IP connection limit or quota.";
+            "Connections rejected because of a connection limit or quota.";
+        ConnectionsDelayed, "connections_delayed", Count,
+            "Connections that waited because of max.connection.creation.rate.";
         ConnectionsIdleClosed, "connections_idle_closed", Count,
             "Connections closed because they were idle.";
         RequestsMalformed, "requests_malformed", Count,

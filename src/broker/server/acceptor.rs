@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::connections::ConnectionCounts;
 use super::descriptor_share::DescriptorShare;
-use super::quotas::QuotaBuckets;
+use super::quotas::{ConnectionRate, QuotaBuckets};
 use crate::io::{Accepted, Listener, Reactor, Semaphore, Watchdog};
 use crate::metrics::ShardCounter;
 use crate::shard::{Incoming, Shard};
@@ -49,6 +49,7 @@ pub(super) struct Acceptor {
     pub(super) counts: ConnectionCounts,
     pub(super) ip_limits: Rc<IpLimits>,
     pub(super) quotas: Arc<QuotaBuckets>,
+    pub(super) rate: ConnectionRate,
     /// One permit for each throttled connection that is held open.
     pub(super) throttled: Semaphore,
     /// What the listeners have in common.
@@ -72,6 +73,10 @@ impl Acceptor {
     /// Accepts until dropped. While there are `max.connections`, new ones wait in the kernel's
     /// queue, as with Kafka (`ConnectionQuotas`).
     pub(super) async fn run(self: Rc<Self>) {
+        futures_lite::future::or(self.rate.run(), self.accept()).await;
+    }
+
+    async fn accept(&self) {
         loop {
             self.place_free().await;
             self.descriptor_free().await;
@@ -102,9 +107,10 @@ impl Acceptor {
             let accept = self.listener.accept();
             match self.reactor.timeout(FINAL_ACCEPT_WAIT, accept).await {
                 Some(Ok(accepted)) => self.place(accepted),
-                _ => return,
+                _ => break,
             }
         }
+        self.rate.release_all();
     }
 
     async fn place_free(&self) {
@@ -208,6 +214,8 @@ impl Acceptor {
             ip,
             listener: self.index,
         };
-        self.shard.hand_over(to, incoming);
+        if let Some((shard, closed)) = self.rate.hand_over(to, incoming) {
+            self.counts.remove(closed.ip, shard.index());
+        }
     }
 }

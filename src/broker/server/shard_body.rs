@@ -24,6 +24,7 @@ use super::monitor::{self, Monitor, SnapshotRequests};
 use super::node::Node;
 use super::pages::Pages;
 use super::profiling::Profiling;
+use super::quotas::ConnectionRate;
 use super::request_memory::RequestMemory;
 use super::security::{BrokerSecurity, SecurityLoader};
 use super::telemetry::Telemetry;
@@ -416,6 +417,7 @@ fn acceptors(
             ip_limits: Rc::clone(&ip_limits),
             descriptors: Rc::clone(&descriptors),
             quotas: Arc::clone(&security.quotas),
+            rate: ConnectionRate::new(reactor, shard, &security.quotas, &plan.config, index),
             throttled: Semaphore::new(THROTTLED_COUNT_MAX),
             watchdog: watchdog.clone(),
             told: Told::default(),

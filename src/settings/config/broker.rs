@@ -1,5 +1,6 @@
 //! What the broker reads, typed and checked as a whole.
 
+pub(super) mod connection_rate;
 pub(super) mod cordon;
 pub(super) mod dynamic;
 pub(super) mod fetch_path;

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::broker::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
-use super::broker::ineffective;
+use super::broker::{connection_rate, ineffective};
 use super::key::{Key, Kind, Scope, Synonym};
 use super::security::listener_stores::{STORE_KEYS, StoreKey};
 use super::settings::{Setting, Settings, Source, default_of};
@@ -185,7 +185,7 @@ impl DynamicBrokerConfig {
         described
     }
 
-    /// Describes the security keys with a listener prefix, by their full names.
+    /// Describes the static keys and stores with a listener prefix, by their full names.
     fn describe_per_listener(&self) -> BTreeMap<String, Described> {
         let settings = &self.started.settings;
         let all = settings.per_listener().map(|(name, setting)| {
@@ -218,7 +218,7 @@ impl DynamicBrokerConfig {
     }
 
     /// Describes the settings that have no row of their own in the table, as seen at `level`: the
-    /// security keys with a listener prefix, and the dynamic keys that have no effect. They are
+    /// keys with a listener prefix, and the dynamic keys that have no effect. They are
     /// keyed by their full names.
     #[doc(hidden)]
     pub fn describe_ineffective(&self, level: BrokerLevel) -> BTreeMap<String, Described> {
@@ -233,7 +233,7 @@ impl DynamicBrokerConfig {
         };
         for (overrides, source) in levels {
             for (name, text) in overrides.iter() {
-                let key = ineffective::key(name);
+                let key = ineffective::key(name).or_else(|| connection_rate::listener_key(name));
                 let Some(key) = key.filter(|key| Value::parse(key, text).is_ok()) else {
                     continue;
                 };

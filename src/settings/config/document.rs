@@ -265,8 +265,8 @@ fn add_ineffective(text: &mut String) {
         text,
         "\n## Dynamic keys without effect\n\nAlterConfigs and IncrementalAlterConfigs validate and \
          store the following keys, and DescribeConfigs returns them, so that Kafka's tools work. \
-         The broker logs a warning. The same applies to `max.connections`, \
-         `max.connection.creation.rate` and `num.network.threads` with the prefix \
+         The broker logs a warning. The same applies to `max.connections` \
+         and `num.network.threads` with the prefix \
          `listener.name.<listener>.`. Unknown keys are rejected with \
          INVALID_CONFIG.\n\n{}",
         names.collect::<Vec<_>>().join(", ")

@@ -402,14 +402,13 @@ pub static GROUPS: &[Group] = &[
         title: QUOTAS,
         rest: Rest::NotBuilt,
         reason: "quota plugins, controller quotas, throttle windows and connection limits for a \
-                 listener are not implemented, and connection rates are limited only by address",
+                 listener are not implemented",
         names: &[
             "alter.log.dirs.replication.quota.window.num",
             "alter.log.dirs.replication.quota.window.size.seconds",
             "client.quota.callback.class",
             "controller.quota.window.num",
             "controller.quota.window.size.seconds",
-            "max.connection.creation.rate",
             "replication.quota.window.num",
             "replication.quota.window.size.seconds",
         ],

@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 mod balance;
 pub(crate) mod blocked_shards;
+mod connection_rate;
 pub(crate) mod controller_listener;
 pub(crate) mod failures;
 pub(crate) mod format;

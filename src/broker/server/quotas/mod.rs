@@ -4,7 +4,9 @@
 //! throttle time, and the broker does not read the connection's next request during that time.
 
 mod buckets;
+mod connection_rate;
 mod throttle;
 
 pub(super) use buckets::QuotaBuckets;
+pub(super) use connection_rate::ConnectionRate;
 pub(super) use throttle::{Meter, Throttle, throttle_time_ms};

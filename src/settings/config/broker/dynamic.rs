@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::BrokerConfig;
-use super::{ineffective, together};
+use super::{connection_rate, ineffective, together};
 use crate::config::error::{InvalidBrokerConfig, InvalidTopicConfig};
 use crate::config::key::{Key, Support};
 use crate::config::released::TopicConfig;
@@ -25,7 +25,9 @@ const READ_AT_STARTUP: &str = "TLS and SASL settings are read at startup, except
 
 /// Finds the row of a broker key, including Kafka's dynamic keys that have no effect.
 pub fn alterable_broker_key(name: &str) -> Option<&'static Key> {
-    table::broker_key(name).or_else(|| ineffective::key(name))
+    table::broker_key(name)
+        .or_else(|| connection_rate::listener_key(name))
+        .or_else(|| ineffective::key(name))
 }
 
 /// What was set, name to text.
@@ -163,7 +165,7 @@ impl DynamicBrokerConfig {
         for name in overrides.keys() {
             let is_of_protocol = name.starts_with("ssl.") || name.starts_with("sasl.");
             if (is_of_protocol && table::is_security_key(name))
-                || ListenerKey::parse(name).is_some()
+                || ListenerKey::parse(name).is_some_and(|it| it.key.name != connection_rate::NAME)
             {
                 return Err(InvalidBrokerConfig::InvalidValue {
                     name: name.clone(),

@@ -9,13 +9,6 @@ use crate::config::key::{Key, Kind, Valid};
 
 const INT_MAX: &str = "2147483647";
 
-/// The keys that also have the form `listener.name.<listener>.<key>`.
-const PER_LISTENER: &[&str] = &[
-    "max.connection.creation.rate",
-    "max.connections",
-    "num.network.threads",
-];
-
 /// Only the per-listener form of this key has no effect.
 static LISTENER_CONNECTIONS: Key = at_least("max.connections", Kind::Int, INT_MAX, 0);
 
@@ -23,7 +16,7 @@ static LISTENER_CONNECTIONS: Key = at_least("max.connections", Kind::Int, INT_MA
 pub(in crate::config) fn key(name: &str) -> Option<&'static Key> {
     let name = match kafka_names::split_listener(name) {
         Some((_, "max.connections")) => return Some(&LISTENER_CONNECTIONS),
-        Some((_, name)) if PER_LISTENER.contains(&name) => name,
+        Some((_, name @ "num.network.threads")) => name,
         _ => name,
     };
     KEYS.iter().find(|key| key.name == name)
@@ -55,7 +48,6 @@ pub(in crate::config) static KEYS: &[Key] = &[
     ),
     any("log.cleaner.io.buffer.load.factor", Kind::Double, "0.9"),
     at_least("log.cleaner.io.buffer.size", Kind::Int, "524288", 0),
-    at_least("max.connection.creation.rate", Kind::Int, INT_MAX, 0),
     any(
         "metric.reporters",
         Kind::List,

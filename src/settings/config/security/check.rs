@@ -9,7 +9,7 @@ use super::{
     AUTHORIZER, CLIENT_AUTH, PROTOCOL_MAP, SecurityProtocol, properties_of, protocol_of,
     super_users, used_listeners,
 };
-use crate::config::broker::listener;
+use crate::config::broker::{connection_rate, listener};
 use crate::config::cluster::{ClusterConfig, INTER_BROKER_NAME, OwnListeners};
 use crate::config::error::{ConfigError, ConfigErrors, printable};
 use crate::config::settings::{Settings, Source};
@@ -144,7 +144,7 @@ fn unknown_listeners<'a>(
     let is_known = |name: &str| used.has_listener(name) || protocol_of(settings, name).is_some();
     let names = settings.per_listener().map(|(name, _)| name);
     names
-        .filter(move |name| !is_known(&name.listener))
+        .filter(move |name| !is_known(&name.listener) && name.key.name != connection_rate::NAME)
         .map(move |name| {
             let listener = printable(&name.listener);
             let advice = match is_known(&name.listener.replace('.', "_")) {
@@ -213,6 +213,13 @@ fn without_effect(settings: &Settings, used: &Used) -> Vec<String> {
     }
     for (name, setting) in settings.per_listener() {
         let Some(protocol) = protocol_of(settings, &name.listener) else {
+            if name.key.name == connection_rate::NAME {
+                warn(
+                    &setting.source,
+                    &name.full_name(),
+                    "this node has no such listener",
+                );
+            }
             continue;
         };
         let reason = match used.has_listener(&name.listener) {

@@ -1,5 +1,6 @@
-//! Security keys of the form `listener.name.<listener>.[<mechanism>.]<key>`.
+//! Keys of the form `listener.name.<listener>.[<mechanism>.]<key>`.
 
+use crate::config::broker::connection_rate;
 use crate::config::key::Key;
 use crate::config::table;
 
@@ -37,7 +38,8 @@ impl ListenerKey {
     /// matched from the end.
     pub(in crate::config) fn parse(name: &str) -> Option<ListenerKey> {
         let rest = name.strip_prefix(PREFIX)?.to_ascii_lowercase();
-        let mut keys = table::security_keys().filter(|key| allows_prefix(key.name));
+        let keys = table::security_keys().filter(|key| allows_prefix(key.name));
+        let mut keys = keys.chain(table::broker_key(connection_rate::NAME));
         let (scope, key) = keys.find_map(|key| Some((before(&rest, key.name)?, key)))?;
         let takes_mechanism = key.name.starts_with("sasl.") || key.name == REAUTHENTICATION;
         let mut mechanisms = MECHANISMS.iter().filter(|_| takes_mechanism);

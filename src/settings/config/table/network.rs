@@ -52,6 +52,15 @@ pub(super) const KEYS: &[Key] = &[
             "The maximum number of connections to the broker. Further connections wait until one \
              closes.",
         ),
+    Key::broker("max.connection.creation.rate", Kind::Int)
+        .dynamic()
+        .default("2147483647")
+        .valid(Valid::AtLeast(0))
+        .doc(
+            "The maximum number of new client connections per second. Further connections wait. \
+             With the prefix `listener.name.<listener>.`, it is an additional limit for one \
+             listener.",
+        ),
     Key::broker("max.connections.per.ip", Kind::Int)
         .dynamic()
         .default("2147483647")

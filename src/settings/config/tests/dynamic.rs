@@ -100,6 +100,7 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
         "cordoned.log.dirs",
         "errors.deadletterqueue.auto.create.topics.enable",
         "errors.deadletterqueue.topic.name.prefix",
+        "max.connection.creation.rate",
         "max.connections",
         "max.connections.per.ip",
         "producer.id.expiration.ms",
@@ -265,7 +266,7 @@ fn a_stored_override_that_is_not_valid_any_more_is_left_out_alone() {
 #[test]
 fn every_ineffective_key_is_stored_described_and_warned_about_once() {
     let before = started(&[]);
-    let per_listener = ["max.connections", "max.connection.creation.rate"];
+    let per_listener = ["max.connections", "num.network.threads"];
     let per_listener = per_listener.map(|key| format!("listener.name.plaintext.{key}"));
     let names = crate::config::broker::ineffective::KEYS
         .iter()
@@ -292,6 +293,33 @@ fn every_ineffective_key_is_stored_described_and_warned_about_once() {
         assert_eq!(described.source, ConfigSource::DynamicBroker);
         assert!(config.describe_ineffective(BrokerLevel::Cluster).is_empty());
     }
+}
+
+#[test]
+fn a_listeners_connection_rate_is_read_from_the_file_and_both_levels() {
+    const KEY: &str = "listener.name.plaintext.max.connection.creation.rate";
+    let rates = |it: &DynamicBrokerConfig| {
+        [None, Some("PLAINTEXT"), Some("SSL")].map(|name| it.connection_rate_max(name))
+    };
+    assert_eq!(rates(&started(&[])), [None; 3]);
+    let file = started(&["max.connection.creation.rate=9", &format!("{KEY}=1")]);
+    assert_eq!(file.settings().warnings(), [""; 0]);
+    assert_eq!(rates(&file), [Some(9), Some(1), None]);
+    assert_eq!(rates(&changed(&file, &[(KEY, "2")], &[]).0)[1], Some(2));
+    let (config, left_out) = changed(&file, &[(KEY, "2")], &[(KEY, "3")]);
+    assert_eq!(
+        (rates(&config), left_out.len()),
+        ([Some(9), Some(3), None], 0)
+    );
+    assert_eq!(config.warnings_since(&file), [""; 0]);
+    let described = &config.describe_ineffective(BrokerLevel::Node)[KEY];
+    assert_eq!(described.value.as_deref(), Some("3"));
+    for (value, is_valid) in [("0", true), ("-1", false), ("many", false)] {
+        let checked = file.check(BrokerLevel::Node, &overrides(&[(KEY, value)]));
+        assert_eq!(checked.is_ok(), is_valid, "{value}");
+    }
+    let misspelled = started(&["listener.name.plain.max.connection.creation.rate=1"]);
+    assert!(misspelled.settings().warnings()[0].ends_with("no such listener"));
 }
 
 #[test]
