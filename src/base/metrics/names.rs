@@ -59,6 +59,8 @@ metrics! {
             "Invalid requests that caused their connection to be closed.";
         ReceivedBytes, "received_bytes", Bytes, "Request bytes received, including size prefixes.";
         SentBytes, "sent_bytes", Bytes, "Response bytes sent, including size prefixes.";
+        MetadataCacheHits, "metadata_cache_hits", Count,
+            "Metadata requests for all topics that reused an encoded response.";
         AdmissionWaits, "admission_waits", Count, "Requests that waited for memory.";
         ProducedRecords, "produced_records", Count, "Records appended by Produce requests.";
         ProducedBytes, "produced_bytes", Bytes, "Batch bytes appended by Produce requests.";

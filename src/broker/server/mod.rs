@@ -28,6 +28,7 @@ mod handlers;
 mod handshakes;
 mod listeners;
 mod loggers;
+mod metadata_listings;
 mod monitor;
 mod node;
 mod origin;

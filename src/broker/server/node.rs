@@ -9,6 +9,7 @@ use super::authorization::Authorizer;
 use super::connections::Connections;
 use super::creators::Creators;
 use super::follower_memory::FollowerMemory;
+use super::metadata_listings::Listings;
 use super::quotas::QuotaBuckets;
 use super::request_memory::{RequestMemory, RequestPermit};
 use super::telemetry::Telemetry;
@@ -41,6 +42,7 @@ pub(super) struct Node {
     pub(super) connections: Connections,
     pub(super) gate: Gate,
     pub(super) creators: Creators,
+    pub(super) listings: Listings,
     /// Set if a listener uses TLS.
     pub(super) stores: Option<Arc<ListenerStores>>,
     /// Set if `authorizer.class.name` is.

@@ -20,6 +20,7 @@ use super::descriptor_share::DescriptorShare;
 use super::follower_memory::FollowerMemory;
 use super::handshakes::Handshakes;
 use super::listeners;
+use super::metadata_listings::{ListingCache, Listings};
 use super::monitor::{self, Monitor, SnapshotRequests};
 use super::node::Node;
 use super::pages::Pages;
@@ -59,6 +60,7 @@ pub struct BrokerPlan {
     shards: ShardPlan,
     counts: ConnectionCounts,
     creators: Creators,
+    listings: ListingCache,
     stop: StopSignal,
     report: Report,
     snapshot_requests: SnapshotRequests,
@@ -89,6 +91,7 @@ impl BrokerPlan {
             config,
             counts: ConnectionCounts::new(shard_count),
             creators: Creators::default(),
+            listings: ListingCache::default(),
             stop,
             report,
             snapshot_requests: SnapshotRequests::default(),
@@ -464,6 +467,7 @@ fn serve_connections(
         telemetry: plan.telemetry.clone(),
         gate: Gate::new(&plan.config, &security.listeners, handshakes),
         creators: plan.creators.clone(),
+        listings: Listings::new(&plan.listings),
         stores: security.stores.clone(),
         acl_authorizer: security.authorizer.clone(),
         authorizer: plan.authorizer.clone(),

@@ -469,3 +469,45 @@ fn a_cluster_replicates_acls_credentials_and_quotas() {
         (visible_topics(&mut cluster.connect(1)) == ["secret"]).then_some(())
     });
 }
+
+#[test]
+fn shared_metadata_responses_follow_each_users_acls_and_every_change() {
+    let broker = start(&["shards=1"]);
+    let (mut admin, mut user) = (admin(&broker), user(&broker));
+    // Long names make the response larger than the part that is copied for each client.
+    let names = ["a", "b", "c", "d", "e", "f"].map(|it| it.repeat(200));
+    let all = MetadataRequest::default().with_topics(None);
+    let listed = |wire: &mut Wire, version: i16| {
+        let response = wire.call(version, &all);
+        assert_eq!(wire.call(version, &all), response);
+        response.topics
+    };
+    for (index, name) in names.iter().enumerate() {
+        topics::create(&mut admin, name, 1, &[]);
+        assert_eq!(listed(&mut admin, 12).len(), index + 1);
+        assert_eq!(listed(&mut admin, 4).len(), index + 1);
+        assert_eq!(listed(&mut user, 12).len(), 0);
+    }
+    add(&mut admin, [allow(Describe, Resource::Topic("*"))]);
+    assert_eq!(listed(&mut user, 12), listed(&mut admin, 12));
+    let with_operations = all.clone().with_include_topic_authorized_operations(true);
+    let operations =
+        |wire: &mut Wire| wire.call(12, &with_operations).topics[0].topic_authorized_operations;
+    assert!(operations(&mut admin).count_ones() > 1);
+    assert_eq!(operations(&mut user), 1 << Describe as i32);
+    add(&mut admin, [deny(Describe, Resource::Topic(&names[0]))]);
+    assert_eq!(listed(&mut user, 12).len(), 5);
+    let before = listed(&mut admin, 12);
+    let more = create_partitions_request::CreatePartitionsTopic::default()
+        .with_name(before[0].name.clone().unwrap())
+        .with_count(2)
+        .with_assignments(None);
+    let request = CreatePartitionsRequest::default().with_timeout_ms(60_000);
+    assert_eq!(
+        admin.call(3, &request.with_topics(vec![more])).results[0].error_code,
+        0
+    );
+    assert_eq!(listed(&mut admin, 12)[0].partitions.len(), 2);
+    let page = crate::monitoring::metrics::page(broker.info().metrics_address.unwrap());
+    assert!(page.sum("ringlog_metadata_cache_hits_total", &[]) >= 12.0);
+}

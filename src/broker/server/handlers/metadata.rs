@@ -14,19 +14,24 @@
 //! LISTENER_NOT_FOUND if the leader lacks that listener. Replicas on unlisted brokers or in offline
 //! log directories are offline replicas (KIP-112); v0 omits the former and returns
 //! REPLICA_NOT_AVAILABLE.
+//!
+//! A shard serves requests for all topics, or for more than 64, one at a time between other work.
 
 use std::collections::BTreeSet;
 
 use super::topology::{NO_BROKER, NoLeader, Topology, broker_ids};
 use crate::metadata::{PartitionImage, TopicImage, is_internal_topic, validate_topic_name};
+use crate::metrics::{RequestStage, ShardCounter};
 use crate::protocol::messages::metadata_request::MetadataRequestTopic;
 use crate::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use crate::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
-use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
+use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, from_uuid, to_uuid};
+use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::metadata_listings::ListingKey;
 use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 /// From this version on clients know LISTENER_NOT_FOUND.
@@ -34,6 +39,9 @@ const LISTENER_NOT_FOUND_VERSION_MIN: i16 = 6;
 
 /// From this version on topics may be asked for by id, and names be null.
 const TOPIC_ID_VERSION_MIN: i16 = 12;
+
+/// A request for more topics waits in the shard's queue of listings.
+const UNQUEUED_TOPICS_MAX: usize = 64;
 
 /// Which topics a request means.
 enum Asked {
@@ -52,65 +60,148 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             Asked::Names(names) => auto_create(&call, &request, names).await?,
             _ => AutoCreation::default(),
         };
-        // Brokers and leaders come from one image, so every leader is a listed broker.
-        let topology = Topology::new(&call);
-        let mut topics = match asked {
-            Asked::All => {
-                let topics = topology.image.topics();
-                let topics = topics.filter(|it| {
-                    call.is_permitted(AclOperation::Describe, Resource::Topic(&it.name))
-                });
-                let topics = topics.map(|topic| topic_response(&call, &topology, topic));
-                topics.collect()
-            }
-            Asked::Ids(ids) => by_id(&call, &topology, &ids),
-            Asked::Names(_) => by_name(&call, &topology, created),
-            Asked::Refused => return call.finish(&refused(&call, &request)),
-        };
-        if request.include_topic_authorized_operations {
-            for topic in &mut topics {
-                if let Some(name) = &topic.name
-                    && topic.error_code != KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.code()
-                {
-                    let operations = call.authorized_operations(Resource::Topic(name));
-                    topic.topic_authorized_operations = operations;
-                }
-            }
+        let is_large = matches!(asked, Asked::All)
+            || request
+                .topics
+                .as_ref()
+                .is_some_and(|it| it.len() > UNQUEUED_TOPICS_MAX);
+        let work = || respond(&call, &request, asked, created);
+        if is_large {
+            Box::pin(call.node.listings.in_turn(&call.node.reactor, work)).await
+        } else {
+            work()
         }
-        let own_id = BrokerId(call.node.config.node_id);
-        let has_leader = |id| {
-            topics
-                .iter()
-                .flat_map(|it| &it.partitions)
-                .any(|it| it.leader_id == id)
-        };
-        // Clients keep asking a broker for as long as it lists itself.
-        let omits_itself = topology.redirects() && !has_leader(own_id);
-        topology.count_lookup(|| omits_itself || has_leader(NO_BROKER));
-        let brokers = topology
-            .live_brokers()
-            .filter(|it| !omits_itself || it.id != own_id);
-        let brokers = brokers.map(|broker| {
-            MetadataResponseBroker::default()
-                .with_node_id(broker.id)
-                .with_host(broker.host.clone())
-                .with_port(broker.port)
-                .with_rack(broker.rack.clone())
-        });
-        for topic in &topics {
-            call.count_error(KafkaErrorCode::from_code(topic.error_code));
-        }
-        let cluster_id = StrBytes::from_string(call.node.cluster_id.to_string());
-        let mut response = MetadataResponse::default()
-            .with_brokers(brokers.collect())
-            .with_cluster_id(Some(cluster_id))
-            .with_controller_id(topology.controller().unwrap_or(own_id))
-            .with_topics(topics);
-        if request.include_cluster_authorized_operations {
-            response.cluster_authorized_operations = call.authorized_operations(Resource::Cluster);
-        }
-        call.finish(&response)
     }))
+}
+
+fn respond(
+    call: &Call,
+    request: &MetadataRequest,
+    asked: Asked,
+    created: AutoCreation,
+) -> Result<Answer, CloseReason> {
+    // Brokers and leaders come from one image, so every leader is a listed broker.
+    let topology = Topology::new(call);
+    let mut topics = match asked {
+        Asked::All => return all_topics(call, request, &topology),
+        Asked::Ids(ids) => by_id(call, &topology, &ids),
+        Asked::Names(_) => by_name(call, &topology, created),
+        Asked::Refused => return call.finish(&refused(call, request)),
+    };
+    for topic in &mut topics {
+        if let Some(name) = &topic.name
+            && topic.error_code != KafkaErrorCode::TOPIC_AUTHORIZATION_FAILED.code()
+        {
+            topic.topic_authorized_operations = topic_operations(call, request, name);
+        }
+    }
+    call.finish(&response(
+        call,
+        &topology,
+        topics,
+        cluster_operations(call, request),
+    ))
+}
+
+fn topic_operations(call: &Call, request: &MetadataRequest, name: &str) -> i32 {
+    if request.include_topic_authorized_operations {
+        call.authorized_operations(Resource::Topic(name))
+    } else {
+        OPERATIONS_NOT_ASKED
+    }
+}
+
+fn cluster_operations(call: &Call, request: &MetadataRequest) -> i32 {
+    if request.include_cluster_authorized_operations {
+        call.authorized_operations(Resource::Cluster)
+    } else {
+        OPERATIONS_NOT_ASKED
+    }
+}
+
+fn all_topics(
+    call: &Call,
+    request: &MetadataRequest,
+    topology: &Topology,
+) -> Result<Answer, CloseReason> {
+    let (image, cache) = (&topology.image, &call.node.listings.cache);
+    let permissions = image.topics().map(|it| {
+        let is_visible = call.is_permitted(AclOperation::Describe, Resource::Topic(&it.name));
+        is_visible.then(|| topic_operations(call, request, &it.name))
+    });
+    let brokers = topology.live_brokers();
+    let key = ListingKey {
+        version: call.header.api_version,
+        brokers: brokers
+            .map(|it| (it.id.0, it.host.clone(), it.port))
+            .collect(),
+        cluster_operations: cluster_operations(call, request),
+        topics: permissions.collect(),
+    };
+    let is_shared = topology.follows_image();
+    if is_shared && let Some(answer) = cache.get(image, &key, call.header.correlation_id) {
+        topology.count_lookup(|| false);
+        call.node
+            .shard
+            .metrics()
+            .count_one(ShardCounter::MetadataCacheHits);
+        call.lap(RequestStage::Handle);
+        return Ok(answer);
+    }
+    let topics = image
+        .topics()
+        .zip(&key.topics)
+        .filter_map(|(topic, operations)| {
+            operations.map(|it| {
+                topic_response(call, topology, topic).with_topic_authorized_operations(it)
+            })
+        });
+    let response = response(call, topology, topics.collect(), key.cluster_operations);
+    call.lap(RequestStage::Handle);
+    let frame = call.header.encode_response(&response)?;
+    // Another shard may have taken a replica offline in the meantime.
+    if is_shared && topology.follows_image() {
+        cache.insert(image, key, frame.clone());
+    }
+    Ok(frame.into())
+}
+
+fn response(
+    call: &Call,
+    topology: &Topology,
+    topics: Vec<MetadataResponseTopic>,
+    cluster_operations: i32,
+) -> MetadataResponse {
+    let own_id = BrokerId(call.node.config.node_id);
+    let has_leader = |id| {
+        topics
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .any(|it| it.leader_id == id)
+    };
+    // Clients keep asking a broker for as long as it lists itself.
+    let omits_itself = topology.redirects() && !has_leader(own_id);
+    topology.count_lookup(|| omits_itself || has_leader(NO_BROKER));
+    let brokers = topology
+        .live_brokers()
+        .filter(|it| !omits_itself || it.id != own_id);
+    let brokers = brokers.map(|broker| {
+        MetadataResponseBroker::default()
+            .with_node_id(broker.id)
+            .with_host(broker.host.clone())
+            .with_port(broker.port)
+            .with_rack(broker.rack.clone())
+    });
+    for topic in &topics {
+        call.count_error(KafkaErrorCode::from_code(topic.error_code));
+    }
+    let cluster_id = StrBytes::from_string(call.node.cluster_id.to_string());
+    MetadataResponse::default()
+        .with_brokers(brokers.collect())
+        .with_cluster_id(Some(cluster_id))
+        .with_controller_id(topology.controller().unwrap_or(own_id))
+        .with_topics(topics)
+        .with_cluster_authorized_operations(cluster_operations)
 }
 
 fn may_describe(call: &Call, name: &str) -> bool {

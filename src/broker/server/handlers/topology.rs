@@ -116,6 +116,12 @@ impl Topology<'_> {
         self.call.node.shard.is_isolated() && self.live_brokers().count() > 1
     }
 
+    /// Returns whether leaders and offline replicas follow from the image and the listener alone.
+    pub(super) fn follows_image(&self) -> bool {
+        let shard = &self.call.node.shard;
+        !(shard.is_isolated() || shard.has_offline_replicas() || shard.has_lost_directories())
+    }
+
     /// Counts a lookup towards closing the connection, if another broker may know better.
     pub(super) fn count_lookup(&self, has_failed: impl FnOnce() -> bool) {
         let count = &self.call.session.failed_lookups;

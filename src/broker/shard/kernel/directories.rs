@@ -564,6 +564,11 @@ impl Shard {
         spaces.collect()
     }
 
+    pub(crate) fn has_lost_directories(&self) -> bool {
+        let directories = self.core.directories.borrow();
+        !directories.plans.iter().all(|plan| plan.can_be_read())
+    }
+
     /// Whether this node has a partition in a directory that is offline. With one directory never:
     /// the broker ends with it.
     pub fn has_lost(&self, partition: &PartitionImage) -> bool {

@@ -44,6 +44,12 @@ pub(in crate::shard) struct Replicas {
 }
 
 impl Shard {
+    /// Returns whether [`Shard::is_offline`] holds for any partition.
+    pub(crate) fn has_offline_replicas(&self) -> bool {
+        let offline = self.core.replicas.offline_on_node.read();
+        !offline.unwrap_or_else(PoisonError::into_inner).is_empty()
+    }
+
     /// Returns whether this node's replica cannot be opened, or its directory has failed.
     pub(crate) fn is_offline(&self, partition: TopicIdPartition) -> bool {
         let offline = self.core.replicas.offline_on_node.read();
