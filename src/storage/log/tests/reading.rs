@@ -72,6 +72,24 @@ fn a_read_in_turn_counts_all_that_it_reads() {
 }
 
 #[test]
+fn a_small_deleted_log_leaves_nothing_in_the_tail_cache() {
+    run(&simulation(61), |reactor| async move {
+        let path = PathBuf::from(DIRECTORY);
+        reactor.disk().create_dir_all(&path).await.unwrap();
+        let options = DirectoryOptions::new(path, TailBudget::new(1 << 20));
+        let directory = LogDirectory::open(&reactor, options).await.unwrap();
+        let log = open_log(&directory, "d", LogConfig::default()).await;
+        append_sized(&reactor, &log, 100);
+        log.flush_all().await.unwrap();
+        assert!(directory.tail_bytes() > 0);
+        log.delete().await.unwrap();
+        drop(log);
+        reactor.sleep(Duration::from_secs(1)).await;
+        assert_eq!(directory.tail_bytes(), 0);
+    });
+}
+
+#[test]
 fn a_derived_tail_cache_grows_only_while_readers_miss_or_need_it() {
     const MIB: usize = 1 << 20;
     run(&simulation(60), |reactor| async move {

@@ -7,8 +7,8 @@
 //!
 //! # Non-obvious
 //! - Memory is freed when an append needs it, because the allocator returns idle memory to the
-//!   system. So unwritten batches take up to half of such a budget, and the batches of a deleted
-//!   log wait for their turn to be evicted.
+//!   system. So unwritten batches take up to half of such a budget, and the batches of a large
+//!   deleted log wait for their turn to be evicted.
 //! - A cached batch keeps its whole request frame in memory, including batches that were rejected
 //!   or that other shards have already evicted. A shard therefore also evicts a batch once the
 //!   broker has received as many bytes after it as all tail caches hold together.
@@ -58,6 +58,8 @@ struct BudgetInner {
     written: VecDeque<WrittenRun>,
     /// The charged batches of dropped logs. Their runs keep the addresses from being reused.
     retired: BTreeMap<*const LogInner, VecDeque<[Bytes; 2]>>,
+    /// Logs that were dropped with their batches since their runs were last removed.
+    dropped_count: usize,
     produced: ProducedBytes,
     /// Received by this shard and not yet added to `produced`.
     unpublished_size: usize,
@@ -102,6 +104,13 @@ struct WrittenRun {
     produced_before: u64,
 }
 
+/// A dropped log's batches stay only if they have this many bytes. Their runs keep the allocation of
+/// the log itself, which is not charged.
+const RETIRED_SIZE_MIN: usize = 256 << 10;
+
+/// The runs are searched for those of dropped logs once this costs at most so many steps for each.
+const RUNS_PER_DROPPED_LOG: usize = 256;
+
 /// A run ends at this charge, so that eviction is even.
 const RUN_CHARGE_MAX: usize = 64 << 10;
 
@@ -124,6 +133,7 @@ impl TailBudget {
                 counts_unwritten: false,
                 written: VecDeque::new(),
                 retired: BTreeMap::new(),
+                dropped_count: 0,
                 produced,
                 unpublished_size: 0,
                 total_size_max: size_max.saturating_mul(shard_count) as u64,
@@ -148,10 +158,25 @@ impl TailBudget {
         self.inner.borrow_mut().unwritten_size -= size as usize;
     }
 
-    /// Keeps the written batches of a log that is dropped.
+    /// Keeps the written batches of a log that is dropped, if their memory is worth reusing.
     pub(in crate::log) fn retire(&self, log: &LogInner, batches: VecDeque<[Bytes; 2]>) {
-        if !batches.is_empty() {
-            self.inner.borrow_mut().retired.insert(log, batches);
+        if batches.is_empty() {
+            return;
+        }
+        let inner = &mut *self.inner.borrow_mut();
+        if batches.iter().flatten().map(Bytes::len).sum::<usize>() >= RETIRED_SIZE_MIN {
+            inner.retired.insert(log, batches);
+            return;
+        }
+        inner.dropped_count += 1;
+        if inner.dropped_count * RUNS_PER_DROPPED_LOG >= inner.written.len() {
+            inner.dropped_count = 0;
+            inner.written.retain(|run| {
+                let stays =
+                    run.log.strong_count() > 0 || inner.retired.contains_key(&run.log.as_ptr());
+                inner.used -= if stays { 0 } else { run.charge };
+                stays
+            });
         }
     }
 
