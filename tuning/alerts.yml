@@ -119,14 +119,45 @@ groups:
         annotations:
           summary: "Some groups cannot join or commit on {{ $labels.instance }}."
 
-      # 536870912 is the default of group.coordinator.memory.bytes. Change both together.
       - alert: RinglogGroupMemoryHigh
-        expr: sum without (shard) (ringlog_group_memory_bytes) > 0.8 * 536870912
+        expr: |-
+          sum without (shard) (ringlog_group_memory_bytes)
+            > 0.8 * sum without (shard) (ringlog_group_memory_limit_bytes)
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: >-
             Groups use over 80% of group.coordinator.memory.bytes on {{ $labels.instance }}.
+
+      - alert: RinglogTransactionMemoryHigh
+        expr: |-
+          sum without (shard) (ringlog_transaction_memory_bytes)
+            > 0.8 * sum without (shard) (ringlog_transaction_memory_limit_bytes)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Transactional IDs use over 80% of their memory limit on {{ $labels.instance }}.
+
+      - alert: RinglogProducerStateHigh
+        expr: |-
+          sum without (shard) (ringlog_producer_state_bytes)
+            > 0.8 * sum without (shard) (ringlog_producer_state_limit_bytes)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Producers use over 80% of producer.state.max.bytes on {{ $labels.instance }}.
+
+      # A shard that lacks CPU time drops handshakes before it reaches the limit.
+      - alert: RinglogHandshakesHigh
+        expr: |-
+          max without (shard) (ringlog_handshakes / ringlog_handshakes_limit) > 0.8
+          or sum without (shard) (increase(ringlog_handshakes_dropped_total[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot keep up with TLS or SASL handshakes."
 
       - alert: RinglogUncleanablePartitions
         expr: sum without (shard) (ringlog_cleaner_uncleanable_partitions) > 0

@@ -242,19 +242,97 @@ tests:
   - interval: 1m
     input_series:
       - series: 'ringlog_group_memory_bytes{job="ringlog", instance="a", shard="0"}'
-        values: 220000000x9
+        values: 41x9
       - series: 'ringlog_group_memory_bytes{job="ringlog", instance="a", shard="1"}'
-        values: 220000000x9
-      - series: 'ringlog_group_memory_bytes{job="ringlog", instance="b", shard="0"}'
-        values: 420000000x9
+        values: 41x9
+      - series: 'ringlog_group_memory_limit_bytes{job="ringlog", instance="a", shard="0"}'
+        values: 100x9
+      - series: 'ringlog_group_memory_bytes{job="ringlog", instance="b", shard="1"}'
+        values: 79x9
+      - series: 'ringlog_group_memory_limit_bytes{job="ringlog", instance="b", shard="0"}'
+        values: 100x9
+      - series: 'ringlog_group_memory_limit_bytes{job="ringlog", instance="b", shard="1"}'
+        values: 0x9
     alert_rule_test:
       - {alertname: RinglogGroupMemoryHigh, eval_time: 4m}
       - alertname: RinglogGroupMemoryHigh
-        eval_time: 5m
+        eval_time: 7m
         exp_alerts:
           - exp_labels: {severity: warning, job: ringlog, instance: a}
             exp_annotations:
               summary: Groups use over 80% of group.coordinator.memory.bytes on a.
+
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_transaction_memory_bytes{job="ringlog", instance="a", shard="0"}'
+        values: 41x9
+      - series: 'ringlog_transaction_memory_bytes{job="ringlog", instance="a", shard="1"}'
+        values: 41x9
+      - series: 'ringlog_transaction_memory_limit_bytes{job="ringlog", instance="a", shard="0"}'
+        values: 100x9
+      - series: 'ringlog_transaction_memory_bytes{job="ringlog", instance="b", shard="1"}'
+        values: 79x9
+      - series: 'ringlog_transaction_memory_limit_bytes{job="ringlog", instance="b", shard="0"}'
+        values: 100x9
+      - series: 'ringlog_transaction_memory_limit_bytes{job="ringlog", instance="b", shard="1"}'
+        values: 0x9
+    alert_rule_test:
+      - {alertname: RinglogTransactionMemoryHigh, eval_time: 4m}
+      - alertname: RinglogTransactionMemoryHigh
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, instance: a}
+            exp_annotations:
+              summary: Transactional IDs use over 80% of their memory limit on a.
+
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_producer_state_bytes{job="ringlog", instance="a", shard="0"}'
+        values: 41x9
+      - series: 'ringlog_producer_state_bytes{job="ringlog", instance="a", shard="1"}'
+        values: 41x9
+      - series: 'ringlog_producer_state_limit_bytes{job="ringlog", instance="a", shard="0"}'
+        values: 100x9
+      - series: 'ringlog_producer_state_bytes{job="ringlog", instance="b", shard="1"}'
+        values: 79x9
+      - series: 'ringlog_producer_state_limit_bytes{job="ringlog", instance="b", shard="0"}'
+        values: 100x9
+      - series: 'ringlog_producer_state_limit_bytes{job="ringlog", instance="b", shard="1"}'
+        values: 0x9
+    alert_rule_test:
+      - {alertname: RinglogProducerStateHigh, eval_time: 4m}
+      - alertname: RinglogProducerStateHigh
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, instance: a}
+            exp_annotations:
+              summary: Producers use over 80% of producer.state.max.bytes on a.
+
+  - interval: 1m
+    input_series:
+      - series: 'ringlog_handshakes{job="ringlog", instance="a", shard="0"}'
+        values: 81x9
+      - series: 'ringlog_handshakes_limit{job="ringlog", instance="a", shard="0"}'
+        values: 100x9
+      - series: 'ringlog_handshakes_dropped_total{job="ringlog", instance="b", shard="0"}'
+        values: 0+5x9
+      - series: 'ringlog_handshakes{job="ringlog", instance="c", shard="0"}'
+        values: 79x9
+      - series: 'ringlog_handshakes_limit{job="ringlog", instance="c", shard="0"}'
+        values: 100x9
+      - series: 'ringlog_handshakes_dropped_total{job="ringlog", instance="c", shard="0"}'
+        values: 5x9
+    alert_rule_test:
+      - {alertname: RinglogHandshakesHigh, eval_time: 4m}
+      - alertname: RinglogHandshakesHigh
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, instance: a}
+            exp_annotations:
+              summary: a cannot keep up with TLS or SASL handshakes.
+          - exp_labels: {severity: warning, job: ringlog, instance: b}
+            exp_annotations:
+              summary: b cannot keep up with TLS or SASL handshakes.
 
   - interval: 1m
     input_series:
