@@ -31,7 +31,7 @@ const LAST: u64 = u64::MAX;
 
 #[test]
 fn reactors_never_stall_under_contention() {
-    uring::preflight().expect("this test needs io_uring");
+    uring::preflight_client().unwrap();
     let stop_contenders = Arc::new(AtomicBool::new(false));
     let contenders: Vec<_> = (0..CONTENDER_COUNT)
         .map(|_| {

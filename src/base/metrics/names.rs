@@ -226,6 +226,7 @@ metrics! {
         ReactorOperations, "reactor_operations", Count,
             "File operations and worker thread calls in flight.";
         ReactorTimers, "reactor_timers", Count, "Pending reactor timers.";
+        IoDriverEpoll, "io_driver_epoll", Count, "1 if the shard runs on epoll, and 0 on io_uring.";
         BackgroundWaiting, "background_waiting", Count,
             "Background operations waiting for the disk.";
         UncleanablePartitions, "cleaner_uncleanable_partitions", Count,

@@ -5,11 +5,12 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use super::authorization::Authorizer;
-use super::cpu_layout::{CpuLayout, HostCpus};
+use super::cpu_layout::CpuLayout;
+use super::host_limits::adapt_to_sandbox;
 use super::monitor::{EmbeddedCall, SnapshotRequests};
 use super::profiling::stopping;
 use super::shard_body::{BrokerPlan, run_shard};
-use crate::config::{BrokerConfig, FetchPath, MemoryBudget};
+use crate::config::{BrokerConfig, FetchPath, IoDriver, MemoryBudget};
 use crate::io::{self, ReactorOptions, SendCall, StopSignal};
 use crate::metrics::Snapshot;
 use crate::profile::{Profile, ProfileError, WindowId};
@@ -84,9 +85,9 @@ impl Broker {
         authorizer: Option<Arc<dyn Authorizer>>,
         progress: StartupProgress,
     ) -> Result<Broker, StartError> {
-        io::preflight().map_err(|error| StartError::Machine(error.to_string()))?;
-        let layout = CpuLayout::of(&config, &HostCpus::of_this_process(&config));
-        let layout = layout.map_err(StartError::Machine)?;
+        io::preflight_client().map_err(|error| StartError::Machine(error.to_string()))?;
+        adapt_to_sandbox(&mut config);
+        let layout = CpuLayout::within_limits(&config).map_err(StartError::Machine)?;
         let budgets = config.io_budgets();
         let shard_count = layout.shard_count;
         let workers = thread_demand(&config, shard_count)
@@ -108,11 +109,8 @@ impl Broker {
         let node_count = config.host_share().node_count as u64;
         let memory_limit = io::memory_limit().map(|limit| limit / node_count);
         let memory = MemoryBudget::apply(&mut config, memory_limit, shard_count);
-        let send_call = match config.fetch_path() {
-            FetchPath::Splice => Some(SendCall::Splice),
-            FetchPath::Direct => None,
-            _ => Some(SendCall::Sendfile),
-        };
+        let send_call = send_call(&config);
+        let driver = io::DriverOptions::of_broker(&config, workers);
         let is_profiled = config.tracks_slow_requests();
         let plan = BrokerPlan::new(config, shard_count, stop.clone(), Arc::new(report));
         let plan = plan.with_page_cache(memory.page_cache_bytes());
@@ -122,13 +120,13 @@ impl Broker {
         let plan = plan.with_progress(progress);
         let snapshot_requests = plan.snapshot_requests();
         let body = move |reactor| run_shard(reactor, plan.clone());
-        let shards = io::start_with_io_uring(options, workers, body)
+        let shards = io::start_with_driver(options, driver, body)
             .map_err(|error| StartError::Machine(error.to_string()))?;
         match started.recv() {
             Ok(Ok(info)) => {
                 io::set_worker_limit(workers.running);
                 // One probe creates a ring, which must not take locked memory from the shards.
-                io::warn_of_slow_paths(send_call);
+                io::warn_of_slow_paths(shards.driver(), send_call);
                 io::use_huge_pages_for_code();
                 Ok(Broker {
                     info,
@@ -149,6 +147,12 @@ impl Broker {
 
     pub fn info(&self) -> &BrokerInfo {
         &self.info
+    }
+
+    /// Returns the driver that the shards run on.
+    #[doc(hidden)]
+    pub fn io_driver(&self) -> IoDriver {
+        self.shards.driver()
     }
 
     /// Returns the memory budgets that were derived at startup.
@@ -210,7 +214,15 @@ impl Broker {
     }
 }
 
-fn thread_demand(config: &BrokerConfig, shard_count: usize) -> io::ThreadDemand {
+fn send_call(config: &BrokerConfig) -> Option<SendCall> {
+    match config.fetch_path() {
+        FetchPath::Splice => Some(SendCall::Splice),
+        FetchPath::Direct => None,
+        _ => Some(SendCall::Sendfile),
+    }
+}
+
+pub(super) fn thread_demand(config: &BrokerConfig, shard_count: usize) -> io::ThreadDemand {
     let store = config.store_settings();
     let of_store = store.map(|it| it.reader_threads + it.copier_threads + it.metadata_threads);
     io::ThreadDemand {

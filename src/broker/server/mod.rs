@@ -26,6 +26,7 @@ mod follower_memory;
 mod frame_buffer;
 mod handlers;
 mod handshakes;
+mod host_limits;
 mod listeners;
 mod loggers;
 mod metadata_listings;

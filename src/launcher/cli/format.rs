@@ -192,7 +192,8 @@ impl FormatArgs {
         member_of: Option<&FirstQuorum>,
     ) -> Result<Option<FormatOutcome>> {
         let credentials = scram::parse_all(&self.add_scram)?;
-        io::preflight()?;
+        io::preflight_client()?;
+        let driver = io::DriverOptions::of_tool(config.io_driver());
         let _owner = OwnerGuard::new(&config.log_dirs);
         let options = ReactorOptions {
             name: "format".to_owned(),
@@ -204,7 +205,7 @@ impl FormatArgs {
             .map(|it| it.release())
             .fold(Release::CURRENT, Release::min);
         let skips_kafkas = self.ignore_formatted;
-        let shards = io::start(options, move |reactor| {
+        let shards = io::start_with_driver(options, driver, move |reactor| {
             let (config, member_of, credentials) = inputs.clone();
             async move {
                 if skips_kafkas && Shard::is_formatted_by_kafka(&reactor, &config).await? {

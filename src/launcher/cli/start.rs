@@ -136,7 +136,11 @@ pub fn run_and_announce(args: &ConfigArgs, announce: &dyn Fn()) -> Result<()> {
         started => started?,
     };
     service.ready(broker.info());
-    banner(broker.info(), broker.memory_budget(), &config);
+    let memory = broker.memory_budget();
+    if memory.total > memory.limit {
+        logging::warn!("{memory}. That exceeds the limit; lower `shards` or the budgets");
+    }
+    banner(&broker, &config);
     announce();
     if let Err(error) = broker.wait() {
         bail!("the broker ended: {error}");
@@ -164,7 +168,7 @@ fn is_ignored(signal: c_int) -> bool {
 }
 
 /// Nobody may be reading: a supervisor that has closed the pipe is no reason to end.
-fn banner(info: &BrokerInfo, memory: crate::config::MemoryBudget, config: &BrokerConfig) {
+fn banner(broker: &Broker, config: &BrokerConfig) {
     let BrokerInfo {
         address,
         listeners,
@@ -174,7 +178,7 @@ fn banner(info: &BrokerInfo, memory: crate::config::MemoryBudget, config: &Broke
         metrics_address,
         log_dirs,
         disk,
-    } = info;
+    } = broker.info();
     let mut lines = vec![
         format!("Ringlog {} listens on {address}", env!("CARGO_PKG_VERSION")),
         format!("  cluster {cluster_id}, {shard_count} shards, {partition_count} partitions"),
@@ -197,7 +201,8 @@ fn banner(info: &BrokerInfo, memory: crate::config::MemoryBudget, config: &Broke
     lines.extend(metrics_address.map(|address| {
         format!("  metrics at http://{address}/metrics, status at http://{address}/status")
     }));
-    lines.push(format!("  {memory}"));
+    lines.push(format!("  {}", broker.memory_budget()));
+    lines.push(format!("  I/O driver {}", broker.io_driver()));
     lines.push(format!("  {}", config.io_budgets()));
     lines.extend(disk.iter().map(|line| format!("  {line}")));
     let security = security::describe(config, listeners);

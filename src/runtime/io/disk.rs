@@ -119,7 +119,7 @@ pub struct DiskFacts {
     pub free_bytes: u64,
     pub total_bytes: u64,
     /// Another after each start of the machine: what the system has of the disk in memory lasts as
-    /// long. Fit for a file's name.
+    /// long. Fit for a file's name. It is `unknown` where a reboot cannot be detected.
     pub boot_id: String,
 }
 
@@ -390,6 +390,12 @@ impl Disk {
         let (disk, path) = (self.clone(), path.to_owned());
         self.reactor
             .spawn(async move { on_disk!(disk, handle => handle.facts(&path).await) })
+    }
+
+    /// Returns whether a process without a boot ID may have used this disk.
+    #[doc(hidden)]
+    pub fn may_have_unknown_boots(&self) -> bool {
+        !self.reactor.is_simulated()
     }
 
     /// Identifies the disk and the machine of a directory.

@@ -1,8 +1,8 @@
 //! The only door to the outside: disk, network, messages between shards, clocks, tasks, randomness.
 //!
 //! There are two sides behind it, and nothing outside this module may ask which one it is on:
-//! [`uring`] drives the real machine with io_uring, [`sim`] is a seeded world in memory (disk,
-//! network, clock and executor) in which every interleaving can be replayed from its seed.
+//! [`uring`] drives the real machine with io_uring or epoll, [`sim`] is a seeded world in memory
+//! (disk, network, clock and executor) in which every interleaving can be replayed from its seed.
 //! One conformance suite runs unchanged on both.
 //!
 //! Everything here is per shard: a [`Reactor`] and what it hands out stay on their thread. What may
@@ -64,12 +64,14 @@ pub use tls::{TlsRole, explain_tls_error};
 #[cfg(feature = "broker")]
 pub use uring::CpuProfile;
 pub use uring::physical_cores_first;
+pub use uring::{BOOT_ID_PATH, UNKNOWN_BOOT_ID, boot_id, check_pinning, is_gvisor};
+pub use uring::{DriverOptions, check_io_uring, open_file_limit};
 pub use uring::{HostTick, locked_memory_wanted, memory_limit, uses_huge_pages_of};
 pub use uring::{KernelFiles, MountEntry, ThreadDemand, Watchdog, device_name};
 pub use uring::{
     Shards, StartError, available_cpus, preflight, preflight_client, preflight_threads, start,
 };
 pub use uring::{
-    allowed_cpus, pinnable_cpus, set_worker_limit, start_with_io_uring, use_huge_pages_for_code,
+    allowed_cpus, pinnable_cpus, set_worker_limit, start_with_driver, use_huge_pages_for_code,
     warn_of_slow_paths,
 };

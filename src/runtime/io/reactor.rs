@@ -66,6 +66,12 @@ impl Reactor {
         matches!(self.side, Side::Sim(_))
     }
 
+    /// Returns whether this shard runs on epoll instead of io_uring.
+    #[doc(hidden)]
+    pub fn uses_epoll(&self) -> bool {
+        matches!(&self.side, Side::Uring(handle) if handle.uses_epoll())
+    }
+
     /// Time that only goes forward.
     pub fn now(&self) -> Monotonic {
         on_side!(self, handle => handle.now())

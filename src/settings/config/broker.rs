@@ -6,6 +6,7 @@ pub(super) mod dynamic;
 pub(super) mod fetch_path;
 pub(super) mod ineffective;
 pub(super) mod io_budgets;
+pub(super) mod io_driver;
 pub(super) mod listener;
 mod localhost;
 pub(super) mod memory;

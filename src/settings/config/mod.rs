@@ -57,6 +57,7 @@ pub use broker::dynamic::alterable_broker_key;
 pub use broker::dynamic::{BrokerLevel, DynamicBrokerConfig, Overrides};
 pub use broker::fetch_path::FetchPath;
 pub use broker::io_budgets::{FULL_BUDGET_SHARDS_MAX, IoBudgets};
+pub use broker::io_driver::IoDriver;
 pub use broker::listener::{HostPort, Listener};
 pub use broker::memory::MemoryBudget;
 pub use broker::shard_cpus::ShardCpus;

@@ -126,6 +126,7 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "shard.balance.enable",
     "shard.balance.interval.ms",
     "shard.kernel.workers.max",
+    "io.driver",
     "fetch.path",
     "memory.total.bytes",
     "metrics.profiling.enable",

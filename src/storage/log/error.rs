@@ -33,7 +33,8 @@ pub enum LogError {
     #[error(
         "an earlier flush failed in this directory (recorded in {}), so cached data may never \
          reach the disk; check the disk (dmesg), then reboot the machine to discard the cache. To \
-         accept the risk without rebooting, remove that file",
+         accept the risk without rebooting, remove that file. Where the boot ID is unknown, also \
+         remove it after the reboot",
         marker.display()
     )]
     NotTrusted { marker: PathBuf },

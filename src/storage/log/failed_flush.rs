@@ -6,20 +6,20 @@ use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::LogError;
-use crate::io::{Disk, DiskFacts, OpenOptions};
+use crate::io::{Disk, DiskFacts, OpenOptions, UNKNOWN_BOOT_ID};
 
 /// What stands in a directory in which a flush has failed: `<this>.<id of the machine's start>`.
 /// Only its name counts, which the system knows whatever the disk does, as long as it knows of the
 /// writes that never became durable.
 pub const FLUSH_FAILED_PREFIX: &str = "ringlog-flush-failed.";
 
-fn marker(directory: &Path, facts: &DiskFacts) -> PathBuf {
-    directory.join(format!("{FLUSH_FAILED_PREFIX}{}", facts.boot_id))
+fn marker(directory: &Path, boot_id: &str) -> PathBuf {
+    directory.join(format!("{FLUSH_FAILED_PREFIX}{boot_id}"))
 }
 
 /// Leaves word of a failed flush; `facts` are those of the directory.
 pub async fn note_failed_flush(disk: &Disk, directory: &Path, facts: &DiskFacts) {
-    let marker = marker(directory, facts);
+    let marker = marker(directory, &facts.boot_id);
     let options = OpenOptions {
         write: true,
         create: true,
@@ -31,13 +31,30 @@ pub async fn note_failed_flush(disk: &Disk, directory: &Path, facts: &DiskFacts)
     }
 }
 
-/// An error if there is word of one in `directory` since the machine was started.
+/// Fails if `directory` has a marker, unless the machine has provably rebooted since.
 pub async fn check_failed_flush(
     disk: &Disk,
     directory: &Path,
     facts: &DiskFacts,
 ) -> Result<(), LogError> {
-    let marker = marker(directory, facts);
+    if facts.boot_id == UNKNOWN_BOOT_ID {
+        let entries = disk.list_dir(directory).await;
+        let mut entries = entries
+            .map_err(|error| LogError::io(directory, error))?
+            .into_iter();
+        let found = entries.find(|it| !it.is_dir && it.name.starts_with(FLUSH_FAILED_PREFIX));
+        let marker = found.map(|it| directory.join(it.name));
+        return marker.map_or(Ok(()), |marker| Err(LogError::NotTrusted { marker }));
+    }
+    // Simulated machines always have a boot ID, and one more operation would shift every seed.
+    if disk.may_have_unknown_boots() {
+        check_marker(disk, directory, UNKNOWN_BOOT_ID).await?;
+    }
+    check_marker(disk, directory, &facts.boot_id).await
+}
+
+async fn check_marker(disk: &Disk, directory: &Path, boot_id: &str) -> Result<(), LogError> {
+    let marker = marker(directory, boot_id);
     match disk.open(&marker, OpenOptions::default()).await {
         Ok(_) => Err(LogError::NotTrusted { marker }),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

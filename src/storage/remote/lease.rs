@@ -54,6 +54,7 @@ impl Lease {
         location: Location,
         known: &str,
     ) -> Lease {
+        let location = location.of_this_process(|| store.reactor().random());
         Lease {
             store,
             prefix: format!("{LEASES}{id}/"),

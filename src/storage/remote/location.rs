@@ -4,7 +4,7 @@
 use std::fmt;
 
 use crate::batch::checksum;
-use crate::io::Origin;
+use crate::io::{Origin, UNKNOWN_BOOT_ID};
 
 /// Indexes in [`Location::origin`].
 const DISK: usize = 0;
@@ -44,6 +44,14 @@ impl Location {
         }
     }
 
+    /// Makes an unknown boot ID unique, so that this process recognises only its own renewals.
+    pub(super) fn of_this_process(mut self, random: impl FnOnce() -> u64) -> Location {
+        if !self.knows_boot() {
+            self.boot_id = format!("{UNKNOWN_BOOT_ID}-{:016x}", random());
+        }
+        self
+    }
+
     pub(super) fn parse(text: &str) -> Option<Location> {
         let mut fields = text.split('_');
         let (rest, inode) = fields.next()?.rsplit_once('-')?;
@@ -62,6 +70,10 @@ impl Location {
         (&self.boot_id, self.device, self.inode) == (&other.boot_id, other.device, other.inode)
     }
 
+    fn knows_boot(&self) -> bool {
+        !self.boot_id.starts_with(UNKNOWN_BOOT_ID)
+    }
+
     fn field(&self, index: usize) -> Option<&String> {
         self.origin.get(index).filter(|it| !it.is_empty())
     }
@@ -71,7 +83,7 @@ impl Location {
         let is_equal = |index| Some(self.field(index)? == current.field(index)?);
         // A reboot renumbers devices, and so does attaching or mounting a volume again.
         let may_be_same_device = self.device == current.device
-            || self.boot_id != current.boot_id
+            || (self.knows_boot() && current.knows_boot() && self.boot_id != current.boot_id)
             || is_equal(DISK) == Some(true)
             || is_equal(SUBVOLUME) == Some(true);
         // A card that was added may come first. A clone has none of its original's addresses.
@@ -107,6 +119,21 @@ mod tests {
             ..Origin::default()
         };
         Location::new("boot", (device, 7), origin)
+    }
+
+    #[test]
+    fn an_unknown_boot_proves_neither_a_shared_lock_nor_a_reboot() {
+        let at = |boot_id: &str, device| Location::new(boot_id, (device, 7), Origin::default());
+        let processes = |boot_id: &str| [1_u64, 2].map(|it| at(boot_id, 1).of_this_process(|| it));
+        let ([known, restarted], [unknown, other]) = (processes("a"), processes(UNKNOWN_BOOT_ID));
+        assert!(known.shares_lock(&restarted) && !unknown.shares_lock(&other));
+        assert!(
+            Location::parse(&unknown.to_string())
+                .unwrap()
+                .shares_lock(&unknown)
+        );
+        assert!(known.may_be_same(&at("b", 2)) && unknown.may_be_same(&other));
+        assert!(!unknown.may_be_same(&at("b", 2)) && !at("b", 2).may_be_same(&unknown));
     }
 
     #[test]

@@ -42,7 +42,7 @@ run_without_io_uring() {
 }
 
 blocking_profile() {
-    fails_with seccomp=tuning/seccomp.json run_without_io_uring
+    fails_with seccomp=tuning/seccomp.json run_without_io_uring start -o io.driver=io_uring
 }
 
 # The command of docs/containers.md, with all of its optional restrictions.

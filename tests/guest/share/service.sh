@@ -85,7 +85,7 @@ without_io_uring() {
     prints numbers as_user ringlog topic list
     as_user bench produce -b 127.0.0.1:9092 --acks all --verify --seconds 2 --rate 100 \
         --partitions 2
-    fails_with /etc/sysctl.d/ as_user ringlog start
+    fails_with /etc/sysctl.d/ as_user ringlog start -o io.driver=io_uring
 }
 
 stop_broker() {

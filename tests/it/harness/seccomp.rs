@@ -40,3 +40,19 @@ pub(crate) fn fail_with(call: libc::c_long, errno: libc::c_int) -> std::io::Resu
     }
     Ok(())
 }
+
+/// Returns whether io_uring works. If not, it announces the test as skipped, which CI forbids.
+pub(crate) fn has_io_uring() -> bool {
+    use std::io::Write;
+    let Err(cause) = ringlog::io::preflight() else {
+        return true;
+    };
+    assert!(
+        std::env::var_os("RINGLOG_NEEDS_IO_URING").is_none(),
+        "{cause}"
+    );
+    let test = std::thread::current().name().unwrap_or_default().to_owned();
+    // The test runner would capture `eprintln!`.
+    writeln!(std::io::stderr().lock(), "skipped {test}: {cause}").unwrap();
+    false
+}

@@ -12,7 +12,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::unistd::Pid;
 
 use crate::broker::{TestBroker, directory};
-use crate::harness::seccomp::fail_with;
+use crate::harness::seccomp::{fail_with, has_io_uring};
 use crate::monitoring::metrics::free_address;
 use crate::process::{BrokerProcess, command, start_in_vain};
 use crate::program::{Ran, ringlog};
@@ -73,7 +73,10 @@ fn many_shards_fit_the_locked_memory_limit_or_the_error_names_one_that_does() {
         eprintln!("skipped: needs root, two CPUs and an RLIMIT_MEMLOCK of at least 8 MiB");
         return;
     }
-    let shards = ["shards=32"];
+    if !has_io_uring() {
+        return;
+    }
+    let shards = ["shards=32", "io.driver=io_uring"];
     let runs_with = |kib| {
         let directory = directory();
         let broker =
@@ -92,6 +95,9 @@ fn many_shards_fit_the_locked_memory_limit_or_the_error_names_one_that_does() {
 
 #[test]
 fn shards_keep_no_buffers_pinned() {
+    if !has_io_uring() {
+        return;
+    }
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
     if release.starts_with("5.") {
         eprintln!("skipped: buffers stay registered before Linux 6.0");
@@ -109,6 +115,9 @@ fn shards_keep_no_buffers_pinned() {
 #[test]
 fn an_idle_shard_sleeps_without_iowait() {
     const IORING_ENTER_NO_IOWAIT: u64 = 1 << 7;
+    if !has_io_uring() {
+        return;
+    }
     let directory = directory();
     let broker = BrokerProcess::start(directory.path(), &["shards=1"]);
     works(&mut broker.connect(), "t");

@@ -1,5 +1,6 @@
 //! kill -9 under pipelined idempotent producers: nothing acknowledged is missing, doubled or out of
-//! order, and what was in flight can be sent again.
+//! order, and what was in flight can be sent again. Each restart changes the I/O driver, if the
+//! host has io_uring.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +14,6 @@ use crate::records::sequenced;
 use crate::topics::{ACKS_ALL, Topic, create, new_producer, produce, produce_request, values};
 use crate::wire::{Sent, Wire};
 
-const ROUNDS: usize = 2;
 const CLIENTS: usize = 4;
 const PARTITIONS: usize = 10;
 
@@ -128,7 +128,7 @@ fn kill_9_under_pipelined_idempotent_producers() {
     let mut wire = broker.connect();
     let clients = (0..CLIENTS).map(|number| Client::new(&mut wire, number));
     let mut clients: Vec<_> = clients.collect();
-    for _ in 0..ROUNDS {
+    for driver in ["io.driver=epoll", "io.driver=auto"] {
         let answered = AtomicUsize::new(0);
         std::thread::scope(|scope| {
             for client in &mut clients {
@@ -140,7 +140,7 @@ fn kill_9_under_pipelined_idempotent_producers() {
             });
             broker.kill();
         });
-        broker = BrokerProcess::start(directory.path(), &[]);
+        broker = BrokerProcess::start(directory.path(), &[driver]);
         let mut wire = broker.connect();
         for client in &mut clients {
             client.check(&mut wire);

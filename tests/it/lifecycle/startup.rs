@@ -12,7 +12,7 @@ use nix::sys::resource::{Resource, setrlimit};
 use nix::sys::signal::Signal;
 
 use crate::broker::{TestBroker, directory};
-use crate::harness::seccomp::{fail_with, forbid};
+use crate::harness::seccomp::forbid;
 use crate::monitoring::metrics::free_address;
 use crate::process::{BrokerProcess, Failed, command, start_in_vain};
 use crate::storage::formats::{FORMAT_1, copy_of};
@@ -74,6 +74,10 @@ fn a_directory_in_which_a_flush_has_failed() {
     let failed = in_vain(directory.path(), &[]);
     failed.check(&[name(&now), "an earlier flush failed", "reboot the machine"]);
     std::fs::remove_file(&now).unwrap();
+    let unknown = marker("unknown");
+    std::fs::write(&unknown, "").unwrap();
+    in_vain(directory.path(), &[]).check(&[name(&unknown), "boot ID is unknown"]);
+    std::fs::remove_file(&unknown).unwrap();
     let earlier = marker("of-an-earlier-start");
     std::fs::write(&earlier, "").unwrap();
     BrokerProcess::start(directory.path(), &[]);
@@ -118,15 +122,6 @@ fn an_address_of_another_host() {
 }
 
 #[test]
-fn too_little_locked_memory() {
-    let directory = directory();
-    let failed = start_in_vain(directory.path(), &[], || {
-        setrlimit(Resource::RLIMIT_MEMLOCK, 64 << 10, 64 << 10).map_err(Into::into)
-    });
-    failed.check(&["RLIMIT_MEMLOCK", "65536", "ulimit -l"]);
-}
-
-#[test]
 fn more_shards_than_the_cores_can_serve() {
     let directory = directory();
     let cores = std::thread::available_parallelism().unwrap().get();
@@ -157,15 +152,6 @@ fn too_few_open_files_for_the_partitions() {
     failed.check(&["500 partitions", "RLIMIT_NOFILE", "1024", "ulimit -n 2000"]);
     let broker = BrokerProcess::start(directory.path(), &[]);
     works(&mut broker.connect(), "more");
-}
-
-#[test]
-fn io_uring_forbidden() {
-    let directory = directory();
-    let failed = start_in_vain(directory.path(), &[], || forbid(libc::SYS_io_uring_setup));
-    failed.check(&["io_uring", "seccomp"]);
-    let missing = || fail_with(libc::SYS_io_uring_setup, libc::ENOSYS);
-    start_in_vain(directory.path(), &[], missing).check(&["CONFIG_IO_URING"]);
 }
 
 /// Starts and stops a broker, and returns its log. `before` runs in the child before the binary.

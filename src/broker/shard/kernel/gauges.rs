@@ -60,6 +60,10 @@ impl Core {
             metrics.set_gauge(ShardGauge::ReactorTasks, gauge(load.tasks));
             metrics.set_gauge(ShardGauge::ReactorOperations, gauge(load.operations));
             metrics.set_gauge(ShardGauge::ReactorTimers, gauge(load.timers));
+            metrics.set_gauge(
+                ShardGauge::IoDriverEpoll,
+                i64::from(self.reactor.uses_epoll()),
+            );
         }
         self.read_thread_usage();
         if let Some(probe) = &*self.probe.borrow() {

@@ -34,13 +34,14 @@ pub(super) struct RecoverArgs {
 
 pub(super) fn run(args: &RecoverArgs) -> Result<()> {
     let (config, args) = (args.config.load()?, args.clone());
-    io::preflight()?;
+    io::preflight_client()?;
+    let driver = io::DriverOptions::of_tool(config.io_driver());
     let _owner = OwnerGuard::new(&config.log_dirs);
     let options = ReactorOptions {
         name: "recover".to_owned(),
         ..ReactorOptions::default()
     };
-    let shards = io::start(options, move |reactor| {
+    let shards = io::start_with_driver(options, driver, move |reactor| {
         recover(reactor, config.clone(), args.clone())
     })?;
     let outcome = shards.join().into_iter().next();

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 const UNKNOWN: &str = "[unknown]";
 
 /// What starts a shard's thread and polls its tasks.
-const RUNTIME: [&str; 17] = [
+const RUNTIME: [&str; 18] = [
     "std::",
     "core::",
     "alloc::",
@@ -15,6 +15,7 @@ const RUNTIME: [&str; 17] = [
     "glommio::executor::",
     "glommio::task::",
     "ringlog::io::task::",
+    "ringlog::io::uring::plain_executor::",
     "ringlog::io::uring::start::",
     "ringlog::io::uring::tasks::",
     "ringlog::io::uring::wakes::Wakes::watch",

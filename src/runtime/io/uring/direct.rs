@@ -1,4 +1,4 @@
-//! Direct reads, writes, syncs and allocations as operations of the ring.
+//! Direct reads, writes, syncs and allocations as operations of the ring, or calls on disk threads.
 
 use std::fs::File;
 use std::io::{Error, ErrorKind, Result};
@@ -14,6 +14,7 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::libc::{EAGAIN, EOPNOTSUPP, RWF_DSYNC, RWF_NOWAIT};
 use nix::sys::statfs::{EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, fstatfs};
 
+use super::disk_threads::DiskCall;
 use super::handle::Handle;
 use super::memory::DmaMemory;
 use super::worker_share::Route;
@@ -81,6 +82,20 @@ impl Handle {
         let (target, position) = (Fd(file.as_raw_fd()), position + from as u64);
         let address = memory.address.as_ptr().wrapping_add(from);
         let size = (memory.size() - from).min(TRANSFER_SIZE_MAX) as u32;
+        if self.uses_epoll() {
+            let call = DiskCall::Transfer {
+                kind,
+                position,
+                from,
+                size: size as usize,
+            };
+            let submit = || self.on_disk_thread(call, file, Some(memory));
+            // On a thread, any error of a durable write may come from its flush.
+            if kind == Transfer::DurableWrite {
+                return submit().await;
+            }
+            return until_taken(self, submit).await;
+        }
         let entry = |route: Route| {
             let flags = if route == Route::Shard { RWF_NOWAIT } else { 0 };
             let write = || opcode::Write::new(target, address, size).offset(position);
@@ -127,6 +142,12 @@ impl Handle {
     }
 
     pub(super) async fn sync_data(&self, file: &Rc<File>) -> Result<()> {
+        if self.uses_epoll() {
+            return self
+                .on_disk_thread(DiskCall::SyncData, file, None)
+                .await
+                .map(drop);
+        }
         let _in_flight = self.in_flight();
         let sync = opcode::Fsync::new(Fd(file.as_raw_fd())).flags(FsyncFlags::DATASYNC);
         let resources = (Rc::clone(file), self.worker_permit().await);
@@ -140,6 +161,13 @@ impl Handle {
     }
 
     pub(super) async fn allocate_range(&self, file: &Rc<File>, from: u64, size: u64) -> Result<()> {
+        if self.uses_epoll() {
+            let call = DiskCall::Allocate {
+                position: from,
+                size,
+            };
+            return self.on_disk_thread(call, file, None).await.map(drop);
+        }
         let _in_flight = self.in_flight();
         let entry = opcode::Fallocate::new(Fd(file.as_raw_fd()), size).offset(from);
         let resources = (Rc::clone(file), self.worker_permit().await);

@@ -167,6 +167,8 @@ fn lock_against_kafka(file: &File) -> Result<bool> {
     match fcntl(file, FcntlArg::F_OFD_SETLK(&whole_file(libc::F_WRLCK))) {
         Ok(_) => Ok(true),
         Err(Errno::EAGAIN | Errno::EACCES) => Ok(false),
+        // Older releases lack this kind of lock. Startup warns of gVisor's locks.
+        Err(Errno::EINVAL) if super::sandbox::is_gvisor() => Ok(true),
         Err(error) => Err(error.into()),
     }
 }

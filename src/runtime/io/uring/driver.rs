@@ -13,6 +13,7 @@ use io_uring::opcode;
 use io_uring::types::Timespec;
 
 use super::idle::{self, SleepRate};
+use super::poller::Poller;
 use super::polling::Polling;
 use super::ring::{Awaited, Operation, Ring};
 use super::timers::Timers;
@@ -52,16 +53,26 @@ struct Alarms {
 
 impl Driver {
     pub(super) fn new(ring: Ring, epoch: Instant) -> Result<Driver> {
-        Ok(Driver {
+        Ok(Driver::of(ring, Wakes::of_this_thread()?, epoch))
+    }
+
+    pub(super) fn with_epoll(epoch: Instant) -> Result<Driver> {
+        let wakes = Wakes::of_this_thread()?;
+        let ring = Ring::with_epoll(Poller::new(wakes.event())?);
+        Ok(Driver::of(ring, wakes, epoch))
+    }
+
+    fn of(ring: Ring, wakes: Arc<Wakes>, epoch: Instant) -> Driver {
+        Driver {
             ring,
-            wakes: Wakes::of_this_thread()?,
+            wakes,
             timers: Timers::default(),
             epoch,
             recent: Cell::default(),
             spin_time: Cell::default(),
             adapts_polling: Cell::new(false),
             postponed: RefCell::default(),
-        })
+        }
     }
 
     pub(super) fn now(&self) -> Monotonic {
@@ -113,12 +124,10 @@ impl Driver {
             if is_spinning || deadline.is_some_and(|it| it <= now) {
                 self.ring.enter(false);
             } else {
-                let has_io_uring = self.ring.has_io_uring();
-                if let Some(deadline) = deadline.filter(|_| has_io_uring) {
+                if let Some(deadline) = deadline {
                     self.set_timeout(alarms, now, deadline);
                 }
-                let is_outside = !has_io_uring
-                    || (self.ring.always_counts_iowait() && alarms.sleep_rate.record(now));
+                let is_outside = self.ring.always_counts_iowait() && alarms.sleep_rate.record(now);
                 if self.ring.always_counts_iowait() && !is_outside {
                     // If the load has ended, no timer may be left to end this iowait.
                     self.set_timeout(alarms, now, now + idle::WINDOW);
@@ -140,6 +149,10 @@ impl Driver {
     }
 
     fn set_timeout(&self, alarms: &mut Alarms, now: Monotonic, deadline: Monotonic) {
+        if !self.ring.has_io_uring() {
+            let instant = |time: Monotonic| self.epoch + Duration::from_nanos(time.0);
+            return self.ring.wake_by(instant(now), instant(deadline));
+        }
         let timeouts = &mut alarms.timeouts;
         timeouts.retain(|(_, timeout)| !timeout.has_completed());
         if timeouts.last().is_some_and(|(at, _)| *at <= deadline) {

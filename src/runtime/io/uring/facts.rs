@@ -149,9 +149,7 @@ fn facts_of(path: &Path) -> Result<DiskFacts> {
         physical_block_size: number("physical_block_size").unwrap_or(BLOCK_SIZE_UNKNOWN),
         free_bytes: space.free_bytes,
         total_bytes: space.total_bytes,
-        boot_id: fs::read_to_string("/proc/sys/kernel/random/boot_id")?
-            .trim()
-            .to_owned(),
+        boot_id: super::sandbox::boot_id()?,
     })
 }
 

@@ -8,6 +8,7 @@ use nix::errno::Errno;
 use nix::libc;
 
 use super::memory::uses_huge_pages_of;
+use crate::config::IoDriver;
 use crate::io::SendCall;
 
 const HUGE_PAGES: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
@@ -15,13 +16,13 @@ const HUGE_PAGE_SIZE: &str = "/sys/kernel/mm/transparent_hugepage/hpage_pmd_size
 
 /// Logs a warning for each fast path that the kernel or a system call filter denies. `send_call`
 /// is the call with which fetches send files, if they do.
-pub fn warn_of_slow_paths(send_call: Option<SendCall>) {
+pub fn warn_of_slow_paths(driver: IoDriver, send_call: Option<SendCall>) {
     let problems = [
         residency_problem(),
         send_call.and_then(send_problem),
         huge_page_problem(),
         populate_problem(),
-        ring_problem(),
+        (driver == IoDriver::IoUring).then(ring_problem).flatten(),
     ];
     for problem in problems.into_iter().flatten() {
         logging::warn!("{problem}");

@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use nix::libc;
 use nix::sys::utsname::uname;
 
+use super::disk_threads::DiskThreads;
 use super::driver::Driver;
 use super::memory::{DmaMemory, Pool};
 use super::ring::Ring;
@@ -46,14 +47,17 @@ struct Share {
     blocking_calls: Semaphore,
     reloads: Semaphore,
     workers: Option<WorkerShare>,
+    /// `None` on io_uring.
+    disk_threads: Option<Rc<DiskThreads>>,
 }
 
 impl Share {
-    fn new(workers: Option<WorkerShare>) -> Rc<Share> {
+    fn new(workers: Option<WorkerShare>, disk_threads: Option<Rc<DiskThreads>>) -> Rc<Share> {
         Rc::new(Share {
             blocking_calls: Semaphore::new(BLOCKING_CALLS_MAX),
             reloads: Semaphore::new(RELOADS_MAX),
             workers,
+            disk_threads,
         })
     }
 }
@@ -69,6 +73,8 @@ struct HandleInner {
     /// A reading of the wall clock, and the value of [`Handle::recent`] then.
     wall_clock: Cell<(Monotonic, Timestamp)>,
     threads: Threads,
+    /// The result of [`DiskThreads::divide`]. Empty on io_uring.
+    disk_threads: Vec<Rc<DiskThreads>>,
     pool: Rc<Pool>,
     /// What all connections receive into when their own buffers have no space.
     scratch: RefCell<Vec<u8>>,
@@ -110,9 +116,10 @@ impl Handle {
         threads: Threads,
         tasks: Tasks,
         worker_count: u32,
+        disk_threads: Vec<Rc<DiskThreads>>,
     ) -> Handle {
         Handle {
-            share: Share::new(None),
+            share: Share::new(None, disk_threads.first().cloned()),
             inner: Rc::new(HandleInner {
                 shard,
                 shard_count: options.shard_count,
@@ -122,6 +129,7 @@ impl Handle {
                 driver,
                 wall_clock: Cell::new((Monotonic::MAX, 0)),
                 threads,
+                disk_threads,
                 pool: Rc::default(),
                 scratch: RefCell::default(),
                 background: Semaphore::new(options.background_bytes_in_flight_max),
@@ -141,8 +149,20 @@ impl Handle {
     /// Returns the same reactor with its own share of the threads and the kernel workers.
     pub(in crate::io) fn for_directory(&self) -> Handle {
         let inner = Rc::clone(&self.inner);
-        let share = Share::new(WorkerShare::new(inner.worker_count, inner.directory_count));
+        let workers = WorkerShare::new(inner.worker_count, inner.directory_count);
+        // The pools of other directories have further references.
+        let pools = inner.disk_threads.iter().skip(1);
+        let unused = pools.min_by_key(|it| Rc::strong_count(it));
+        let share = Share::new(workers, unused.or(inner.disk_threads.first()).cloned());
         Handle { inner, share }
+    }
+
+    pub(in crate::io) fn uses_epoll(&self) -> bool {
+        self.share.disk_threads.is_some()
+    }
+
+    pub(super) fn disk_threads(&self) -> Option<&Rc<DiskThreads>> {
+        self.share.disk_threads.as_ref()
     }
 
     pub(super) fn worker_share(&self) -> Option<&WorkerShare> {

@@ -9,6 +9,7 @@ use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::handle::Handle;
+use super::ring::Registration;
 use super::watchdog::Watched;
 use crate::io::SocketBuffers;
 
@@ -17,12 +18,13 @@ const LISTEN_BACKLOG: i32 = i32::MAX;
 
 /// A listening socket. A dropped `accept` loses no connection.
 pub struct UringListener {
-    handle: Handle,
+    /// Before `_epoll`, so that it is dropped first.
+    registration: Registration,
     address: SocketAddr,
     pub(super) socket: Arc<Socket>,
     /// The ring waits for this. A wait for the socket itself would keep the port bound for a while
     /// after the process was killed.
-    epoll: Epoll,
+    _epoll: Epoll,
 }
 
 /// An accepted connection that no executor knows yet: plain, so that it may cross threads.
@@ -68,10 +70,10 @@ impl Handle {
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
         epoll.add(&socket, EpollEvent::new(EpollFlags::EPOLLIN, 0))?;
         Ok(UringListener {
-            handle: self.clone(),
+            registration: self.ring().register(&epoll.0),
             address: bound,
             socket: Arc::new(socket),
-            epoll,
+            _epoll: epoll,
         })
     }
 }
@@ -96,11 +98,7 @@ impl UringListener {
         loop {
             // Waiting first lets other tasks run between connections, and reports a lack of
             // descriptors only when a connection needs one.
-            self.handle
-                .ring()
-                .ready(&self.epoll.0, PollFlags::POLLIN)
-                .await
-                .0?;
+            self.registration.ready(PollFlags::POLLIN).await.0?;
             match self.accept_now() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock || is_of_peer(&error) => {}
                 accepted => return accepted,

@@ -136,9 +136,17 @@ fn smallest_ring() -> Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
 }
 
-/// Checks that this process can create a ring.
+/// Checks each system call of io_uring, because a filter may block only some of them.
 pub(super) fn try_ring() -> Result<()> {
-    with_retries(|| smallest_ring().map(drop))
+    with_retries(|| {
+        let mut ring = io_uring::IoUring::new(1)?;
+        ring.submitter()
+            .register_probe(&mut io_uring::Probe::new())?;
+        let nothing = io_uring::opcode::Nop::new().build();
+        // SAFETY: the operation accesses no memory.
+        unsafe { ring.submission().push(&nothing) }.expect("the queue is empty");
+        ring.submit_and_wait(1).map(drop)
+    })
 }
 
 /// Creates an executor with `create` and releases the buffers that glommio registers with its

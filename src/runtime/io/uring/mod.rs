@@ -1,4 +1,5 @@
-//! The side of the real machine: one glommio executor and one io_uring for each shard.
+//! The side of the real machine: one glommio executor and one io_uring for each shard, or epoll and
+//! disk threads where io_uring is unavailable.
 //!
 //! | file | what is in it |
 //! |---|---|
@@ -8,7 +9,8 @@
 //! | `handle`, `tasks`, `timers`, `threads` | clocks, randomness, tasks, timers, blocking calls |
 //! | `driver`, `ring`, `wakes` | submissions, completions, sleep and wake-up |
 //! | `idle`, `poll_set` | sleep outside the ring |
-//! | `plain_executor` | tasks of clients without io_uring |
+//! | `driver_options`, `sandbox` | the choice of the driver; gVisor, the boot ID and pinning |
+//! | `poller`, `disk_threads`, `plain_executor` | sockets, files and tasks without io_uring |
 //! | `memory`, `huge_code` | aligned memory for direct I/O; huge pages for the code |
 //! | `locked_memory` | ring sizes and registered buffers under RLIMIT_MEMLOCK |
 //! | `thread_limit`, `workers` | threads and kernel workers under the thread limit |
@@ -50,7 +52,9 @@ mod cpu_profile;
 mod descriptors;
 mod direct;
 mod directory;
+mod disk_threads;
 mod driver;
+mod driver_options;
 mod extents;
 mod facts;
 mod fast_paths;
@@ -70,10 +74,12 @@ mod origin;
 mod page_cache;
 mod plain_executor;
 mod poll_set;
+mod poller;
 mod polling;
 mod preflight;
 mod primer;
 mod ring;
+mod sandbox;
 mod scheduler_clock;
 mod socket_times;
 mod start;
@@ -94,6 +100,7 @@ mod workers;
 #[cfg(feature = "broker")]
 pub use cpu_profile::CpuProfile;
 pub use directory::UringFileLock;
+pub use driver_options::DriverOptions;
 pub use facts::device_name;
 pub use fast_paths::warn_of_slow_paths;
 pub(super) use file::DetachedFile;
@@ -112,9 +119,10 @@ pub use mesh::{UringMesh, UringMeshBuilder};
 pub(super) use page_cache::DetachedCachedFile;
 pub(crate) use page_cache::{UringCachedFile, UringSlice};
 pub use preflight::{PreflightError, available_cpus, preflight, preflight_client};
-pub use preflight::{allowed_cpus, pinnable_cpus};
+pub use preflight::{allowed_cpus, check_io_uring, open_file_limit, pinnable_cpus};
+pub use sandbox::{BOOT_ID_PATH, UNKNOWN_BOOT_ID, boot_id, check_pinning, is_gvisor};
 pub(crate) use scheduler_clock::SchedulerClock;
-pub use start::start_with_io_uring;
+pub use start::start_with_driver;
 pub use start::{ShardError, Shards, StartError, start};
 pub use stream::{UringCloser, UringReader, UringStream, UringWriter};
 pub use thread_limit::ThreadDemand;

@@ -39,11 +39,4 @@ impl PollSet {
             assert!(is_temporary, "ppoll failed: {error}");
         }
     }
-
-    /// Returns those of `events` that the wait found for a descriptor, and its failure or hang-up.
-    pub(super) fn found(&self, fd: RawFd, events: PollFlags) -> PollFlags {
-        let index = self.0.binary_search_by_key(&fd, |it| it.fd);
-        let found = PollFlags::from_bits_truncate(index.map_or(0, |it| self.0[it].revents));
-        found & (events | PollFlags::POLLERR | PollFlags::POLLHUP | PollFlags::POLLNVAL)
-    }
 }

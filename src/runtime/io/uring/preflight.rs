@@ -10,6 +10,7 @@ use nix::sys::utsname::uname;
 use nix::unistd::Pid;
 
 use super::locked_memory;
+use super::sandbox::is_gvisor;
 
 /// glommio does not start below this limit, even as root. The rings may need more: see
 /// `locked_memory`.
@@ -22,7 +23,7 @@ const OPEN_FILES_MIN: u64 = 1024;
 const KERNEL_MIN: (u32, u32, u32) = (5, 10, 162);
 const FOLLOWING_KERNEL_MIN: (u32, u32) = (5, 12);
 
-/// Why no reactor can start on this machine.
+/// Why reactors cannot start on this machine, or not with io_uring.
 #[derive(Debug, thiserror::Error)]
 pub enum PreflightError {
     #[error(
@@ -70,6 +71,7 @@ fn denial(errno: Errno) -> String {
     const REMEDY: &str = "allow io_uring_setup, io_uring_enter and io_uring_register, as `docker \
                           run --security-opt seccomp=tuning/seccomp.json` does";
     match errno {
+        _ if is_gvisor() => "because gVisor lacks it: only another runtime provides it".to_owned(),
         // Podman's profile returns this error too.
         Errno::ENOSYS => format!(
             "because the kernel was built without it or a seccomp profile hides it: install a \
@@ -86,23 +88,34 @@ fn setup_failure(errno: Errno) -> std::io::Error {
     locked_memory::explain(errno.into(), 1, locked_memory::FULL_RING_DEPTH)
 }
 
-/// Checks that reactors can start with io_uring, which a broker needs, and raises the limits on
-/// locked memory and open files as far as this process may.
+/// Checks that reactors can start with io_uring, and raises the limits on locked memory and open
+/// files as far as this process may. Without io_uring, reactors start with epoll.
 pub fn preflight() -> Result<(), PreflightError> {
     preflight_client()?;
     check_io_uring()
 }
 
-/// Raises and checks the limit on open files. Clients need nothing else, not even io_uring.
+/// Raises and checks the limit on open files. Reactors need nothing else, not even io_uring.
 pub fn preflight_client() -> Result<(), PreflightError> {
-    let hard = raise_limit(Resource::RLIMIT_NOFILE);
+    let hard = open_file_limit();
     if hard < OPEN_FILES_MIN {
         return Err(PreflightError::OpenFiles { hard });
     }
     Ok(())
 }
 
-pub(super) fn check_io_uring() -> Result<(), PreflightError> {
+/// Raises the limit on open files as far as this process may, and returns it.
+pub fn open_file_limit() -> u64 {
+    raise_limit(Resource::RLIMIT_NOFILE)
+}
+
+/// Checks that this process can use io_uring.
+pub fn check_io_uring() -> Result<(), PreflightError> {
+    if is_gvisor() {
+        return Err(PreflightError::Forbidden {
+            errno: Errno::ENOSYS,
+        });
+    }
     if let Ok(name) = uname() {
         let release = name.release().to_string_lossy().into_owned();
         if is_too_old(&release, &name.version().to_string_lossy()) {
@@ -262,7 +275,7 @@ mod tests {
 
     #[test]
     fn this_machine_passes_and_has_cores() {
-        preflight().expect("the tests need io_uring");
+        preflight_client().unwrap();
         assert!(!available_cpus().is_empty());
     }
 

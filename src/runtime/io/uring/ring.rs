@@ -1,4 +1,5 @@
-//! A shard's io_uring: operations, their completions, and the wait for them.
+//! A shard's io_uring: operations, their completions, and the wait for them. Without io_uring, a
+//! [`Poller`] completes the waits for descriptors, and there are no other operations.
 //!
 //! **Invariant:** what the kernel may access for an operation lives until its completion, even if
 //! its future is dropped.
@@ -18,7 +19,7 @@ use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use io_uring::squeue::Entry;
 use io_uring::types::Fd;
@@ -27,6 +28,7 @@ use nix::libc;
 use nix::poll::PollFlags;
 
 use super::poll_set::PollSet;
+use super::poller::Poller;
 
 /// The user data of an entry whose completion is ignored.
 const UNTRACKED: u64 = u64::MAX;
@@ -39,8 +41,9 @@ const POLLED_OPERATIONS_MAX: usize = 1024;
 pub(super) struct Ring(Rc<RefCell<State>>);
 
 struct State {
-    /// `None` without io_uring: ppoll completes the waits for descriptors, and the rest fails.
+    /// Exactly one of `ring` and `poller` is set.
     ring: Option<IoUring>,
+    poller: Option<Poller>,
     /// Entries that the submission queue has not taken yet; at most two for each operation.
     queued: VecDeque<Entry>,
     slots: Vec<Slot>,
@@ -78,6 +81,34 @@ pub(super) struct Operation<T: 'static> {
     is_poll: bool,
 }
 
+/// A descriptor that a shard waits for. It must be dropped before the descriptor is closed.
+pub(super) struct Registration {
+    ring: Ring,
+    fd: RawFd,
+}
+
+impl Registration {
+    /// Waits until the descriptor has one of `events`, has failed or has hung up.
+    pub(super) fn ready(&self, events: PollFlags) -> Operation<()> {
+        self.ring.ready(self.fd, events)
+    }
+
+    /// Records that a read has just taken all bytes, which makes the next wait cheaper.
+    pub(super) fn mark_drained(&self) {
+        if let Some(poller) = &mut self.ring.0.borrow_mut().poller {
+            poller.mark_drained(self.fd);
+        }
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        if let Some(poller) = &mut self.ring.0.borrow_mut().poller {
+            poller.remove(self.fd);
+        }
+    }
+}
+
 impl Ring {
     pub(super) fn new(depth: usize) -> Result<Ring> {
         // Completions then never interrupt the shard; they wait until it asks for them.
@@ -95,9 +126,22 @@ impl Ring {
         }
     }
 
-    /// Returns a stand-in that supports only [`Ring::ready`] and [`Ring::sleep_outside`].
-    pub(super) fn without_io_uring() -> Ring {
-        Ring::of(None)
+    /// Returns a stand-in that supports only [`Ring::register`], [`Ring::wake_by`] and
+    /// [`Ring::enter`].
+    pub(super) fn with_epoll(poller: Poller) -> Ring {
+        let ring = Ring::of(None);
+        ring.0.borrow_mut().poller = Some(poller);
+        ring
+    }
+
+    /// See [`Poller::wake_by`].
+    pub(super) fn wake_by(&self, now: Instant, deadline: Instant) {
+        let mut state = self.0.borrow_mut();
+        let poller = state
+            .poller
+            .as_mut()
+            .expect("io_uring has its own timeouts");
+        poller.wake_by(now, deadline);
     }
 
     pub(super) fn has_io_uring(&self) -> bool {
@@ -114,6 +158,7 @@ impl Ring {
                 .as_ref()
                 .is_some_and(|it| it.params().is_feature_no_iowait()),
             ring,
+            poller: None,
             queued: VecDeque::new(),
             slots: Vec::new(),
             awaited: Vec::new(),
@@ -125,7 +170,7 @@ impl Ring {
 
     /// Returns whether only [`Ring::sleep_outside`] avoids iowait.
     pub(super) fn always_counts_iowait(&self) -> bool {
-        !self.0.borrow().has_no_iowait
+        self.has_io_uring() && !self.0.borrow().has_no_iowait
     }
 
     /// Queues a disk operation for the next [`Ring::enter`].
@@ -158,7 +203,15 @@ impl Ring {
         state.disk_operation_count += usize::from(awaited == Awaited::Disk);
         state.serial = state.serial.wrapping_add(1);
         let user_data = u64::from(state.serial) << 32 | u64::from(index);
-        state.queued.push_back(entry.user_data(user_data));
+        match (&mut state.poller, awaited) {
+            (None, _) => state.queued.push_back(entry.user_data(user_data)),
+            (Some(poller), Awaited::Descriptor(fd, events)) => {
+                if let Err(errno) = poller.add_wait(fd, events, index) {
+                    state.slots[index as usize] = Slot::Completed(-(errno as i32));
+                }
+            }
+            (Some(_), Awaited::Disk | Awaited::Time) => unreachable!("this needs io_uring"),
+        }
         Operation {
             ring: self.clone(),
             user_data,
@@ -167,11 +220,17 @@ impl Ring {
         }
     }
 
-    /// Waits until a descriptor has one of `events`, has failed or has hung up.
-    pub(super) fn ready(&self, descriptor: impl AsFd, events: PollFlags) -> Operation<()> {
-        let descriptor = Fd(descriptor.as_fd().as_raw_fd());
-        let entry = opcode::PollAdd::new(descriptor, events.bits() as u32).build();
-        let awaited = Awaited::Descriptor(descriptor.0, events);
+    /// Prepares for waits on a descriptor, which has at most one registration at a time.
+    pub(super) fn register(&self, descriptor: &impl AsFd) -> Registration {
+        Registration {
+            ring: self.clone(),
+            fd: descriptor.as_fd().as_raw_fd(),
+        }
+    }
+
+    fn ready(&self, fd: RawFd, events: PollFlags) -> Operation<()> {
+        let entry = opcode::PollAdd::new(Fd(fd), events.bits() as u32).build();
+        let awaited = Awaited::Descriptor(fd, events);
         // SAFETY: a poll accesses no memory, and changes nothing if the number has been reused.
         let mut operation = unsafe { self.start_for(awaited, entry, ()) };
         operation.is_poll = true;
@@ -179,12 +238,12 @@ impl Ring {
     }
 
     /// Submits the queued operations, waits for a completion if `may_sleep`, and wakes the tasks
-    /// whose operations have completed. Makes no system call if there is nothing to do.
+    /// whose operations have completed. io_uring needs no system call if there is nothing to do.
     pub(super) fn enter(&self, may_sleep: bool) {
         let (state, mut may_sleep) = (&mut *self.0.borrow_mut(), may_sleep);
         loop {
             let Some(ring) = &mut state.ring else {
-                return state.poll(Duration::ZERO);
+                return state.poll(may_sleep);
             };
             let mut queue = ring.submission();
             while let Some(entry) = state.queued.pop_front_if(|_| !queue.is_full()) {
@@ -208,16 +267,13 @@ impl Ring {
     /// Like `enter(true)`, but sleeps in ppoll if it can. `timeout` then replaces the ring's own.
     #[cold]
     pub(super) fn sleep_outside(&self, timeout: Duration) {
-        if !self.has_io_uring() {
-            return self.0.borrow_mut().poll(timeout);
-        }
         if !self.0.borrow().can_sleep_outside() {
             return self.enter(true);
         }
         let waiting_count = self.0.borrow().descriptors().count();
         self.enter(false);
         let mut state = self.0.borrow_mut();
-        let ring = state.ring.as_mut().expect("checked above");
+        let ring = state.ring.as_mut().expect("only io_uring counts iowait");
         // A ring that does not defer completions can read the eventfd before ppoll sees its count.
         let is_deferring = ring.params().is_setup_single_issuer();
         let own = (!is_deferring).then(|| (ring.as_raw_fd(), PollFlags::POLLIN));
@@ -245,31 +301,15 @@ impl State {
         })
     }
 
-    /// Does the kernel's part without io_uring, and sleeps for at most `timeout`.
-    #[cold]
-    fn poll(&mut self, timeout: Duration) {
-        self.queued.clear();
-        let has_failures = std::mem::take(&mut self.disk_operation_count) > 0;
-        let mut set = PollSet::new(self.descriptors());
-        set.wait(if has_failures {
-            Duration::ZERO
-        } else {
-            timeout
-        });
-        for index in 0..self.slots.len() {
-            let code = match self.awaited[index] {
-                Awaited::Descriptor(fd, events) => set.found(fd, events).bits().into(),
-                Awaited::Disk | Awaited::Time => -libc::ENOSYS,
-            };
-            match &mut self.slots[index] {
-                Slot::Running(waker) if code != 0 => {
-                    waker.take().into_iter().for_each(Waker::wake);
-                    self.slots[index] = Slot::Completed(code);
-                }
-                Slot::Abandoned(_) => self.release(index as u32),
-                _ => {}
+    #[inline(never)]
+    fn poll(&mut self, may_sleep: bool) {
+        let poller = self.poller.as_mut().expect("there is no io_uring");
+        poller.collect(may_sleep, |index, events| {
+            match std::mem::replace(&mut self.slots[index as usize], Slot::Completed(events)) {
+                Slot::Running(waker) => waker.into_iter().for_each(Waker::wake),
+                _ => unreachable!("the poller has only running waits"),
             }
-        }
+        });
     }
 
     /// Returns `false` if the kernel wants to be called again later.
@@ -369,7 +409,13 @@ impl<T> Drop for Operation<T> {
         let Some(resources) = self.resources.take() else {
             return;
         };
-        let mut state = self.ring.0.borrow_mut();
+        let state = &mut *self.ring.0.borrow_mut();
+        if let Some(poller) = &mut state.poller
+            && let Awaited::Descriptor(fd, _) = state.awaited[self.index() as usize]
+        {
+            poller.cancel_wait(fd, self.index());
+            return state.release(self.index());
+        }
         let slot = &mut state.slots[self.index() as usize];
         if let Slot::Completed(_) = slot {
             return state.release(self.index());
@@ -389,8 +435,11 @@ mod tests {
     use super::*;
 
     /// With the flags of this kernel, and with those of Linux 5.10.
-    fn rings() -> [Ring; 2] {
-        [
+    fn rings() -> Vec<Ring> {
+        if !super::super::tests::has_io_uring() {
+            return Vec::new();
+        }
+        vec![
             Ring::new(4).unwrap(),
             Ring::of(Some(IoUring::new(4).unwrap())),
         ]
@@ -405,7 +454,7 @@ mod tests {
     fn more_operations_than_both_queues_hold_complete() {
         for ring in rings() {
             let (output, mut input) = std::io::pipe().unwrap();
-            let wait = |_| ring.ready(&output, PollFlags::POLLIN);
+            let wait = |_| ring.ready(output.as_raw_fd(), PollFlags::POLLIN);
             let waits: Vec<_> = (0..100).map(wait).collect();
             ring.enter(false);
             assert!(!waits.iter().any(Operation::has_completed));
@@ -426,7 +475,7 @@ mod tests {
             let read = opcode::Read::new(Fd(output.as_raw_fd()), byte.as_ptr(), 1).build();
             // SAFETY: the operation shares the byte, and the pipe outlives it.
             drop(unsafe { ring.start(read, Rc::clone(&byte)) });
-            drop(ring.ready(&output, PollFlags::POLLIN));
+            drop(ring.ready(output.as_raw_fd(), PollFlags::POLLIN));
             while running_count(&ring) > 1 {
                 ring.enter(true);
             }
@@ -474,24 +523,5 @@ mod tests {
                 assert!(began.elapsed() < DEADLINE, "system call {call}");
             }
         }
-    }
-
-    #[test]
-    fn without_io_uring_each_wait_gets_its_own_events_and_disk_operations_fail() {
-        let ring = Ring::without_io_uring();
-        let (socket, peer) = std::os::unix::net::UnixStream::pair().unwrap();
-        let readable = ring.ready(&socket, PollFlags::POLLIN);
-        let writable = ring.ready(&socket, PollFlags::POLLOUT);
-        drop(ring.ready(&peer, PollFlags::POLLIN));
-        // SAFETY: the entry accesses nothing.
-        let disk = unsafe { ring.start(opcode::Nop::new().build(), ()) };
-        ring.enter(false);
-        assert!(writable.has_completed() && disk.has_completed() && !readable.has_completed());
-        let error = futures_lite::future::block_on(disk).0.unwrap_err();
-        assert_eq!(error.kind(), std::io::ErrorKind::Unsupported);
-        drop(peer);
-        ring.sleep_outside(Duration::from_secs(60));
-        assert!(readable.has_completed());
-        assert_eq!(running_count(&ring), 2);
     }
 }

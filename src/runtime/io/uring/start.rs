@@ -12,20 +12,22 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::BoxedLocal;
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
-use nix::sched::{CpuSet, sched_setaffinity};
-use nix::unistd::Pid;
 
+use super::disk_threads::DiskThreads;
 use super::driver::Driver;
+use super::driver_options::DriverOptions;
 use super::handle::{BLOCKING_CALLS_MAX, Handle};
 use super::locked_memory;
 use super::memory::bound_kept_memory;
 use super::plain_executor::PlainExecutor;
 use super::preflight::check_io_uring;
 use super::ring::Ring;
+use super::sandbox;
 use super::tasks::{GlommioTasks, Tasks};
 use super::thread_limit::WorkerLimits;
 use super::threads::Threads;
-use super::workers::{WORKERS_MAX, set_own_worker_limit};
+use super::workers::set_own_worker_limit;
+use crate::config::IoDriver;
 use crate::io::reactor::Side;
 use crate::io::{Reactor, ReactorOptions};
 use crate::types::ShardId;
@@ -69,6 +71,7 @@ pub enum ShardError {
 pub struct Shards<T> {
     threads: Vec<JoinHandle<()>>,
     outcomes: Outcomes,
+    driver: IoDriver,
     typed: fn(Output) -> T,
     sent: PhantomData<mpsc::Receiver<T>>,
 }
@@ -76,6 +79,7 @@ pub struct Shards<T> {
 // Without the callers' types, the executors and the reactor's loop are compiled once.
 type Output = Box<dyn Any + Send>;
 type Outcomes = mpsc::Receiver<(ShardId, Result<Output, ShardError>)>;
+type Started = (Vec<JoinHandle<()>>, Outcomes);
 type Body = Box<dyn Fn(Reactor) -> BoxedLocal<Output> + Send>;
 
 /// What a shard's thread is told when all reactors are there.
@@ -87,7 +91,9 @@ enum Backend {
         ring_depth: usize,
         workers: WorkerLimits,
     },
-    Poll,
+    Epoll {
+        disk_thread_count: u32,
+    },
 }
 
 enum Executor {
@@ -99,51 +105,20 @@ enum Executor {
 /// reactor cannot start, no body runs. A shard ends when its body has returned and its last disk
 /// operations are over; other tasks end with it.
 ///
-/// Where io_uring is unavailable, this logs the cause and the reactors wait with ppoll(2). Clients
-/// work on them, but a [`File`](crate::io::File) fails with [`std::io::ErrorKind::Unsupported`].
+/// Where io_uring is unavailable, this logs the cause, and the reactors use epoll and disk threads.
 pub fn start<F, Fut, T>(options: ReactorOptions, body: F) -> Result<Shards<T>, StartError>
 where
     F: Fn(Reactor) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = T> + 'static,
     T: Send + 'static,
 {
-    let Err(cause) = check_io_uring() else {
-        let workers = WorkerLimits {
-            at_startup: WORKERS_MAX,
-            running: WORKERS_MAX,
-        };
-        return start_with_io_uring(options, workers, body);
-    };
-    logging::info!("using ppoll, which is slower with many connections, because {cause}");
-    start_on(options, Backend::Poll, body)
+    start_with_driver(options, DriverOptions::of_tool(None), body)
 }
 
-/// Like [`start`], but never uses ppoll instead. The caller sets the limit `workers.running`
-/// after its startup.
-pub fn start_with_io_uring<F, Fut, T>(
+/// Like [`start`], with a choice of the driver.
+pub fn start_with_driver<F, Fut, T>(
     options: ReactorOptions,
-    workers: WorkerLimits,
-    body: F,
-) -> Result<Shards<T>, StartError>
-where
-    F: Fn(Reactor) -> Fut + Clone + Send + 'static,
-    Fut: Future<Output = T> + 'static,
-    T: Send + 'static,
-{
-    let ring_depth = locked_memory::ring_depth(options.shard_count);
-    start_on(
-        options,
-        Backend::IoUring {
-            ring_depth,
-            workers,
-        },
-        body,
-    )
-}
-
-fn start_on<F, Fut, T>(
-    options: ReactorOptions,
-    backend: Backend,
+    driver: DriverOptions,
     body: F,
 ) -> Result<Shards<T>, StartError>
 where
@@ -158,20 +133,62 @@ where
             Box::pin(async { Box::new(running.await) as Output })
         })
     };
-    let (threads, outcomes) = start_threads(options, backend, &new_body)?;
+    let (driver, (threads, outcomes)) = try_drivers(options, driver, &new_body)?;
     Ok(Shards {
         threads,
         outcomes,
+        driver,
         typed: |output| *output.downcast().expect("the body returns a T"),
         sent: PhantomData,
     })
+}
+
+/// No body runs before all shards exist, so any of them may still cause the fallback.
+fn try_drivers(
+    mut options: ReactorOptions,
+    driver: DriverOptions,
+    new_body: &dyn Fn() -> Body,
+) -> Result<(IoDriver, Started), StartError> {
+    let (workers, mut cause) = (driver.workers, None);
+    if driver.wanted != Some(IoDriver::Epoll) {
+        let checked = check_io_uring().map_err(|error| StartError::Reactor {
+            shard: ShardId(0),
+            source: std::io::Error::other(error),
+        });
+        let started = checked.and_then(|()| {
+            let ring_depth = locked_memory::ring_depth(options.shard_count);
+            start_threads(
+                options.clone(),
+                Backend::IoUring {
+                    ring_depth,
+                    workers,
+                },
+                new_body,
+            )
+        });
+        match started {
+            Err(StartError::Reactor { source, .. }) if driver.wanted.is_none() => {
+                cause = Some(source)
+            }
+            started => return Ok((IoDriver::IoUring, started?)),
+        }
+    }
+    if !driver.spins_on_epoll {
+        options.spin_before_park = Duration::ZERO;
+    }
+    let disk_thread_count = workers.running;
+    let started = start_threads(options, Backend::Epoll { disk_thread_count }, new_body)?;
+    if let Some(cause) = cause {
+        driver.log_fallback(&cause);
+    }
+    Ok((IoDriver::Epoll, started))
 }
 
 fn start_threads(
     options: ReactorOptions,
     backend: Backend,
     new_body: &dyn Fn() -> Body,
-) -> Result<(Vec<JoinHandle<()>>, Outcomes), StartError> {
+) -> Result<Started, StartError> {
     bound_kept_memory();
     let epoch = Instant::now();
     let (outcome_sender, outcomes) = mpsc::channel();
@@ -227,28 +244,30 @@ fn make_shard(
     if !options.cpus.is_empty() {
         super::topology::keep_memory_local();
     }
-    // Before the executor pins this thread, so that they are not pinned.
+    // Before this thread is pinned, so that they are not pinned.
     let threads = Threads::start(blocking_thread_count(options.directory_count))?;
     let cpu = options.cpus.get(shard.index() % options.cpus.len().max(1));
-    let Backend::IoUring {
-        ring_depth,
-        workers,
-    } = backend
-    else {
-        if let Some(&cpu) = cpu {
-            let mut cpus = CpuSet::new();
-            cpus.set(cpu)?;
-            sched_setaffinity(Pid::from_raw(0), &cpus)?;
+    let pin = || cpu.map_or(Ok(()), |&cpu| sandbox::pin(cpu));
+    let (ring_depth, workers) = match backend {
+        Backend::IoUring {
+            ring_depth,
+            workers,
+        } => (ring_depth, workers),
+        Backend::Epoll { disk_thread_count } => {
+            let disk_threads = DiskThreads::divide(disk_thread_count, options.directory_count)?;
+            pin()?;
+            let executor = Rc::<PlainExecutor>::default();
+            let tasks = Tasks::Plain(Rc::clone(&executor));
+            let driver = Driver::with_epoll(epoch)?;
+            let handle = Handle::new(shard, options, driver, threads, tasks, 0, disk_threads);
+            return Ok((Executor::Plain(executor), handle));
         }
-        let executor = Rc::<PlainExecutor>::default();
-        let tasks = Tasks::Plain(Rc::clone(&executor));
-        let driver = Driver::new(Ring::without_io_uring(), epoch)?;
-        let handle = Handle::new(shard, options, driver, threads, tasks, 0);
-        return Ok((Executor::Plain(executor), handle));
     };
+    // Before the rings are allocated, so that they are on this CPU's NUMA node.
+    pin()?;
     let explain = |error| locked_memory::explain(error, options.shard_count, ring_depth);
     let executor = locked_memory::create_executor(|| {
-        LocalExecutorBuilder::new(cpu.map_or(Placement::Unbound, |&cpu| Placement::Fixed(cpu)))
+        LocalExecutorBuilder::new(Placement::Unbound)
             .preempt_timer(PREEMPTION_TIME)
             .io_memory(READ_POOL_SIZE)
             .ring_depth(locked_memory::EXECUTOR_RING_DEPTH)
@@ -261,7 +280,15 @@ fn make_shard(
     set_own_worker_limit(&ring, workers.at_startup);
     let driver = Driver::new(ring, epoch)?;
     let tasks = Tasks::Glommio(GlommioTasks::default());
-    let handle = Handle::new(shard, options, driver, threads, tasks, workers.running);
+    let handle = Handle::new(
+        shard,
+        options,
+        driver,
+        threads,
+        tasks,
+        workers.running,
+        Vec::new(),
+    );
     Ok((Executor::Glommio(Box::new(executor)), handle))
 }
 
@@ -301,7 +328,7 @@ fn run(
         Executor::Plain(executor) => {
             let main = main(&handle, Rc::clone(&has_ended));
             let driver = handle.driver().run(spin, &has_ended);
-            executor.run(futures_lite::future::zip(main, driver)).0
+            executor.run(main, driver)
         }
     }));
     ended.map_err(|panic| {
@@ -325,6 +352,12 @@ fn message_of(panic: &(dyn Any + Send)) -> String {
 }
 
 impl<T> Shards<T> {
+    /// Returns the driver that all of the shards run on.
+    #[doc(hidden)]
+    pub fn driver(&self) -> IoDriver {
+        self.driver
+    }
+
     /// Waits for all shards; the results in their order. When one has panicked (the release profile
     /// aborts instead), the others are waited for only for a short time.
     pub fn join(self) -> Vec<Result<T, ShardError>> {

@@ -19,7 +19,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use super::handle::Handle;
 use super::listener::UringSocket;
-use super::ring::Operation;
+use super::ring::{Operation, Registration};
 use super::socket_times;
 use super::watchdog::Watched;
 use crate::io::SentBytes;
@@ -56,8 +56,9 @@ pub struct UringStream {
 }
 
 struct Connection {
-    /// Before `socket`, so that it is dropped first.
+    /// Before `socket`, so that they are dropped first.
     watched: Option<Watched>,
+    registration: Registration,
     socket: Socket,
     handle: Handle,
     /// Another shard serves the socket through its own descriptor.
@@ -123,12 +124,14 @@ impl Handle {
             Err(error) if error.raw_os_error() == Some(libc::EINPROGRESS) => {}
             connected => connected?,
         }
-        let ended = async { self.ring().ready(&socket, PollFlags::POLLOUT).await.0 };
+        let registration = self.ring().register(&socket);
+        let ended = async { registration.ready(PollFlags::POLLOUT).await.0 };
         let timed_out = async {
             self.sleep(timeout).await;
             Err(Error::new(ErrorKind::TimedOut, "connection timed out"))
         };
         futures_lite::future::or(ended, timed_out).await?;
+        drop(registration);
         socket.take_error()?.map_or(Ok(()), Err)?;
         Ok(UringStream::new(self, socket, address, None))
     }
@@ -144,6 +147,7 @@ impl UringStream {
         UringStream {
             connection: Rc::new(Connection {
                 watched,
+                registration: handle.ring().register(&socket),
                 socket,
                 handle: handle.clone(),
                 is_detached: Cell::new(false),
@@ -280,7 +284,7 @@ impl Connection {
     }
 
     fn ready(&self, events: PollFlags) -> Operation<()> {
-        self.handle.ring().ready(&self.socket, events)
+        self.registration.ready(events)
     }
 }
 
@@ -315,6 +319,9 @@ impl UringReader {
             }
             let received = self.connection.receive(into, size_max)?;
             self.is_drained = received.as_ref().is_none_or(|it| it.was_all);
+            if self.is_drained {
+                self.connection.registration.mark_drained();
+            }
             if let Some(received) = received {
                 self.read_in_turn += received.size;
                 return Ok(received.size);

@@ -17,6 +17,22 @@ use super::{ShardError, StartError, start};
 use crate::io::{FileSystem, IoClass, OpenOptions, Reactor, ReactorOptions, WRITE_UNIT};
 use crate::types::ShardId;
 
+/// Returns whether io_uring works. If not, it announces the test as skipped, which CI forbids.
+pub(super) fn has_io_uring() -> bool {
+    use std::io::Write;
+    let Err(cause) = super::preflight() else {
+        return true;
+    };
+    assert!(
+        std::env::var_os("RINGLOG_NEEDS_IO_URING").is_none(),
+        "{cause}"
+    );
+    let test = std::thread::current().name().unwrap_or_default().to_owned();
+    // The test runner would capture `eprintln!`.
+    writeln!(std::io::stderr().lock(), "skipped {test}: {cause}").unwrap();
+    false
+}
+
 fn shards(shard_count: usize) -> ReactorOptions {
     ReactorOptions {
         name: "test".to_owned(),
@@ -277,7 +293,7 @@ fn connections_that_go_at_once_take_no_operation_with_them() {
     const CONNECTION_COUNT: usize = 2000;
     const WRITER_COUNT: u64 = 100;
     const ROUND_COUNT: usize = 10;
-    super::preflight().unwrap();
+    super::preflight_client().unwrap();
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("file");
     let peer = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();

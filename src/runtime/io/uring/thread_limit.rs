@@ -73,6 +73,19 @@ impl ThreadDemand {
         })
     }
 
+    /// Returns how many shards fit the thread limit if each has `worker_count` workers.
+    pub fn shard_count_max(&self, worker_count: u32) -> usize {
+        let (limit, _) = lowest_limit();
+        let fits = |&shard_count: &usize| {
+            let demand = ThreadDemand {
+                shard_count,
+                ..*self
+            };
+            demand.thread_count(worker_count.into()) <= limit
+        };
+        (1..=self.shard_count).rfind(fits).unwrap_or(0)
+    }
+
     fn thread_count(&self, worker_count: u64) -> u64 {
         let of_shard = (blocking_thread_count(self.directory_count) + SHARD_THREAD_COUNT) as u64;
         let shared = (PROCESS_THREAD_COUNT + self.store_thread_count) as u64;

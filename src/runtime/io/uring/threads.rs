@@ -140,6 +140,8 @@ fn copy_affinity(from: &JoinHandle<()>, to: &JoinHandle<()>) -> Result<()> {
     };
     match code {
         0 => Ok(()),
+        // Where the host denies pinning, the thread has inherited none.
+        _ if super::sandbox::check_pinning().is_err() => Ok(()),
         _ => Err(Error::from_raw_os_error(code)),
     }
 }

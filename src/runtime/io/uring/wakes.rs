@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::io::Result;
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -62,6 +62,11 @@ impl Wakes {
         }))
     }
 
+    /// Returns the eventfd with which other threads end a sleep.
+    pub(super) fn event(&self) -> BorrowedFd<'_> {
+        self.event.as_fd()
+    }
+
     /// Returns `future` as the body of a new task, which the caller schedules.
     pub(super) fn watch<F: Future + Unpin>(
         self: &Arc<Self>,
@@ -118,11 +123,8 @@ impl Wakes {
         listening: &mut Option<Operation<()>>,
         outside: Option<Duration>,
     ) {
-        if listening.as_ref().is_none_or(Operation::has_completed) {
-            if listening.is_some() && !ring.has_io_uring() {
-                // ppoll has only waited for the count.
-                self.event.read().expect("the eventfd is readable");
-            }
+        let has_io_uring = ring.has_io_uring();
+        if has_io_uring && listening.as_ref().is_none_or(Operation::has_completed) {
             let (event, count) = (Fd(self.event.as_fd().as_raw_fd()), DISCARDED_COUNT.as_ptr());
             let read = opcode::Read::new(event, count.cast(), size_of::<u64>() as u32);
             let awaited = Awaited::Descriptor(event.0, PollFlags::POLLIN);
@@ -137,6 +139,10 @@ impl Wakes {
             _ => ring.enter(may_sleep),
         }
         self.is_asleep.store(false, Relaxed);
+        // Like io_uring's completions, the results of disk threads precede the timers.
+        if !has_io_uring && self.take_scheduled() {
+            self.scheduled();
+        }
     }
 }
 

@@ -71,6 +71,9 @@ mod tests {
 
     #[test]
     fn a_shard_has_more_workers_than_its_first_ring_allows() {
+        if !super::super::tests::has_io_uring() {
+            return;
+        }
         let options = ReactorOptions {
             shard_count: 2,
             ..ReactorOptions::default()

@@ -3,6 +3,15 @@
 use super::super::key::{Key, Kind, Valid};
 
 pub(super) const KEYS: &[Key] = &[
+    Key::broker("io.driver", Kind::String)
+        .own()
+        .default("auto")
+        .valid(Valid::OneOf(&["auto", "io_uring", "epoll"]))
+        .doc(
+            "How shards do I/O. `auto` uses io_uring where the host allows it, and otherwise warns \
+             and uses epoll with disk threads. With `io_uring`, startup fails instead. Both \
+             drivers give the same guarantees and use the same files.",
+        ),
     Key::broker("shard.write.window.max.bytes", Kind::Long)
         .own()
         .default("16777216")
@@ -74,6 +83,7 @@ pub(super) const KEYS: &[Key] = &[
             "The maximum number of io_uring worker threads of a running shard, for all log \
              directories together, which get equal parts. Unless it is set, each directory gets \
              32. They run file syncs and file-extending writes, and start on \
-             demand. Needs Linux 5.15.",
+             demand. Needs Linux 5.15. With epoll, it limits the disk threads, which run all \
+             reads, writes and syncs.",
         ),
 ];

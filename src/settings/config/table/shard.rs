@@ -11,8 +11,8 @@ pub(super) const KEYS: &[Key] = &[
             "The number of shards, each of which is one thread. 0 uses one for each CPU that \
              `shard.cpus` lists or, without a list, that the affinity mask and the cgroup CPU \
              quota allow. Cluster nodes on one host divide those CPUs, and a controller-only node \
-             uses one. The maximum is 16 for each CPU. DescribeConfigs reports the number that is \
-             running.",
+             uses one. The maximum is 16 for each CPU. With 0, the number also fits the limits on \
+             memory, threads and open files. DescribeConfigs reports the number that is running.",
         ),
     Key::broker("shard.cpus", Kind::String)
         .own()

@@ -75,7 +75,8 @@ pub(in crate::shard) fn check_start(core: &Core, image: &MetadataImage) -> Resul
         false => Err(ShardError::OpenFiles {
             partition_count: taken / PER_PARTITION,
             limit: descriptors.limit,
-            wanted: taken * PARTITIONS_SHARE,
+            // Many shards can need more descriptors than the partitions.
+            wanted: (taken * PARTITIONS_SHARE).max((taken + descriptors.open) * 3 / 2),
         }),
     }
 }

@@ -7,7 +7,8 @@ use super::setting::sysctl;
 use crate::cli::tune::finding::{Advice, Finding};
 use crate::cli::tune::host::Host;
 use crate::cli::tune::tree::{Tree, unexpected};
-use crate::io::locked_memory_wanted;
+use crate::config::IoDriver;
+use crate::io::{check_io_uring, locked_memory_wanted};
 
 /// Enough for 25,000 partitions and about 45,000 connections (docs/resources.md).
 const OPEN_FILES_MIN: u64 = 100_000;
@@ -30,7 +31,7 @@ pub(super) fn check(host: &Host, pid: Option<u32>) -> Vec<Finding> {
         subject,
         recommended: format!("at least {locked_min} bytes (LimitMEMLOCK= or `ulimit -l`)"),
         reason: "Some kernels count io_uring's rings as locked memory. With too little, the \
-                 broker uses smaller queues or does not start.",
+                 broker uses smaller queues or epoll.",
     };
     let process = pid.map_or("self".to_owned(), |pid| pid.to_string());
     let path = PathBuf::from(format!("/proc/{process}/limits"));
@@ -48,11 +49,35 @@ pub(super) fn check(host: &Host, pid: Option<u32>) -> Vec<Finding> {
             _ => advice.unknown(unexpected(&path)),
         }
     };
-    vec![
+    let mut findings = vec![
         judge(files, "Max open files", OPEN_FILES_MIN),
         judge(locked, "Max locked memory", locked_min),
         io_uring(host.tree),
-    ]
+    ];
+    findings.extend(
+        host.tree
+            .is_this_host()
+            .then(|| driver(host.config.io_driver())),
+    );
+    findings
+}
+
+/// Tries io_uring in this process, because no file shows what a system call filter denies.
+fn driver(wanted: Option<IoDriver>) -> Finding {
+    let advice = Advice {
+        check: "io.driver",
+        subject: "this shell".to_owned(),
+        recommended: "io_uring".to_owned(),
+        reason: "The epoll driver gives the same guarantees, but needs more CPU time.",
+    };
+    if wanted == Some(IoDriver::Epoll) {
+        return advice.not_applicable("epoll, as configured");
+    }
+    match check_io_uring() {
+        Ok(()) => advice.judge(true, IoDriver::IoUring),
+        Err(cause) if wanted.is_none() => advice.judge(false, format!("epoll: {cause}")),
+        Err(cause) => advice.judge(false, format!("none, so startup fails: {cause}")),
+    }
 }
 
 /// Returns the inspected host's page size in bytes.
@@ -70,7 +95,7 @@ fn io_uring(tree: &Tree) -> Finding {
         check: "limits.io_uring",
         subject: "kernel.io_uring_disabled".to_owned(),
         recommended: "0, or 1 with the broker's user in kernel.io_uring_group".to_owned(),
-        reason: "The broker cannot start without io_uring. `apply` does not change security \
+        reason: "Without io_uring, the broker uses epoll. `apply` does not change security \
                  policy.",
     };
     let group = tree.number(sysctl("kernel.io_uring_group"));

@@ -22,7 +22,7 @@ use crate::cli::time_options::parse_seconds;
 use crate::cli::tune::command::Profile;
 use crate::config::{BrokerConfig, Source};
 use crate::io::{self, ReactorOptions, StopSignal};
-use crate::server::{CpuLayout, HostCpus};
+use crate::server::CpuLayout;
 
 const SECONDS: std::ops::RangeInclusive<f64> = 0.1..=3600.0;
 const FAREWELL: &str = "ringlog: exiting immediately after a second signal\n";
@@ -56,7 +56,7 @@ pub(in crate::cli::tune) fn run(args: &IoArgs) -> Result<()> {
         "--seconds must be between {min} and {max}"
     );
     let config = args.sources.load()?;
-    let layout = CpuLayout::of(&config, &HostCpus::of_this_process(&config));
+    let layout = CpuLayout::within_limits(&config);
     let shard_count = layout.map_err(|message| anyhow!(message))?.shard_count;
     let file = args.sources.file().filter(|_| args.write);
     let file = file.map(ConfigFile::read).transpose()?;
@@ -94,7 +94,8 @@ fn measure(args: &IoArgs, config: &BrokerConfig) -> Result<Vec<Measurement>> {
     let signal = FirstSignal::register(&[SIGINT, SIGTERM], &stop, FAREWELL)?;
     // With a handler, exceeding `ulimit -f` fails the write instead of ending the process.
     signal_hook::flag::register(SIGXFSZ, Arc::default())?;
-    io::preflight()?;
+    io::preflight_client()?;
+    let driver = io::DriverOptions::of_tool(config.io_driver());
     let limits = Limits {
         duration: Duration::from_secs_f64(args.seconds),
         size_max: args.max_mib << 20,
@@ -109,7 +110,7 @@ fn measure(args: &IoArgs, config: &BrokerConfig) -> Result<Vec<Measurement>> {
         ..ReactorOptions::default()
     };
     let log_dirs = config.log_dirs.clone();
-    let shards = io::start(options, move |reactor| {
+    let shards = io::start_with_driver(options, driver, move |reactor| {
         let (log_dirs, stop) = (log_dirs.clone(), stop.clone());
         async move { measure_all(&reactor, &log_dirs, limits, &stop).await }
     })?;
