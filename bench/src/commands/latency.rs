@@ -88,7 +88,8 @@ fn run_embedded(
         .filter(|_| !base.is_in_memory());
     let records = args.records.saturating_add(args.warmup_records);
     let size = (args.record_size as u64).saturating_add(BYTES_PER_RECORD);
-    let probe_size = probe_duration.map_or(0, |_| raw::FILE_SIZE);
+    let free_size = base.free_size()?;
+    let probe_size = probe_duration.map_or(0, |_| raw::file_size(free_size));
     let needed = records.saturating_mul(size).saturating_add(probe_size);
     let workspace = Workspace::create(base.path(), needed)?;
     // One client that waits for one record: it takes no core from the broker.
@@ -97,7 +98,7 @@ fn run_embedded(
     target.stop()?;
     if let Some(duration) = probe_duration {
         let _phase = Phase::start("measuring the disk");
-        let probe = DiskProbe::create(workspace.path(), duration)?;
+        let probe = DiskProbe::create(workspace.path(), probe_size, duration)?;
         report.write_us = Some(probe.small_write_latency(false)?);
         report.write_flush_us = Some(probe.small_write_latency(true)?);
     }

@@ -241,7 +241,7 @@ fn run_embedded(
         .report
         .baseline_duration()
         .filter(|_| bases.is_one_disk());
-    let probe_size = probe_duration.map_or(0, |_| raw::FILE_SIZE);
+    let probe_size = probe_duration.map_or(0, |_| raw::file_size(free_size));
     let needed = run
         .space_needed()
         .saturating_mul(copies)
@@ -254,13 +254,14 @@ fn run_embedded(
     let mut baselines = None;
     if let Some((duration, class)) = probe_duration.zip(target.class(args.load.topic.mode())) {
         let spare_size = free_size.saturating_sub(needed);
-        let plan = AppendPlan::new(
-            class,
-            run.settings.partitions * run.topics.len(),
+        let file_count = run.settings.partitions * run.topics.len();
+        let plan = AppendPlan::new(class, file_count, duration, spare_size);
+        baselines = Some(DiskBaselines::start(
+            workspace.path(),
+            probe_size,
             duration,
-            spare_size,
-        );
-        baselines = Some(DiskBaselines::start(workspace.path(), duration, plan)?);
+            plan,
+        )?);
     }
     run.create_topics(&target, interrupt)?;
     let loaded = run.load(&target, Some(workspace.path()), interrupt)?;
@@ -678,7 +679,8 @@ mod tests {
         let (args, read_back) = (&command.run, ReadBack::Afterwards(Verify::Hot));
         let (properties, interrupt) = (args.properties().unwrap(), Interrupt::install().unwrap());
         let report = run_embedded(args, read_back, &properties, &machine, &interrupt).unwrap();
-        assert_eq!(report.broker, "embedded, 1 shards");
+        let driver = report.host.io_driver.as_deref().unwrap();
+        assert_eq!(report.broker, format!("embedded, 1 shards on {driver}"));
         assert_eq!(report.settings.producers, 2);
         let verified = report.verified.unwrap();
         assert_eq!((verified.rate.records, verified.faults.count()), (101, 0));

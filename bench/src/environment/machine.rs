@@ -13,8 +13,8 @@ const THIS_THREAD: Pid = Pid::from_raw(0);
 pub(crate) struct Machine {
     /// The CPUs of each physical core.
     pub(crate) cores: Vec<Vec<usize>>,
-    /// Whether a cgroup quota covers only part of the affinity mask. The CPUs are then not this
-    /// process's own.
+    /// Whether a cgroup quota covers only part of the affinity mask, or the host denies pinning.
+    /// The CPUs are then not this process's own.
     pub(crate) has_quota: bool,
 }
 
@@ -33,7 +33,8 @@ impl Machine {
         cores.sort();
         Machine {
             cores,
-            has_quota: allowed.count() != cpus.len(),
+            has_quota: allowed.count() != cpus.len()
+                || sched_setaffinity(THIS_THREAD, &mask).is_err(),
         }
     }
 

@@ -124,7 +124,8 @@ impl Target {
                     0 | 1 => String::new(),
                     count => format!(", {count} log directories"),
                 };
-                format!("embedded, {shard_count} shards{log_dirs} {config}")
+                let driver = embedded.broker.io_driver();
+                format!("embedded, {shard_count} shards{log_dirs} on {driver} {config}")
                     .trim_end()
                     .to_owned()
             }
@@ -252,6 +253,13 @@ pub(crate) fn inspect_host(
     mode: Option<&str>,
 ) -> (HostFacts, Vec<String>) {
     let mut host = host::facts(Some(directory));
+    let chosen = overrides
+        .iter()
+        .rev()
+        .find_map(|it| it.strip_prefix("io.driver="));
+    if chosen == Some("epoll") && host.io_driver.as_deref() != chosen {
+        host.io_driver = Some("epoll for the brokers, io_uring for the clients".to_owned());
+    }
     let own = [
         "listeners=PLAINTEXT://127.0.0.1:0".to_owned(),
         format!(

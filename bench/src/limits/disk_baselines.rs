@@ -22,13 +22,14 @@ pub(crate) struct DiskBaselines {
 impl DiskBaselines {
     pub(crate) fn start(
         directory: &Path,
+        probe_size: u64,
         duration: Duration,
         plan: Option<AppendPlan>,
     ) -> Result<Self> {
         let _phase = Phase::start("measuring the disk");
         let mut baselines = DiskBaselines {
             directory: directory.to_owned(),
-            overwrites: DiskProbe::create(directory, duration)?,
+            overwrites: DiskProbe::create(directory, probe_size, duration)?,
             overwrite_rates: Vec::new(),
             plan,
             appends: Vec::new(),

@@ -17,7 +17,9 @@ use crate::measurement::latency_log::{LatencyLog, LatencySummary};
 /// Large writes: 1 MiB, 16 in flight, around a file that was written before.
 const WRITE_SIZE: usize = 1 << 20;
 const WRITE_DEPTH: usize = 16;
-pub(crate) const FILE_SIZE: u64 = 1 << 30;
+const FILE_SIZE_MAX: u64 = 1 << 30;
+/// That file takes at most one in this many free bytes.
+const FREE_SHARE: u64 = 8;
 /// A durable append of a large batch.
 const APPEND_SIZE: usize = 128 << 10;
 /// A durable append of one record.
@@ -70,6 +72,12 @@ impl RawReport {
     }
 }
 
+/// Returns the size of a [`DiskProbe`] on a disk with `free_size` bytes free.
+pub(crate) fn file_size(free_size: u64) -> u64 {
+    let window = (WRITE_DEPTH * WRITE_SIZE) as u64;
+    (free_size / FREE_SHARE / window * window).clamp(window, FILE_SIZE_MAX)
+}
+
 /// A file of already-written blocks to probe the disk with. Dropping it removes the file; it stays
 /// until the load is over, since on a disk mounted with `discard` its removal would disturb.
 pub(crate) struct DiskProbe {
@@ -79,14 +87,14 @@ pub(crate) struct DiskProbe {
 
 impl DiskProbe {
     /// Writes the file in `directory`.
-    pub(crate) fn create(directory: &Path, duration: Duration) -> Result<DiskProbe> {
+    pub(crate) fn create(directory: &Path, size: u64, duration: Duration) -> Result<DiskProbe> {
         let path = directory.join("raw");
         let file = path.clone();
         clients::run(move |reactor| {
             let path = file.clone();
             async move {
                 let file = open(&reactor, &path).await?;
-                write_around(&reactor, &file, None).await?;
+                write_around(&reactor, &file, size, None).await?;
                 file.sync_all()
                     .await
                     .context("cannot flush the disk baseline's file")
@@ -103,7 +111,7 @@ impl DiskProbe {
             let path = path.clone();
             async move {
                 let file = open(&reactor, &path).await?;
-                let rate = write_around(&reactor, &file, Some(duration)).await?;
+                let rate = write_around(&reactor, &file, file.size(), Some(duration)).await?;
                 file.sync_data()
                     .await
                     .context("cannot flush the disk baseline's file")?;
@@ -139,7 +147,7 @@ impl DiskProbe {
                         file.sync_data().await?;
                     }
                     log.record(reactor.now() - started);
-                    position = (position + size as u64) % FILE_SIZE;
+                    position = (position + size as u64) % file.size();
                 }
                 Ok(log.summary())
             }
@@ -156,7 +164,12 @@ impl Drop for DiskProbe {
 
 /// Large writes from the start of the file: once through it, or round and round for a time. Returns
 /// MB/s.
-async fn write_around(reactor: &Reactor, file: &File, duration: Option<Duration>) -> Result<f64> {
+async fn write_around(
+    reactor: &Reactor,
+    file: &File,
+    size: u64,
+    duration: Option<Duration>,
+) -> Result<f64> {
     let disk = reactor.disk();
     let buffers: Vec<_> = (0..WRITE_DEPTH)
         .map(|_| filled(&disk, WRITE_SIZE))
@@ -169,11 +182,11 @@ async fn write_around(reactor: &Reactor, file: &File, duration: Option<Duration>
         reactor.spawn(async move {
             loop {
                 let at = next.get();
-                if end.map_or(at >= FILE_SIZE, |end| own.now() >= end) {
+                if end.map_or(at >= size, |end| own.now() >= end) {
                     return std::io::Result::Ok(());
                 }
                 next.set(at + WRITE_SIZE as u64);
-                let position = at % FILE_SIZE;
+                let position = at % size;
                 buffer = file.write_at(buffer, position, IoClass::Commit).await?;
             }
         })

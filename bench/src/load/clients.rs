@@ -34,7 +34,7 @@ where
     io::preflight_client()?;
     CHECKED.call_once(|| {
         if let Err(cause) = io::preflight() {
-            tracing::warn!("the clients use ppoll, which can lower the results, because {cause}");
+            tracing::warn!("the clients use epoll, which can lower the results, because {cause}");
         }
     });
     let options = ReactorOptions {

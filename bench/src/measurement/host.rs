@@ -43,6 +43,9 @@ pub(crate) struct HostFacts {
     /// The Cargo profile of `bench`, and thus of the brokers that it embeds.
     #[serde(default)]
     pub(crate) build_profile: Option<String>,
+    /// Of the clients, and of the Ringlog brokers that the run started.
+    #[serde(default)]
+    pub(crate) io_driver: Option<String>,
     /// Only for a broker that the run started.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) tune_findings: Vec<Finding>,
@@ -50,6 +53,7 @@ pub(crate) struct HostFacts {
 
 /// Reads the facts; `directory` is where the run writes.
 pub(crate) fn facts(directory: Option<&Path>) -> HostFacts {
+    let io_driver = ringlog_client::io::preflight().map_or("epoll", |()| "io_uring");
     HostFacts {
         cpu_model: field("/proc/cpuinfo", "model name").unwrap_or_else(|| "unknown".to_owned()),
         core_count: ringlog_client::io::available_cpus().len(),
@@ -57,6 +61,7 @@ pub(crate) fn facts(directory: Option<&Path>) -> HostFacts {
         memory_bytes: memory_bytes("MemTotal"),
         file_system: directory.and_then(file_system),
         build_profile: Some(BUILD_PROFILE.to_owned()),
+        io_driver: Some(io_driver.to_owned()),
         tune_findings: Vec::new(),
     }
 }

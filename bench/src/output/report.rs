@@ -623,6 +623,9 @@ pub(crate) fn host_lines(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result
     host.build_profile
         .iter()
         .try_for_each(|it| line(f, "bench build", it))?;
+    host.io_driver
+        .iter()
+        .try_for_each(|it| line(f, "I/O driver", it))?;
     let mut name = "tune check";
     for finding in &host.tune_findings {
         wrapped_lines(

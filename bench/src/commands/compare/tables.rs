@@ -99,6 +99,11 @@ pub(super) fn setup(comparison: &Comparison) -> Vec<(String, String)> {
     let machine = format!("{cores} cores, {model}, {memory:.0} GiB, Linux {kernel}");
     let date = date_text(comparison.started_at_unix_s.into());
     let mut lines = vec![("Date".to_owned(), date), ("Host".to_owned(), machine)];
+    lines.extend(
+        host.io_driver
+            .clone()
+            .map(|it| ("I/O driver".to_owned(), it)),
+    );
     let file_system = host.file_system.clone();
     lines.extend(file_system.map(|text| ("File system".to_owned(), text)));
     for (mode, rates) in &comparison.disk_mb_per_s {

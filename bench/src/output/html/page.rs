@@ -176,6 +176,7 @@ impl Page {
         ];
         facts.extend(host.file_system.clone().map(|text| ("File system", text)));
         facts.extend(host.build_profile.clone().map(|it| ("Build of bench", it)));
+        facts.extend(host.io_driver.clone().map(|it| ("I/O driver", it)));
         self.heading("Host");
         self.facts(facts);
         if !host.tune_findings.is_empty() {
