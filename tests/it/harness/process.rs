@@ -23,7 +23,7 @@ pub(crate) struct BrokerProcess {
     child: Child,
     address: SocketAddr,
     /// Open as long as the process may write.
-    _stdout: BufReader<ChildStdout>,
+    stdout: BufReader<ChildStdout>,
 }
 
 /// How a process ended that should not have started.
@@ -119,12 +119,18 @@ impl BrokerProcess {
         BrokerProcess {
             child,
             address,
-            _stdout: stdout,
+            stdout,
         }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Reads the banner up to the line that contains `text`, and returns that line.
+    pub(crate) fn banner_line(&mut self, text: &str) -> String {
+        let mut lines = (&mut self.stdout).lines().map(Result::unwrap);
+        lines.find(|it| it.contains(text)).expect(text)
     }
 
     pub(crate) fn pid(&self) -> u32 {
