@@ -5,6 +5,7 @@ mod balance;
 mod byte_reader;
 mod ids;
 mod kafka_error_code;
+mod lease_pool;
 mod mirror;
 mod prefetch;
 mod recent_bytes;
@@ -23,6 +24,7 @@ pub use ids::{
 };
 pub use kafka_error_code::KafkaErrorCode;
 pub use kafka_error_code::error_name;
+pub use lease_pool::{Lease, LeasePool};
 pub use mirror::{CopyState, CopyStatus, MirrorPhase, MirrorStop, SourceCommit};
 pub use prefetch::prefetch;
 pub use recent_bytes::RecentBytes;
