@@ -4,8 +4,7 @@
 //! - A response holds only the records that the shard's budget for responses has granted. The rest
 //!   are slices of files, or ranges of offsets that are read one window at a time: at most
 //!   [`WINDOW_SIZE_MAX`] or one larger batch. Under pressure windows shrink to [`WINDOW_SIZE_MIN`]
-//!   and split batches. No response waits for the budget, because a client that does not read would
-//!   then stop those that do.
+//!   and split batches.
 //! - If records are deleted or truncated after the response has announced their size, the frame
 //!   cannot be completed and the connection is closed.
 
@@ -15,19 +14,11 @@ use bytes::Bytes;
 
 use super::dispatch::CloseReason;
 use super::node::Node;
-use crate::io::{FileSlice, Permit, Semaphore};
+use super::response_memory::{Reservation, WINDOW_SIZE_MAX, WINDOW_SIZE_MIN};
+use crate::io::FileSlice;
 use crate::protocol::{Api, FRAME_PREFIX_SIZE, FramePiece, throttle_time_position};
 use crate::shard::{DeferredRange, DeferredRecords, RangeChunk, RangeQuery};
 use crate::types::KafkaErrorCode;
-
-/// Bytes of records that a connection may hold at a time.
-pub(super) const WINDOW_SIZE_MAX: usize = 1 << 20;
-
-/// Of a budget, what a connection may hold to send a larger batch at once.
-const BUDGET_PART_OF_WINDOW: usize = 4;
-
-/// What a connection may hold whatever the budget says, so that every client gets on.
-const WINDOW_SIZE_MIN: usize = 64 << 10;
 
 /// A part of an answer.
 enum Piece {
@@ -47,7 +38,7 @@ impl Piece {
 pub(super) struct Answer {
     pieces: VecDeque<Piece>,
     /// For the records among the pieces.
-    memory: Vec<Permit>,
+    memory: Vec<Reservation>,
 }
 
 impl From<Bytes> for Answer {
@@ -65,7 +56,7 @@ impl Answer {
     pub(super) fn with_deferred(
         frame: Vec<FramePiece>,
         deferred: impl IntoIterator<Item = DeferredRecords>,
-        memory: Option<Permit>,
+        memory: Option<Reservation>,
     ) -> Answer {
         let mut deferred = deferred.into_iter();
         let mut pieces = VecDeque::with_capacity(frame.len());
@@ -142,7 +133,7 @@ impl Answer {
             Piece::Bytes(bytes) => bytes.len(),
             Piece::Range(_) | Piece::File(_) => 0,
         });
-        let records: usize = self.memory.iter().map(Permit::amount).sum();
+        let records: usize = self.memory.iter().map(Reservation::size).sum();
         there.sum::<usize>().saturating_sub(records)
     }
 
@@ -173,28 +164,41 @@ impl Answer {
                 _memory: std::mem::take(&mut self.memory),
             }));
         }
-        let mut memory = grant(&node.response_memory, self.window_size(node));
-        let slots = self.take_slots(memory.size);
-        let mut left = memory.size;
-        let queries = slots.iter().filter_map(|slot| match *slot {
+        self.read_window(node).await.map(Some)
+    }
+
+    /// Reads the ranges at the front, as far as there is memory.
+    async fn read_window(&mut self, node: &Node) -> Result<Window, CloseReason> {
+        let mut memory = node.response_memory.reserve(self.window_size(node));
+        let mut left = memory.size().max(WINDOW_SIZE_MIN);
+        let (mut queries, mut pending) = (Vec::new(), Vec::new());
+        let mut fits = |piece: &mut Piece| match *piece {
+            Piece::Bytes(_) => left > 0,
+            Piece::File(_) => false,
             Piece::Range(range) => {
-                let size_max = left.min(range.size);
-                left -= size_max;
-                Some(RangeQuery { range, size_max })
+                let wanted = range.size.min(left);
+                let read = node.response_memory.begin_read(&node.shard, range.partition, wanted);
+                // Only the first range may be split: reading part of a batch costs a copy.
+                if read.size() < range.size && !queries.is_empty() {
+                    return false;
+                }
+                let size_max = read.size().max(WINDOW_SIZE_MIN).min(wanted);
+                left = if size_max < range.size { 0 } else { left - size_max };
+                queries.push(RangeQuery { range, size_max });
+                pending.push(read);
+                true
             }
-            Piece::Bytes(_) | Piece::File(_) => None,
-        });
-        let reads = node.shard.query_ranges(queries.collect()).await;
-        let reads = reads.ok_or(CloseReason::Stopping)?;
-        let pieces = self.fill(slots, reads)?;
-        if let Some(permit) = &mut memory.permit {
-            permit.shrink_to(pieces.iter().map(Bytes::len).sum());
-        }
-        Ok(Some(Window {
+        };
+        let slots = std::iter::from_fn(|| self.pieces.pop_front_if(&mut fits)).collect();
+        memory.resize(pending.iter().map(Reservation::size).sum());
+        let reads = node.shard.query_ranges(queries).await;
+        let pieces = self.fill(slots, reads.ok_or(CloseReason::Stopping)?)?;
+        memory.resize(pieces.iter().map(Bytes::len).sum());
+        Ok(Window {
             pieces,
             file: None,
-            _memory: memory.permit.into_iter().collect(),
-        }))
+            _memory: vec![memory],
+        })
     }
 
     /// What the next window is best to hold, bytes.
@@ -203,8 +207,7 @@ impl Answer {
             Some(Piece::Range(deferred)) => deferred.preferred_size,
             _ => 0,
         };
-        let size_max = node.response_memory.capacity() / BUDGET_PART_OF_WINDOW;
-        preferred_size.min(size_max).max(WINDOW_SIZE_MAX)
+        preferred_size.clamp(WINDOW_SIZE_MAX, node.response_memory.batch_size_max())
     }
 
     fn take_ready(&mut self) -> Vec<Bytes> {
@@ -216,22 +219,6 @@ impl Answer {
             ready.push(bytes);
         }
         ready
-    }
-
-    /// Takes pieces whose ranges fit into `size_max` bytes, up to the next file slice. Only the
-    /// first range may be larger: reading part of a batch costs a copy.
-    fn take_slots(&mut self, size_max: usize) -> Vec<Piece> {
-        let mut size = 0;
-        let mut fits = |piece: &mut Piece| match piece {
-            Piece::Bytes(_) => size < size_max,
-            Piece::Range(deferred) => {
-                let is_first = size == 0;
-                size += deferred.size;
-                is_first || size <= size_max
-            }
-            Piece::File(_) => false,
-        };
-        std::iter::from_fn(|| self.pieces.pop_front_if(&mut fits)).collect()
     }
 
     /// What was read takes the place of its ranges. Behind the first range that was not read to its
@@ -274,7 +261,7 @@ pub(super) struct Window {
     pub(super) pieces: Vec<Bytes>,
     /// Sent after the pieces.
     pub(super) file: Option<FileSlice>,
-    _memory: Vec<Permit>,
+    _memory: Vec<Reservation>,
 }
 
 impl Window {
@@ -282,31 +269,5 @@ impl Window {
     pub(super) fn size(&self) -> usize {
         let file_size = self.file.as_ref().map_or(0, FileSlice::size);
         self.pieces.iter().map(Bytes::len).sum::<usize>() + file_size
-    }
-}
-
-/// Leave to hold some records.
-pub(super) struct Grant {
-    /// Bytes.
-    pub(super) size: usize,
-    /// `None`: the budget is used up, and this is what everyone may have.
-    pub(super) permit: Option<Permit>,
-}
-
-/// As much of `size_max` as the budget has; never waits.
-pub(super) fn grant(budget: &Semaphore, size_max: usize) -> Grant {
-    let mut size = size_max;
-    while size > WINDOW_SIZE_MIN {
-        if let Some(permit) = budget.try_acquire(size) {
-            return Grant {
-                size,
-                permit: Some(permit),
-            };
-        }
-        size /= 4;
-    }
-    Grant {
-        size: WINDOW_SIZE_MIN,
-        permit: budget.try_acquire(WINDOW_SIZE_MIN),
     }
 }

@@ -108,7 +108,7 @@ impl Broker {
         };
         let node_count = config.host_share().node_count as u64;
         let memory_limit = io::memory_limit().map(|limit| limit / node_count);
-        let memory = MemoryBudget::apply(&mut config, memory_limit, shard_count);
+        let memory = divide_memory(&mut config, memory_limit, shard_count);
         let send_call = send_call(&config);
         let driver = io::DriverOptions::of_broker(&config, workers);
         let is_profiled = config.tracks_slow_requests();
@@ -241,4 +241,15 @@ fn first_failure(shards: io::Shards<Result<(), ShardError>>) -> String {
         }
     }
     "no error was reported".to_owned()
+}
+
+fn divide_memory(config: &mut BrokerConfig, limit: Option<u64>, shard_count: usize) -> MemoryBudget {
+    let memory = MemoryBudget::apply(config, limit, shard_count);
+    if memory.shard_tail_cache_bytes == 0 && !config.has_fixed_tail_cache() {
+        logging::warn!(
+            "no memory is left for the tail cache, so consumers read from disk; raise \
+             memory.total.bytes or lower shards"
+        );
+    }
+    memory
 }

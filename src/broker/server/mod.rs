@@ -40,6 +40,7 @@ mod quotas;
 mod released;
 mod replication_stream;
 mod request_memory;
+mod response_memory;
 mod security;
 mod session;
 mod shard_body;

@@ -12,6 +12,7 @@ use super::follower_memory::FollowerMemory;
 use super::metadata_listings::Listings;
 use super::quotas::QuotaBuckets;
 use super::request_memory::{RequestMemory, RequestPermit};
+use super::response_memory::ResponseMemory;
 use super::telemetry::Telemetry;
 use super::zero_copy::ZeroCopy;
 use crate::config::BrokerConfig;
@@ -35,7 +36,7 @@ pub(super) struct Node {
     /// Set in a cluster.
     pub(super) follower_memory: Option<FollowerMemory>,
     /// Bytes of records that answers may hold.
-    pub(super) response_memory: Semaphore,
+    pub(super) response_memory: ResponseMemory,
     /// The right to validate a batch beside the shard's loop, which takes memory: one at a time.
     pub(super) unpacking: Semaphore,
     pub(super) zero_copy: ZeroCopy,

@@ -27,6 +27,7 @@ use super::pages::Pages;
 use super::profiling::Profiling;
 use super::quotas::ConnectionRate;
 use super::request_memory::RequestMemory;
+use super::response_memory::ResponsePools;
 use super::security::{BrokerSecurity, SecurityLoader};
 use super::telemetry::Telemetry;
 use super::zero_copy::ZeroCopy;
@@ -58,6 +59,7 @@ type Report = Arc<dyn Fn(Result<BrokerInfo, ShardError>) + Send + Sync>;
 pub struct BrokerPlan {
     config: Arc<BrokerConfig>,
     shards: ShardPlan,
+response_pools: ResponsePools,
     counts: ConnectionCounts,
     creators: Creators,
     listings: ListingCache,
@@ -87,6 +89,7 @@ impl BrokerPlan {
         let config = Arc::new(config);
         BrokerPlan {
             shards: ShardPlan::new(Arc::clone(&config), shard_count),
+response_pools: ResponsePools::new(&config, shard_count),
             telemetry: config.telemetry_size_max().map(Telemetry::new),
             config,
             counts: ConnectionCounts::new(shard_count),
@@ -456,7 +459,7 @@ fn serve_connections(
         request_memory: request_memory(&plan.config, reactor.shard_count()),
         decoded_memory: RequestMemory::new(plan.config.shard_request_memory_bytes, 0),
         follower_memory: shard.is_cluster().then(FollowerMemory::default),
-        response_memory: Semaphore::new(plan.config.shard_response_memory_bytes),
+        response_memory: plan.response_pools.for_shard(),
         unpacking: Semaphore::new(1),
         zero_copy: ZeroCopy::new(
             plan.config.fetch_path(),
@@ -485,7 +488,7 @@ fn serve_connections(
             (ShardGauge::RequestMemoryBytes, memory.used()),
             (
                 ShardGauge::ResponseMemoryBytes,
-                answers.capacity() - answers.available(),
+                answers.used(),
             ),
             (ShardGauge::RequestMemoryLimitBytes, memory.capacity()),
             (

@@ -43,7 +43,7 @@ pub use kernel::directories::LogDirState;
 pub use kernel::error::ShardError;
 pub(crate) use kernel::fetch::delivery::DELIVERED_SIZE_MAX;
 pub(crate) use kernel::fetch::query::{
-    DeferredRange, DeferredRecords, DiskPath, FetchQuery, FetchReader, PartitionQuery,
+    DeferredRange, DeferredRecords, DirectReads, DiskPath, FetchQuery, FetchReader, PartitionQuery,
     PartitionRead, RangeChunk, RangeQuery,
 };
 pub use kernel::fetch::released::{FetchOutcome, FetchWait};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::session::{FetchSession, PartitionAnswer, next_epoch};
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::types::{KafkaErrorCode, Monotonic, TOPIC_NAME_SIZE_MAX};
+use crate::types::{KafkaErrorCode, Lease, Monotonic, TOPIC_NAME_SIZE_MAX};
 
 /// A session that was not used for so long goes for any new one, and one that is not as old never
 /// goes for a larger one (Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
@@ -35,7 +35,8 @@ const TOPIC_ID_VERSION_MIN: i16 = 13;
 /// `FetchSessionCacheShard.tryEvict`. Followers have a cache of their own.
 #[derive(Debug)]
 pub struct SessionCache {
-    slots: usize,
+    /// Covers all of `sessions`.
+    slots: Lease,
     partitions_max: usize,
     /// Those that this shard gives out; no other does.
     ids: Range<i32>,
@@ -137,7 +138,7 @@ impl SessionCache {
     pub fn new(slots: usize, ids: Range<i32>) -> SessionCache {
         assert!(ids.start > NO_SESSION && ids.len() > slots, "too few ids");
         SessionCache {
-            slots,
+            slots: Lease::fixed(slots),
             partitions_max: PARTITIONS_MAX,
             ids,
             sessions: BTreeMap::new(),
@@ -156,6 +157,26 @@ impl SessionCache {
         // However many are allowed, a free id is found at once.
         let slots = own.min(count as usize / 2);
         SessionCache::new(slots, start.max(1)..start + count)
+    }
+
+    /// Returns the cache of a shard that leases its slots from the broker's.
+    #[doc(hidden)]
+    pub fn leasing(slots: Lease, shard: usize, shard_count: usize) -> SessionCache {
+        SessionCache {
+            slots,
+            ..SessionCache::of_shard(0, shard, shard_count)
+        }
+    }
+
+    /// Evicts the sessions in leased slots that were unused for [`EVICTION_AGE_MIN`].
+    #[doc(hidden)]
+    pub fn release_stale(&mut self, now: Monotonic) {
+        while self.sessions.len() > self.slots.floor()
+            && let Some(&(last_used_at, id)) = self.by_last_use.first()
+            && now.since(last_used_at) > EVICTION_AGE_MIN
+        {
+            self.evict(id);
+        }
     }
 
     #[cfg(test)]
@@ -308,13 +329,14 @@ impl SessionCache {
 
     /// Whether there is a slot for a session with `size` partitions, or one could be made.
     fn make_room(&mut self, now: Monotonic, size: usize) -> bool {
-        if self.slots == 0 || self.partition_count.saturating_add(size) > self.partitions_max {
+        if self.partition_count.saturating_add(size) > self.partitions_max {
             return false;
         }
-        if self.sessions.len() < self.slots {
+        let count = self.sessions.len() + 1;
+if count < self.ids.len() && self.slots.resize(count) == count {
             return true;
         }
-        let (last_used_at, longest_unused) = self.by_last_use.first().expect("they are full");
+        let Some((last_used_at, longest_unused)) = self.by_last_use.first() else { return false; };
         let evicted = match now.since(*last_used_at) > EVICTION_AGE_MIN {
             true => *longest_unused,
             false => match self.evictable.first() {
@@ -322,7 +344,8 @@ impl SessionCache {
                 _ => return false,
             },
         };
-        self.evict(evicted);
+        self.vacate(evicted);
+self.eviction_count += 1;
         true
     }
 
@@ -333,6 +356,13 @@ impl SessionCache {
     }
 
     fn remove(&mut self, id: i32) -> Option<Rc<RefCell<FetchSession>>> {
+let session = self.vacate(id)?;
+self.slots.resize(self.sessions.len());
+Some(session)
+}
+
+/// Removes a session but keeps its slot, which another shard could otherwise lease.
+fn vacate(&mut self, id: i32) -> Option<Rc<RefCell<FetchSession>>> {
         let entry = self.sessions.remove(&id)?;
         self.by_last_use.remove(&(entry.last_used_at, id));
         self.evictable.remove(&(entry.partition_count, id));

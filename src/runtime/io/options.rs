@@ -42,8 +42,12 @@ impl Default for ReactorOptions {
 /// Files keep this part of the descriptors that the process may have: one of so many.
 const FILES_SHARE: u64 = 4;
 
+/// Beyond this count, files keep only the limit divided by [`LARGE_FILES_SHARE`].
+const FILES_COUNT_USUAL: u64 = 4096;
+const LARGE_FILES_SHARE: u64 = 16;
+
 /// They need no more than this however many there may be.
-const FILES_COUNT_MAX: u64 = 4096;
+const FILES_COUNT_MAX: u64 = 32_768;
 
 /// Open descriptors of this process, and how many it may have (RLIMIT_NOFILE).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -55,7 +59,8 @@ pub struct Descriptors {
 impl Descriptors {
     /// How many connections leave to files: a quarter, and no more than they need.
     pub fn for_files(&self) -> u64 {
-        (self.limit / FILES_SHARE).min(FILES_COUNT_MAX)
+        let needed = (self.limit / LARGE_FILES_SHARE).clamp(FILES_COUNT_USUAL, FILES_COUNT_MAX);
+(self.limit / FILES_SHARE).min(needed)
     }
 }
 

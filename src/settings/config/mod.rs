@@ -59,7 +59,7 @@ pub use broker::fetch_path::FetchPath;
 pub use broker::io_budgets::{FULL_BUDGET_SHARDS_MAX, IoBudgets};
 pub use broker::io_driver::IoDriver;
 pub use broker::listener::{HostPort, Listener};
-pub use broker::memory::MemoryBudget;
+pub use broker::memory::{MemoryBudget, SharedBudget};
 pub use broker::shard_cpus::ShardCpus;
 pub use broker::{BrokerConfig, MetricsListener};
 pub use cluster::ClusterConfig;

@@ -14,7 +14,6 @@ use super::journal::{JournalState, Journals};
 use super::log::LogInner;
 use super::read::cold_reads::ColdReads;
 use super::read::corruption::Corruptions;
-use super::read::reader::AheadData;
 use super::recovery::checkpoint;
 use super::replica::high_watermarks::{HighWatermarkFile, REPLICATION_CHECKPOINT};
 use super::replica::quarantine::Quarantines;
@@ -46,9 +45,6 @@ const SEALED_INDEX_BYTES_MAX: usize = 32 << 20;
 
 /// What an index costs beside its entries: its segment's memory stays as long as it is counted.
 const INDEX_OVERHEAD: usize = 512;
-
-/// Reads ahead of sequential readers that are kept, of at most 1 MiB each, per directory and shard.
-const READS_AHEAD_MAX: usize = 32;
 
 /// How a log directory is opened.
 #[derive(Clone)]
@@ -144,11 +140,7 @@ struct DirectoryInner {
     /// Sealed segments with their index in memory, oldest first, and its size.
     indexes: RefCell<VecDeque<(Weak<Segment>, usize)>>,
     index_bytes: Cell<usize>,
-    /// Sealed segments that a reader has opened, oldest first.
-    opened: RefCell<VecDeque<Weak<Segment>>>,
     cold_reads: ColdReads,
-    /// What is read ahead of sequential readers, oldest first.
-    read_ahead: RefCell<VecDeque<Weak<AheadData>>>,
     /// What of [`DirectoryOptions::fault`] has been acted on.
     noticed: Cell<DirectoryState>,
     /// Word of a failed flush was left, or is being left.
@@ -221,9 +213,7 @@ impl LogDirectory {
                 zeroing: Semaphore::new(ZEROING_LOGS_MAX),
                 indexes: RefCell::default(),
                 index_bytes: Cell::new(0),
-                opened: RefCell::default(),
                 cold_reads,
-                read_ahead: RefCell::default(),
                 noticed: Cell::default(),
                 is_noted: Cell::new(false),
                 noting: RefCell::default(),
@@ -722,33 +712,9 @@ impl LogDirectory {
         self.inner.index_bytes.set(total);
     }
 
-    /// Keeps the file of a sealed segment open for a while.
-    pub(super) fn keep_open(&self, segment: &Rc<Segment>) {
-        let mut opened = self.inner.opened.borrow_mut();
-        opened.push_back(Rc::downgrade(segment));
-        if opened.len() > self.inner.options.sealed_files_max
-            && let Some(oldest) = opened.pop_front()
-            && let Some(oldest) = oldest.upgrade()
-        {
-            oldest.file.replace(None);
-        }
-    }
-
     /// Each directory has its own, so that reads that hang delay no other directory.
     pub(super) fn cold_reads(&self) -> &ColdReads {
         &self.inner.cold_reads
-    }
-
-    /// Keeps what is read ahead for a while.
-    pub(super) fn keep_ahead(&self, data: &Rc<AheadData>) {
-        let mut ahead = self.inner.read_ahead.borrow_mut();
-        ahead.push_back(Rc::downgrade(data));
-        if ahead.len() > READS_AHEAD_MAX
-            && let Some(oldest) = ahead.pop_front()
-            && let Some(oldest) = oldest.upgrade()
-        {
-            oldest.take();
-        }
     }
 
     pub(super) fn release_zeros(&self, size: u64) {

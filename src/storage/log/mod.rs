@@ -101,7 +101,7 @@ pub use stop::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT};
 pub use write::append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
 pub use write::disk_budget::DiskBudget;
 pub use write::tail::COPIED_BODY_SIZE_MAX;
-pub use write::tail_budget::ProducedBytes;
+pub use write::tail_budget::NodeTailCache;
 pub use write::tail_budget::TailBudget;
 pub use write::unwritten::UnwrittenBytes;
 pub use write::write_window::SmallWrites;

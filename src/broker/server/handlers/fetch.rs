@@ -194,7 +194,7 @@ fn answer(
     let mut parts = response(KafkaErrorCode::NONE, session_id, topics);
     name_leaders(call, &mut parts);
     let frame = parts.encode_for(&call.header)?;
-    Ok(Answer::with_deferred(frame, deferred, reading.memory))
+    Ok(Answer::with_deferred(frame, deferred, Some(reading.memory)))
 }
 
 /// What a session keeps of an answer.

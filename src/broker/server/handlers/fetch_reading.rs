@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use futures_lite::future;
 
+use super::fetch_direct::DirectPlan;
 use crate::fetch_session::IncrementalFetch;
-use crate::io::{Notified, Permit};
-use crate::log::COLD_READ_SIZE;
+use crate::io::Notified;
 use crate::metrics::{RequestStage, ShardCounter};
 use crate::partition::Isolation;
 use crate::protocol::from_uuid;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::server::answer::{WINDOW_SIZE_MAX, grant};
+use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::shard::{
-    DELIVERED_SIZE_MAX, DiskPath, FetchQuery, FetchReader, FollowerAccess, PartitionQuery,
+    DELIVERED_SIZE_MAX, DirectReads, DiskPath, FetchQuery, FetchReader, FollowerAccess, PartitionQuery,
     PartitionRead, Subscription, SubscriptionTerms, TopicView,
 };
 use crate::types::{KafkaErrorCode, ShardId, TopicIdPartition};
@@ -37,18 +37,6 @@ pub(super) const READ_COMMITTED: i8 = 1;
 
 /// The client does not know the leader epoch.
 const NO_LEADER_EPOCH: i32 = -1;
-
-/// Bytes of records that an answer holds when it is read: up to [`WINDOW_SIZE_MAX`] of them from
-/// memory, the others from disk, in enough reads at a time to keep a disk busy, and at least
-/// [`HELD_OF_OWNER_MIN`] of each owner. Partitions on disk beyond that come with a later answer.
-const HELD_SIZE_MAX: usize = 4 << 20;
-
-/// Further bytes from the tail cache that a response holds while more than half of the budget for
-/// responses stays free. It then needs no more messages to the owners while it is sent.
-const EXTRA_HELD_SIZE_MAX: usize = 16 << 20;
-
-/// One batch of the usual largest size.
-const HELD_OF_OWNER_MIN: usize = COLD_READ_SIZE + (64 << 10);
 
 /// The owners divide at least this many bytes of a follower's fetch. A follower raises its limit by
 /// what it receives, so idle owners must not take a small limit away from a busy one.
@@ -75,7 +63,7 @@ pub(super) struct Reading {
     /// The response does not wait for `min_bytes`.
     is_urgent: bool,
     /// For the records that `reads` holds.
-    pub(super) memory: Option<Permit>,
+    pub(super) memory: Reservation,
 }
 
 /// Reads until there are `min_bytes`, an error, or no time left. In a session, the request's
@@ -162,7 +150,7 @@ impl Reading {
             size_max: size_max.min(call.node.config.fetch_max_bytes),
             size: 0,
             is_urgent: false,
-            memory: None,
+            memory: call.node.response_memory.reserve(0),
         };
         let by_id = call.header.api_version >= TOPIC_ID_VERSION_MIN;
         for topic in &request.topics {
@@ -274,57 +262,115 @@ impl Reading {
         if owner_count == 0 {
             return Ok(());
         }
-        let held_size_max = WINDOW_SIZE_MAX + owner_count * HELD_OF_OWNER_MIN;
-        let held_size_max = held_size_max.max(HELD_SIZE_MAX);
-        let budget = &call.node.response_memory;
-        let spare_size = budget
-            .available()
-            .saturating_sub(budget.capacity() / 2 + held_size_max);
-        let extra_size = spare_size.min(self.size_max).min(EXTRA_HELD_SIZE_MAX);
-        let granted = grant(budget, held_size_max + extra_size);
-        let taken_size_max = (granted.size / 2).min(WINDOW_SIZE_MAX) + extra_size;
         let held_size = self.taken_size();
-        let mut asked = Vec::with_capacity(owner_count);
-        for (owner, indexes) in unread {
+        let allowed = call.node.response_memory.cached_size_max(self.size_max);
+        self.memory.resize(allowed.max(held_size));
+        let taken_size_max = self.memory.size().max(WINDOW_SIZE_MIN / 2);
+        let queries = unread.into_iter().map(|(owner, indexes)| {
             let query = FetchQuery {
                 items: indexes.iter().filter_map(|&it| self.queries[it]).collect(),
                 size_max: self.share_of_owner(owner_count),
                 taken_size_max: taken_size_max.saturating_sub(held_size) / owner_count,
-                cold_size_max: granted.size.saturating_sub(taken_size_max.max(held_size))
-                    / owner_count,
+                cold_size_max: 0,
                 reader: self.subscription.reader().clone(),
                 disk_path: match call.session.security.tls {
                     // Records are encrypted in this process, so they must pass through it.
                     Some(_) => DiskPath::Direct,
                     None => call.node.zero_copy.disk_path(owner_count),
                 },
+                direct_reads: DirectReads::Estimate,
             };
-            asked.push((
-                indexes,
-                call.node
-                    .shard
-                    .read_partitions(owner, query, &self.subscription),
-            ));
+            (owner, (indexes, query))
+        });
+        let queries = Vec::from_iter(queries);
+        let estimated = self.ask(call, queries).await?;
+        if !estimated.is_empty() {
+            self.memory.resize(self.taken_size());
+            self.read_directly(call, estimated, owner_count).await?;
         }
+        if self.size > self.size_max {
+            self.keep_limit();
+        }
+        self.memory.resize(self.taken_size());
+        Ok(())
+    }
+
+    /// Sends each owner its query, and stores the results at the query's indexes. Returns the
+    /// indexes of the partitions that need a direct read.
+    async fn ask(
+        &mut self,
+        call: &Call,
+        queries: impl IntoIterator<Item = (ShardId, (Vec<usize>, FetchQuery))>,
+    ) -> Result<Vec<usize>, CloseReason> {
+        let shard = &call.node.shard;
+        let asked = Vec::from_iter(queries.into_iter().map(|(owner, (indexes, query))| {
+            (indexes, shard.read_partitions(owner, query, &self.subscription))
+        }));
+        let mut estimated = Vec::new();
         for (indexes, reads) in asked {
             let reads = reads.await.ok_or(CloseReason::Stopping)?;
             for (index, read) in indexes.into_iter().zip(reads) {
                 let query = self.queries[index].as_ref().expect("it was read");
                 self.subscription.record(query, &read);
-                self.is_urgent |= read.ends_the_wait() || read.is_cut_short;
+                if read.direct_size > 0 {
+                    estimated.push(index);
+                } else {
+                    self.is_urgent |= read.ends_the_wait() || read.is_cut_short;
+                }
                 self.size += read.size_in_bytes();
                 self.reads[index] = read;
             }
         }
-        if self.size > self.size_max {
-            self.keep_limit();
+        Ok(estimated)
+    }
+
+    /// Runs the direct reads that the response has space and memory for.
+    async fn read_directly(
+        &mut self,
+        call: &Call,
+        mut unread: Vec<usize>,
+        owner_count: usize,
+    ) -> Result<(), CloseReason> {
+        unread.sort_unstable();
+        while let Some(&first) = unread.first() {
+            let size_before = self.size;
+            let size_left = self.size_max.saturating_sub(self.size);
+            let mut plan = DirectPlan::new(&call.node, size_left, owner_count);
+            let mut queries: BTreeMap<ShardId, (Vec<usize>, FetchQuery)> = BTreeMap::new();
+            unread.retain(|&index| {
+                let mut item = self.queries[index].expect("it was read");
+                let size = self.reads[index].direct_size as usize;
+                let Some(granted) = plan.admit(item.partition, size) else {
+                    return true;
+                };
+                let entry = queries.entry(call.node.shard.route(item.partition));
+                let (indexes, query) = entry.or_insert_with(|| (Vec::new(), self.direct_query()));
+                item.size_max = item.size_max.min(granted).min(size_left);
+                indexes.push(index);
+                query.items.push(item);
+                query.cold_size_max += granted;
+                false
+            });
+            self.ask(call, queries).await?;
+            // Unreadable partitions stay at the front of a session, and must not starve the rest.
+            if self.size > size_before || !self.reads[first].error.is_error() {
+                break;
+            }
         }
-        let taken_size = self.taken_size();
-        self.memory = granted.permit;
-        if let Some(memory) = &mut self.memory {
-            memory.shrink_to(taken_size);
-        }
+        self.is_urgent |= !unread.is_empty();
         Ok(())
+    }
+
+    fn direct_query(&self) -> FetchQuery {
+        FetchQuery {
+            items: Vec::new(),
+            size_max: usize::MAX,
+            taken_size_max: 0,
+            cold_size_max: 0,
+            reader: self.subscription.reader().clone(),
+            disk_path: DiskPath::Direct,
+            direct_reads: DirectReads::Reserved,
+        }
     }
 
     fn share_of_owner(&self, owner_count: usize) -> usize {

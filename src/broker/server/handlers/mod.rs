@@ -44,6 +44,7 @@ mod describe_user_scram_credentials;
 mod elect_leaders;
 mod end_txn;
 mod fetch;
+mod fetch_direct;
 mod fetch_reading;
 mod find_coordinator;
 mod get_telemetry_subscriptions;

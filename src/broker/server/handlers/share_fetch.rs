@@ -34,14 +34,14 @@ use super::share_requests::{self, AcknowledgementBatches, check_partition, leade
 use super::topology::LeaderHints;
 use crate::config::ShareGroupSettings;
 use crate::coordinator::Failure;
-use crate::io::Permit;
 use crate::metrics::{RequestStage, ShardCounter};
 use crate::protocol::latest::share_fetch_response::{
     AcquiredRecords as AcquiredOffsets, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
 };
 use crate::protocol::latest::{ShareFetchRequest, ShareFetchResponse};
 use crate::protocol::{CheckedBody, RecordPieces, encode_share_fetch_response, from_uuid, to_uuid};
-use crate::server::answer::{Answer, grant};
+use crate::server::answer::Answer;
+use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{
     AcquireTerms, AcquiredRecords, Capacity, DeferredRecords, ShareSession, ShareWait,
@@ -194,7 +194,7 @@ struct Fetch<'a> {
     terms: AcquireTerms,
     outcomes: &'a mut Outcomes,
     /// The charge for the records in `outcomes`.
-    memory: Option<Permit>,
+    memory: Option<Reservation>,
 }
 
 impl<'a> Fetch<'a> {
@@ -297,8 +297,9 @@ impl<'a> Fetch<'a> {
         woken: Option<BTreeSet<ShardId>>,
     ) -> Result<bool, CloseReason> {
         let mut terms = self.terms;
-        let mut granted = grant(&self.call.node.response_memory, terms.capacity.size);
-        terms.capacity.memory_size = granted.size;
+let mut memory = self.call.node.response_memory.reserve(terms.capacity.size);
+let granted = memory.size().max(WINDOW_SIZE_MIN);
+terms.capacity.memory_size = granted;
         let mut has_result = false;
         for (owner, rotation) in wait.owners(&terms) {
             let is_woken = woken.as_ref().is_none_or(|it| it.contains(&owner));
@@ -322,10 +323,8 @@ impl<'a> Fetch<'a> {
                 }
             }
         }
-        if let Some(permit) = &mut granted.permit {
-            permit.shrink_to(granted.size - terms.capacity.memory_size);
-        }
-        self.memory = granted.permit;
+memory.resize(granted - terms.capacity.memory_size);
+self.memory = Some(memory);
         Ok(has_result)
     }
 }
@@ -334,7 +333,7 @@ fn respond(
     call: &Call,
     outcomes: Outcomes,
     settings: ShareGroupSettings,
-    memory: Option<Permit>,
+    memory: Option<Reservation>,
 ) -> Result<Answer, CloseReason> {
     let mut topics: Vec<ShareFetchableTopicResponse> = Vec::new();
     let (mut records, mut deferred) = (Vec::with_capacity(outcomes.len()), Vec::new());

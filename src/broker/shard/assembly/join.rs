@@ -57,9 +57,7 @@ impl Shard {
         let owners = Rc::new(RefCell::new(owners));
         let (timelines, counts) = (plan.timelines, metrics.clone());
         let recorder = Recorder::new(reactor, counts, timelines, Rc::clone(&owners), is_tracking);
-        let cache_size = plan.config.shard_tail_cache_bytes;
-        let tail_budget =
-            TailBudget::of_shard(cache_size, reactor.shard_count(), plan.produced_bytes);
+let tail_budget = TailBudget::of_shard(plan.tail_cache, reactor.shard());
         if !plan.config.has_fixed_tail_cache() {
             tail_budget.start_small();
         }
@@ -95,7 +93,8 @@ impl Shard {
                 metadata: MetadataState::new(&plan.config, plan.published),
                 replicas: Replicas::new(plan.offline, plan.producer_usage),
                 cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
-                fetches: Fetches::new(&plan.config, reactor),
+                fetches: Fetches::new(plan.budgets.lease_sessions(), reactor),
+budgets: plan.budgets,
                 lifecycle: Lifecycle::default(),
                 replication: Replication::new(
                     &plan.config,
@@ -109,7 +108,8 @@ impl Shard {
                 config: plan.config,
             }),
         };
-        start_tasks(&shard.core, plan.step_received);
+shard.core.connect_tail_cache();
+start_tasks(&shard.core, plan.step_received);
         shard
     }
 }

@@ -9,12 +9,13 @@ use crate::coordinator::MemoryBudget;
 use crate::io::store::{self, ObjectStore};
 use crate::io::{MeshBuilder, SharedNotify};
 use crate::log::{
-    BrokenCleaning, BrokenJournal, CleanerResources, Journals, Landmarks, ProducedBytes,
+    BrokenCleaning, BrokenJournal, CleanerResources, Journals, Landmarks, NodeTailCache,
 };
 use crate::profile::Timelines;
 use crate::shard::balance::RandomMoves;
 use crate::shard::kernel::broken_promise::Broken;
 use crate::shard::kernel::broker_connection::InterBrokerSecurity;
+use crate::shard::kernel::budgets::NodeBudgets;
 use crate::shard::kernel::calls::Message;
 use crate::shard::kernel::image_log::ImageLog;
 use crate::shard::kernel::metadata::published::Published;
@@ -32,7 +33,8 @@ use crate::shard::tiering::NodeTiering;
 #[derive(Clone)]
 pub struct ShardPlan {
     pub(super) config: Arc<BrokerConfig>,
-    pub(super) produced_bytes: ProducedBytes,
+    pub(super) tail_cache: NodeTailCache,
+pub(super) budgets: Arc<NodeBudgets>,
     pub(super) group_memory: MemoryBudget,
     pub(super) share_state_memory: MemoryBudget,
     pub(super) transaction_memory: MemoryBudget,
@@ -72,8 +74,9 @@ impl ShardPlan {
             store: config.store_settings().as_ref().map(store::open),
             tiering: NodeTiering::new(&config),
             copies: NodeCopies::default(),
-            config,
-            produced_bytes: ProducedBytes::default(),
+tail_cache: NodeTailCache::new(config.tail_cache_budget(shard_count), shard_count),
+budgets: NodeBudgets::new(&config, shard_count),
+config,
             journals: Journals::default(),
             producer_usage: ProducerUsage::default(),
             mesh: MeshBuilder::new(shard_count),

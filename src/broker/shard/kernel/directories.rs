@@ -22,7 +22,6 @@ use std::time::Duration;
 use super::broken_promise::BrokenPromise;
 use super::core::{Core, Shard};
 use super::error::ShardError;
-use super::metadata::descriptors::sealed_files_max;
 use super::replicas::replica::Replica;
 use crate::controller::{DirectorySpace, ReplicaFault};
 use crate::io::DiskFacts;
@@ -33,7 +32,7 @@ use crate::log::{
 };
 use crate::metadata::PartitionImage;
 use crate::metrics::LogDirSpace;
-use crate::types::{DirectoryId, ShardId};
+use crate::types::{DirectoryId, ShardId, TopicIdPartition};
 
 /// The place in `log.dirs` of the one with the metadata log.
 pub(in crate::shard) const METADATA_DIRECTORY: usize = 0;
@@ -280,7 +279,7 @@ impl Core {
             };
             let mut open = None;
             if plan.refused.is_none() {
-                match self.open_directory(&plan).await {
+                match self.open_directory(index, &plan).await {
                     Ok(opened) => open = Some(opened),
                     Err(error) if index == METADATA_DIRECTORY => return Err(storage(error)),
                     Err(error) => plan.refused = Some(error.to_string()),
@@ -327,7 +326,7 @@ impl Core {
         };
         for (index, plan) in plans.iter().enumerate() {
             let opened = match plan.is_online() {
-                true => Some(self.open_directory(plan).await),
+                true => Some(self.open_directory(index, plan).await),
                 false => None,
             };
             directories.open.push(match opened.transpose() {
@@ -360,6 +359,7 @@ impl Core {
 
     async fn open_directory(
         self: &Rc<Core>,
+index: usize,
         plan: &DirectoryPlan,
     ) -> Result<LogDirectory, LogError> {
         let failed = Rc::downgrade(self);
@@ -367,7 +367,6 @@ impl Core {
         let options = DirectoryOptions {
             write_window_max: budgets.write_window_max,
             zero_ahead_bytes_max: ZERO_AHEAD_BYTES_MAX,
-            sealed_files_max: sealed_files_max(&self.reactor, self.config.log_dirs.len()),
             metrics: self.metrics.clone(),
             delete_delay: self.config.log_segment_delete_delay,
             broken_rule: self.broken.rule,
@@ -387,6 +386,7 @@ impl Core {
         let (space, journals) = (plan.space.clone(), self.journals.clone());
         let opened = LogDirectory::open_shared(&self.reactor, options, space, journals);
         let directory = opened.await?;
+self.share_budgets(index, &directory);
         directory.configure_flushes(&budgets);
         directory.share_route(plan.route.clone());
         if let Some(budget) = &plan.disk_budget {
@@ -522,6 +522,15 @@ impl Core {
 }
 
 impl Shard {
+    /// Returns the index in `log.dirs` of the directory that the metadata gives for a partition.
+    pub(crate) fn directory_index_of(&self, partition: TopicIdPartition) -> Option<usize> {
+        let node_id = self.core.config.node_id;
+        let id = self.with_image(|it| Some(it.partition(partition)?.directory_of(node_id)))?;
+        let directories = self.core.directories.borrow();
+        let mut plans = directories.plans.iter();
+        plans.position(|plan| plan.directory_id == Some(id))
+    }
+
     /// Returns whether the controller knows which of this broker's directories are cordoned.
     pub(crate) fn is_cordon_recorded(&self) -> bool {
         let (image, node_id) = (self.image(), self.core.config.node_id);

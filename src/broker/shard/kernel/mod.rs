@@ -6,6 +6,7 @@
 pub(super) mod activity;
 pub(super) mod broken_promise;
 pub(super) mod broker_connection;
+pub(super) mod budgets;
 pub(super) mod calls;
 pub(super) mod core;
 pub(super) mod directories;

@@ -12,7 +12,7 @@ use crate::shard::kernel::error::ShardError;
 fn options(core: &Core) -> JournalOptions {
     let settings = &core.config.settings;
     JournalOptions {
-        ring_size: settings.number("shard.journal.bytes") as u64,
+        ring_size: core.config.ring_size(core.reactor.shard_count()),
         is_cached: settings.boolean("shard.journal.cached.enable"),
     }
 }

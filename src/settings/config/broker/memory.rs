@@ -1,8 +1,9 @@
-//! Dividing the broker's memory total among the per-shard budgets.
+//! Dividing the broker's memory total among the shards and the pools that they share.
 
 use std::fmt;
 
 use crate::config::{BrokerConfig, FULL_BUDGET_SHARDS_MAX, Value};
+use crate::types::{Lease, LeasePool};
 
 const MIB: u64 = 1 << 20;
 
@@ -25,6 +26,14 @@ const JOURNAL_DIVISOR: u64 = 4;
 /// A journal's memory in ring sizes: the cached ring, and batches that wait for their segments.
 const JOURNAL_MEMORY_FACTOR: u64 = 3;
 
+/// The default of `shard.journal.bytes`.
+const RING_SIZE_DEFAULT: usize = 32 << 20;
+
+/// A holder's floor is its equal share of a derived budget divided by these. The rest is pooled.
+const TAIL_CACHE_FLOOR_DIVISOR: usize = 8;
+const RESPONSE_FLOOR_DIVISOR: usize = 2;
+const RING_FLOOR_DIVISOR: usize = 2;
+
 const REQUEST_BYTES_MIN: u64 = 16 * MIB;
 const RESPONSE_BYTES_MIN: u64 = 4 * MIB;
 
@@ -44,9 +53,9 @@ pub struct MemoryBudget {
     pub total: u64,
     /// Per shard, for request frames; the same amount again is for decoding them.
     pub shard_request_bytes: u64,
-    /// Per shard.
+    /// Per shard, on average: the shards share it unless its key is set.
     pub shard_response_bytes: u64,
-    /// Per shard.
+    /// Per shard, on average: the shards share it unless its key is set.
     pub shard_tail_cache_bytes: u64,
 }
 
@@ -108,11 +117,84 @@ impl MemoryBudget {
     }
 }
 
+/// A budget of the node: a floor for each holder, and a pool with the rest. Clones share the pool.
+#[derive(Clone, Debug)]
+pub struct SharedBudget {
+    pub floor: usize,
+    pub pool: LeasePool,
+}
+
+impl SharedBudget {
+    /// Gives each holder its equal share of `total`, divided by `floor_divisor`, as its floor.
+    pub fn new(total: usize, holder_count: usize, floor_divisor: usize) -> SharedBudget {
+        // A single holder has no use for a pool.
+        let divisor = if holder_count > 1 { floor_divisor } else { 1 };
+        let floor = (total / holder_count).div_ceil(divisor);
+        SharedBudget {
+            floor,
+            pool: LeasePool::new(total - floor * holder_count),
+        }
+    }
+
+    /// Gives each holder `size`, and pools nothing.
+    pub fn fixed(size: usize) -> SharedBudget {
+        SharedBudget::new(size, 1, 1)
+    }
+
+    /// Adds a holder, which leases in multiples of `step`.
+    pub fn lease(&self, step: usize) -> Lease {
+        self.pool.lease(self.floor, step)
+    }
+}
+
 impl BrokerConfig {
     /// Returns whether the tail cache has the size that its key gives, whatever readers need.
     #[doc(hidden)]
     pub fn has_fixed_tail_cache(&self) -> bool {
         self.settings.is_set(TAIL_CACHE_KEY)
+    }
+
+    /// Creates the node's budget for the tail cache.
+    #[doc(hidden)]
+    pub fn tail_cache_budget(&self, shard_count: usize) -> SharedBudget {
+        let share = self.shard_tail_cache_bytes;
+        self.shared(TAIL_CACHE_KEY, share, shard_count, TAIL_CACHE_FLOOR_DIVISOR)
+    }
+
+    /// Creates the node's budget for records in responses.
+    #[doc(hidden)]
+    pub fn response_budget(&self, shard_count: usize) -> SharedBudget {
+        let share = self.shard_response_memory_bytes;
+        self.shared(RESPONSE_KEY, share, shard_count, RESPONSE_FLOOR_DIVISOR)
+    }
+
+    /// Creates the node's budget for ring sizes, with a floor for each shard in each directory.
+    #[doc(hidden)]
+    pub fn ring_budget(&self, shard_count: usize) -> SharedBudget {
+        let share = self.settings.number(JOURNAL_KEY) as usize;
+        let journal_count = shard_count * self.log_dirs.len().max(1);
+        self.shared(JOURNAL_KEY, share, journal_count, RING_FLOOR_DIVISOR)
+    }
+
+    /// Returns the ring size that a journal asks for. The pool suffices for the journals that
+    /// placement intends; any further journal may get only its floor.
+    #[doc(hidden)]
+    pub fn ring_size(&self, shard_count: usize) -> u64 {
+        let SharedBudget { floor, pool } = self.ring_budget(shard_count);
+        // The directories divide the shards among them, and share a shard at an uneven boundary.
+        let count = self.log_dirs.len().max(1);
+        let uneven = (1..count).filter(|index| !(index * shard_count).is_multiple_of(count));
+        let size = floor + pool.capacity() / (shard_count + uneven.count());
+        size.min(RING_SIZE_DEFAULT).max(floor) as u64
+    }
+
+    /// Pools the shares of `count` holders, unless the user has set their size with `key`.
+    fn shared(&self, key: &str, share: usize, count: usize, floor_divisor: usize) -> SharedBudget {
+        if self.settings.is_set(key) {
+            SharedBudget::fixed(share)
+        } else {
+            SharedBudget::new(share.saturating_mul(count), count, floor_divisor)
+        }
     }
 }
 
@@ -125,7 +207,7 @@ fn budget(config: &BrokerConfig, key: &str, field: usize, derive: impl Fn(u64) -
     }
 }
 
-/// Lowers the default ring size to fit a shard's `share`, and returns the bytes that its journals
+/// Lowers the average ring size to fit a shard's `share`, and returns the bytes that its journals
 /// take from that share. Journals of an explicit size, or of few shards, are outside the total.
 fn fit_journals(config: &mut BrokerConfig, share: u64, shard_count: usize) -> u64 {
     if shard_count <= FULL_BUDGET_SHARDS_MAX || config.settings.is_set(JOURNAL_KEY) {
@@ -214,6 +296,25 @@ mod tests {
         assert_eq!(sizes("memory.total.bytes=1073741824", 4), [1024, 32, 144]);
         assert_eq!(sizes("shard.journal.bytes=33554432", 64), [16384, 32, 144]);
         assert_eq!(sizes("shard.journal.bytes=0", 64), [16384, 0, 144]);
+    }
+
+    #[test]
+    fn rings_get_the_memory_of_unused_directories_within_the_total() {
+        // The first, the last intended and the last possible ring, and their sum, in KiB.
+        let rings = |setting: &str, shard_count: usize| {
+            let mut config = config(&["log.dirs=/a,/b,/c,/d,/e,/f,/g,/h", setting]);
+            MemoryBudget::apply(&mut config, Some(256 * GIB), shard_count);
+            let (budget, wanted) = (config.ring_budget(shard_count), config.ring_size(shard_count));
+            let mut leases = Vec::from_iter((0..8 * shard_count).map(|_| budget.lease(1)));
+            let sizes = Vec::from_iter(leases.iter_mut().map(|it| it.resize(wanted as usize)));
+            let sum: usize = sizes.iter().sum();
+            [sizes[0], sizes[shard_count - 1], sizes[sizes.len() - 1], sum].map(|it| it >> 10)
+        };
+        assert_eq!(rings("memory.total.bytes=0", 128), [23040, 23040, 2560, 1024 * 5120]);
+        assert_eq!(rings("memory.total.bytes=0", 2), [32768, 32768, 32768, 16 * 32768]);
+        assert_eq!(rings("shard.journal.bytes=67108864", 128)[..3], [65536; 3]);
+        assert_eq!(rings("shard.journal.bytes=0", 128), [0; 4]);
+        assert_eq!(config(&[]).settings.number(JOURNAL_KEY), RING_SIZE_DEFAULT as i64);
     }
 
     #[test]

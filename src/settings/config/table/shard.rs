@@ -49,7 +49,7 @@ pub(super) const KEYS: &[Key] = &[
         .doc(
             "Memory of one shard for the records in responses. Each connection gets at least \
               64 KiB. Unless set: a sixteenth of the shard's share of `memory.total.bytes`, \
-              between 4 MiB and the default.",
+              between 4 MiB and the default, of which half is pooled for all shards.",
         ),
     Key::broker("shard.tail.cache.bytes", Kind::Long)
         .own()
@@ -57,8 +57,8 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(0))
         .doc(
             "Memory of one shard for the newest batches of its partitions, filled on demand. \
-              Unless set: what the other budgets leave of the shard's share of \
-              `memory.total.bytes`, not the default shown, and more than 64 MiB only while \
+              Unless set, the default shown does not apply: the shards share what the other \
+              budgets leave of `memory.total.bytes`, and one uses more than 64 MiB only while \
               readers lag.",
         ),
     Key::broker("shard.spin.before.park.us", Kind::Long)

@@ -7,7 +7,7 @@
 //! 3. Every shard opens its logs, which replay their batches.
 //! 4. Every shard calls [`LogDirectory::start_journal`] or [`LogDirectory::defer_journal`].
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::routing::{DiskRoute, Router};
 use crate::io::{FileSystem, Semaphore};
 use crate::log::recovery::checkpoint;
 use crate::log::{LogDirectory, LogError};
-use crate::types::{ShardId, TopicIdPartition};
+use crate::types::{Lease, ShardId, TopicIdPartition};
 
 /// The rings of all shards take at most this fraction of the file system each.
 const DISK_DIVISOR: u64 = 64;
@@ -54,6 +54,8 @@ pub(in crate::log) struct JournalState {
     /// Limits the checkpoints that end links to old journals.
     pub(super) unlinking: Semaphore,
     pub(super) router: Router,
+    /// This journal's part of the node's ring sizes.
+    ring_lease: RefCell<Lease>,
 }
 
 impl JournalState {
@@ -66,6 +68,7 @@ impl JournalState {
             starting: Semaphore::new(1),
             changing: Semaphore::new(1),
             unlinking: Semaphore::new(checkpoint::IN_FLIGHT_MAX),
+ring_lease: RefCell::new(Lease::fixed(usize::MAX)),
         }
     }
 }
@@ -80,6 +83,12 @@ impl LogDirectory {
     #[doc(hidden)]
     pub fn share_route(&self, route: DiskRoute) {
         self.journal_state().router.disk.replace(route);
+    }
+
+    /// Limits the ring size to what `lease` grants when the journal starts.
+    #[doc(hidden)]
+    pub fn share_rings(&self, lease: Lease) {
+        self.journal_state().ring_lease.replace(lease);
     }
 
     pub(super) fn journals(&self) -> &Journals {
@@ -240,7 +249,9 @@ impl LogDirectory {
             0 => u64::MAX,
             total => total / DISK_DIVISOR / self.reactor().shard_count() as u64,
         };
-        let ring_size = (options.ring_size.min(share) / RING_SIZE_MIN).max(1) * RING_SIZE_MIN;
+        let wanted = options.ring_size.min(share) as usize;
+let granted = self.journal_state().ring_lease.borrow_mut().resize(wanted);
+let ring_size = (granted as u64 / RING_SIZE_MIN).max(1) * RING_SIZE_MIN;
         // Elsewhere a store may need new blocks, or wait for a server.
         let writes_in_place = matches!(
             facts.file_system,

@@ -1,8 +1,12 @@
 //! What a shard reads from the disk of one log directory, and whether anything comes.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use super::open_files::DirectFiles;
+use super::reader::AheadData;
 use crate::io::{Disk, Reactor, Semaphore};
 use crate::log::zero_copy::CachedFiles;
 use crate::types::Monotonic;
@@ -11,6 +15,12 @@ use crate::types::Monotonic;
 /// less at a time (`ReactorOptions`).
 const COLD_READS_SIZE_MAX: usize = 8 << 20;
 
+/// Reads ahead of sequential readers that are kept, of at most 1 MiB each, per directory and shard.
+const READS_AHEAD_MAX: usize = 32;
+
+/// After this time, a read-ahead that its reader has not taken may be dropped for another one.
+const READ_AHEAD_KEPT_TIME: Duration = Duration::from_secs(30);
+
 pub(in crate::log) struct ColdReads {
     reactor: Reactor,
     /// Says when it last gave something, which may be a part of a read.
@@ -18,6 +28,9 @@ pub(in crate::log) struct ColdReads {
     turns: Semaphore,
     large_searches: Semaphore,
     cached_files: CachedFiles,
+    direct_files: DirectFiles,
+    /// Each read-ahead and its start, oldest first.
+    ahead: RefCell<VecDeque<(Weak<AheadData>, Monotonic)>>,
     /// Reads that have begun and not ended.
     under_way: Cell<usize>,
     /// When the first of them began.
@@ -27,7 +40,7 @@ pub(in crate::log) struct ColdReads {
 }
 
 impl ColdReads {
-    /// At most `files_max` files stay open for zero-copy reads.
+    /// At most `files_max` files stay open for each read path.
     pub(in crate::log) fn new(reactor: Reactor, disk: Disk, files_max: usize) -> ColdReads {
         ColdReads {
             reactor,
@@ -35,6 +48,8 @@ impl ColdReads {
             turns: Semaphore::new(COLD_READS_SIZE_MAX),
             large_searches: Semaphore::new(1),
             cached_files: CachedFiles::new(files_max),
+direct_files: DirectFiles::new(files_max),
+ahead: RefCell::default(),
             under_way: Cell::new(0),
             began_at: Cell::new(Monotonic(0)),
             tried_at: Cell::new(Monotonic(0)),
@@ -53,6 +68,23 @@ impl ColdReads {
 
     pub(in crate::log) fn cached_files(&self) -> &CachedFiles {
         &self.cached_files
+    }
+
+    pub(super) fn direct_files(&self) -> &DirectFiles {
+        &self.direct_files
+    }
+
+    /// Reserves an empty slot for a read-ahead, unless other readers still need all of them.
+    pub(super) fn reserve_ahead(&self) -> Option<Rc<AheadData>> {
+        let (mut ahead, now) = (self.ahead.borrow_mut(), self.reactor.now());
+        ahead.retain(|(data, _)| data.strong_count() > 0);
+        if ahead.len() == READS_AHEAD_MAX {
+            let (oldest, _) = ahead.pop_front_if(|(_, at)| now.since(*at) > READ_AHEAD_KEPT_TIME)?;
+            oldest.upgrade().expect("it was retained").take();
+        }
+        let data = Rc::new(AheadData::default());
+        ahead.push_back((Rc::downgrade(&data), now));
+        Some(data)
     }
 
     /// A read begins. It ends when this is dropped; one may be part of another.

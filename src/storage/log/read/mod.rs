@@ -3,6 +3,8 @@
 pub(super) mod cold_reads;
 pub(super) mod continuity;
 pub(super) mod corruption;
+pub(super) mod open_files;
+mod read_size;
 pub(super) mod read_types;
 pub(super) mod reader;
 pub(super) mod sealed_index;

@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use super::continuity::Continuity;
 use super::read_types::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
-use super::sealed_index;
+use super::{read_size, sealed_index};
 use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::io::{File, IoClass, OpenOptions, Permit, Semaphore, Task};
 use crate::log::log::LogInner;
@@ -28,12 +28,11 @@ use crate::types::Offset;
 /// batch that is larger.
 pub const COLD_READ_SIZE: usize = 1 << 20;
 
-/// Bytes that it reads at least, if there are so many: what it returns keeps them all.
+/// Bytes that it reads at least while it searches for a batch: what it returns keeps them all.
 pub const COLD_READ_SIZE_MIN: usize = 128 << 10;
 
-/// One read of the disk, at most and at least.
+/// One read of the disk, at most.
 const READ_SIZE: u64 = COLD_READ_SIZE as u64;
-const SMALL_READ_SIZE: u64 = COLD_READ_SIZE_MIN as u64;
 
 /// Entries of an index in a row that may lead nowhere: a read goes back to the one before them.
 const MISLEADING_ENTRIES_MAX: usize = 8;
@@ -112,7 +111,7 @@ impl<'a> Turn<'a> {
             turns: Some(turns),
             permit: None,
         };
-        turn.grow_to(read_size_for(request) as usize).await;
+        turn.grow_to(read_size::usual(request) as usize).await;
         turn
     }
 
@@ -222,11 +221,10 @@ pub(in crate::log) async fn read_segment(
         file: open(log, segment).await?,
         request,
     };
-    let read_size = read_size_for(request);
     if let Some(ahead) = take_read_ahead(log, segment, request.offset) {
         let place = Place {
             position: ahead.position,
-            read_size,
+read_size: read_size::at_batch(log, segment, ahead.position, request),
             is_sequential: true,
             continuity: Continuity::at(log, segment, ahead.next_offset),
         };
@@ -236,7 +234,7 @@ pub(in crate::log) async fn read_segment(
     let index = sealed_index::load(log, segment).await?;
     let place_at = |start: IndexStart| Place {
         position: start.position,
-        read_size,
+read_size: read_size::at_entry(log, segment, start, request),
         is_sequential: false,
         continuity: Continuity::at_index(log, segment, start),
     };
@@ -311,7 +309,7 @@ async fn read_from(
                 next_offset,
             } => {
                 place.position += end as u64;
-                remember(log, segment, file, next_offset, &place);
+                remember(source, next_offset, &place);
                 return Ok(Some(from_disk(chunk.slice(start..end), next_offset)));
             }
             Selection::BeyondBound { next_offset } => {
@@ -336,7 +334,8 @@ async fn read_from(
                     let fault = "truncated batch";
                     return Err(LogError::corrupt(&path, place.position, fault));
                 }
-                place.read_size = place.read_size.max(needed as u64);
+                let planned = read_size::at_batch(log, segment, place.position, request);
+place.read_size = planned.max(needed as u64);
             }
         }
     }
@@ -383,11 +382,6 @@ async fn is_there(file: &File, entry: IndexStart) -> bool {
     let read = read.await;
     let header = read.ok().and_then(|bytes| BatchHeader::parse(&bytes).ok());
     header.map(|header| header.last_offset()) == entry.last_offset
-}
-
-/// What is returned keeps all that was read: no more than is asked for.
-fn read_size_for(request: &ReadRequest) -> u64 {
-    (request.size_max as u64).clamp(SMALL_READ_SIZE, READ_SIZE)
 }
 
 /// What a piece of a segment has for a request.
@@ -494,20 +488,22 @@ fn take_read_ahead(log: &LogInner, segment: &Segment, offset: Offset) -> Option<
 
 /// Remembers where a reader will go on; one that has come back to its place before also gets its
 /// next bytes read ahead, if so many are written: the disk works while the client takes the last.
-fn remember(log: &LogInner, segment: &Segment, file: &File, next_offset: Offset, place: &Place) {
+fn remember(source: &Source<'_>, next_offset: Offset, place: &Place) {
+let (log, segment) = (source.log, source.segment);
     if segment.is_dropped() {
         return;
     }
     let position = place.position;
+    let size = read_size::at_batch(log, segment, position, source.request);
     // Not the unit that the next write begins with.
-    let is_written = position + place.read_size <= align_down(segment.written_position.get());
+    let is_written = position + size <= align_down(segment.written_position.get());
     let is_worth_it = place.is_sequential && is_written && place.read_size <= READ_SIZE;
-    let data = is_worth_it.then(|| {
-        let reading = file.read_at(position, place.read_size as usize, IoClass::Background);
-        let data = Rc::new(AheadData::new(Some(reading)));
-        log.directory.keep_ahead(&data);
-        data
-    });
+    let reads = log.directory.cold_reads();
+    let data = is_worth_it.then(|| reads.reserve_ahead()).flatten();
+    if let Some(data) = &data {
+        let reading = source.file.read_at(position, size as usize, IoClass::Background);
+        data.replace(Some(reading));
+    }
     let mut places = log.read_ahead.borrow_mut();
     if places.len() == READ_AHEAD_MAX {
         places.remove(0);
@@ -542,7 +538,7 @@ async fn open(log: &LogInner, segment: &Rc<Segment>) -> Result<File, LogError> {
     let file = open_by_name(log, segment).await?;
     if segment.is_sealed() {
         segment.file.replace(Some(file.clone()));
-        log.directory.keep_open(segment);
+        log.directory.cold_reads().direct_files().keep(segment);
     }
     Ok(file)
 }

@@ -3,6 +3,7 @@
 pub(super) mod allocate_ahead;
 pub(super) mod append_types;
 mod base_latency;
+mod byte_clock;
 pub(super) mod committer;
 pub(super) mod completion;
 pub(super) mod disk_budget;

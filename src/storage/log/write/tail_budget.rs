@@ -5,6 +5,9 @@
 //! new requests. It grows towards its maximum only while readers miss the cache, or still need
 //! its oldest batches.
 //!
+//! Beyond its floor, a shard leases the memory from the node's pool. While the pool is low, every
+//! shard evicts its leased batches that are not among the newest of the node.
+//!
 //! # Non-obvious
 //! - Memory is freed when an append needs it, because the allocator returns idle memory to the
 //!   system. So unwritten batches take up to half of such a budget, and the batches of a large
@@ -12,20 +15,30 @@
 //! - A cached batch keeps its whole request frame in memory, including batches that were rejected
 //!   or that other shards have already evicted. A shard therefore also evicts a batch once the
 //!   broker has received as many bytes after it as all tail caches hold together.
+//! - Eviction needs no I/O, so a hung disk holds only its unwritten batches. Those count for at
+//!   most half of a shard's equal share.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
+use super::byte_clock::ByteClock;
 use super::readers;
+use crate::config::SharedBudget;
 use crate::log::log::LogInner;
+use crate::types::{Lease, ShardId};
 
-/// A shard adds to [`ProducedBytes`] in steps of this size, so that cores rarely share a write.
-const PUBLISHED_SIZE_MIN: usize = 256 << 10;
+/// A shard leases its equal share in this many steps. Quiet shards are checked as many times while
+/// the node's cache is filled once.
+const STEP_COUNT: usize = 64;
+
+/// The pool is low below its capacity divided by this. The rest lasts until woken shards evict.
+const LOW_DIVISOR: usize = 16;
+
+/// The newest batches of the node, up to this many quarters of its cache, are not reclaimed.
+const PROTECTED_QUARTERS: u64 = 3;
 
 /// A growing budget starts at this size, and never shrinks below it.
 const LIMIT_MIN: usize = 64 << 20;
@@ -33,9 +46,38 @@ const LIMIT_MIN: usize = 64 << 20;
 /// It shrinks by a quarter after this multiple of itself was written without a miss.
 const UNMISSED_FACTOR: usize = 4;
 
-/// The bytes of produce requests that all shards of a broker have received.
-#[derive(Clone, Default)]
-pub struct ProducedBytes(Arc<AtomicU64>);
+/// What the tail caches of a node share. Each shard has a clone.
+#[derive(Clone)]
+pub struct NodeTailCache {
+    budget: SharedBudget,
+    /// The budgets of all shards together.
+    total_size: u64,
+    /// One shard's equal share of them.
+    share: usize,
+    /// The bytes of the produce requests that were received.
+    produced: ByteClock,
+    /// The bytes that were charged to the caches.
+    charged: ByteClock,
+}
+
+impl NodeTailCache {
+    pub fn new(budget: SharedBudget, shard_count: usize) -> NodeTailCache {
+        let share = budget.floor + budget.pool.capacity() / shard_count;
+        let total_size = share.saturating_mul(shard_count) as u64;
+        let clock = || ByteClock::new(shard_count, total_size / STEP_COUNT as u64);
+        NodeTailCache {
+            budget,
+            total_size,
+            share,
+            produced: clock(),
+            charged: clock(),
+        }
+    }
+
+    fn is_low(&self) -> bool {
+        self.budget.pool.available() < self.budget.pool.capacity() / LOW_DIVISOR
+    }
+}
 
 /// Bytes that the tails of all logs of a shard may keep after they were written. The oldest go
 /// first, whichever log they are of.
@@ -60,22 +102,43 @@ struct BudgetInner {
     retired: BTreeMap<*const LogInner, VecDeque<[Bytes; 2]>>,
     /// Logs that were dropped with their batches since their runs were last removed.
     dropped_count: usize,
-    produced: ProducedBytes,
-    /// Received by this shard and not yet added to `produced`.
-    unpublished_size: usize,
-    /// The budgets of all shards together.
-    total_size_max: u64,
+    node: NodeTailCache,
+    shard: ShardId,
+    lease: Lease,
+    /// Makes a shard call [`TailBudget::evict`] later.
+    wake: Box<dyn Fn(ShardId)>,
 }
 
 impl BudgetInner {
     /// Returns the bytes that count against `limit`.
     fn held_size(&self) -> usize {
         let counted_max = if self.counts_unwritten {
-            self.limit / 2
+            self.limit.min(self.node.share) / 2
         } else {
             0
         };
         self.used + self.unwritten_size.min(counted_max)
+    }
+
+    /// Adjusts the lease, and returns whether the oldest run must be evicted. Otherwise sets the
+    /// deadlines at which that can change without an append on this shard.
+    fn must_evict(&mut self) -> bool {
+        let held_size = self.held_size();
+        let granted = self.lease.resize(held_size.min(self.limit));
+        let (node, oldest) = (&self.node, self.written.front());
+        let expires_at = oldest.map(|it| it.produced_before.saturating_add(node.total_size));
+        let leased = oldest.filter(|_| self.used > self.lease.floor());
+        let protected_size = node.total_size / 4 * PROTECTED_QUARTERS;
+        let protected_until = leased.map(|it| it.charged_before + protected_size);
+        let is_reclaimed = |until: u64| until < node.charged.now() && node.is_low();
+        if expires_at.is_some_and(|at| held_size > self.limit || at < node.produced.now())
+            || protected_until.is_some_and(|until| held_size > granted || is_reclaimed(until))
+        {
+            return true;
+        }
+        node.produced.set_deadline(self.shard, expires_at);
+        node.charged.set_deadline(self.shard, protected_until);
+        false
     }
 
     /// Raises the limit instead of evicting a batch that a consumer or a follower still needs.
@@ -100,8 +163,9 @@ struct WrittenRun {
     log: Weak<LogInner>,
     batch_count: usize,
     charge: usize,
-    /// [`ProducedBytes`] when the first batch was written.
+    /// The node's clocks when the first batch was written.
     produced_before: u64,
+    charged_before: u64,
 }
 
 /// A dropped log's batches stay only if they have this many bytes. Their runs keep the allocation of
@@ -116,12 +180,15 @@ const RUN_CHARGE_MAX: usize = 64 << 10;
 
 impl TailBudget {
     pub fn new(size_max: usize) -> TailBudget {
-        TailBudget::of_shard(size_max, 1, ProducedBytes::default())
+        let node = NodeTailCache::new(SharedBudget::fixed(size_max), 1);
+        TailBudget::of_shard(node, ShardId(0))
     }
 
-    /// Returns the budget of one of `shard_count` shards that share `produced`.
+    /// Returns one shard's part of a node's cache.
     #[doc(hidden)]
-    pub fn of_shard(size_max: usize, shard_count: usize, produced: ProducedBytes) -> TailBudget {
+    pub fn of_shard(node: NodeTailCache, shard: ShardId) -> TailBudget {
+        let lease = node.budget.lease(node.share / STEP_COUNT);
+        let size_max = lease.size_max();
         TailBudget {
             inner: Rc::new(RefCell::new(BudgetInner {
                 size_max,
@@ -134,18 +201,23 @@ impl TailBudget {
                 written: VecDeque::new(),
                 retired: BTreeMap::new(),
                 dropped_count: 0,
-                produced,
-                unpublished_size: 0,
-                total_size_max: size_max.saturating_mul(shard_count) as u64,
+node, shard, lease, wake: Box::new(|_| {}),
             })),
         }
+    }
+
+    /// Sets how this shard asks another, or itself, to call [`TailBudget::evict`]. `wake` must only
+    /// send a message.
+    #[doc(hidden)]
+    pub fn on_overdue(&self, wake: Box<dyn Fn(ShardId)>) {
+        self.inner.borrow_mut().wake = wake;
     }
 
     /// Makes the budget grow on demand.
     #[doc(hidden)]
     pub fn start_small(&self) {
         let mut inner = self.inner.borrow_mut();
-        inner.limit_min = inner.size_max.min(LIMIT_MIN);
+        inner.limit_min = inner.node.share.min(LIMIT_MIN);
         inner.limit = inner.limit_min;
         inner.counts_unwritten = true;
     }
@@ -191,23 +263,21 @@ impl TailBudget {
     #[doc(hidden)]
     pub fn request_received(&self, size: usize) {
         let mut inner = self.inner.borrow_mut();
-        inner.unpublished_size += size;
-        if inner.unpublished_size >= PUBLISHED_SIZE_MIN {
-            let size = std::mem::take(&mut inner.unpublished_size);
-            inner.produced.0.fetch_add(size as u64, Ordering::Relaxed);
+if let Some(time) = inner.node.produced.advance(size) {
+inner.node.produced.wake_overdue(time, &*inner.wake);
         }
     }
 
     /// Returns the bytes of all produce requests that the broker has received.
-    #[doc(hidden)]
-    pub fn received_size(&self) -> u64 {
-        self.inner.borrow().produced.0.load(Ordering::Relaxed)
+#[doc(hidden)]
+pub fn received_size(&self) -> u64 {
+self.inner.borrow().node.produced.now()
     }
 
     /// Returns the [`TailBudget::received_size`] from which requests may stay in memory, if they
     /// may take at least `size_min` bytes.
     pub(in crate::log) fn oldest_kept(&self, size_min: u64) -> u64 {
-        let size = self.inner.borrow().total_size_max.max(size_min);
+        let size = self.inner.borrow().node.total_size.max(size_min);
         self.received_size().saturating_sub(size)
     }
 
@@ -220,6 +290,9 @@ impl TailBudget {
     pub(in crate::log) fn batch_written(&self, log: &Rc<LogInner>, charge: usize) {
         let mut inner = self.inner.borrow_mut();
         inner.used += charge;
+if let Some(time) = inner.node.charged.advance(charge) && inner.node.is_low() {
+inner.node.charged.wake_overdue(time, &*inner.wake);
+}
         inner.unmissed_size += charge;
         if inner.unmissed_size / UNMISSED_FACTOR > inner.limit {
             inner.limit = (inner.limit / 4 * 3).max(inner.limit_min);
@@ -233,9 +306,11 @@ impl TailBudget {
             last.charge += charge;
             return;
         }
-        let produced_before = inner.produced.0.load(Ordering::Relaxed);
+        let produced_before = inner.node.produced.now();
+let charged_before = inner.node.charged.now();
         inner.written.push_back(WrittenRun {
             produced_before,
+charged_before,
             log: Rc::downgrade(log),
             batch_count: 1,
             charge,
@@ -246,15 +321,11 @@ impl TailBudget {
     /// borrowed.
     #[doc(hidden)]
     pub fn evict(&self) {
-        let oldest_kept = self.oldest_kept(0);
         loop {
             let mut inner = self.inner.borrow_mut();
             inner.grow_for_readers();
-            let is_full = inner.held_size() > inner.limit;
-            let is_evicted = |run: &mut WrittenRun| is_full || run.produced_before < oldest_kept;
-            let Some(run) = inner.written.pop_front_if(is_evicted) else {
-                return;
-            };
+if !inner.must_evict() { return; }
+let run = inner.written.pop_front().expect("it is due");
             inner.used -= run.charge;
             if let Some(log) = run.log.upgrade() {
                 drop(inner);

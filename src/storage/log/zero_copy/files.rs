@@ -8,6 +8,7 @@ use super::runs::VerifiedRuns;
 use crate::io::{CachedFile, FileStamp, Semaphore};
 use crate::log::LogDirectory;
 use crate::log::log::LogInner;
+use crate::log::read::open_files::FileBudget;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::types::Monotonic;
 
@@ -78,7 +79,7 @@ impl CachedSegment {
 
 /// Bounds the open files and the verified runs of one directory on one shard.
 pub(in crate::log) struct CachedFiles {
-    count_max: usize,
+    pub(in crate::log) budget: FileBudget,
     /// Oldest first.
     segments: RefCell<Vec<Weak<Segment>>>,
     opening_count: Cell<usize>,
@@ -87,7 +88,7 @@ pub(in crate::log) struct CachedFiles {
 impl CachedFiles {
     pub(in crate::log) fn new(count_max: usize) -> CachedFiles {
         CachedFiles {
-            count_max,
+budget: FileBudget::new(count_max),
             segments: RefCell::default(),
             opening_count: Cell::new(0),
         }
@@ -103,11 +104,18 @@ impl CachedFiles {
     /// Returns whether one more file may be opened, after closing an unused one if necessary.
     fn make_room(&self, now: Monotonic) -> bool {
         let segments = self.open_segments();
-        let close = |segment: &Rc<Segment>| {
-            let mut cached = segment.cached.borrow_mut();
-            cached.take_if(|cached| cached.may_close(now)).is_some()
-        };
-        segments.len() + self.opening_count.get() < self.count_max || segments.iter().any(close)
+        let count = segments.len() + self.opening_count.get();
+        self.budget.resize(count + 1) > count || segments.iter().any(|it| close_unused(it, now))
+    }
+
+    /// Closes the unused files beyond the floor, and returns their lease.
+    pub(in crate::log) fn release(&self, now: Monotonic) {
+        let segments = self.open_segments();
+        let mut count = segments.len() + self.opening_count.get();
+        for segment in &segments {
+            count -= usize::from(count > self.budget.floor() && close_unused(segment, now));
+        }
+        self.budget.resize(count);
     }
 
     /// Forgets the verified runs of the oldest files beyond [`RUN_COUNT_MAX`].
@@ -124,6 +132,11 @@ impl CachedFiles {
             }
         }
     }
+}
+
+fn close_unused(segment: &Segment, now: Monotonic) -> bool {
+    let mut cached = segment.cached.borrow_mut();
+    cached.take_if(|cached| cached.may_close(now)).is_some()
 }
 
 /// Opens a segment for zero-copy reads, unless it is open. Returns `None` if that fails or the

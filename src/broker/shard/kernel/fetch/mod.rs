@@ -8,6 +8,7 @@ pub(in crate::shard) mod query;
 pub(in crate::shard) mod ranges;
 pub(in crate::shard) mod released;
 pub(in crate::shard) mod sessions;
+mod split_batches;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod subscription;
 pub(in crate::shard) mod watch;

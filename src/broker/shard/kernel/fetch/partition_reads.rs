@@ -12,8 +12,9 @@ use futures_lite::future;
 
 use super::aborted::AbortLookup;
 use super::access::{Access, access};
-use super::query::{DeferredRange, DiskPath, FetchQuery, PartitionQuery, PartitionRead};
+use super::query::{DeferredRange, DirectReads, DiskPath, FetchQuery, PartitionQuery, PartitionRead};
 use super::ranges::{COPIED_SIZE_MAX, copied};
+use super::split_batches::{self, BatchKey};
 use super::watch::WatcherHandle;
 use crate::io::{Notify, Task};
 use crate::log::{
@@ -41,7 +42,10 @@ enum Started {
 struct ColdFetch {
     target: Target,
     log: Log,
-    reading: Task<Result<Records, KafkaErrorCode>>,
+    /// Yields `None` if the page cache cannot serve the records.
+    reading: Task<Result<Option<Records>, KafkaErrorCode>>,
+    /// The request for a direct read in that case.
+    request: ReadRequest,
 }
 
 enum Records {
@@ -76,8 +80,9 @@ pub(in crate::shard) fn start(
     query: FetchQuery,
     watcher: Option<WatcherHandle>,
 ) {
-    core.metrics
-        .count(ShardCounter::FetchPartitionReads, query.items.len() as u64);
+if query.direct_reads != DirectReads::Reserved {
+core.metrics.count(ShardCounter::FetchPartitionReads, query.items.len() as u64);
+}
     let mut fetch = Fetch::new(core, &query, watcher);
     let started: Vec<Started> = query.items.iter().map(|it| fetch.read(it)).collect();
     let Some(answered) = fetch.answered else {
@@ -109,7 +114,8 @@ pub(in crate::shard) fn start(
 
 async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> PartitionRead {
     match unless_it_hangs(&core.reactor, &cold.log, (began, cold.reading)).await {
-        Some(Ok(records)) => {
+Some(Ok(None)) => cold.target.estimated(&cold.log, &cold.request),
+Some(Ok(Some(records))) => {
             let lookup = cold.target.abort_lookup(&cold.log, &records);
             let mut read = cold.target.filled(core, records);
             if let Some(lookup) = lookup {
@@ -201,14 +207,12 @@ impl<'a> Fetch<'a> {
         let Some(size_left) = self.size_left else {
             return Started::Done(target.skipped());
         };
-        let request = ReadRequest {
+        let whole = ReadRequest {
             offset: item.fetch_offset,
-            size_max: item
-                .size_max
-                .min(size_left)
-                .min(throttled_size_max.unwrap_or(usize::MAX)),
+            size_max: item.size_max.min(throttled_size_max.unwrap_or(usize::MAX)),
             end_bound,
         };
+        let request = at_most(whole, size_left);
         if target.bounds.is_remote {
             return Started::Done(self.read_remote(target, &replica, request));
         }
@@ -223,7 +227,7 @@ impl<'a> Fetch<'a> {
                 );
                 self.done(target, log, Records::Batches(batches))
             }
-            Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, request),
+            Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, whole),
             Err(error) => Started::Done(target.failed(error.kafka_code())),
         }
     }
@@ -308,7 +312,8 @@ impl<'a> Fetch<'a> {
         self.size_left = self.size_left.and_then(|left| spend(left, size));
     }
 
-    fn read_from_disk(&mut self, target: Target, log: &Log, mut request: ReadRequest) -> Started {
+    fn read_from_disk(&mut self, target: Target, log: &Log, whole: ReadRequest) -> Started {
+let mut request = at_most(whole, self.size_left.unwrap_or(0));
         // Sockets keep the pages that they are given, so only records that no truncation removes
         // are sent without a copy.
         let high_watermark = target.bounds.high_watermark;
@@ -317,24 +322,49 @@ impl<'a> Fetch<'a> {
         if is_zero_copy && let Some(records) = log.read_resident(&below(request, high_watermark)) {
             return self.done(target, log, Records::File(records));
         }
-        if !log.may_read_cold(HANGS_AFTER) {
+        if self.query.direct_reads != DirectReads::Reserved && !log.may_read_cold(HANGS_AFTER) {
             return Started::Done(target.bounds);
         }
-        let is_loaded = is_zero_copy && self.fits_page_cache();
-        if !is_loaded {
+        request.size_max = request.size_max.min(COLD_READ_SIZE);
+        let reading = if is_zero_copy && self.fits_page_cache() {
+            self.spawn_read(log.clone(), below(request, high_watermark), None)
+        } else if self.query.direct_reads == DirectReads::Estimate {
+            // The fetch divides its limit among direct reads, so this owner's share does not apply.
+            let read = target.estimated(log, &whole);
+            self.spend(read.direct_size as usize);
+            return Started::Done(read);
+        } else {
             let Some(direct_left) = self.direct_left else {
                 return Started::Done(target.skipped());
             };
             request.size_max = request.size_max.min(direct_left.max(COLD_READ_SIZE_MIN));
-            self.direct_left = spend(direct_left, request.size_max.min(COLD_READ_SIZE));
-        }
-        request.size_max = request.size_max.min(COLD_READ_SIZE);
+            self.direct_left = spend(direct_left, request.size_max);
+            let holding = self.reserve(&target, &request);
+            self.spawn_read(log.clone(), request, Some(holding))
+        };
         self.spend(request.size_max);
         Started::Cold(ColdFetch {
             target,
             log: log.clone(),
-            reading: self.spawn_read(log.clone(), request, is_loaded.then_some(high_watermark)),
+            reading,
+            request: whole,
         })
+    }
+
+    /// Sets memory aside for a direct read, so that another read's large batch cannot take it.
+    fn reserve(&self, target: &Target, request: &ReadRequest) -> Holding {
+        let reserved = request.size_max.min(self.held_left.get());
+        self.held_left.update(|left| left - reserved);
+        Holding {
+            key: BatchKey {
+                partition: target.partition,
+                generation: target.generation,
+                offset: request.offset,
+            },
+            size_max: request.size_max,
+            reserved,
+            unreserved: Rc::clone(&self.held_left),
+        }
     }
 
     /// Returns whether the unread records of the query's partitions fit into the page cache. Pages
@@ -357,15 +387,15 @@ impl<'a> Fetch<'a> {
         })
     }
 
-    /// Loads the records below `loaded_end` into the page cache. Reads directly without it, or if
-    /// that finds none: compaction may have left a follower's next batch above the high watermark.
+    /// Reads directly with `holding`, or else into the page cache. The latter can find nothing,
+    /// for example if compaction has left a follower's next batch above the high watermark.
     fn spawn_read(
         &mut self,
         log: Log,
         request: ReadRequest,
-        loaded_end: Option<Offset>,
-    ) -> Task<Result<Records, KafkaErrorCode>> {
-        let (core, held_left) = (Rc::clone(self.core), Rc::clone(&self.held_left));
+holding: Option<Holding>,
+) -> Task<Result<Option<Records>, KafkaErrorCode>> {
+let core = Rc::clone(self.core);
         let answered = self.answered.get_or_insert_default().notified();
         self.core.reactor.spawn(async move {
             if core.breaks(BrokenPromise::NeverReadsCold) {
@@ -379,14 +409,12 @@ impl<'a> Fetch<'a> {
             // After a cancellation no client sees the error.
             let turn = future::or(turn, unwanted).await;
             let turn = turn.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
-            if let Some(end) = loaded_end
-                && let Some(records) = log.read_through_cache(&below(request, end)).await
-            {
-                return Ok(Records::File(records));
-            }
-            let hold = |batches| held_or_deferred(batches, request.offset, &held_left);
+let Some(holding) = holding else {
+return Ok(log.read_through_cache(&request).await.map(Records::File));
+};
+let hold = |batches| Some(Records::Batches(holding.held_or_deferred(&core, batches)));
             let read = read_in_turn(&log, request, turn, hold).await;
-            read.map(Records::Batches).map_err(|error| {
+            read.map_err(|error| {
                 // Corruption is logged once, where it is found.
                 if !matches!(
                     error,
@@ -399,6 +427,13 @@ impl<'a> Fetch<'a> {
                 error.kafka_code()
             })
         })
+    }
+}
+
+fn at_most(request: ReadRequest, size_max: usize) -> ReadRequest {
+    ReadRequest {
+        size_max: request.size_max.min(size_max),
+        ..request
     }
 }
 
@@ -428,6 +463,14 @@ impl Target {
         PartitionRead {
             is_cut_short: true,
             ..self.bounds
+        }
+    }
+
+    /// Returns a result that leaves the records to a direct read.
+    fn estimated(self, log: &Log, request: &ReadRequest) -> PartitionRead {
+        PartitionRead {
+            direct_size: u32::try_from(log.cold_read_size(request)).unwrap_or(u32::MAX),
+            ..self.skipped()
         }
     }
 
@@ -498,27 +541,35 @@ pub(in crate::shard) async fn read_in_turn<T>(
     Ok(keep(batches))
 }
 
-/// Drops the bytes of a direct read if the response may not hold them. They are read again when the
-/// response reaches them.
-fn held_or_deferred(batches: ReadBatches, offset: Offset, left: &Cell<usize>) -> ReadBatches {
-    let size = batches.size;
-    if size == 0 {
-        return batches;
-    }
-    let Some(after) = left.get().checked_sub(size) else {
-        return ReadBatches {
+/// The memory that a response has for one direct read.
+struct Holding {
+    key: BatchKey,
+    /// The read's limit, which only a single batch exceeds.
+    size_max: usize,
+    reserved: usize,
+    /// Shared by the reads of the query.
+    unreserved: Rc<Cell<usize>>,
+}
+
+impl Holding {
+    /// Defers the batches if the response may not hold them.
+    fn held_or_deferred(self, core: &Rc<Core>, mut batches: ReadBatches) -> ReadBatches {
+        let (offset, size) = (self.key.offset, batches.size);
+        if let Some(left) = (self.unreserved.get() + self.reserved).checked_sub(size) {
+            self.unreserved.set(left);
+            if (1..=COPIED_SIZE_MAX).contains(&size) {
+                batches.pieces = vec![copied(&batches.pieces, 0, size)];
+            }
+            return batches;
+        }
+        if size > self.size_max {
+            split_batches::keep(core, self.key, &batches);
+        }
+        ReadBatches {
             pieces: Vec::new(),
             rest: Some(Rest { offset, size }),
             ..batches
-        };
-    };
-    left.set(after);
-    ReadBatches {
-        pieces: match size <= COPIED_SIZE_MAX {
-            true => vec![copied(&batches.pieces, 0, size)],
-            false => batches.pieces,
-        },
-        ..batches
+        }
     }
 }
 

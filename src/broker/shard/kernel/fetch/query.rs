@@ -26,6 +26,18 @@ pub(crate) struct FetchQuery {
     pub(crate) cold_size_max: usize,
     pub(crate) reader: FetchReader,
     pub(crate) disk_path: DiskPath,
+    pub(crate) direct_reads: DirectReads,
+}
+
+/// How an owner treats the partitions that need a direct read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum DirectReads {
+    /// Returns only [`PartitionRead::direct_size`], so that the fetch can reserve memory first.
+    Estimate,
+    /// Reads them. An earlier query has estimated them and checked that their disks respond.
+    Reserved,
+    /// Reads them without an earlier query.
+    Immediate,
 }
 
 /// A read of one partition.
@@ -84,6 +96,8 @@ pub(crate) struct PartitionRead {
     /// Whole batches after `records`.
     pub(in crate::shard) rest: Option<Box<DeferredRange>>,
     pub(crate) is_from_disk: bool,
+    /// The estimated bytes of a direct read that has not been started; else 0.
+    pub(crate) direct_size: u32,
     /// The records are from the object store, or the partition has none because it waits for that.
     pub(crate) is_remote: bool,
     /// The read ended at a limit, not at the end of the log, so waiting would add nothing.
@@ -150,6 +164,7 @@ impl PartitionRead {
             records: Vec::new(),
             rest: None,
             is_from_disk: false,
+direct_size: 0,
             is_remote: false,
             is_cut_short: false,
             generation: 0,

@@ -2,9 +2,8 @@
 //! pins only what is being sent.
 //!
 //! # Non-obvious
-//! - A batch that is larger than what may be sent at once goes in parts. Each time all of it is
-//!   read and checked, and the part copied: between two parts nothing is held, not even a place in
-//!   a file, which may become another segment's meanwhile.
+//! - A batch that is larger than what may be sent at once goes in chunks, which are copies. Between
+//!   them the response holds nothing, and the owner keeps the batch if `split_batches` has space.
 
 use std::future::Future;
 use std::rc::Rc;
@@ -13,6 +12,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::partition_reads::{Source, count_bytes, read_in_turn};
 use super::query::{DeferredRange, RangeChunk, RangeQuery};
+use super::split_batches::{self, BatchKey};
 use crate::log::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
@@ -90,24 +90,29 @@ async fn read(
         };
         return taken(&core, Source::Remote, batches, &range, size_max);
     }
-    let take = |batches: ReadBatches| match changed_since() {
-        Some(generation) => Err(generation),
-        None => Ok(taken(
-            &core,
-            batches.source.into(),
-            batches,
-            &range,
-            size_max,
-        )),
+    let key = BatchKey::first_of(&range);
+    let take = |batches: ReadBatches| {
+        if let Some(generation) = changed_since() {
+            return Err(generation);
+        }
+        // Only a single batch exceeds the request's limit.
+        if let Some(key) = key.filter(|_| batches.size > request.size_max) {
+            split_batches::keep(&core, key, &batches);
+        }
+        let source = batches.source.into();
+        Ok(taken(&core, source, batches, &range, size_max))
     };
     let current = match (changed_since(), log.read(request).map_err(failed)?) {
         (Some(generation), _) => Err(generation),
         (None, ReadOutcome::Batches(batches)) => take(batches),
-        (None, ReadOutcome::Cold) => {
-            let turn = log.cold_turn(&request).await;
-            let read = read_in_turn(log, request, turn, take).await;
-            read.map_err(failed)?
-        }
+        (None, ReadOutcome::Cold) => match key.and_then(|it| core.fetches.split_batches.take(it)) {
+            Some(batch) => take(batch),
+            None => {
+                let turn = log.cold_turn(&request).await;
+                let read = read_in_turn(log, request, turn, take).await;
+                read.map_err(failed)?
+            }
+        },
     };
     let generation = match current {
         Ok(read) => return read,
@@ -151,7 +156,7 @@ fn cut(batches: ReadBatches, range: &DeferredRange, size_max: usize) -> RangeChu
         true => DeferredRange {
             skipped_size: range.skipped_size + taken,
             size,
-            // From disk the whole batch is read for every part of it: the fewer the better.
+            // The owner may have to read the whole batch for each chunk.
             preferred_size: match batches.source {
                 ReadSource::Disk => available - taken,
                 ReadSource::Memory => 0,

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use super::query::{
-    DeferredRange, DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead, RangeChunk,
+    DeferredRange, DirectReads, DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead, RangeChunk,
     RangeQuery,
 };
 use super::watch::{Slot, Watcher};
@@ -165,6 +165,7 @@ impl Shard {
             },
             // A `FetchOutcome` cannot hold a range of a file.
             disk_path: DiskPath::Direct,
+direct_reads: DirectReads::Immediate,
         };
         let reads = self
             .core

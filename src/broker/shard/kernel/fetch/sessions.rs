@@ -45,7 +45,9 @@ impl Shard {
         let core = &self.core;
         let (now, random) = (core.reactor.now(), core.reactor.random());
         let mut sessions = core.fetches.sessions(is_follower).borrow_mut();
-        sessions.open(now, random, api_version, topics, answers)
+        let id = sessions.open(now, random, api_version, topics, answers);
+if id == 0 && !is_follower { core.session_declined(); }
+id
     }
 
     /// Closes a session for want of room.

@@ -6,16 +6,16 @@ use std::rc::Rc;
 
 use super::partition_reads;
 use super::query::{FetchQuery, PartitionRead};
+use super::split_batches::SplitBatches;
 use super::subscription::Subscriptions;
 use super::watch::Watcher;
-use crate::config::BrokerConfig;
 use crate::fetch_session::SessionCache;
 use crate::io::{Notify, Reactor};
 use crate::metrics::{ShardCounter, ShardGauge, ShardMetrics};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::gauges::gauge;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{Monotonic, ShardId};
+use crate::types::{Lease, Monotonic, ShardId};
 
 /// Sessions that each shard reserves for followers.
 const FOLLOWER_SESSION_COUNT_MAX: usize = 256;
@@ -25,20 +25,22 @@ pub(in crate::shard) struct Fetches {
     pub(super) waits: RefCell<BTreeMap<u64, Notify>>,
     pub(super) watcher_count: Cell<u64>,
     pub(super) subscriptions: RefCell<Subscriptions>,
+pub(super) split_batches: SplitBatches,
     consumer_sessions: RefCell<SessionCache>,
     follower_sessions: RefCell<SessionCache>,
 }
 
 impl Fetches {
-    pub(in crate::shard) fn new(config: &BrokerConfig, reactor: &Reactor) -> Fetches {
+    pub(in crate::shard) fn new(session_slots: Lease, reactor: &Reactor) -> Fetches {
         let (shard, count) = (reactor.shard().index(), reactor.shard_count());
-        let cache = |slots| RefCell::new(SessionCache::of_shard(slots, shard, count));
+        let cache = |slots| RefCell::new(SessionCache::leasing(slots, shard, count));
         Fetches {
             waits: RefCell::default(),
             watcher_count: Cell::new(0),
             subscriptions: RefCell::default(),
-            consumer_sessions: cache(config.max_incremental_fetch_session_cache_slots),
-            follower_sessions: cache(FOLLOWER_SESSION_COUNT_MAX * count),
+            split_batches: SplitBatches::default(),
+consumer_sessions: cache(session_slots),
+            follower_sessions: cache(Lease::fixed(FOLLOWER_SESSION_COUNT_MAX)),
         }
     }
 
@@ -48,6 +50,11 @@ impl Fetches {
         } else {
             &self.consumer_sessions
         }
+    }
+
+    /// Returns the slots of stale consumer sessions to the node.
+    pub(in crate::shard) fn release_sessions(&self, now: Monotonic) {
+        self.consumer_sessions.borrow_mut().release_stale(now);
     }
 
     pub(in crate::shard) fn wake(&self, watcher: u64) {

@@ -14,19 +14,11 @@ const PARTITIONS_SHARE: u64 = 2;
 
 /// Sealed segments that readers have opened stay open in this part of what connections leave to
 /// files: one of so many, shared by all shards and log directories.
-const SEALED_FILES_SHARE: u64 = 4;
+const SEALED_FILES_SHARE: u64 = 2;
 
-/// More of them gain nothing, per directory and shard.
-const SEALED_FILES_MAX: u64 = 256;
-
-/// How many sealed segments a shard keeps open for readers in each of its directories.
-pub(in crate::shard) fn sealed_files_max(reactor: &Reactor, directory_count: usize) -> usize {
-    let Some(descriptors) = reactor.descriptors() else {
-        return SEALED_FILES_MAX as usize;
-    };
-    let sharers = (reactor.shard_count() * directory_count) as u64;
-    let share = descriptors.for_files() / SEALED_FILES_SHARE / sharers;
-    share.min(SEALED_FILES_MAX) as usize
+/// Returns how many files the node keeps open for readers; `None` if the system reports no limit.
+pub(in crate::shard) fn sealed_files_total(reactor: &Reactor) -> Option<usize> {
+    Some((reactor.descriptors()?.for_files() / SEALED_FILES_SHARE) as usize)
 }
 
 /// How many partitions may be made beside those in the image; `None` where nothing limits them.
@@ -112,7 +104,7 @@ mod tests {
         // Connections have the others.
         assert_eq!(left(768, 1024, 0), 64);
         assert_eq!(left(896, 1024, 0), 0);
-        assert_eq!(left(996_000, 1_000_000, 0), 976);
+        assert_eq!(left(980_000, 1_000_000, 0), 1808);
     }
 
     #[test]
