@@ -9,6 +9,7 @@
 
 mod break_flags;
 mod broker;
+mod budgets;
 mod cluster;
 mod config_changes;
 mod connection_rate;

@@ -177,13 +177,19 @@ impl Answer {
             Piece::File(_) => false,
             Piece::Range(range) => {
                 let wanted = range.size.min(left);
-                let read = node.response_memory.begin_read(&node.shard, range.partition, wanted);
+                let read = node
+                    .response_memory
+                    .begin_read(&node.shard, range.partition, wanted);
                 // Only the first range may be split: reading part of a batch costs a copy.
                 if read.size() < range.size && !queries.is_empty() {
                     return false;
                 }
                 let size_max = read.size().max(WINDOW_SIZE_MIN).min(wanted);
-                left = if size_max < range.size { 0 } else { left - size_max };
+                left = if size_max < range.size {
+                    0
+                } else {
+                    left - size_max
+                };
                 queries.push(RangeQuery { range, size_max });
                 pending.push(read);
                 true

@@ -243,7 +243,11 @@ fn first_failure(shards: io::Shards<Result<(), ShardError>>) -> String {
     "no error was reported".to_owned()
 }
 
-fn divide_memory(config: &mut BrokerConfig, limit: Option<u64>, shard_count: usize) -> MemoryBudget {
+fn divide_memory(
+    config: &mut BrokerConfig,
+    limit: Option<u64>,
+    shard_count: usize,
+) -> MemoryBudget {
     let memory = MemoryBudget::apply(config, limit, shard_count);
     if memory.shard_tail_cache_bytes == 0 && !config.has_fixed_tail_cache() {
         logging::warn!(

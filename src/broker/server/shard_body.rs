@@ -59,7 +59,7 @@ type Report = Arc<dyn Fn(Result<BrokerInfo, ShardError>) + Send + Sync>;
 pub struct BrokerPlan {
     config: Arc<BrokerConfig>,
     shards: ShardPlan,
-response_pools: ResponsePools,
+    response_pools: ResponsePools,
     counts: ConnectionCounts,
     creators: Creators,
     listings: ListingCache,
@@ -89,7 +89,7 @@ impl BrokerPlan {
         let config = Arc::new(config);
         BrokerPlan {
             shards: ShardPlan::new(Arc::clone(&config), shard_count),
-response_pools: ResponsePools::new(&config, shard_count),
+            response_pools: ResponsePools::new(&config, shard_count),
             telemetry: config.telemetry_size_max().map(Telemetry::new),
             config,
             counts: ConnectionCounts::new(shard_count),
@@ -486,10 +486,7 @@ fn serve_connections(
         let answers = &probed.response_memory;
         for (gauge, value) in [
             (ShardGauge::RequestMemoryBytes, memory.used()),
-            (
-                ShardGauge::ResponseMemoryBytes,
-                answers.used(),
-            ),
+            (ShardGauge::ResponseMemoryBytes, answers.used()),
             (ShardGauge::RequestMemoryLimitBytes, memory.capacity()),
             (
                 ShardGauge::RequestMemoryWaiters,

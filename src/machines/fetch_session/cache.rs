@@ -333,10 +333,12 @@ impl SessionCache {
             return false;
         }
         let count = self.sessions.len() + 1;
-if count < self.ids.len() && self.slots.resize(count) == count {
+        if count < self.ids.len() && self.slots.resize(count) == count {
             return true;
         }
-        let Some((last_used_at, longest_unused)) = self.by_last_use.first() else { return false; };
+        let Some((last_used_at, longest_unused)) = self.by_last_use.first() else {
+            return false;
+        };
         let evicted = match now.since(*last_used_at) > EVICTION_AGE_MIN {
             true => *longest_unused,
             false => match self.evictable.first() {
@@ -345,7 +347,7 @@ if count < self.ids.len() && self.slots.resize(count) == count {
             },
         };
         self.vacate(evicted);
-self.eviction_count += 1;
+        self.eviction_count += 1;
         true
     }
 
@@ -356,13 +358,13 @@ self.eviction_count += 1;
     }
 
     fn remove(&mut self, id: i32) -> Option<Rc<RefCell<FetchSession>>> {
-let session = self.vacate(id)?;
-self.slots.resize(self.sessions.len());
-Some(session)
-}
+        let session = self.vacate(id)?;
+        self.slots.resize(self.sessions.len());
+        Some(session)
+    }
 
-/// Removes a session but keeps its slot, which another shard could otherwise lease.
-fn vacate(&mut self, id: i32) -> Option<Rc<RefCell<FetchSession>>> {
+    /// Removes a session but keeps its slot, which another shard could otherwise lease.
+    fn vacate(&mut self, id: i32) -> Option<Rc<RefCell<FetchSession>>> {
         let entry = self.sessions.remove(&id)?;
         self.by_last_use.remove(&(entry.last_used_at, id));
         self.evictable.remove(&(entry.partition_count, id));

@@ -60,7 +60,7 @@ impl Descriptors {
     /// How many connections leave to files: a quarter, and no more than they need.
     pub fn for_files(&self) -> u64 {
         let needed = (self.limit / LARGE_FILES_SHARE).clamp(FILES_COUNT_USUAL, FILES_COUNT_MAX);
-(self.limit / FILES_SHARE).min(needed)
+        (self.limit / FILES_SHARE).min(needed)
     }
 }
 

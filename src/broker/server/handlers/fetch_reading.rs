@@ -14,12 +14,12 @@ use crate::partition::Isolation;
 use crate::protocol::from_uuid;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
+use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::shard::{
-    DELIVERED_SIZE_MAX, DirectReads, DiskPath, FetchQuery, FetchReader, FollowerAccess, PartitionQuery,
-    PartitionRead, Subscription, SubscriptionTerms, TopicView,
+    DELIVERED_SIZE_MAX, DirectReads, DiskPath, FetchQuery, FetchReader, FollowerAccess,
+    PartitionQuery, PartitionRead, Subscription, SubscriptionTerms, TopicView,
 };
 use crate::types::{KafkaErrorCode, ShardId, TopicIdPartition};
 
@@ -41,6 +41,9 @@ const NO_LEADER_EPOCH: i32 = -1;
 /// The owners divide at least this many bytes of a follower's fetch. A follower raises its limit by
 /// what it receives, so idle owners must not take a small limit away from a busy one.
 const FOLLOWER_DIVIDED_SIZE_MIN: usize = 8 << 20;
+
+/// While its direct reads return no records, a fetch tries further partitions for this long.
+const EMPTY_READS_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The longest wait that is granted, whatever a client asks for.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(600);
@@ -304,7 +307,10 @@ impl Reading {
     ) -> Result<Vec<usize>, CloseReason> {
         let shard = &call.node.shard;
         let asked = Vec::from_iter(queries.into_iter().map(|(owner, (indexes, query))| {
-            (indexes, shard.read_partitions(owner, query, &self.subscription))
+            (
+                indexes,
+                shard.read_partitions(owner, query, &self.subscription),
+            )
         }));
         let mut estimated = Vec::new();
         for (indexes, reads) in asked {
@@ -332,7 +338,8 @@ impl Reading {
         owner_count: usize,
     ) -> Result<(), CloseReason> {
         unread.sort_unstable();
-        while let Some(&first) = unread.first() {
+        let deadline = call.node.reactor.now() + EMPTY_READS_TIME_MAX;
+        while !unread.is_empty() {
             let size_before = self.size;
             let size_left = self.size_max.saturating_sub(self.size);
             let mut plan = DirectPlan::new(&call.node, size_left, owner_count);
@@ -352,8 +359,8 @@ impl Reading {
                 false
             });
             self.ask(call, queries).await?;
-            // Unreadable partitions stay at the front of a session, and must not starve the rest.
-            if self.size > size_before || !self.reads[first].error.is_error() {
+            // Partitions without records stay at a session's front, and must not starve the rest.
+            if self.size > size_before || call.node.reactor.now() >= deadline {
                 break;
             }
         }

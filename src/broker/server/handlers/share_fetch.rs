@@ -41,8 +41,8 @@ use crate::protocol::latest::share_fetch_response::{
 use crate::protocol::latest::{ShareFetchRequest, ShareFetchResponse};
 use crate::protocol::{CheckedBody, RecordPieces, encode_share_fetch_response, from_uuid, to_uuid};
 use crate::server::answer::Answer;
-use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::shard::{
     AcquireTerms, AcquiredRecords, Capacity, DeferredRecords, ShareSession, ShareWait,
 };
@@ -297,9 +297,9 @@ impl<'a> Fetch<'a> {
         woken: Option<BTreeSet<ShardId>>,
     ) -> Result<bool, CloseReason> {
         let mut terms = self.terms;
-let mut memory = self.call.node.response_memory.reserve(terms.capacity.size);
-let granted = memory.size().max(WINDOW_SIZE_MIN);
-terms.capacity.memory_size = granted;
+        let mut memory = self.call.node.response_memory.reserve(terms.capacity.size);
+        let granted = memory.size().max(WINDOW_SIZE_MIN);
+        terms.capacity.memory_size = granted;
         let mut has_result = false;
         for (owner, rotation) in wait.owners(&terms) {
             let is_woken = woken.as_ref().is_none_or(|it| it.contains(&owner));
@@ -323,8 +323,8 @@ terms.capacity.memory_size = granted;
                 }
             }
         }
-memory.resize(granted - terms.capacity.memory_size);
-self.memory = Some(memory);
+        memory.resize(granted - terms.capacity.memory_size);
+        self.memory = Some(memory);
         Ok(has_result)
     }
 }

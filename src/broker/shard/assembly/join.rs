@@ -57,7 +57,7 @@ impl Shard {
         let owners = Rc::new(RefCell::new(owners));
         let (timelines, counts) = (plan.timelines, metrics.clone());
         let recorder = Recorder::new(reactor, counts, timelines, Rc::clone(&owners), is_tracking);
-let tail_budget = TailBudget::of_shard(plan.tail_cache, reactor.shard());
+        let tail_budget = TailBudget::of_shard(plan.tail_cache, reactor.shard());
         if !plan.config.has_fixed_tail_cache() {
             tail_budget.start_small();
         }
@@ -94,7 +94,7 @@ let tail_budget = TailBudget::of_shard(plan.tail_cache, reactor.shard());
                 replicas: Replicas::new(plan.offline, plan.producer_usage),
                 cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
                 fetches: Fetches::new(plan.budgets.lease_sessions(), reactor),
-budgets: plan.budgets,
+                budgets: plan.budgets,
                 lifecycle: Lifecycle::default(),
                 replication: Replication::new(
                     &plan.config,
@@ -108,8 +108,8 @@ budgets: plan.budgets,
                 config: plan.config,
             }),
         };
-shard.core.connect_tail_cache();
-start_tasks(&shard.core, plan.step_received);
+        shard.core.connect_tail_cache();
+        start_tasks(&shard.core, plan.step_received);
         shard
     }
 }

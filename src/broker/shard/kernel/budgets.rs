@@ -83,7 +83,11 @@ impl Core {
         directory.share_rings(self.budgets.rings.lease(1));
         let files = self.budgets.files.get_or_init(|| {
             sealed_files_total(&self.reactor).map_or(Vec::new(), |total| {
-                divide_files(total, self.reactor.shard_count(), self.config.log_dirs.len())
+                divide_files(
+                    total,
+                    self.reactor.shard_count(),
+                    self.config.log_dirs.len(),
+                )
             })
         });
         let core = Rc::downgrade(self);
@@ -140,7 +144,10 @@ mod tests {
     fn a_stuck_directory_leaves_the_floors_and_half_of_the_pool_of_files() {
         let budgets = divide_files(2048, 32, 8);
         let mut leases = [0, 0, 1, 2].map(|directory| budgets[directory].lease(1));
-        assert_eq!(leases.each_mut().map(|it| it.resize(9999)), [514, 2, 514, 2]);
+        assert_eq!(
+            leases.each_mut().map(|it| it.resize(9999)),
+            [514, 2, 514, 2]
+        );
         assert_eq!(divide_files(2048, 32, 1)[0].lease(1).resize(9999), 1040);
         // There are more holders than files.
         assert_eq!(divide_files(2048, 192, 8)[0].lease(1).resize(256), 256);

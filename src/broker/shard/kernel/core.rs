@@ -54,7 +54,7 @@ pub(in crate::shard) struct Core {
     pub(in crate::shard) directories: RefCell<Directories>,
     /// Shared by all directories.
     pub(in crate::shard) tail_budget: TailBudget,
-pub(in crate::shard) budgets: Arc<NodeBudgets>,
+    pub(in crate::shard) budgets: Arc<NodeBudgets>,
     pub(in crate::shard) journals: Journals,
     pub(in crate::shard) decompressor: RefCell<Decompressor>,
     pub(in crate::shard) probe: RefCell<Option<Probe>>,

@@ -359,7 +359,7 @@ impl Core {
 
     async fn open_directory(
         self: &Rc<Core>,
-index: usize,
+        index: usize,
         plan: &DirectoryPlan,
     ) -> Result<LogDirectory, LogError> {
         let failed = Rc::downgrade(self);
@@ -386,7 +386,7 @@ index: usize,
         let (space, journals) = (plan.space.clone(), self.journals.clone());
         let opened = LogDirectory::open_shared(&self.reactor, options, space, journals);
         let directory = opened.await?;
-self.share_budgets(index, &directory);
+        self.share_budgets(index, &directory);
         directory.configure_flushes(&budgets);
         directory.share_route(plan.route.clone());
         if let Some(budget) = &plan.disk_budget {

@@ -304,17 +304,35 @@ mod tests {
         let rings = |setting: &str, shard_count: usize| {
             let mut config = config(&["log.dirs=/a,/b,/c,/d,/e,/f,/g,/h", setting]);
             MemoryBudget::apply(&mut config, Some(256 * GIB), shard_count);
-            let (budget, wanted) = (config.ring_budget(shard_count), config.ring_size(shard_count));
+            let (budget, wanted) = (
+                config.ring_budget(shard_count),
+                config.ring_size(shard_count),
+            );
             let mut leases = Vec::from_iter((0..8 * shard_count).map(|_| budget.lease(1)));
             let sizes = Vec::from_iter(leases.iter_mut().map(|it| it.resize(wanted as usize)));
             let sum: usize = sizes.iter().sum();
-            [sizes[0], sizes[shard_count - 1], sizes[sizes.len() - 1], sum].map(|it| it >> 10)
+            [
+                sizes[0],
+                sizes[shard_count - 1],
+                sizes[sizes.len() - 1],
+                sum,
+            ]
+            .map(|it| it >> 10)
         };
-        assert_eq!(rings("memory.total.bytes=0", 128), [23040, 23040, 2560, 1024 * 5120]);
-        assert_eq!(rings("memory.total.bytes=0", 2), [32768, 32768, 32768, 16 * 32768]);
+        assert_eq!(
+            rings("memory.total.bytes=0", 128),
+            [23040, 23040, 2560, 1024 * 5120]
+        );
+        assert_eq!(
+            rings("memory.total.bytes=0", 2),
+            [32768, 32768, 32768, 16 * 32768]
+        );
         assert_eq!(rings("shard.journal.bytes=67108864", 128)[..3], [65536; 3]);
         assert_eq!(rings("shard.journal.bytes=0", 128), [0; 4]);
-        assert_eq!(config(&[]).settings.number(JOURNAL_KEY), RING_SIZE_DEFAULT as i64);
+        assert_eq!(
+            config(&[]).settings.number(JOURNAL_KEY),
+            RING_SIZE_DEFAULT as i64
+        );
     }
 
     #[test]

@@ -68,7 +68,7 @@ impl JournalState {
             starting: Semaphore::new(1),
             changing: Semaphore::new(1),
             unlinking: Semaphore::new(checkpoint::IN_FLIGHT_MAX),
-ring_lease: RefCell::new(Lease::fixed(usize::MAX)),
+            ring_lease: RefCell::new(Lease::fixed(usize::MAX)),
         }
     }
 }
@@ -250,8 +250,8 @@ impl LogDirectory {
             total => total / DISK_DIVISOR / self.reactor().shard_count() as u64,
         };
         let wanted = options.ring_size.min(share) as usize;
-let granted = self.journal_state().ring_lease.borrow_mut().resize(wanted);
-let ring_size = (granted as u64 / RING_SIZE_MIN).max(1) * RING_SIZE_MIN;
+        let granted = self.journal_state().ring_lease.borrow_mut().resize(wanted);
+        let ring_size = (granted as u64 / RING_SIZE_MIN).max(1) * RING_SIZE_MIN;
         // Elsewhere a store may need new blocks, or wait for a server.
         let writes_in_place = matches!(
             facts.file_system,

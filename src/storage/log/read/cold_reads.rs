@@ -48,8 +48,8 @@ impl ColdReads {
             turns: Semaphore::new(COLD_READS_SIZE_MAX),
             large_searches: Semaphore::new(1),
             cached_files: CachedFiles::new(files_max),
-direct_files: DirectFiles::new(files_max),
-ahead: RefCell::default(),
+            direct_files: DirectFiles::new(files_max),
+            ahead: RefCell::default(),
             under_way: Cell::new(0),
             began_at: Cell::new(Monotonic(0)),
             tried_at: Cell::new(Monotonic(0)),
@@ -79,7 +79,8 @@ ahead: RefCell::default(),
         let (mut ahead, now) = (self.ahead.borrow_mut(), self.reactor.now());
         ahead.retain(|(data, _)| data.strong_count() > 0);
         if ahead.len() == READS_AHEAD_MAX {
-            let (oldest, _) = ahead.pop_front_if(|(_, at)| now.since(*at) > READ_AHEAD_KEPT_TIME)?;
+            let (oldest, _) =
+                ahead.pop_front_if(|(_, at)| now.since(*at) > READ_AHEAD_KEPT_TIME)?;
             oldest.upgrade().expect("it was retained").take();
         }
         let data = Rc::new(AheadData::default());

@@ -39,7 +39,9 @@ fn with_boundaries<T>(
     measure: impl FnOnce(Boundaries<'_>) -> T,
 ) -> Option<T> {
     let interval = log.config.borrow().index_interval_bytes;
-    let index = segment.loaded_index().filter(|_| interval <= INTERVAL_MAX)?;
+    let index = segment
+        .loaded_index()
+        .filter(|_| interval <= INTERVAL_MAX)?;
     Some(measure(Boundaries {
         index: &index.borrow(),
         interval,

@@ -224,7 +224,7 @@ pub(in crate::log) async fn read_segment(
     if let Some(ahead) = take_read_ahead(log, segment, request.offset) {
         let place = Place {
             position: ahead.position,
-read_size: read_size::at_batch(log, segment, ahead.position, request),
+            read_size: read_size::at_batch(log, segment, ahead.position, request),
             is_sequential: true,
             continuity: Continuity::at(log, segment, ahead.next_offset),
         };
@@ -234,7 +234,7 @@ read_size: read_size::at_batch(log, segment, ahead.position, request),
     let index = sealed_index::load(log, segment).await?;
     let place_at = |start: IndexStart| Place {
         position: start.position,
-read_size: read_size::at_entry(log, segment, start, request),
+        read_size: read_size::at_entry(log, segment, start, request),
         is_sequential: false,
         continuity: Continuity::at_index(log, segment, start),
     };
@@ -335,7 +335,7 @@ async fn read_from(
                     return Err(LogError::corrupt(&path, place.position, fault));
                 }
                 let planned = read_size::at_batch(log, segment, place.position, request);
-place.read_size = planned.max(needed as u64);
+                place.read_size = planned.max(needed as u64);
             }
         }
     }
@@ -489,7 +489,7 @@ fn take_read_ahead(log: &LogInner, segment: &Segment, offset: Offset) -> Option<
 /// Remembers where a reader will go on; one that has come back to its place before also gets its
 /// next bytes read ahead, if so many are written: the disk works while the client takes the last.
 fn remember(source: &Source<'_>, next_offset: Offset, place: &Place) {
-let (log, segment) = (source.log, source.segment);
+    let (log, segment) = (source.log, source.segment);
     if segment.is_dropped() {
         return;
     }
@@ -501,7 +501,9 @@ let (log, segment) = (source.log, source.segment);
     let reads = log.directory.cold_reads();
     let data = is_worth_it.then(|| reads.reserve_ahead()).flatten();
     if let Some(data) = &data {
-        let reading = source.file.read_at(position, size as usize, IoClass::Background);
+        let reading = source
+            .file
+            .read_at(position, size as usize, IoClass::Background);
         data.replace(Some(reading));
     }
     let mut places = log.read_ahead.borrow_mut();

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod allocate_ahead;
+mod budgets;
 mod checkpoints;
 mod compaction;
 mod durable_writes;

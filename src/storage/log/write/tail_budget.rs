@@ -168,9 +168,9 @@ struct WrittenRun {
     charged_before: u64,
 }
 
-/// A dropped log's batches stay only if they have this many bytes. Their runs keep the allocation of
-/// the log itself, which is not charged.
-const RETIRED_SIZE_MIN: usize = 256 << 10;
+/// A dropped log's batches stay only if they have this many bytes. Their runs keep the allocation
+/// of the log itself, which is not charged.
+const RETIRED_SIZE_MIN: usize = 64 << 10;
 
 /// The runs are searched for those of dropped logs once this costs at most so many steps for each.
 const RUNS_PER_DROPPED_LOG: usize = 256;
@@ -201,7 +201,10 @@ impl TailBudget {
                 written: VecDeque::new(),
                 retired: BTreeMap::new(),
                 dropped_count: 0,
-node, shard, lease, wake: Box::new(|_| {}),
+                node,
+                shard,
+                lease,
+                wake: Box::new(|_| {}),
             })),
         }
     }
@@ -263,15 +266,15 @@ node, shard, lease, wake: Box::new(|_| {}),
     #[doc(hidden)]
     pub fn request_received(&self, size: usize) {
         let mut inner = self.inner.borrow_mut();
-if let Some(time) = inner.node.produced.advance(size) {
-inner.node.produced.wake_overdue(time, &*inner.wake);
+        if let Some(time) = inner.node.produced.advance(size) {
+            inner.node.produced.wake_overdue(time, &*inner.wake);
         }
     }
 
     /// Returns the bytes of all produce requests that the broker has received.
-#[doc(hidden)]
-pub fn received_size(&self) -> u64 {
-self.inner.borrow().node.produced.now()
+    #[doc(hidden)]
+    pub fn received_size(&self) -> u64 {
+        self.inner.borrow().node.produced.now()
     }
 
     /// Returns the [`TailBudget::received_size`] from which requests may stay in memory, if they
@@ -290,9 +293,11 @@ self.inner.borrow().node.produced.now()
     pub(in crate::log) fn batch_written(&self, log: &Rc<LogInner>, charge: usize) {
         let mut inner = self.inner.borrow_mut();
         inner.used += charge;
-if let Some(time) = inner.node.charged.advance(charge) && inner.node.is_low() {
-inner.node.charged.wake_overdue(time, &*inner.wake);
-}
+        if let Some(time) = inner.node.charged.advance(charge)
+            && inner.node.is_low()
+        {
+            inner.node.charged.wake_overdue(time, &*inner.wake);
+        }
         inner.unmissed_size += charge;
         if inner.unmissed_size / UNMISSED_FACTOR > inner.limit {
             inner.limit = (inner.limit / 4 * 3).max(inner.limit_min);
@@ -307,10 +312,10 @@ inner.node.charged.wake_overdue(time, &*inner.wake);
             return;
         }
         let produced_before = inner.node.produced.now();
-let charged_before = inner.node.charged.now();
+        let charged_before = inner.node.charged.now();
         inner.written.push_back(WrittenRun {
             produced_before,
-charged_before,
+            charged_before,
             log: Rc::downgrade(log),
             batch_count: 1,
             charge,
@@ -324,8 +329,10 @@ charged_before,
         loop {
             let mut inner = self.inner.borrow_mut();
             inner.grow_for_readers();
-if !inner.must_evict() { return; }
-let run = inner.written.pop_front().expect("it is due");
+            if !inner.must_evict() {
+                return;
+            }
+            let run = inner.written.pop_front().expect("it is due");
             inner.used -= run.charge;
             if let Some(log) = run.log.upgrade() {
                 drop(inner);

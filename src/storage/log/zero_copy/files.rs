@@ -88,7 +88,7 @@ pub(in crate::log) struct CachedFiles {
 impl CachedFiles {
     pub(in crate::log) fn new(count_max: usize) -> CachedFiles {
         CachedFiles {
-budget: FileBudget::new(count_max),
+            budget: FileBudget::new(count_max),
             segments: RefCell::default(),
             opening_count: Cell::new(0),
         }

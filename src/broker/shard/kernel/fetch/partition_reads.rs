@@ -12,7 +12,9 @@ use futures_lite::future;
 
 use super::aborted::AbortLookup;
 use super::access::{Access, access};
-use super::query::{DeferredRange, DirectReads, DiskPath, FetchQuery, PartitionQuery, PartitionRead};
+use super::query::{
+    DeferredRange, DirectReads, DiskPath, FetchQuery, PartitionQuery, PartitionRead,
+};
 use super::ranges::{COPIED_SIZE_MAX, copied};
 use super::split_batches::{self, BatchKey};
 use super::watch::WatcherHandle;
@@ -80,9 +82,10 @@ pub(in crate::shard) fn start(
     query: FetchQuery,
     watcher: Option<WatcherHandle>,
 ) {
-if query.direct_reads != DirectReads::Reserved {
-core.metrics.count(ShardCounter::FetchPartitionReads, query.items.len() as u64);
-}
+    if query.direct_reads != DirectReads::Reserved {
+        core.metrics
+            .count(ShardCounter::FetchPartitionReads, query.items.len() as u64);
+    }
     let mut fetch = Fetch::new(core, &query, watcher);
     let started: Vec<Started> = query.items.iter().map(|it| fetch.read(it)).collect();
     let Some(answered) = fetch.answered else {
@@ -114,8 +117,8 @@ core.metrics.count(ShardCounter::FetchPartitionReads, query.items.len() as u64);
 
 async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> PartitionRead {
     match unless_it_hangs(&core.reactor, &cold.log, (began, cold.reading)).await {
-Some(Ok(None)) => cold.target.estimated(&cold.log, &cold.request),
-Some(Ok(Some(records))) => {
+        Some(Ok(None)) => cold.target.estimated(&cold.log, &cold.request),
+        Some(Ok(Some(records))) => {
             let lookup = cold.target.abort_lookup(&cold.log, &records);
             let mut read = cold.target.filled(core, records);
             if let Some(lookup) = lookup {
@@ -313,7 +316,7 @@ impl<'a> Fetch<'a> {
     }
 
     fn read_from_disk(&mut self, target: Target, log: &Log, whole: ReadRequest) -> Started {
-let mut request = at_most(whole, self.size_left.unwrap_or(0));
+        let mut request = at_most(whole, self.size_left.unwrap_or(0));
         // Sockets keep the pages that they are given, so only records that no truncation removes
         // are sent without a copy.
         let high_watermark = target.bounds.high_watermark;
@@ -331,7 +334,10 @@ let mut request = at_most(whole, self.size_left.unwrap_or(0));
         } else if self.query.direct_reads == DirectReads::Estimate {
             // The fetch divides its limit among direct reads, so this owner's share does not apply.
             let read = target.estimated(log, &whole);
-            self.spend(read.direct_size as usize);
+            // Cached records leave space for one of them.
+            if self.direct_left.take().is_some() {
+                self.spend(read.direct_size as usize);
+            }
             return Started::Done(read);
         } else {
             let Some(direct_left) = self.direct_left else {
@@ -393,9 +399,9 @@ let mut request = at_most(whole, self.size_left.unwrap_or(0));
         &mut self,
         log: Log,
         request: ReadRequest,
-holding: Option<Holding>,
-) -> Task<Result<Option<Records>, KafkaErrorCode>> {
-let core = Rc::clone(self.core);
+        holding: Option<Holding>,
+    ) -> Task<Result<Option<Records>, KafkaErrorCode>> {
+        let core = Rc::clone(self.core);
         let answered = self.answered.get_or_insert_default().notified();
         self.core.reactor.spawn(async move {
             if core.breaks(BrokenPromise::NeverReadsCold) {
@@ -409,10 +415,10 @@ let core = Rc::clone(self.core);
             // After a cancellation no client sees the error.
             let turn = future::or(turn, unwanted).await;
             let turn = turn.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
-let Some(holding) = holding else {
-return Ok(log.read_through_cache(&request).await.map(Records::File));
-};
-let hold = |batches| Some(Records::Batches(holding.held_or_deferred(&core, batches)));
+            let Some(holding) = holding else {
+                return Ok(log.read_through_cache(&request).await.map(Records::File));
+            };
+            let hold = |batches| Some(Records::Batches(holding.held_or_deferred(&core, batches)));
             let read = read_in_turn(&log, request, turn, hold).await;
             read.map_err(|error| {
                 // Corruption is logged once, where it is found.

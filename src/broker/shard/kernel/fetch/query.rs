@@ -164,7 +164,7 @@ impl PartitionRead {
             records: Vec::new(),
             rest: None,
             is_from_disk: false,
-direct_size: 0,
+            direct_size: 0,
             is_remote: false,
             is_cut_short: false,
             generation: 0,

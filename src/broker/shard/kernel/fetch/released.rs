@@ -9,8 +9,8 @@ use std::rc::Rc;
 use bytes::Bytes;
 
 use super::query::{
-    DeferredRange, DirectReads, DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead, RangeChunk,
-    RangeQuery,
+    DeferredRange, DirectReads, DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead,
+    RangeChunk, RangeQuery,
 };
 use super::watch::{Slot, Watcher};
 use crate::fetch_session::{FetchContext, PartitionAnswer};
@@ -165,7 +165,7 @@ impl Shard {
             },
             // A `FetchOutcome` cannot hold a range of a file.
             disk_path: DiskPath::Direct,
-direct_reads: DirectReads::Immediate,
+            direct_reads: DirectReads::Immediate,
         };
         let reads = self
             .core

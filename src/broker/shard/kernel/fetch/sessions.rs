@@ -46,8 +46,10 @@ impl Shard {
         let (now, random) = (core.reactor.now(), core.reactor.random());
         let mut sessions = core.fetches.sessions(is_follower).borrow_mut();
         let id = sessions.open(now, random, api_version, topics, answers);
-if id == 0 && !is_follower { core.session_declined(); }
-id
+        if id == 0 && !is_follower {
+            core.session_declined();
+        }
+        id
     }
 
     /// Closes a session for want of room.

@@ -25,7 +25,7 @@ pub(in crate::shard) struct Fetches {
     pub(super) waits: RefCell<BTreeMap<u64, Notify>>,
     pub(super) watcher_count: Cell<u64>,
     pub(super) subscriptions: RefCell<Subscriptions>,
-pub(super) split_batches: SplitBatches,
+    pub(super) split_batches: SplitBatches,
     consumer_sessions: RefCell<SessionCache>,
     follower_sessions: RefCell<SessionCache>,
 }
@@ -39,7 +39,7 @@ impl Fetches {
             watcher_count: Cell::new(0),
             subscriptions: RefCell::default(),
             split_batches: SplitBatches::default(),
-consumer_sessions: cache(session_slots),
+            consumer_sessions: cache(session_slots),
             follower_sessions: cache(Lease::fixed(FOLLOWER_SESSION_COUNT_MAX)),
         }
     }
@@ -66,6 +66,11 @@ consumer_sessions: cache(session_slots),
     /// Lets go of the tail cache's memory that paused consumers keep.
     pub(in crate::shard) fn release_memory(&self, now: Monotonic) {
         self.subscriptions.borrow_mut().unshare_if_due(now);
+    }
+
+    /// Returns when [`Fetches::release_memory`] can next have work.
+    pub(in crate::shard) fn next_release_at(&self) -> Monotonic {
+        self.subscriptions.borrow().next_unshare_at()
     }
 
     pub(in crate::shard) fn set_gauges(&self, metrics: &ShardMetrics) {
