@@ -119,11 +119,12 @@ impl Reactor {
         }
     }
 
-    /// Returns this shard's CPU time without idle polling; `None` in a simulation.
+    /// Returns this shard's CPU time without idle polling; `None` in a simulation without costs.
     #[doc(hidden)]
     pub fn busy_time(&self) -> Option<Duration> {
-        let Side::Uring(handle) = &self.side else {
-            return None;
+        let handle = match &self.side {
+            Side::Uring(handle) => handle,
+            Side::Sim(handle) => return handle.busy_time(),
         };
         Some(
             self.thread_usage()?
@@ -146,6 +147,15 @@ impl Reactor {
     pub fn adapt_polling(&self) {
         if let Side::Uring(handle) = &self.side {
             handle.adapt_polling();
+        }
+    }
+
+    /// Lets a simulation charge this shard the CPU time of appending batches.
+    #[doc(hidden)]
+    #[inline]
+    pub fn charge_batches(&self, count: u64) {
+        if let Side::Sim(handle) = &self.side {
+            handle.charge_batches(count);
         }
     }
 

@@ -228,6 +228,14 @@ impl Executor {
         }
     }
 
+    /// Leaves a taken task waiting, and returns the waker that makes it ready again.
+    pub(super) fn postpone(&self, key: TaskKey) -> Waker {
+        let slab = self.slab.borrow();
+        let task = slab.get(key).expect("a taken task is there");
+        task.state.queued.store(false, Ordering::Relaxed);
+        Waker::from(Arc::clone(&task.state))
+    }
+
     /// Wakes the running task so that it runs again after all that are ready on its shard.
     pub(super) fn wake_yielded(&self, waker: &Waker) {
         self.ready.lock().is_yielding = true;

@@ -9,6 +9,7 @@
 //! | `simulation` | the run loop, processes, the calls that make faults |
 //! | `world`, `events` | everything but the tasks; what is to come |
 //! | `executor`, `handle` | tasks of all shards; what the front calls |
+//! | `cpu` | the CPU time of shards |
 //! | `disk/` | files and names with what survives a power cut kept apart |
 //! | `network/` | connections and listeners |
 //! | `mesh` | messages between shards |
@@ -20,6 +21,7 @@
 //!   seed give the same trace byte for byte, and a test says so.
 //! - A task's poll takes virtual time, so that completions come between polls.
 
+mod cpu;
 mod disk;
 mod events;
 mod executor;

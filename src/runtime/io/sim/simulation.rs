@@ -236,6 +236,13 @@ impl Simulation {
                 self.parked.borrow_mut().push((owner.process, key));
                 return;
             }
+            let busy_until = world.cpus.of(owner.process, owner.shard).busy_until;
+            if busy_until > world.now {
+                world
+                    .events
+                    .add_timer(busy_until, self.executor.postpone(key));
+                return;
+            }
             let (process, shard) = (owner.process.0, owner.shard.0);
             let now = world.now;
             let running = world.process(owner.process);
@@ -364,6 +371,13 @@ impl Simulation {
         }
         world.counts.pauses += 1;
         world.record_fault("pause", process.0.into());
+    }
+
+    /// Makes each appended batch occupy its shard for `cost`. Brokers that start afterwards balance
+    /// their shards by that time.
+    #[doc(hidden)]
+    pub fn set_batch_cost(&self, cost: Duration) {
+        self.world.lock().cpus.batch_cost = Some(nanos(cost));
     }
 
     /// Lets a paused process go on.

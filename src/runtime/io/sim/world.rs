@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::cpu::Cpus;
 use super::disk::{Completion, Conditions, DiskOperation, DiskState};
 use super::events::{Event, Events};
 use super::faults::{DiskFault, FaultCounts, FaultPlan};
@@ -90,6 +91,7 @@ pub(super) struct World {
     pub(super) machines: Vec<Machine>,
     pub(super) processes: Vec<Process>,
     pub(super) network: Network,
+    pub(super) cpus: Cpus,
     pub(super) plan: FaultPlan,
     pub(super) counts: FaultCounts,
     pub(super) failed_durable_writes: u64,
@@ -113,6 +115,7 @@ impl World {
             machines: Vec::new(),
             processes: Vec::new(),
             network: Network::new(seed, options.socket_buffer_size),
+            cpus: Cpus::default(),
             plan: options.faults.clone(),
             counts: FaultCounts::default(),
             failed_durable_writes: 0,

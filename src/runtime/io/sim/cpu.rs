@@ -1,0 +1,53 @@
+//! The CPU time of simulated shards. Work is free unless a test gives batches a cost.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{Handle, ProcessId};
+use crate::types::ShardId;
+
+/// Each shard has a core of its own. Times are virtual nanoseconds.
+#[derive(Default)]
+pub(super) struct Cpus {
+    pub(super) batch_cost: Option<u64>,
+    shards: BTreeMap<(u32, ShardId), Cpu>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Cpu {
+    /// The shard's tasks do not run before this time.
+    pub(super) busy_until: u64,
+    /// Includes the time up to `busy_until`.
+    charged: u64,
+}
+
+impl Cpus {
+    pub(super) fn of(&self, process: ProcessId, shard: ShardId) -> Cpu {
+        self.shards
+            .get(&(process.0, shard))
+            .copied()
+            .unwrap_or_default()
+    }
+}
+
+impl Handle {
+    pub(in crate::io) fn charge_batches(&self, count: u64) {
+        let mut world = self.world().lock();
+        let (now, cpus) = (world.now, &mut world.cpus);
+        if let Some(cost) = cpus.batch_cost {
+            let cpu = cpus
+                .shards
+                .entry((self.process().0, self.shard()))
+                .or_default();
+            cpu.busy_until = cpu.busy_until.max(now) + count * cost;
+            cpu.charged += count * cost;
+        }
+    }
+
+    pub(in crate::io) fn busy_time(&self) -> Option<Duration> {
+        let world = self.world().lock();
+        let cpu = world.cpus.of(self.process(), self.shard());
+        let used = cpu.charged - cpu.busy_until.saturating_sub(world.now);
+        world.cpus.batch_cost.map(|_| Duration::from_nanos(used))
+    }
+}
