@@ -22,6 +22,9 @@ impl Feature for Tiering {
 
     fn set_leaving(&self, replica: &Replica, is_leaving: bool) {
         Tier::of(replica).is_leaving.set(is_leaving);
+        if let Some(session) = Session::of(replica) {
+            session.leaving.notify_all();
+        }
     }
 
     fn has_long_work(&self, replica: &Replica) -> bool {

@@ -15,6 +15,7 @@
 //! | `agreement` | What the store expects of a log |
 //! | `rounds` | The periodic work: retention, collection and retries |
 //! | `upload`, `transfer` | Copying segments, and retrying their puts |
+//! | `leaving` | Interrupting that work for a move to another shard |
 //! | `release` | Local retention, and replacing segments that the store lacks |
 //! | `cache`, `download`, `read` | Serving records, with read-ahead in bounded memory |
 //! | `lookup` | ListOffsets and DeleteRecords |
@@ -35,6 +36,7 @@ mod cache;
 mod download;
 mod events;
 mod history;
+mod leaving;
 mod lookup;
 mod mark;
 mod purge;

@@ -25,7 +25,8 @@ impl Leadership {
     /// Raises the local start by local retention, and to the partition's start.
     pub(super) fn start_release(&self) {
         let schedule = &self.session.schedule;
-        if self.wanted_start().is_none()
+        if self.is_leaving()
+            || self.wanted_start().is_none()
             || schedule.has_release_failed.get()
             || schedule.is_releasing.replace(true)
         {
@@ -93,7 +94,8 @@ impl Leadership {
         let due = local.take_while(|it| it.end_offset <= start);
         let (mut last, mut outcome) = (None, Ok(None));
         for &segment in due.take(CHECKED_COUNT_MAX) {
-            let found = find_fault(&self.store, &self.session.keys, &segment).await;
+            let found = find_fault(&self.store, &self.session.keys, &segment);
+            let found = self.unless_leaving(found).await?;
             outcome = found.map(|it| it.map(|fault| Missing { segment, fault }));
             if !matches!(outcome, Ok(None)) {
                 break;

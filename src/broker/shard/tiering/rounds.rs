@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::rules;
 use super::session::{Failure, Leadership};
-use super::state::{Activity, Tier, Tiering};
+use super::state::{Activity, Tiering};
 use super::{mark, standing, sweep};
 use crate::config::RemoteSettings;
 use crate::log::LogError;
@@ -128,10 +128,13 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
 }
 
 impl Leadership {
-    /// Starts a round, unless one is running or has failed recently.
+    /// Starts a round, unless one is running or has failed recently, or the replica is moving.
     pub(super) fn start_round(&self) {
         let schedule = &self.session.schedule;
-        if self.core.reactor.now() < schedule.retry_at.get() || schedule.is_running.replace(true) {
+        if self.core.reactor.now() < schedule.retry_at.get()
+            || self.is_leaving()
+            || schedule.is_running.replace(true)
+        {
             return;
         }
         let this = self.clone();
@@ -168,7 +171,7 @@ impl Leadership {
             {
                 self.session.close_if_fenced(failure);
             }
-            if self.session.claim().is_none() || Tier::of(&self.replica).is_leaving.get() {
+            if self.session.claim().is_none() || self.is_leaving() {
                 return outcome.and(repaired);
             }
             let uploaded = self.upload().await;
@@ -239,11 +242,16 @@ impl Leadership {
             self.settle_strays(&claim, &manifest).await?;
         }
         if schedule.has_expired.take() {
-            let collected = claim.collect(&manifest, is_purging, Scan::Expired).await;
+            let collected = claim.collect(&manifest, is_purging, Scan::Expired);
+            let collected = self
+                .unless_leaving(collected)
+                .await
+                .and_then(|it| it.map_err(Failure::from));
             collected.inspect_err(|_| schedule.has_expired.set(true))?;
         }
         if let Some(offset) = schedule.orphans_from.get() {
-            (claim.collect(&manifest, is_purging, Scan::From(offset))).await?;
+            let collected = claim.collect(&manifest, is_purging, Scan::From(offset));
+            self.unless_leaving(collected).await??;
             schedule.orphans_from.set(None);
         }
         Ok(())

@@ -37,7 +37,7 @@ pub(super) enum Failure {
     /// See [`crate::remote::Lease::copy_hold`].
     #[error("cannot give up records: {0}")]
     Held(String),
-    /// The leadership has ended, or the records have been deleted. It is no fault.
+    /// The leadership has ended or is changing shards, or the records were deleted. It is no fault.
     #[error("the partition has changed")]
     Interrupted,
 }
@@ -53,6 +53,8 @@ pub(super) struct Session {
     pub(super) schedule: Schedule,
     /// Notified when the manifest changes or a round ends.
     pub(super) changed: Notify,
+    /// Notified when a move to another shard begins.
+    pub(super) leaving: Notify,
     /// A term in the store with a higher leader epoch, and when this session first saw it.
     pub(super) later_term: Cell<Option<(Term, Monotonic)>>,
     /// The transactions that a restore cut off, for each earlier generation that has been read.
@@ -174,7 +176,8 @@ impl Leadership {
     /// earlier manifests are to be deleted, also those in quarantine.
     pub(super) async fn open(&self) -> Result<bool, Failure> {
         let _turn = self.session.committing.acquire(1).await;
-        let listing = Listing::read(&self.store, &self.session.keys).await?;
+        let listing = Listing::read(&self.store, &self.session.keys);
+        let listing = self.unless_leaving(listing).await??;
         let mut inheritance = self.inherit(&listing).await?;
         let claimed = self.acquire(listing, &mut inheritance).await;
         self.policy()?;
@@ -194,7 +197,7 @@ impl Leadership {
         let (session, store) = (&self.session, &self.store);
         let after = self.preceding_term(&listing)?;
         self.check_log(&listing, inheritance).await?;
-        require_lease(&self.core).await?;
+        self.unless_leaving(require_lease(&self.core)).await??;
         self.check_copy_hold(inheritance).await?;
         self.policy()?;
         let topic_id = self.replica.partition().topic_id;
@@ -371,6 +374,7 @@ pub(super) fn begin(core: &Core, replica: &Replica, policy: &Policy) -> Rc<Sessi
         descriptor,
         schedule: Schedule::new(core),
         changed: Notify::new(),
+        leaving: Notify::new(),
         later_term: Cell::new(None),
         unfinished: RefCell::default(),
         leased_end: Cell::new(0),

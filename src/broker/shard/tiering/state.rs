@@ -176,7 +176,7 @@ pub(in crate::shard) struct Tier {
     pub(super) first_start: Cell<Offset>,
     /// The log has its mark, or is getting it; see [`super::mark`].
     pub(super) is_marked: Cell<bool>,
-    /// The replica is about to move to another shard, so no upload starts.
+    /// The replica is about to move to another shard, which interrupts its uploads.
     pub(in crate::shard) is_leaving: Cell<bool>,
 }
 

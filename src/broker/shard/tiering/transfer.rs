@@ -66,9 +66,10 @@ impl Transfer {
             self.spawn(async move { this.retry(|_| this.check_claim()).await });
             return Ok(());
         }
-        self.permit = Some(Tiering::of(&this.core).node.uploads.acquire(1).await);
+        let permit = Tiering::of(&this.core).node.uploads.acquire(1);
+        self.permit = Some(this.unless_leaving(permit).await?);
         let started_at = this.core.reactor.now();
-        claim.check().await?;
+        this.unless_leaving(claim.check()).await??;
         let round_trip = this.core.reactor.now().since(started_at);
         self.commit_at = started_at + UNCONFIRMED_TIME_MAX.min(round_trip * ROUND_TRIP_COUNT);
         Ok(())
@@ -109,8 +110,9 @@ impl Transfer {
 
     fn spawn(&mut self, request: impl Future<Output = Result<(), Failure>> + 'static) {
         let (base_offset, incomplete) = (self.base_offset, Rc::clone(&self.incomplete));
+        let this = self.leadership.clone();
         let request = self.leadership.core.reactor.spawn(async move {
-            if let Err(failure) = request.await {
+            if let Err(failure) | Ok(Err(failure)) = this.unless_leaving(request).await {
                 let mut first = incomplete.borrow_mut();
                 if first.as_ref().is_none_or(|it| base_offset < it.0) {
                     *first = Some((base_offset, failure));

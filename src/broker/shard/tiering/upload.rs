@@ -113,7 +113,8 @@ impl Leadership {
             )));
         }
         let end_offset = sealed.end_offset;
-        self.renew_lease_for(end_offset).await?;
+        self.unless_leaving(self.renew_lease_for(end_offset))
+            .await??;
         let error = match self.copy(claim, from..end_offset, transfer).await {
             Err(Failure::Log(error @ LogError::Corrupt { .. })) => error,
             uploaded => return uploaded.map(Some),
@@ -209,7 +210,8 @@ impl Leadership {
         transfer: &mut Transfer,
     ) -> Result<(), Failure> {
         let (core, sizes) = (&self.core, Tiering::of(&self.core).sizes);
-        let memory = Tiering::of(core).node.parts.acquire(1).await;
+        let memory = Tiering::of(core).node.parts.acquire(1);
+        let memory = self.unless_leaving(memory).await?;
         let last = index.chunks.last();
         let part = last.map_or(0, |it| it.part + 1);
         let mut offset = last.map_or(id.base_offset, |it| it.end_offset);
@@ -230,7 +232,8 @@ impl Leadership {
             chunks.push(bytes);
         }
         let throttle = &Tiering::of(core).node.copy;
-        pace(core, throttle, |it| it.copy_rate, size).await;
+        self.unless_leaving(pace(core, throttle, |it| it.copy_rate, size))
+            .await?;
         self.policy()?;
         transfer.check()?;
         let core = Rc::clone(core);

@@ -27,6 +27,13 @@ pub struct CleanRequest<'a> {
     pub settings: &'a dyn Fn() -> Option<CleanerConfig>,
 }
 
+impl LogInner {
+    /// Returns whether the log is moving to another log directory or another shard.
+    pub(super) fn suspends_cleaning(&self) -> bool {
+        self.replication.is_copied.get() || self.is_leaving.get()
+    }
+}
+
 pub(super) struct Job<'a> {
     pub(super) log: &'a Rc<LogInner>,
     pub(super) request: &'a CleanRequest<'a>,
@@ -48,7 +55,7 @@ impl<'a> Job<'a> {
     /// Returns the current settings, or [`LogError::Closed`] if the pass is cancelled.
     pub(super) fn check(&self) -> Result<CleanerConfig, LogError> {
         self.log.check_open()?;
-        let is_paused = self.log.is_truncating.get() || self.log.replication.is_copied.get();
+        let is_paused = self.log.is_truncating.get() || self.log.suspends_cleaning();
         let settings = (self.request.settings)().filter(|_| !is_paused);
         settings.ok_or(LogError::Closed)
     }

@@ -41,7 +41,7 @@ impl Log {
     #[doc(hidden)]
     pub async fn clean(&self, request: &CleanRequest<'_>) -> Result<Option<CleanReport>, LogError> {
         let log = &self.inner;
-        if log.replication.is_copied.get() {
+        if log.suspends_cleaning() {
             return Ok(None);
         }
         let _running = log.cleaner.pause().await;

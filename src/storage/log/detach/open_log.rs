@@ -71,7 +71,8 @@ struct DetachedCore {
 }
 
 impl Log {
-    /// Makes appends bypass the journal, and suspends periodic checkpoints and verification.
+    /// Makes appends bypass the journal, cancels compaction, and suspends periodic checkpoints and
+    /// verification.
     #[doc(hidden)]
     pub fn begin_leaving(&self) {
         self.inner.is_leaving.set(true);
@@ -205,6 +206,11 @@ impl DetachedLog {
         self.cleaner.attach(&log.cleaner, &segments);
         directory.insert(&log);
         directory.want_checkpoint(&log);
+        // That checkpoint also gets the new link, so the logs of a group share one flush for it.
+        let was_linked = log.checkpoint.link.durable.get().needed().is_some();
+        if let Some(journal) = directory.journal().filter(|_| was_linked) {
+            log.link_to(journal);
+        }
         let log = Log { inner: log };
         if self.has_flush_timer {
             log.flush();

@@ -5,3 +5,4 @@ mod costs;
 mod distant;
 pub(super) mod fixture;
 mod model;
+mod moves;

@@ -28,7 +28,7 @@ impl Replica {
         !is_internal_topic(&self.log.partition().topic)
             && self.log.takes_batches()
             && !self.is_draining.get()
-            && (self.state.role.was_in_sync() || !core.is_cluster())
+            && !self.is_awaited_by_controller(core)
             && core.is_established(self.state.partition)
             && !core.is_in_repair(self)
             && !core.redirects_clients(&self.state.partition)
@@ -38,6 +38,17 @@ impl Replica {
                 .running
                 .borrow()
                 .contains_key(&self.state.partition)
+    }
+
+    /// Returns whether this shard must keep reporting on the replica until it joins the ISR: it is
+    /// an eligible leader whose log is unverified, or a reassignment is adding it.
+    fn is_awaited_by_controller(&self, core: &Core) -> bool {
+        if self.state.role.was_in_sync() || !core.is_cluster() {
+            return false;
+        }
+        let (image, node_id) = (core.image(), core.config.node_id);
+        let extra = image.partition_extra(self.state.partition);
+        extra.elr.contains(&node_id) || extra.adding.contains(&node_id)
     }
 
     /// Returns whether every batch that reached this leader is written and has its response.
