@@ -62,6 +62,9 @@ pub struct ShardActivity {
     /// At the end of the interval, like `partitions`.
     pub connections: i64,
     pub partitions: i64,
+    /// Those of `partitions` that were folded onto this shard.
+    #[serde(default)]
+    pub folded_partitions: i64,
     pub stalls: u64,
     /// The longest delay of the shard's timer.
     pub stall_max_us: u64,
@@ -168,6 +171,7 @@ impl ShardActivity {
             produced_records: recorded.counter_value(ShardCounter::ProducedRecords),
             connections: recorded.gauge_value(ShardGauge::Connections),
             partitions: recorded.gauge_value(ShardGauge::Partitions),
+            folded_partitions: recorded.gauge_value(ShardGauge::FoldedPartitions),
             stalls: stalls.map(|(_, count)| count).sum(),
             stall_max_us: delays.map_or(0, |it| Latency::new(it).max_us),
             disk: DiskActivity::new(recorded),

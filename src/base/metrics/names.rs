@@ -112,9 +112,11 @@ metrics! {
         ShardMovesAbandoned, "shard_moves_abandoned", Count,
             "Attempts to move a partition that left it on its shard.";
         ShardMovePauseTime, "shard_move_pause", Nanoseconds,
-            "Time for which attempts to move a partition held its requests.";
+            "Time for which attempts to move partitions held their requests.";
         ShardMoveLongPauses, "shard_move_long_pauses", Count,
-            "Attempts to move a partition that held its requests for more than 50 ms.";
+            "Attempts to move partitions that held their requests for more than 50 ms.";
+        ShardSpreads, "shard_spreads", Count,
+            "Times that folded partitions were spread because their shard was overloaded.";
         FetchPartitionReads, "fetch_partition_reads", Count,
             "Partitions that Fetch requests have looked at, with or without records.";
         FetchWatchOverflows, "fetch_watch_overflows", Count,
@@ -192,6 +194,8 @@ metrics! {
         Handshakes, "handshakes", Count, "Connections whose TLS or SASL handshake is incomplete.";
         HandshakesLimit, "handshakes_limit", Count, "Limit on incomplete handshakes.";
         Partitions, "partitions", Count, "Partitions with an open log.";
+        FoldedPartitions, "folded_partitions", Count,
+            "Partitions that were folded onto this shard because their load is light.";
         OfflinePartitions, "offline_partitions", Count, "Partitions whose log cannot be opened.";
         LogSizeBytes, "log_size_bytes", Bytes, "Total size of the batches in all logs.";
         LogOffsets, "log_offsets", Count,

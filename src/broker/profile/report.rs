@@ -259,6 +259,9 @@ pub struct Profile {
     pub polling_us: Vec<u64>,
     /// The APIs that had requests, by descending total delay.
     pub apis: Vec<ApiProfile>,
+    /// For each shard, the partitions that were folded onto it at the window's end.
+    #[serde(default)]
+    pub folded_partitions: Vec<usize>,
     /// What delayed this broker as a follower, the oldest first. `None` from an older broker.
     pub follower_delays: Option<Vec<FollowerDelay>>,
     /// The longest stall and the longest pause by a quota of each second, the oldest first.

@@ -126,6 +126,7 @@ pub(crate) fn summarize(
         duration_ms: duration.as_millis() as u64,
         polling_us: Vec::from_iter(shards.iter().map(|it| it.polling_time.as_micros() as u64)),
         apis,
+        folded_partitions: Vec::new(),
         follower_delays: Some(reporter.follower_delays()),
         stalls: reporter.stalls(),
         clients: reporter.clients.clone(),

@@ -238,7 +238,12 @@ impl Monitor {
         let parts = self.shard.end_window(id).await.ok_or_else(stopping)?;
         let parts: Option<Vec<_>> = parts.into_iter().collect();
         let parts = parts.ok_or_else(|| unknown(id))?;
-        let result = move |it: &Reporter<'_>| convert(summarize(it, duration, &parts));
+        let folded_counts = self.shard.folded_counts().await.ok_or_else(stopping)?;
+        let result = move |it: &Reporter<'_>| {
+            let mut profile = summarize(it, duration, &parts);
+            profile.folded_partitions = folded_counts;
+            convert(profile)
+        };
         self.report(window.began, result).await
     }
 

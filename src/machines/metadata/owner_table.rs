@@ -43,6 +43,8 @@ struct Placed {
     /// The first owner, whose load counts the replica.
     owner: ShardId,
     moved_to: Option<ShardId>,
+    /// The owner to return to, while the replica is folded onto `moved_to`.
+    folded_from: Option<ShardId>,
     /// `None` once the replica has been reassigned to another broker.
     role: Option<Role>,
 }
@@ -140,17 +142,27 @@ impl OwnerTable {
         self.placed(of)?.moved_to
     }
 
-    /// Records that an open replica has moved to another shard.
-    pub fn record_move(&mut self, of: TopicIdPartition, to: ShardId) {
+    /// Returns the shard that owns a partition while it is not folded.
+    pub fn home(&self, of: TopicIdPartition) -> ShardId {
+        let folded_from = self.placed(of).and_then(|it| it.folded_from);
+        folded_from.unwrap_or_else(|| self.owner(of))
+    }
+
+    /// Records that an open replica has moved to another shard. A fold keeps its home. Repeating
+    /// the call changes nothing.
+    pub fn record_move(&mut self, of: TopicIdPartition, to: ShardId, is_fold: bool) {
+        let home = self.home(of);
         let (index, owner) = (of.partition as usize, self.owner(of));
         let topic = self.topics.entry(of.topic_id).or_default();
         topic.resize(topic.len().max(index + 1), None);
         let placed = topic[index].get_or_insert(Placed {
             owner,
             moved_to: None,
+            folded_from: None,
             role: None,
         });
         placed.moved_to = Some(to);
+        placed.folded_from = is_fold.then_some(home);
     }
 
     pub fn remove_topic(&mut self, topic_id: TopicId) {
@@ -239,6 +251,7 @@ impl OwnerTable {
             topic[index] = Some(Placed {
                 owner,
                 moved_to: None,
+                folded_from: None,
                 role,
             });
         }

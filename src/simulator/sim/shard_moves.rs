@@ -6,16 +6,25 @@ use crate::shard::RandomMoves;
 /// Lower seeds have no moves, so that known seeds keep their histories.
 const FIRST_SEED: u64 = 1_000_000_000;
 
+/// From this seed on, brokers have at least 16 shards, and keep folding and spreading groups.
+const FIRST_FOLDING_SEED: u64 = 2_000_000_000;
+
 pub(super) struct ShardMoves(pub(super) Option<RandomMoves>);
 
 impl ShardMoves {
     pub(super) fn of_seed(seed: u64) -> ShardMoves {
-        ShardMoves((seed >= FIRST_SEED).then(RandomMoves::default))
+        ShardMoves(match seed {
+            ..FIRST_SEED => None,
+            FIRST_SEED..FIRST_FOLDING_SEED => Some(RandomMoves::default()),
+            FIRST_FOLDING_SEED.. => Some(RandomMoves::folding()),
+        })
     }
 
-    /// Returns the shards that a broker gets in addition, so that it has at least two.
+    /// Returns the shards that a broker gets in addition to at least one.
     pub(super) fn extra_shard_count(&self) -> u64 {
-        self.0.is_some().into()
+        self.0
+            .as_ref()
+            .map_or(0, |it| if it.folds() { 15 } else { 1 })
     }
 
     pub(super) fn add_to(&self, tally: &mut Tally) {

@@ -24,7 +24,11 @@ fn produce_one_at_a_time(wire: &mut Wire, topic: &Topic, partition: i32) {
 
 #[test]
 fn a_connection_follows_its_partition_and_loses_no_request() {
-    let broker = TestBroker::start(&["shards=4", "max.connections.per.ip=1"]);
+    let broker = TestBroker::start(&[
+        "shards=4",
+        "shard.balance.fold.enable=false",
+        "max.connections.per.ip=1",
+    ]);
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 4, &[]);
     let mut visited = Vec::new();

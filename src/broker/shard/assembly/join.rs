@@ -80,7 +80,7 @@ impl Shard {
                 landmarks: plan.landmarks,
                 image_log: plan.image_log,
                 startup: plan.startup,
-                peers: Peers::new(mesh, metrics.clone()),
+                peers: Peers::new(mesh, metrics.clone(), reactor.shard_count()),
                 metrics,
                 recorder,
                 owners,

@@ -1,52 +1,137 @@
-//! Shard 0's task: samples all shards, asks the policy, and carries out its moves.
+//! Shard 0's task: samples the working shards, asks the policy, and carries out its plans.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::attempt::{Limits, attempt};
 use super::load::{Meter, measure_load};
-use super::policy::{Move, Policy};
+use super::overload::{self, OverloadWatch};
+use super::policy::{FOLDED_COUNT_GOAL, Mode, Plan, Policy, Reason, Sample, ShardLoad};
 use super::random::RandomMoves;
-use super::steps::{Action, Obstacle, Step, StepResult, start_step};
-use crate::metrics::ShardCounter;
-use crate::shard::kernel::calls::{ShardMoves, command};
+use super::steps::{Obstacle, Outcome};
+use crate::io::Notify;
+use crate::metrics::{ShardCounter, ShardGauge};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
-use crate::shard::kernel::routing::Hold;
-use crate::types::{Monotonic, ShardId};
+use crate::shard::kernel::gauges::gauge;
+use crate::types::ShardId;
 
-/// The pause after which each attempt gives up. The last two are for partitions whose appends
-/// always take longer, because of a slow disk or a backlog.
-const PAUSES_MS_MAX: [u64; 6] = [40, 40, 40, 40, 160, 640];
-const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
+/// The policy runs on another thread if a sample has more partitions.
+const INLINE_PARTITIONS_MAX: usize = 1024;
 
-/// How long an attempt waits for compaction or an upload, while the partition serves.
-const PREPARATION_TIME_MAX: Duration = Duration::from_secs(20);
-
-/// The threshold of `ringlog_shard_move_long_pauses_total`.
-const LONG_PAUSE: Duration = Duration::from_millis(50);
-
-#[derive(Clone, Copy)]
-pub(super) struct Limits {
-    pub(super) preparation: Duration,
-    pub(super) pause: Duration,
+/// How a plan is carried out.
+struct Pace {
+    /// Each attempt takes the partitions that the previous one has left.
+    attempts: &'static [Limits],
+    attempt_interval: Duration,
+    group_size_max: usize,
+    /// Lets the previous group's logs return to a journal.
+    group_interval: Duration,
 }
 
+const fn limits(preparation_ms: u64, pause_ms: u64, interrupts: bool) -> Limits {
+    Limits {
+        preparation: Duration::from_millis(preparation_ms),
+        pause: Duration::from_millis(pause_ms),
+        interrupts,
+    }
+}
+
+/// The last two attempts are for partitions whose appends always take longer, because of a slow
+/// disk or a backlog.
+const USUAL: Pace = Pace {
+    attempts: &[
+        limits(2000, 40, false),
+        limits(2000, 40, false),
+        limits(2000, 40, false),
+        limits(2000, 40, true),
+        limits(2000, 160, true),
+        limits(2000, 640, true),
+    ],
+    attempt_interval: Duration::from_millis(500),
+    group_size_max: 128,
+    group_interval: Duration::from_millis(100),
+};
+
+/// Bypassing the journal would add to an overload, so the first attempt holds appends instead.
+const URGENT: Pace = Pace {
+    attempts: &[
+        limits(0, 160, true),
+        limits(250, 640, true),
+        limits(2000, 640, true),
+    ],
+    attempt_interval: Duration::ZERO,
+    group_size_max: FOLDED_COUNT_GOAL,
+    group_interval: Duration::ZERO,
+};
+
+/// Each shard has one.
+#[derive(Default)]
 pub(in crate::shard) struct Balance {
     pub(super) meter: RefCell<Meter>,
+    /// Present while the shard has folded partitions.
+    pub(super) overload: RefCell<Option<OverloadWatch>>,
+    /// Shard 0 has not heard of work here since the last sample.
+    pub(super) seems_idle: Cell<bool>,
+    /// On shard 0: the shards that have reported work, and an overload.
+    working: RefCell<BTreeSet<ShardId>>,
+    overloaded: RefCell<BTreeSet<ShardId>>,
+    overload_reported: Notify,
     random_moves: Option<RandomMoves>,
 }
 
 impl Balance {
     pub(in crate::shard) fn new(random_moves: Option<RandomMoves>) -> Balance {
         Balance {
-            meter: RefCell::default(),
             random_moves,
+            ..Balance::default()
         }
+    }
+
+    /// Asks to hear of the shard's next work.
+    pub(super) fn watch_work(&self, core: &Core, has_folded: bool) {
+        let now = core.reactor.now();
+        let begin = || Some(OverloadWatch::new(now, core.reactor.busy_time()?));
+        let watch = self.overload.take().or_else(begin);
+        self.overload.replace(watch.filter(|_| has_folded));
+        core.routing.reports_work_from.set(Some(now));
+    }
+
+    /// On shard 0: waits for `time`, and returns `false` as soon as a shard is overloaded.
+    async fn stays_calm(&self, core: &Core, time: Duration) -> bool {
+        let is_calm = || self.overloaded.borrow().is_empty();
+        if is_calm() {
+            core.reactor
+                .timeout(time, self.overload_reported.notified())
+                .await;
+        }
+        is_calm()
     }
 }
 
-impl Feature for Balance {}
+impl Feature for Balance {
+    fn work_arrived(&self, core: &Core) {
+        let here = core.reactor.shard();
+        if self.seems_idle.take() && here != ShardId(0) {
+            core.peers.tell(ShardId(0), move |core| {
+                Balance::of(core).working.borrow_mut().insert(here);
+            });
+        }
+        if overload::check(core) {
+            core.peers.tell(ShardId(0), move |core| {
+                Balance::of(core).overloaded.borrow_mut().insert(here);
+                Balance::of(core).overload_reported.notify_all();
+            });
+        }
+    }
+
+    fn set_gauges(&self, core: &Core) {
+        core.metrics
+            .set_gauge(ShardGauge::FoldedPartitions, gauge(core.folded_count()));
+    }
+}
 
 /// Starts the task on shard 0, once all logs are open.
 pub(in crate::shard) fn start_balancing(core: &Rc<Core>) {
@@ -60,142 +145,118 @@ pub(in crate::shard) fn start_balancing(core: &Rc<Core>) {
     }
 }
 
-fn is_enabled(core: &Core) -> bool {
-    core.dynamic().settings().boolean("shard.balance.enable")
+fn mode(core: &Core) -> Mode {
+    if !core.dynamic().settings().boolean("shard.balance.enable") {
+        Mode::Off
+    } else if core
+        .dynamic()
+        .settings()
+        .boolean("shard.balance.fold.enable")
+    {
+        Mode::Folding
+    } else {
+        Mode::ReliefOnly
+    }
 }
 
 async fn run(core: Rc<Core>) {
+    let (balance, reactor) = (Balance::of(&core), &core.reactor);
     let interval_ms = core.config.settings.number("shard.balance.interval.ms");
-    let mut policy = Policy::new(core.reactor.shard_count());
+    let interval = Duration::from_millis(interval_ms.unsigned_abs());
+    let (mut policy, mut due_at) = (Policy::new(reactor.shard_count()), reactor.now() + interval);
+    balance.working.replace(core.shard_ids().collect());
     while !core.routing.is_stopping.get() {
-        core.reactor
-            .sleep(Duration::from_millis(interval_ms.unsigned_abs()))
-            .await;
-        if !is_enabled(&core) {
-            policy = Policy::new(core.reactor.shard_count());
-            continue;
+        balance.stays_calm(&core, due_at.since(reactor.now())).await;
+        let (mode, overloaded) = (mode(&core), balance.overloaded.take());
+        let is_periodic = overloaded.is_empty() || reactor.now() >= due_at;
+        let mut asked = overloaded.clone();
+        if is_periodic {
+            due_at = reactor.now() + interval;
+            if policy.wants_all_shards(mode) {
+                asked.extend(core.shard_ids());
+            } else if mode != Mode::Off {
+                asked.extend(balance.working.take().into_iter().chain([ShardId(0)]));
+            }
         }
-        let ask = |shard| {
-            let has_partitions = policy.wants_partitions(shard);
-            core.ask(
-                shard,
-                command(ShardMoves::Wait, async move |core| {
-                    measure_load(&core, has_partitions)
-                }),
-            )
+        let shards = measure(&core, asked).await;
+        let partition_count: usize = shards.iter().flatten().map(|it| it.partitions.len()).sum();
+        let sample = Sample {
+            mode,
+            is_periodic,
+            overloaded,
+            shards,
         };
-        let mut loads = Vec::new();
-        for reply in Vec::from_iter(core.shard_ids().map(ask)) {
-            let Some(load) = reply.await else {
-                return;
-            };
-            loads.push(load);
-        }
-        logging::trace!(?loads, "sampled the shards");
-        if let Some(proposal) = policy.observe(loads) {
-            policy.finish(proposal, carry_out(&core, proposal.chosen).await);
+        logging::trace!(?sample, "sampled the shards");
+        let decide = move || (policy.decide(&sample), policy);
+        let decided = if partition_count > INLINE_PARTITIONS_MAX {
+            reactor.beside(decide).await
+        } else {
+            decide()
+        };
+        policy = decided.1;
+        if let Some(plan) = decided.0 {
+            let outcome = carry_out(&core, &plan, mode).await;
+            let failed = Vec::from_iter(outcome.stayed.iter().map(|it| it.0));
+            policy.finish(&plan, &outcome.moved, &failed);
+            if !outcome.moved.is_empty() {
+                core.metrics.count(
+                    ShardCounter::ShardSpreads,
+                    (plan.reason == Reason::Spread).into(),
+                );
+                // The next sample covers neither the former layout nor the cost of the moves.
+                let changed = outcome.moved.iter().flat_map(|it| [it.from, it.to]);
+                measure(&core, changed.collect()).await;
+                due_at = reactor.now() + interval;
+            }
         }
     }
 }
 
-/// Returns whether one of the attempts has moved the partition.
-async fn carry_out(core: &Rc<Core>, chosen: Move) -> bool {
-    for pause in PAUSES_MS_MAX.map(Duration::from_millis) {
-        let limits = Limits {
-            preparation: PREPARATION_TIME_MAX,
-            pause,
-        };
-        match attempt(core, chosen, limits).await {
-            Ok(()) => return true,
-            Err(Obstacle::Appends | Obstacle::InUse | Obstacle::BusyShard) if is_enabled(core) => {}
-            Err(_) => break,
-        }
-        core.reactor.sleep(ATTEMPT_INTERVAL).await;
-    }
-    false
-}
-
-/// Tries to move a partition. Whatever the result, it serves on one of the two shards afterwards.
-///
-/// **Invariant:** one call at a time, on shard 0, awaited to its end.
-pub(super) async fn attempt(core: &Rc<Core>, of: Move, limits: Limits) -> Result<(), Obstacle> {
-    let (reactor, metrics) = (&core.reactor, &core.metrics);
-    let mut attempt = Attempt {
-        core,
-        of,
-        deadline: reactor.now() + limits.preparation,
+/// Returns an entry for every shard, which is `None` unless the shard was asked.
+async fn measure(core: &Rc<Core>, asked: BTreeSet<ShardId>) -> Vec<Option<ShardLoad>> {
+    let ask = |shard: ShardId| {
+        Balance::of(core).working.borrow_mut().remove(&shard);
+        (
+            shard,
+            core.ask(shard, |core: &Rc<Core>, to| {
+                core.answer(to, measure_load(core))
+            }),
+        )
     };
-    let mut result = attempt.on(of.from, Action::Prepare).await.map(drop);
-    let paused_at = result.is_ok().then(|| reactor.now());
-    if let Some(paused_at) = paused_at {
-        attempt.deadline = paused_at + limits.pause;
-        result = attempt.switch().await;
+    let mut loads = vec![None; core.reactor.shard_count()];
+    for (shard, reply) in Vec::from_iter(asked.into_iter().map(ask)) {
+        loads[shard.index()] = reply.await;
     }
-    let has_moved = result.is_ok();
-    attempt.on_all(|| Action::Resume { has_moved }).await?;
-
-    let pause = paused_at.map_or(Duration::ZERO, |it| reactor.now().since(it));
-    metrics.count(ShardCounter::ShardMoves, has_moved.into());
-    metrics.count(ShardCounter::ShardMovesAbandoned, (!has_moved).into());
-    metrics.count(ShardCounter::ShardMovePauseTime, pause.as_nanos() as u64);
-    metrics.count(
-        ShardCounter::ShardMoveLongPauses,
-        (pause > LONG_PAUSE).into(),
-    );
-    if let Some(topic) = core.image().topic(of.partition.topic_id) {
-        let partition = format!("{}-{}", topic.name, of.partition.partition);
-        let (from, to, pause_us) = (of.from.0, of.to.0, pause.as_micros());
-        match result {
-            Ok(()) => logging::info!(%partition, from, to, pause_us,
-                "moved the partition to a less busy shard"),
-            Err(reason) => logging::info!(%partition, from, to, pause_us, %reason,
-                "the partition stays on its shard for now"),
-        }
-    }
-    result
+    loads
 }
 
-struct Attempt<'a> {
-    core: &'a Rc<Core>,
-    of: Move,
-    deadline: Monotonic,
-}
-
-impl Attempt<'_> {
-    /// Sends a step before it returns.
-    fn on(&self, shard: ShardId, action: Action) -> impl Future<Output = StepResult> + use<> {
-        let step = Step {
-            of: self.of,
-            action,
-            deadline: self.deadline,
-        };
-        let reply = self.core.ask(shard, |core, to| start_step(core, to, step));
-        async move { reply.await.unwrap_or(Err(Obstacle::Unmovable)) }
-    }
-
-    /// Shard 0 comes last, so that the metadata that it has held follows the step on every shard.
-    async fn on_all(&self, action: impl Fn() -> Action) -> Result<(), Obstacle> {
-        let shards = self.core.shard_ids().skip(1).chain([ShardId(0)]);
-        for reply in Vec::from_iter(shards.map(|it| self.on(it, action()))) {
-            reply.await?;
+/// Returns the moves that have succeeded, and those that have failed for good. An overload or a
+/// changed setting ends a plan that is not urgent.
+async fn carry_out(core: &Rc<Core>, plan: &Plan, planned_in: Mode) -> Outcome {
+    let is_urgent = plan.reason == Reason::Spread;
+    let pace = if is_urgent { &URGENT } else { &USUAL };
+    let (mut left, mut total, mut wait) = (plan.moves.clone(), Outcome::default(), Duration::ZERO);
+    for (index, limits) in pace.attempts.iter().copied().enumerate() {
+        // Each group costs each of its sources a release of the journal.
+        left.sort_by_key(|it| it.from);
+        for group in std::mem::take(&mut left).chunks(pace.group_size_max) {
+            let may_continue = is_urgent
+                || (Balance::of(core).stays_calm(core, wait).await && mode(core) == planned_in);
+            if !may_continue {
+                return total;
+            }
+            let outcome = attempt(core, group, plan.reason, limits).await;
+            total.moved.extend(outcome.moved);
+            for (of, obstacle) in outcome.stayed {
+                if obstacle == Obstacle::Unmovable || index + 1 == pace.attempts.len() {
+                    total.stayed.push((of, obstacle));
+                } else {
+                    left.push(of);
+                }
+            }
+            wait = pace.group_interval;
         }
-        Ok(())
+        wait = pace.attempt_interval;
     }
-
-    async fn hold(&self, hold: Hold) -> Result<(), Obstacle> {
-        let (reactor, held) = (&self.core.reactor, self.on_all(|| Action::Hold(hold)));
-        let held = reactor
-            .timeout(self.deadline.since(reactor.now()), held)
-            .await;
-        held.unwrap_or(Err(Obstacle::BusyShard))
-    }
-
-    async fn switch(&self) -> Result<(), Obstacle> {
-        self.hold(Hold::Appends).await?;
-        self.on(self.of.from, Action::Drain).await?;
-        self.hold(Hold::Everything).await?;
-        let replica = self.on(self.of.from, Action::Detach).await?;
-        let attach = Action::Attach(replica.expect("this step returns the replica"));
-        self.on(self.of.to, attach).await.map(drop)
-    }
+    total
 }

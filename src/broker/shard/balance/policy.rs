@@ -1,43 +1,75 @@
-//! Decides which partition moves to which shard. It has no clock, I/O or randomness.
+//! Decides which partitions move to which shards. It has no clock, I/O or randomness.
 //!
-//! A move must have been worthwhile in nearly every sample of a window, so bursts and short periods
-//! cause none. Estimates can be wrong and periods long, so each cause also counts only once.
+//! Each partition has a *home*, which is its place in the wide layout. Folding takes it away from
+//! there while its load is light, and only the relief of a busy shard changes its home.
 //!
-//! **Invariant:** two partitions are separated at most once, and a partition leaves a shard without
-//! another busy partition at most once. Any repeating load therefore ends in no further moves.
+//! **Invariant:** a decision that was wrong or has failed is repeated only after a growing
+//! back-off, so moves end under a steady load and become rare under a periodic one.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+mod backoff;
+mod folding;
+mod relief;
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::backoff::{Backoffs, Decision};
+use self::folding::TopicKey;
+use self::relief::Windows;
 use crate::types::{ShardId, TopicIdPartition};
 
-/// Thousandths of a core.
-pub(super) type Load = i32;
-pub(super) const CORE: Load = 1000;
+/// Millionths of a core.
+pub(super) type Load = i64;
+pub(super) const PERCENT: Load = 10_000;
 
-const WINDOW_SIZE: usize = 10;
-/// The samples of a window in which a move must have been worthwhile.
-const AGREEING_COUNT_MIN: usize = 8;
+/// Spreading costs each partition about three writes, so a shard takes more partitions than this
+/// only if half of the shards could not take them all.
+pub(super) const FOLDED_COUNT_GOAL: usize = 512;
 
-/// The load of a shard that gives up one of several busy partitions, and its only one.
-const BUSY_MIN: Load = 250;
-const SATURATED_MIN: Load = 800;
-/// How much busier than the target it must be.
-const GAP_MIN: Load = 150;
-/// How much a move must relieve the busier of its two shards.
-const GAIN_MIN: Load = 40;
+/// With fewer shards, folding saves too little.
+const FOLDING_SHARD_COUNT_MIN: usize = 4;
+/// The samples in a row that must be in favour of folding a topic.
+const FOLDING_SAMPLE_COUNT: u32 = 3;
+/// A shard with this load over a whole sample counts as overloaded.
+const FOLDED_LOAD_MAX: Load = 60 * PERCENT;
 
-/// The oldest cause is forgotten beyond this many.
-const CAUSE_COUNT_MAX: usize = 4096;
-/// The samples for which a partition is passed over after it has failed to move.
-const DEFERRED_SAMPLE_COUNT: u32 = 150;
+/// What the broker's settings allow.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Mode {
+    Off,
+    ReliefOnly,
+    Folding,
+}
 
-/// One shard during one interval.
+#[derive(Debug)]
+pub(super) struct Sample {
+    pub(super) mode: Mode,
+    /// Otherwise it has only the overloaded shards, and no interval has passed.
+    pub(super) is_periodic: bool,
+    pub(super) overloaded: BTreeSet<ShardId>,
+    /// `None` for a shard that was not asked, because it had no work.
+    pub(super) shards: Vec<Option<ShardLoad>>,
+}
+
+/// One shard since its last sample.
 #[derive(Clone, Default, Debug)]
-pub(in crate::shard) struct ShardLoad {
+pub(super) struct ShardLoad {
     pub(super) total: Load,
-    /// The parts of `total` that the busiest movable partitions cause.
-    pub(super) partitions: BTreeMap<TopicIdPartition, Load>,
+    /// Those that can move, in order.
+    pub(super) partitions: Vec<PartitionLoad>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PartitionLoad {
+    pub(super) partition: TopicIdPartition,
+    pub(super) owner: ShardId,
+    pub(super) home: ShardId,
+    pub(super) log_dir: u16,
+    /// It is a follower outside the ISR.
+    pub(super) is_catching_up: bool,
+    /// Its part of the shard's total.
+    pub(super) load: Load,
+    pub(super) batch_count: u64,
+    pub(super) appended_size: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,123 +79,170 @@ pub(super) struct Move {
     pub(super) to: ShardId,
 }
 
-/// A partition and the busiest other one on its shard, in order; or the partition twice.
-type Cause = [TopicIdPartition; 2];
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Reason {
+    Fold,
+    /// Folded partitions return home at once, because their shard is overloaded.
+    Spread,
+    /// They return because their batches are large, or because folding was switched off.
+    Unfold,
+    /// Partitions of a busy shard get a new home.
+    Relief,
+}
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Proposal {
-    pub(super) chosen: Move,
-    cause: Cause,
+#[derive(Debug)]
+pub(super) struct Plan {
+    pub(super) reason: Reason,
+    /// At least one.
+    pub(super) moves: Vec<Move>,
+    /// The decision that backs off once a partition has moved.
+    defers: Option<Decision>,
+}
+
+impl Sample {
+    fn total(&self, shard: ShardId) -> Load {
+        self.shards[shard.index()].as_ref().map_or(0, |it| it.total)
+    }
+
+    fn partitions_of(&self, shard: ShardId) -> &[PartitionLoad] {
+        self.shards[shard.index()]
+            .as_ref()
+            .map_or(&[], |it| &it.partitions[..])
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = &PartitionLoad> {
+        self.shards.iter().flatten().flat_map(|it| &it.partitions)
+    }
+
+    fn shard_ids(&self) -> impl Iterator<Item = ShardId> + use<> {
+        (0..self.shards.len() as u16).map(ShardId)
+    }
+}
+
+impl PartitionLoad {
+    fn is_folded(&self) -> bool {
+        self.owner != self.home
+    }
+
+    fn move_to(&self, to: ShardId) -> Move {
+        Move {
+            partition: self.partition,
+            from: self.owner,
+            to,
+        }
+    }
 }
 
 /// Lives on shard 0.
 pub(super) struct Policy {
-    /// For each shard, the latest samples since a partition came or left.
-    windows: Vec<VecDeque<ShardLoad>>,
-    causes: VecDeque<Cause>,
-    /// The samples that each partition still waits for.
-    deferred: BTreeMap<TopicIdPartition, u32>,
+    backoffs: Backoffs,
+    windows: Windows,
+    /// For each topic, the latest samples in a row that were in favour of folding it.
+    streaks: BTreeMap<TopicKey, u32>,
+    may_have_folded: bool,
 }
 
 impl Policy {
     pub(super) fn new(shard_count: usize) -> Policy {
         Policy {
-            windows: vec![VecDeque::new(); shard_count],
-            causes: VecDeque::new(),
-            deferred: BTreeMap::new(),
+            backoffs: Backoffs::default(),
+            windows: Windows::new(shard_count),
+            streaks: BTreeMap::new(),
+            may_have_folded: false,
         }
     }
 
-    /// Returns whether the next sample needs a shard's partitions. An even load costs no visit to
-    /// each of them.
-    pub(super) fn wants_partitions(&self, shard: ShardId) -> bool {
-        self.windows.iter().any(|other| {
-            let mut both = self.windows[shard.index()]
-                .iter()
-                .rev()
-                .zip(other.iter().rev());
-            both.any(|(own, other)| own.total >= BUSY_MIN.max(other.total + GAP_MIN))
+    /// Returns whether the next periodic sample also needs the shards that have had no work.
+    pub(super) fn wants_all_shards(&self, mode: Mode) -> bool {
+        (self.may_have_folded && mode != Mode::Folding)
+            || (mode != Mode::Off && (!self.streaks.is_empty() || self.windows.has_source()))
+    }
+
+    /// Returns the next moves. The caller reports their results to [`Policy::finish`].
+    pub(super) fn decide(&mut self, sample: &Sample) -> Option<Plan> {
+        let spread = self.return_home(sample, Reason::Spread, |it| {
+            sample.overloaded.contains(&it.owner) || sample.total(it.owner) >= FOLDED_LOAD_MAX
+        });
+        if !sample.is_periodic {
+            return spread;
+        }
+        self.backoffs.advance();
+        self.windows.add(sample);
+        if sample.shards.iter().all(Option::is_some) {
+            self.may_have_folded = sample.partitions().any(PartitionLoad::is_folded);
+        }
+        let streaks = std::mem::take(&mut self.streaks);
+        spread
+            .or_else(|| self.unfold(sample))
+            .or_else(|| self.fold(sample, &streaks))
+            .or_else(|| self.windows.relieve(sample, &self.backoffs))
+    }
+
+    /// Takes the results of a plan. Moves that are in neither list were cancelled.
+    pub(super) fn finish(&mut self, plan: &Plan, moved: &[Move], failed: &[Move]) {
+        for of in failed {
+            self.backoffs
+                .begin(Decision::Move(of.partition, plan.reason));
+            self.windows.clear(of.from);
+        }
+        for of in moved {
+            self.windows.clear(of.from);
+            self.windows.clear(of.to);
+        }
+        if let Some(decision) = plan.defers.filter(|_| !moved.is_empty()) {
+            self.backoffs.begin(decision);
+        }
+        self.may_have_folded |= plan.reason == Reason::Fold;
+        self.streaks.clear();
+    }
+
+    fn return_home(
+        &self,
+        sample: &Sample,
+        reason: Reason,
+        is_chosen: impl Fn(&PartitionLoad) -> bool,
+    ) -> Option<Plan> {
+        let chosen = sample.partitions().filter(|it| {
+            it.is_folded()
+                && is_chosen(it)
+                && self.backoffs.allow(Decision::Move(it.partition, reason))
+        });
+        let moves = Vec::from_iter(chosen.map(|it| it.move_to(it.home)));
+        let defers = (sample.mode == Mode::Folding).then_some(Decision::Folding);
+        (!moves.is_empty()).then_some(Plan {
+            reason,
+            moves,
+            defers,
         })
     }
 
-    /// Takes a sample of every shard. The caller reports the result of a proposal to
-    /// [`Policy::finish`] before the next one.
-    pub(super) fn observe(&mut self, loads: Vec<ShardLoad>) -> Option<Proposal> {
-        assert_eq!(loads.len(), self.windows.len());
-        for (window, load) in self.windows.iter_mut().zip(loads) {
-            if window.len() == WINDOW_SIZE {
-                window.pop_front();
+    fn unfold(&self, sample: &Sample) -> Option<Plan> {
+        let bulk = folding::bulk_topics(sample);
+        self.return_home(sample, Reason::Unfold, |it| {
+            sample.mode != Mode::Folding || bulk.contains(&TopicKey::of(it))
+        })
+    }
+
+    fn fold(&mut self, sample: &Sample, streaks: &BTreeMap<TopicKey, u32>) -> Option<Plan> {
+        if sample.mode != Mode::Folding
+            || sample.shards.len() < FOLDING_SHARD_COUNT_MIN
+            || !self.backoffs.allow(Decision::Folding)
+        {
+            return None;
+        }
+        let (reason, mut moves) = (Reason::Fold, Vec::new());
+        for (topic, of) in folding::moves(sample) {
+            if self.backoffs.allow(Decision::Move(of.partition, reason)) {
+                let streak = streaks.get(&topic).map_or(1, |it| it + 1);
+                self.streaks.insert(topic, streak);
+                moves.extend((streak >= FOLDING_SAMPLE_COUNT).then_some(of));
             }
-            window.push_back(load);
         }
-        self.deferred.values_mut().for_each(|left| *left -= 1);
-        self.deferred.retain(|_, left| *left > 0);
-
-        let window = |shard: &ShardId| &self.windows[shard.index()];
-        let all = (0..self.windows.len() as u16).map(ShardId);
-        let mut shards = Vec::from_iter(all.filter(|it| window(it).len() == WINDOW_SIZE));
-        // Among equals, shard 0 is the last to get a partition.
-        shards.sort_by_key(|shard| Reverse(window(shard).iter().map(|it| it.total).sum::<Load>()));
-        let to = shards.pop()?;
-        shards.into_iter().find_map(|from| self.best_move(from, to))
-    }
-
-    fn best_move(&self, from: ShardId, to: ShardId) -> Option<Proposal> {
-        let mut sums = BTreeMap::<_, Load>::new();
-        for (&of, load) in self.windows[from.index()]
-            .iter()
-            .flat_map(|it| &it.partitions)
-        {
-            *sums.entry(of).or_default() += load;
-        }
-        sums.retain(|_, sum| *sum >= GAIN_MIN * AGREEING_COUNT_MIN as Load);
-        let proposals = sums.keys().filter_map(|&partition| {
-            let others = sums.iter().filter(|it| *it.0 != partition);
-            let (rival, load_min) = match others.max_by_key(|it| it.1) {
-                Some((&rival, _)) => (rival, BUSY_MIN),
-                None => (partition, SATURATED_MIN),
-            };
-            let chosen = Move {
-                partition,
-                from,
-                to,
-            };
-            let gain = self.gain(chosen, load_min)?;
-            let cause = [partition.min(rival), partition.max(rival)];
-            let is_new = !self.deferred.contains_key(&partition) && !self.causes.contains(&cause);
-            is_new.then_some((gain, Proposal { chosen, cause }))
-        });
-        proposals.max_by_key(|it| it.0).map(|it| it.1)
-    }
-
-    /// Returns how much a move would have relieved the busier shard, if enough samples agree.
-    fn gain(&self, of: Move, load_min: Load) -> Option<Load> {
-        let (mut sum, mut agreeing_count) = (0, 0);
-        for (from, to) in self.windows[of.from.index()]
-            .iter()
-            .zip(&self.windows[of.to.index()])
-        {
-            let load = from.partitions.get(&of.partition).copied().unwrap_or(0);
-            let gain = from.total.max(to.total) - (from.total - load).max(to.total + load);
-            let is_uneven = from.total >= load_min.max(to.total + GAP_MIN);
-            agreeing_count += usize::from(is_uneven && gain >= GAIN_MIN);
-            sum += gain;
-        }
-        (agreeing_count >= AGREEING_COUNT_MIN && sum > 0).then_some(sum)
-    }
-
-    pub(super) fn finish(&mut self, Proposal { chosen, cause }: Proposal, has_moved: bool) {
-        self.windows[chosen.from.index()].clear();
-        if !has_moved {
-            self.deferred
-                .insert(chosen.partition, DEFERRED_SAMPLE_COUNT);
-            return;
-        }
-        self.windows[chosen.to.index()].clear();
-        if self.causes.len() == CAUSE_COUNT_MAX {
-            self.causes.pop_front();
-        }
-        self.causes.push_back(cause);
+        (!moves.is_empty()).then_some(Plan {
+            reason,
+            moves,
+            defers: None,
+        })
     }
 }
 

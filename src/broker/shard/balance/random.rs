@@ -5,20 +5,33 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::driver::{Limits, attempt};
-use super::policy::Move;
+use super::attempt::{Limits, attempt};
+use super::policy::{Move, Reason};
 use crate::metadata::is_internal_topic;
 use crate::shard::kernel::core::Core;
 use crate::types::{ShardId, TopicIdPartition};
 
-/// Counts the attempts of all processes that share it.
+/// Counts the attempted moves of all processes that share it.
 #[derive(Clone, Default)]
 pub struct RandomMoves {
     counts: Arc<[AtomicU64; 2]>,
     is_suspended: Arc<AtomicBool>,
+    folds: bool,
 }
 
 impl RandomMoves {
+    /// Returns moves that keep folding and spreading groups of partitions.
+    pub fn folding() -> RandomMoves {
+        RandomMoves {
+            folds: true,
+            ..RandomMoves::default()
+        }
+    }
+
+    pub fn folds(&self) -> bool {
+        self.folds
+    }
+
     pub fn count(&self, has_moved: bool) -> u64 {
         self.counts[usize::from(has_moved)].load(Ordering::Relaxed)
     }
@@ -39,15 +52,49 @@ impl RandomMoves {
                 continue;
             }
             let limits = Limits {
-                preparation: Duration::from_millis(100),
+                preparation: Duration::from_millis(100 * (reactor.random() % 4).min(1)),
                 pause: Duration::from_micros(500 << (reactor.random() % 9)),
+                interrupts: reactor.random().is_multiple_of(2),
             };
-            if let Some(chosen) = choose(&core) {
-                let has_moved = attempt(&core, chosen, limits).await.is_ok();
-                self.counts[usize::from(has_moved)].fetch_add(1, Ordering::Relaxed);
-            }
+            let (reason, moves) = if self.folds {
+                choose_group(&core)
+            } else {
+                (Reason::Relief, Vec::from_iter(choose(&core)))
+            };
+            let outcome = attempt(&core, &moves, reason, limits).await;
+            self.counts[0].fetch_add(outcome.stayed.len() as u64, Ordering::Relaxed);
+            self.counts[1].fetch_add(outcome.moved.len() as u64, Ordering::Relaxed);
         }
     }
+}
+
+/// Folds each topic onto one of two shards, returns all partitions home, or gives them new homes.
+fn choose_group(core: &Core) -> (Reason, Vec<Move>) {
+    let below = |count: usize| core.reactor.random() as usize % count;
+    let any_shard = || ShardId(below(core.reactor.shard_count()) as u16);
+    let reason = [Reason::Fold, Reason::Fold, Reason::Spread, Reason::Relief][below(4)];
+    let (image, targets, mut moves) = (core.image(), [any_shard(), any_shard()], Vec::new());
+    for topic in image.topics().filter(|it| !is_internal_topic(&it.name)) {
+        let (topic_id, target) = (topic.topic_id, targets[below(2)]);
+        for partition in 0..topic.partitions.len() as i32 {
+            let partition = TopicIdPartition {
+                topic_id,
+                partition,
+            };
+            let to = match reason {
+                Reason::Fold => target,
+                Reason::Spread | Reason::Unfold => core.owners.borrow().home(partition),
+                Reason::Relief => any_shard(),
+            };
+            let from = core.owner(partition);
+            moves.extend((from != to).then_some(Move {
+                partition,
+                from,
+                to,
+            }));
+        }
+    }
+    (reason, moves)
 }
 
 fn choose(core: &Core) -> Option<Move> {

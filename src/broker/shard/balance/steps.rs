@@ -1,49 +1,31 @@
-//! The steps of a move, on the shards that shard 0 sends them to.
+//! The steps of an attempt, on the shards that shard 0 sends them to.
+//!
+//! **Invariant:** except for [`detach`], a step changes routes, owners and replicas only before it
+//! returns, in the order of the mesh. Shard 0 may therefore stop waiting for its reply.
 
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::policy::Move;
-use crate::io::oneshot;
+use super::attempt::Limits;
+use super::driver::Balance;
+use super::policy::{Move, Reason};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::Core;
+use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::replicas::replica::detach::DetachedReplica;
 use crate::shard::kernel::routing::Hold;
-use crate::types::Monotonic;
-
-/// The longest time for which a log bypasses the journal before its pause.
-const BYPASS_TIME_MAX: Duration = Duration::from_secs(2);
+use crate::types::{Monotonic, ShardId, TopicIdPartition};
 
 /// A wait checks its condition after an eighth of the time that it has taken, within these bounds.
 const POLL_INTERVAL_MIN: Duration = Duration::from_micros(100);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(20);
 
-pub(in crate::shard) struct Step {
-    pub(super) of: Move,
-    pub(super) action: Action,
-    pub(super) deadline: Monotonic,
-}
-
-pub(super) enum Action {
-    /// On the source, while it serves: let slow work end, and leave the journal.
-    Prepare,
-    /// On all shards: hold requests, and wait until the earlier ones have arrived.
-    Hold(Hold),
-    /// On the source: wait until the leader's appends have their responses.
-    Drain,
-    Detach,
-    Attach(Box<DetachedReplica>),
-    /// On all shards, however far the move has come.
-    Resume {
-        has_moved: bool,
-    },
-}
-
 /// Why a partition has stayed on its shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(in crate::shard) enum Obstacle {
-    #[error("the replica is closing, catching up or being repaired")]
+pub(super) enum Obstacle {
+    #[error("the replica is closing, being added or being repaired")]
     Unmovable,
     #[error("compaction, an upload or other background work has not ended")]
     BackgroundWork,
@@ -57,166 +39,215 @@ pub(in crate::shard) enum Obstacle {
     BusyShard,
 }
 
-pub(in crate::shard) type StepResult = Result<Option<Box<DetachedReplica>>, Obstacle>;
+/// The result of a step for each partition of one source.
+pub(super) type Results<T> = Vec<(Move, Result<T, Obstacle>)>;
 
-/// Starts a step. Routes and owners change before this returns, in the order of the mesh.
-pub(in crate::shard) fn start_step(core: &Rc<Core>, to: ReplyTo<StepResult>, step: Step) {
-    let Step {
-        of,
-        action,
+/// On a source, while it serves: ends background work, and leaves the journal.
+pub(super) fn prepare(core: &Rc<Core>, to: ReplyTo<Results<()>>, moves: Vec<Move>, limits: Limits) {
+    let begin = |of: Move| {
+        let replica = movable(core, of)?;
+        let may_begin = limits.interrupts || !has_long_work(core, &replica);
+        require(may_begin, Obstacle::BackgroundWork)?;
+        core.features.tell(|it| it.set_leaving(&replica, true));
+        replica.log().begin_leaving();
+        // The journal's task runs after all these requests, so they share one release.
+        try_leave_journals(core, of);
+        Ok(())
+    };
+    let begun: Results<()> = moves.into_iter().map(|of| (of, begin(of))).collect();
+    if limits.preparation.is_zero() {
+        return core.answer(to, begun);
+    }
+    let deadline = core.reactor.now() + limits.preparation;
+    reply_later(core, to, async move |core| {
+        let (leaving, mut results): (Vec<_>, Vec<_>) =
+            begun.into_iter().partition(|it| it.1.is_ok());
+        let leaving = leaving.into_iter().map(|it| it.0).collect();
+        results.extend(retry_each(&core, leaving, deadline, |of| check_prepared(&core, of)).await);
+        results
+    });
+}
+
+#[derive(Clone)]
+pub(super) struct HoldStep {
+    pub(super) group: Arc<[TopicIdPartition]>,
+    pub(super) hold: Hold,
+    /// The sources and the targets.
+    pub(super) shards: Arc<[ShardId]>,
+    pub(super) deadline: Monotonic,
+}
+
+/// On all shards: holds requests, and replies whether the earlier ones have arrived. For the switch
+/// itself, the shard must also have applied all metadata that it was sent.
+pub(super) fn hold(core: &Rc<Core>, to: ReplyTo<bool>, step: HoldStep) {
+    let HoldStep {
+        group,
+        hold,
+        shards,
         deadline,
     } = step;
-    let task = StepTask {
-        core: Rc::clone(core),
-        of,
-        deadline,
-    };
-    match action {
-        Action::Prepare => return task.spawn(to, StepTask::prepare),
-        Action::Hold(hold) => {
-            core.routing.hold.set(Some((of.partition, hold)));
-            return task.spawn(to, async move |it| it.await_earlier(hold).await);
-        }
-        Action::Drain => return task.spawn(to, StepTask::drain),
-        Action::Detach => return task.spawn(to, StepTask::detach),
-        Action::Attach(replica) => {
-            task.record_move();
-            replica.attach(core);
-        }
-        Action::Resume { has_moved } => {
-            if has_moved {
-                task.record_move();
-                core.replication.receivers.reroute(of.partition, of.to);
-            } else if let Some(replica) = core.replica(&of.partition) {
-                core.features.tell(|it| it.set_leaving(&replica, false));
-                replica.log().cancel_leaving();
-                if !replica.is_leader() && core.is_established(of.partition) {
-                    core.assign_role(&replica);
-                }
-            }
-            core.release_held();
-        }
-    }
-    core.answer(to, Ok(None));
-}
-
-struct StepTask {
-    core: Rc<Core>,
-    of: Move,
-    deadline: Monotonic,
-}
-
-impl StepTask {
-    fn spawn(
-        self,
-        to: ReplyTo<StepResult>,
-        work: impl AsyncFnOnce(StepTask) -> StepResult + 'static,
-    ) {
-        let (core, reactor) = (Rc::clone(&self.core), self.core.reactor.clone());
-        let running = async move { core.answer(to, work(self).await) };
-        reactor.spawn(running).detach();
-    }
-
-    fn record_move(&self) {
-        self.core
-            .owners
-            .borrow_mut()
-            .record_move(self.of.partition, self.of.to);
-    }
-
-    /// Repeats `attempt` until it succeeds, fails for good, or the deadline has passed.
-    async fn retry<T>(&self, attempt: impl Fn() -> Result<T, Obstacle>) -> Result<T, Obstacle> {
-        let reactor = &self.core.reactor;
-        let began = reactor.now();
-        loop {
-            let (result, now) = (attempt(), reactor.now());
-            if matches!(result, Ok(_) | Err(Obstacle::Unmovable)) || now >= self.deadline {
-                return result;
-            }
-            let pause = (now.since(began) / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX);
-            reactor.sleep(pause.min(self.deadline.since(now))).await;
-        }
-    }
-
-    fn replica(&self) -> Result<Rc<Replica>, Obstacle> {
-        let (core, replica) = (&self.core, self.core.replica(&self.of.partition));
-        let replica = replica.filter(|it| it.is_movable(core) && !core.routing.is_stopping.get());
-        replica.ok_or(Obstacle::Unmovable)
-    }
-
-    /// Covers all directories, because a deleted replica of the partition may have been in another.
-    fn leave_journals(&self) -> Result<(), Obstacle> {
-        let mut directories = self.core.online_directories().into_iter();
-        let has_left = directories.all(|(_, it)| it.try_release_frames(self.of.partition));
-        require(has_left, Obstacle::Journal)
-    }
-
-    async fn prepare(mut self) -> StepResult {
-        let features = &self.core.features;
-        let is_busy = |replica: &Replica| features.iter().any(|it| it.has_long_work(replica));
-        let is_calm = |it: &Replica| {
-            require(
-                !is_busy(it) && !it.log().has_background_work(),
-                Obstacle::BackgroundWork,
-            )
-        };
-        self.replica()
-            .map(|replica| features.tell(|it| it.set_leaving(&replica, true)))?;
-        self.retry(|| {
-            let replica = self.replica()?;
-            require(
-                !is_busy(&replica) && !replica.log().has_long_work(),
-                Obstacle::BackgroundWork,
-            )
-        })
-        .await?;
-        self.replica()?.log().begin_leaving();
-        self.deadline = self.core.reactor.now() + BYPASS_TIME_MAX;
-        self.retry(|| {
-            let replica = self.replica()?;
-            self.leave_journals().and(is_calm(&replica))
-        })
-        .await?;
-        Ok(None)
-    }
-
-    /// Waits until this shard's earlier requests have arrived. For the switch itself, the shard
-    /// must also have applied all metadata that it was sent.
-    async fn await_earlier(self, hold: Hold) -> StepResult {
-        let barriers = [self.of.from, self.of.to].map(|shard| {
-            let (sender, receiver) = oneshot();
-            // Over the mesh even to this shard, as its notices go.
-            self.core
-                .call_over_mesh(shard, sender, |core, to| core.answer(to, ()));
-            receiver
-        });
+    core.routing.hold(group, hold);
+    reply_later(core, to, async move |core| {
+        let barriers = Vec::from_iter(shards.iter().filter_map(|it| core.barrier(*it)));
         for barrier in barriers {
-            barrier.await.ok_or(Obstacle::Unmovable)?;
+            if barrier.await.is_none() {
+                return false;
+            }
         }
-        let is_ready = || hold == Hold::Appends || !self.core.routing.is_delayed();
-        self.retry(|| require(is_ready(), Obstacle::BusyShard))
-            .await?;
-        Ok(None)
-    }
+        let is_ready = || hold == Hold::Appends || !core.routing.is_delayed();
+        poll_until(&core, deadline, is_ready).await
+    });
+}
 
-    async fn drain(self) -> StepResult {
-        let is_drained = |it: Rc<Replica>| !it.is_leader() || it.has_finished_appends();
-        self.retry(|| require(is_drained(self.replica()?), Obstacle::Appends))
-            .await?;
-        Ok(None)
-    }
+/// On a source: waits until the leaders' appends have their responses.
+pub(super) fn drain(
+    core: &Rc<Core>,
+    to: ReplyTo<Results<()>>,
+    moves: Vec<Move>,
+    deadline: Monotonic,
+) {
+    reply_later(core, to, async move |core| {
+        let check = |of: Move| {
+            let replica = movable(&core, of)?;
+            let is_drained = !replica.is_leader() || replica.has_finished_appends();
+            require(is_drained, Obstacle::Appends)?;
+            check_prepared(&core, of)
+        };
+        retry_each(&core, moves, deadline, check).await
+    });
+}
 
-    async fn detach(self) -> StepResult {
-        self.retry(|| {
-            let replica = self.replica()?;
-            require(!self.core.routing.is_delayed(), Obstacle::BusyShard)?;
-            self.leave_journals()?;
-            let detached = replica.try_detach(&self.core).ok_or(Obstacle::InUse)?;
-            self.record_move();
-            Ok(Some(Box::new(detached)))
-        })
-        .await
+/// On a source: gives up each replica as soon as no task uses it.
+pub(super) fn detach(
+    core: &Rc<Core>,
+    to: ReplyTo<Results<Box<DetachedReplica>>>,
+    moves: Vec<Move>,
+    reason: Reason,
+    deadline: Monotonic,
+) {
+    reply_later(core, to, async move |core| {
+        let try_detach = |of: Move| {
+            let replica = movable(&core, of)?;
+            require(!core.routing.is_delayed(), Obstacle::BusyShard)?;
+            require(try_leave_journals(&core, of), Obstacle::Journal)?;
+            let detached = replica.try_detach(&core).ok_or(Obstacle::InUse)?;
+            record_move(&core, of, reason);
+            Ok(Box::new(detached))
+        };
+        retry_each(&core, moves, deadline, try_detach).await
+    });
+}
+
+/// On a target: serves the replicas.
+pub(super) fn attach(core: &Rc<Core>, replicas: Vec<(Move, Box<DetachedReplica>)>, reason: Reason) {
+    for (of, replica) in replicas {
+        record_move(core, of, reason);
+        replica.attach(core);
     }
+    if reason == Reason::Fold {
+        Balance::of(core).watch_work(core, true);
+    }
+}
+
+/// How an attempt has ended for each of its partitions.
+#[derive(Clone, Default)]
+pub(super) struct Outcome {
+    pub(super) moved: Vec<Move>,
+    pub(super) stayed: Vec<(Move, Obstacle)>,
+}
+
+/// On all shards that had a step, however far the attempt has come.
+pub(super) fn resume(core: &Rc<Core>, outcome: &Outcome, reason: Reason) {
+    for &of in &outcome.moved {
+        record_move(core, of, reason);
+        core.replication.receivers.reroute(of.partition, of.to);
+    }
+    for replica in outcome
+        .stayed
+        .iter()
+        .filter_map(|it| core.replica(&it.0.partition))
+    {
+        core.features.tell(|it| it.set_leaving(&replica, false));
+        replica.log().cancel_leaving();
+        if !replica.is_leader() && core.is_established(replica.partition()) {
+            core.assign_role(&replica);
+        }
+    }
+    core.release_held();
+}
+
+fn reply_later<T: Send + 'static>(
+    core: &Rc<Core>,
+    to: ReplyTo<T>,
+    work: impl AsyncFnOnce(Rc<Core>) -> T + 'static,
+) {
+    let serving = Rc::clone(core);
+    let running = async move { serving.answer(to, work(Rc::clone(&serving)).await) };
+    core.reactor.spawn(running).detach();
+}
+
+/// Returns whether `is_done` has held by the deadline. It is called at least once.
+async fn poll_until(core: &Core, deadline: Monotonic, mut is_done: impl FnMut() -> bool) -> bool {
+    let began = core.reactor.now();
+    while !is_done() {
+        let now = core.reactor.now();
+        if now >= deadline {
+            return false;
+        }
+        let pause = (now.since(began) / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX);
+        core.reactor.sleep(pause.min(deadline.since(now))).await;
+    }
+    true
+}
+
+/// Repeats `step` for each partition until it succeeds, fails for good, or the deadline has passed.
+async fn retry_each<T>(
+    core: &Core,
+    moves: Vec<Move>,
+    deadline: Monotonic,
+    step: impl Fn(Move) -> Result<T, Obstacle>,
+) -> Results<T> {
+    let is_final = |it: &Result<T, Obstacle>| matches!(it, Ok(_) | Err(Obstacle::Unmovable));
+    let mut results: Results<T> = moves
+        .into_iter()
+        .map(|of| (of, Err(Obstacle::BusyShard)))
+        .collect();
+    let round = || {
+        for (of, result) in results.iter_mut().filter(|it| !is_final(&it.1)) {
+            *result = step(*of);
+        }
+        results.iter().all(|it| is_final(&it.1))
+    };
+    poll_until(core, deadline, round).await;
+    results
+}
+
+fn record_move(core: &Core, of: Move, reason: Reason) {
+    let mut owners = core.owners.borrow_mut();
+    owners.record_move(of.partition, of.to, reason == Reason::Fold);
+}
+
+fn movable(core: &Core, of: Move) -> Result<Rc<Replica>, Obstacle> {
+    let replica = core.replica(&of.partition);
+    let replica = replica.filter(|it| it.is_movable(core) && !core.routing.is_stopping.get());
+    replica.ok_or(Obstacle::Unmovable)
+}
+
+fn has_long_work(core: &Core, replica: &Replica) -> bool {
+    replica.log().has_long_work() || core.features.iter().any(|it| it.has_long_work(replica))
+}
+
+/// Covers all directories, because a deleted replica of the partition may have been in another.
+fn try_leave_journals(core: &Core, of: Move) -> bool {
+    let mut directories = core.online_directories().into_iter();
+    directories.all(|(_, it)| it.try_release_frames(of.partition))
+}
+
+fn check_prepared(core: &Core, of: Move) -> Result<(), Obstacle> {
+    let replica = movable(core, of)?;
+    require(try_leave_journals(core, of), Obstacle::Journal)?;
+    let is_busy = has_long_work(core, &replica) || replica.log().has_background_work();
+    require(!is_busy, Obstacle::BackgroundWork)
 }
 
 fn require(condition: bool, otherwise: Obstacle) -> Result<(), Obstacle> {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::core::Core;
-use super::routing::HELD;
+use super::routing::is_held_route;
 use crate::io::{Mesh, OneshotReceiver, OneshotSender, oneshot};
 use crate::metrics::{ShardCounter, ShardMetrics};
 use crate::types::{ShardId, TopicIdPartition};
@@ -78,15 +78,30 @@ pub(in crate::shard) struct Peers {
     next_call: Cell<u64>,
     /// The `OneshotSender` of each unanswered call. Bounded by the requests that were admitted.
     waiting: RefCell<BTreeMap<u64, Box<dyn Any>>>,
+    /// Indexed by the receiving shard.
+    counts: Vec<MessageCounts>,
+}
+
+/// The messages to one shard, without those of barriers.
+#[derive(Clone, Default)]
+struct MessageCounts {
+    sent: Cell<u64>,
+    /// A barrier has shown that this many have arrived.
+    confirmed: Cell<u64>,
 }
 
 impl Peers {
-    pub(in crate::shard) fn new(mesh: Mesh<Message>, metrics: ShardMetrics) -> Peers {
+    pub(in crate::shard) fn new(
+        mesh: Mesh<Message>,
+        metrics: ShardMetrics,
+        shard_count: usize,
+    ) -> Peers {
         Peers {
             mesh,
             metrics,
             next_call: Cell::new(0),
             waiting: RefCell::default(),
+            counts: vec![MessageCounts::default(); shard_count],
         }
     }
 
@@ -96,6 +111,7 @@ impl Peers {
         to: ShardId,
         message: impl FnOnce(&Rc<Core>) + Send + 'static,
     ) {
+        self.counts[to.index()].sent.update(|it| it + 1);
         self.push(to, Box::new(message));
     }
 
@@ -131,7 +147,7 @@ impl Core {
         to: ShardId,
         start: impl Call<T>,
     ) -> OneshotReceiver<T> {
-        self.ask_unless_held(to, to == HELD, start)
+        self.ask_unless_held(to, is_held_route(to), start)
     }
 
     /// Like [`Core::ask`], for a call that concerns whichever partitions the shard has.
@@ -140,7 +156,11 @@ impl Core {
         to: ShardId,
         start: impl Call<T>,
     ) -> OneshotReceiver<T> {
-        self.ask_unless_held(to, to == HELD || self.routing.holds_everything(), start)
+        self.ask_unless_held(
+            to,
+            is_held_route(to) || self.routing.holds_everything(),
+            start,
+        )
     }
 
     fn ask_unless_held<T: Send + 'static>(
@@ -163,6 +183,26 @@ impl Core {
             send(self, to);
         }
         receiver
+    }
+
+    /// Replies when all earlier messages to a shard, even to this one, have arrived. Returns `None`
+    /// if that is already known, so that a move does not cost a message for each pair of shards.
+    pub(in crate::shard) fn barrier(&self, to: ShardId) -> Option<OneshotReceiver<()>> {
+        let counts = &self.peers.counts[to.index()];
+        let (here, sent) = (self.reactor.shard(), counts.sent.get());
+        if sent == counts.confirmed.get() {
+            return None;
+        }
+        let (sender, receiver) = oneshot::<()>();
+        let call = self.peers.begin_call(Box::new(sender));
+        let confirm = move |core: &Rc<Core>| {
+            core.peers.counts[to.index()].confirmed.set(sent);
+            let sender = core.peers.end_call(call).downcast::<OneshotSender<()>>();
+            sender.expect("a call has one reply type").send(());
+        };
+        let echo = move |core: &Rc<Core>| core.peers.push(here, Box::new(confirm));
+        self.peers.push(to, Box::new(echo));
+        Some(receiver)
     }
 
     /// Sends a call behind all earlier messages, even to this shard.

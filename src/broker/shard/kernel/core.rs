@@ -83,6 +83,7 @@ impl Shard {
 
     /// Counts a produce request of `size` bytes, which the tail caches may keep in memory.
     pub(crate) fn produce_request_received(&self, size: usize) {
+        self.core.note_work();
         self.core.tail_budget.request_received(size);
     }
 

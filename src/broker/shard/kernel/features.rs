@@ -51,7 +51,11 @@ pub(in crate::shard) trait Feature: Any {
     /// The node is isolated; see [`Core::redirects_clients`].
     fn redirect_clients(&self, _core: &Core) {}
 
-    /// A move of the replica to another shard has begun or was abandoned.
+    /// The shard has records to append or to read; see [`Core::note_work`].
+    fn work_arrived(&self, _core: &Core) {}
+
+    /// A move of the replica to another shard has begun, which interrupts long work, or was
+    /// abandoned.
     fn set_leaving(&self, _replica: &Replica, _is_leaving: bool) {}
 
     /// Returns whether a move must wait before it pauses the replica's requests.

@@ -58,6 +58,15 @@ impl Shard {
         self.ask_recorders(move |it| it.end_window(id)).await
     }
 
+    /// Returns the number of partitions that are folded onto each shard.
+    pub(crate) async fn folded_counts(&self) -> Option<Vec<usize>> {
+        let mut counts = Vec::new();
+        for reply in self.core.ask_all(async |core| core.folded_count()) {
+            counts.push(reply.await?);
+        }
+        Some(counts)
+    }
+
     async fn ask_recorders<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Recorder) -> T + Clone + Send + 'static,

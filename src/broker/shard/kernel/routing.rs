@@ -1,17 +1,23 @@
-//! Holds the requests for a moving partition on the shard that sends them.
+//! Holds the requests for moving partitions on the shard that sends them.
 //!
 //! Callers group their items by route. A held partition has a route of its own, so its items get
 //! their own request and the other partitions do not wait.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::calls::ShardMoves;
 use super::core::{Core, Shard};
-use crate::types::{ShardId, TopicIdPartition};
+use crate::types::{Monotonic, ShardId, TopicIdPartition};
 
-/// The route of a held partition. It stands for the owner at the end of the move.
-pub(in crate::shard) const HELD: ShardId = ShardId(u16::MAX);
+/// A route from here on is the index of a held partition. It stands for that partition's owner at
+/// the end of the move, which is not known before: any partition may drop out of its group.
+const FIRST_HELD_ROUTE: u16 = 1 << 15;
+
+pub(in crate::shard) fn is_held_route(route: ShardId) -> bool {
+    route.0 >= FIRST_HELD_ROUTE
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::shard) enum Hold {
@@ -26,13 +32,17 @@ type Held = Box<dyn FnOnce(&Rc<Core>, ShardId)>;
 /// One shard's part in moves.
 #[derive(Default)]
 pub(in crate::shard) struct Routing {
-    pub(in crate::shard) hold: Cell<Option<(TopicIdPartition, Hold)>>,
+    hold: Cell<Option<Hold>>,
+    /// The held partitions, sorted.
+    group: RefCell<Arc<[TopicIdPartition]>>,
     /// In the order of sending. Like the mesh, it is bounded by the admitted requests and the
     /// windows of the streams.
     held: RefCell<Vec<(ShardId, Held)>>,
     /// Each clone delays moves.
     delays: Rc<()>,
     pub(in crate::shard) is_stopping: Cell<bool>,
+    /// The features hear of the first work from this time on.
+    pub(in crate::shard) reports_work_from: Cell<Option<Monotonic>>,
 }
 
 impl Routing {
@@ -52,13 +62,32 @@ impl Routing {
         (moves != ShardMoves::Continue).then(|| self.delay_moves())
     }
 
+    /// Begins a hold, or extends it to more requests of the same partitions.
+    pub(in crate::shard) fn hold(&self, group: Arc<[TopicIdPartition]>, hold: Hold) {
+        assert!(group.len() <= usize::from(FIRST_HELD_ROUTE) && group.is_sorted());
+        let is_new = self.hold.replace(Some(hold)).is_none();
+        assert!(
+            is_new || *self.group.borrow() == group,
+            "held routes keep their meaning"
+        );
+        self.group.replace(group);
+    }
+
+    /// Returns the route of a partition that is under at least this hold.
+    #[inline]
+    fn held_route(&self, least: Hold, partition: TopicIdPartition) -> Option<ShardId> {
+        self.hold.get().filter(|it| *it >= least)?;
+        let index = self.group.borrow().binary_search(&partition).ok()?;
+        Some(ShardId(FIRST_HELD_ROUTE + index as u16))
+    }
+
     /// Returns whether all messages for a partition must wait for the end of its move.
     pub(in crate::shard) fn is_held(&self, partition: TopicIdPartition) -> bool {
-        self.hold.get() == Some((partition, Hold::Everything))
+        self.held_route(Hold::Everything, partition).is_some()
     }
 
     pub(in crate::shard) fn holds_everything(&self) -> bool {
-        matches!(self.hold.get(), Some((_, Hold::Everything)))
+        self.hold.get() == Some(Hold::Everything)
     }
 
     #[cold]
@@ -91,20 +120,37 @@ impl Core {
 
     #[inline]
     fn route_unless(&self, least: Hold, partition: TopicIdPartition) -> ShardId {
-        match self.routing.hold.get() {
-            Some((held, hold)) if held == partition && hold >= least => HELD,
-            _ => self.owner(partition),
-        }
+        let held = self.routing.held_route(least, partition);
+        held.unwrap_or_else(|| self.owner(partition))
     }
 
     /// Ends the hold, and sends what has waited.
     pub(in crate::shard) fn release_held(self: &Rc<Core>) {
-        let Some((partition, _)) = self.routing.hold.take() else {
-            return;
-        };
-        let owner = self.owner(partition);
+        self.routing.hold.set(None);
+        let group = self.routing.group.take();
         for (to, send) in self.routing.held.take() {
-            send(self, if to == HELD { owner } else { to });
+            let index = to.0.checked_sub(FIRST_HELD_ROUTE);
+            send(
+                self,
+                index.map_or(to, |it| self.owner(group[usize::from(it)])),
+            );
         }
+    }
+
+    /// Lets the balancer watch a working shard without a timer, which would wake an idle one.
+    #[inline]
+    pub(in crate::shard) fn note_work(&self) {
+        let from = &self.routing.reports_work_from;
+        if from.get().is_some_and(|it| it <= self.reactor.recent()) {
+            from.set(None);
+            self.features.tell(|it| it.work_arrived(self));
+        }
+    }
+
+    /// Returns the number of open replicas that were folded onto this shard.
+    pub(in crate::shard) fn folded_count(&self) -> usize {
+        let (owners, replicas) = (self.owners.borrow(), self.replicas.all());
+        let homes = replicas.iter().map(|it| owners.home(it.partition()));
+        homes.filter(|it| *it != self.reactor.shard()).count()
     }
 }

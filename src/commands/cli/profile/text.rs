@@ -32,6 +32,7 @@ pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> 
         "requests"
     };
     for profile in &findings.profiles {
+        write_folding(out, profile)?;
         write_window(out, profile, requests)?;
         let polling_us = profile
             .polling_us
@@ -156,6 +157,23 @@ fn write_notes(out: &mut impl Write, findings: &Findings) -> Result<()> {
     warnings
         .iter()
         .try_for_each(|it| writeln!(out, "Warning: {it}."))
+}
+
+fn write_folding(out: &mut impl Write, profile: &Profile) -> Result<()> {
+    let (node, counts) = (profile.node_id, &profile.folded_partitions);
+    let (used, all) = (counts.iter().filter(|it| **it > 0).count(), counts.len());
+    if used == 0 {
+        return Ok(());
+    }
+    let partitions = counted(
+        counts.iter().sum::<usize>() as u64,
+        "partition",
+        "partitions",
+    );
+    writeln!(
+        out,
+        "Node {node} has folded {partitions} onto {used} of its {all} shards.\n"
+    )
 }
 
 fn write_window(out: &mut impl Write, profile: &Profile, requests: &str) -> Result<()> {

@@ -23,6 +23,7 @@ const CORE_COLUMNS: &[Column] = &[
     ("MSG/s", Number),
     ("CONNS", Number),
     ("PARTS", Number),
+    ("FOLDED", Number),
 ];
 
 const PARTITION_COLUMNS: &[Column] = &[
@@ -161,6 +162,7 @@ fn core_row((index, shard): (usize, &ShardActivity)) -> Vec<Cell> {
         rate(shard.mesh_messages),
         Cell::number(shard.connections as f64),
         Cell::number(shard.partitions as f64),
+        Cell::number(shard.folded_partitions as f64),
     ]
 }
 

@@ -69,12 +69,24 @@ pub(super) const KEYS: &[Key] = &[
         .own()
         .dynamic()
         .default("true")
-        .doc("Whether partitions move between shards when the shards' load stays uneven."),
+        .doc("Whether partitions move between shards by their load. If false, nothing is folded."),
+    Key::broker("shard.balance.fold.enable", Kind::Boolean)
+        .own()
+        .dynamic()
+        .default("true")
+        .doc(
+            "Whether topics with small batches are folded onto a few shards while their load is \
+             light, which saves CPU time, flushes and packets. It needs at least four shards. If \
+             false, folded partitions return to their shards.",
+        ),
     Key::broker("shard.balance.interval.ms", Kind::Int)
         .own()
         .default("2000")
         .valid(Valid::Between(10, 3_600_000))
-        .doc("The time between samples of the shards' load. A move needs ten samples."),
+        .doc(
+            "The time between samples of the shards' load. Folding needs three samples, and \
+             relieving a busy shard ten.",
+        ),
     Key::broker("shard.kernel.workers.max", Kind::Int)
         .own()
         .default("32")

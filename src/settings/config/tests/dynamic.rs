@@ -107,6 +107,7 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
         "producer.state.eviction.idle.ms",
         "producer.state.max.bytes",
         "shard.balance.enable",
+        "shard.balance.fold.enable",
         "transaction.partition.verification.enable",
         "log.cleaner.threads",
         "log.cleaner.backoff.ms",

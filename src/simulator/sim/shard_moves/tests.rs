@@ -279,11 +279,8 @@ fn config(more: &[String]) -> BrokerConfig {
     config
 }
 
-fn simulate(seed: u64, node_count: i32) {
-    let (sim, moves) = (
-        Simulation::new(SimOptions::with_seed(seed)),
-        RandomMoves::default(),
-    );
+fn simulate(seed: u64, node_count: i32, moves: RandomMoves) {
+    let sim = Simulation::new(SimOptions::with_seed(seed));
     let machines = Vec::from_iter((0..node_count).map(|_| sim.add_machine()));
     let (first, (ready, started)) = (machines[0].address(), mpsc::channel());
     for (id, &machine) in (1..).zip(&machines) {
@@ -334,8 +331,9 @@ fn simulate(seed: u64, node_count: i32) {
 #[test]
 fn clients_notice_no_move_on_a_single_node_or_in_a_cluster() {
     for seed in 0..std::env::var("RINGLOG_SIM_SEEDS").map_or(2, |it| it.parse().unwrap()) {
-        simulate(seed, 1);
-        simulate(seed, 3);
+        simulate(seed, 1, RandomMoves::default());
+        simulate(seed, 3, RandomMoves::default());
+        simulate(seed, [3, 1][seed as usize % 2], RandomMoves::folding());
     }
 }
 
@@ -345,7 +343,7 @@ fn clients_notice_no_move_between_real_threads() {
         shard_count,
         ..ReactorOptions::default()
     };
-    let moves = RandomMoves::default();
+    let moves = RandomMoves::folding();
     // A loaded machine abandons more attempts.
     for _ in (0..20).take_while(|_| moves.count(true) < 3) {
         let directory = tempfile::tempdir().unwrap();
@@ -374,6 +372,15 @@ fn clients_notice_no_move_between_real_threads() {
 
 #[test]
 fn the_invariants_hold_while_partitions_move_under_faults() {
+    check_invariants(FIRST_SEED, 100, 3);
+}
+
+#[test]
+fn the_invariants_hold_while_groups_fold_on_many_shards_under_faults() {
+    check_invariants(FIRST_FOLDING_SEED, 60, 1);
+}
+
+fn check_invariants(seed: u64, steps: u64, cluster_steps: u64) {
     let has_moved = |tally: Tally| {
         tally
             .iter()
@@ -381,14 +388,14 @@ fn the_invariants_hold_while_partitions_move_under_faults() {
     };
     for run in [run_seed, run_transaction_seed] {
         let outcome = run(&SeedOptions {
-            steps: 100,
-            ..SeedOptions::new(FIRST_SEED)
+            steps,
+            ..SeedOptions::new(seed)
         });
         assert_eq!(outcome.violation, None);
         assert!(has_moved(outcome.tally));
     }
-    let mut options = ClusterOptions::new(FIRST_SEED);
-    options.steps = 3;
+    let mut options = ClusterOptions::new(seed);
+    options.steps = cluster_steps;
     let outcome = run_cluster_seed(&options);
     assert_eq!(outcome.violation, None);
     assert!(has_moved(outcome.tally));

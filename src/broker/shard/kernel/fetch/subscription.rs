@@ -119,6 +119,14 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
+    pub(super) fn next_unshare_at(&self) -> Monotonic {
+        if self.kept.is_empty() {
+            Monotonic::MAX
+        } else {
+            self.unshared_at + UNSHARE_INTERVAL
+        }
+    }
+
     pub(super) fn unshare_if_due(&mut self, now: Monotonic) {
         if now.since(self.unshared_at) >= UNSHARE_INTERVAL {
             self.unshared_at = now;
@@ -248,6 +256,7 @@ impl Subscription {
 impl Shard {
     /// Begins a request with the subscription `id` if that still applies, or else with a new one.
     pub(crate) fn subscribe(&self, id: Option<u64>, terms: SubscriptionTerms) -> Box<Subscription> {
+        self.core.note_work();
         let now = self.core.reactor.recent();
         let kept = self.take_subscription(id).filter(|it| {
             it.terms == terms

@@ -43,7 +43,7 @@ type Waiter = (Rc<dyn Completion>, usize);
 pub(in crate::shard) struct ReplicaState {
     partition: TopicIdPartition,
     /// The index of the log's directory in `log.dirs`.
-    pub(super) log_dir: Option<u16>,
+    pub(in crate::shard) log_dir: Option<u16>,
     /// Rejects all requests while the replica does not lead.
     pub(super) leader: RefCell<Leader>,
     pub(in crate::shard) role: Role,
@@ -411,6 +411,7 @@ impl Replica {
                     of, ticket,
                     "the batch that is appended is the one that was stepped"
                 );
+                core.reactor.charge_batches(1);
                 core.metrics.count_one(ShardCounter::ProducedBatches);
                 core.metrics
                     .count(ShardCounter::ProducedBytes, batch.size_in_bytes() as u64);

@@ -128,7 +128,7 @@ impl Replicas {
     }
 
     /// The partitions whose timers are due. The caller must fire them.
-    pub(super) fn take_due(&self, now: Monotonic) -> Vec<Rc<Replica>> {
+    pub(in crate::shard) fn take_due(&self, now: Monotonic) -> Vec<Rc<Replica>> {
         if self.earliest_timer.get().is_none_or(|at| at > now) {
             return Vec::new();
         }
@@ -195,6 +195,7 @@ impl Core {
         &self,
         partition: &TopicIdPartition,
     ) -> Result<Rc<Replica>, KafkaErrorCode> {
+        self.note_work();
         self.replica(partition).ok_or_else(|| {
             if self.replicas.offline.borrow().contains(partition) {
                 KafkaErrorCode::KAFKA_STORAGE_ERROR

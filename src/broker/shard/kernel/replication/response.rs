@@ -212,6 +212,7 @@ async fn append(
     // The log's end goes back, and stays there if the leader changes during the restart.
     let will_restart = |offset| lower_high_watermark(replica, offset);
     let now = core.reactor.recent_wall_clock();
+    let batch_count = log.appended_batch_count();
     let appended = log.append_replicated(records, now, is_wanted, will_restart);
     match appended.await? {
         0 if is_wanted() => Err(ApplyError::NoNewBatch),
@@ -224,6 +225,9 @@ async fn append(
                 .count(ShardCounter::ReplicatedBytes, size as u64);
             let offset_count = (log.state().log_end_offset - end).max(0);
             replica.traffic.add_in(size, offset_count.unsigned_abs());
+            core.note_work();
+            core.reactor
+                .charge_batches(log.appended_batch_count().saturating_sub(batch_count));
             if size > 0 {
                 replica.begin_follower_write(core, leader_epoch);
             }

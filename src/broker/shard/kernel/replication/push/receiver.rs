@@ -11,7 +11,7 @@ use super::socket::{End, Socket, StreamError, heartbeat_ms};
 use crate::io::{Closer, Reader, Writer};
 use crate::protocol::replication_stream::{Grant, Greeting, LaneId, LaneMessage};
 use crate::shard::kernel::core::{Core, Shard};
-use crate::shard::kernel::routing::HELD;
+use crate::shard::kernel::routing::is_held_route;
 use crate::types::{KafkaErrorCode, NodeId, ShardId, TopicIdPartition};
 
 const WINDOW_SIZE_MIN: usize = 1 << 20;
@@ -207,7 +207,7 @@ impl Incoming<'_> {
         };
         Ok(found.map(|(of, owner)| {
             if self.core.routing.is_held(of) {
-                HELD
+                self.core.route(of)
             } else {
                 owner
             }
@@ -233,7 +233,7 @@ impl End for Incoming<'_> {
         }
         for (owner, messages) in by_owner {
             let message = StreamNotice::FromLeader(messages).of(self.id);
-            if owner == HELD {
+            if is_held_route(owner) {
                 self.core.notify_between_moves(owner, message);
             } else {
                 self.core.peers.tell(owner, message);
