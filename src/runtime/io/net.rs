@@ -1,5 +1,7 @@
 //! Connections.
 
+mod detached;
+
 use std::cell::Cell;
 use std::io::{Error, ErrorKind, Result};
 use std::net::SocketAddr;
@@ -7,6 +9,7 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 
+pub use self::detached::DetachedConnection;
 use super::tls::{Established, TlsCloser, TlsReader, TlsWriter};
 use super::{FileSlice, sim, uring};
 

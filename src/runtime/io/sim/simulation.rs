@@ -299,6 +299,12 @@ impl Simulation {
         Monotonic(self.world.lock().now)
     }
 
+    /// Returns the packets that all machines have sent. TCP's acknowledgements are not simulated.
+    #[doc(hidden)]
+    pub fn packet_count(&self) -> u64 {
+        self.world.lock().network.packet_count
+    }
+
     pub fn step_count(&self) -> u64 {
         self.step_count.get()
     }

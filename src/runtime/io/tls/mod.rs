@@ -18,4 +18,4 @@ mod transfer;
 use crate::security::tls::errors;
 pub use errors::{Role as TlsRole, explain as explain_tls_error};
 pub(super) use handshake::Established;
-pub(super) use transfer::{TlsCloser, TlsReader, TlsWriter};
+pub(super) use transfer::{DetachedSession, TlsCloser, TlsReader, TlsWriter};

@@ -15,7 +15,7 @@ use rustls::{
 };
 
 use crate::io::sim::{MachineId, SimOptions, Simulation};
-use crate::io::{Reactor, ReactorOptions, Reader, Stream, Writer};
+use crate::io::{DetachedConnection, Reactor, ReactorOptions, Reader, Stream, Writer};
 
 struct Configs {
     server: Arc<ServerConfig>,
@@ -311,5 +311,28 @@ fn a_corrupt_record_fails_after_the_valid_ones() {
             assert_fails(read, ErrorKind::InvalidData, "cannot decrypt");
         }
         assert_eq!(&received[..], b"one");
+    });
+}
+
+#[test]
+fn a_detached_connection_keeps_its_session_and_its_unread_bytes() {
+    on_both(|reactor| async move {
+        let [server, client] = handshake(&reactor, configs(&TLS13, false), "localhost").await;
+        let (server, mut client) = (server.unwrap(), halves(client));
+        let (peer, mut server) = (server.peer_address(), server.split().unwrap());
+        let (mut received, mut echoed) = (BytesMut::new(), BytesMut::new());
+        assert!(poll_once(server.0.read(&mut received, 1)).await.is_none());
+        client.1.send(&[Bytes::from("abc")]).await.unwrap();
+        for _ in 0..3 {
+            let detached = DetachedConnection::detach(server, peer)
+                .break_value()
+                .unwrap();
+            server = detached.attach(&reactor).unwrap();
+            assert_eq!(server.0.read(&mut received, 1).await.unwrap(), 1);
+            server.1.send(&[received.split().freeze()]).await.unwrap();
+        }
+        server.2.close();
+        while client.0.read(&mut echoed, 9).await.unwrap() > 0 {}
+        assert_eq!(&echoed[..], b"abc");
     });
 }

@@ -181,6 +181,28 @@ impl TlsCloser {
     }
 }
 
+/// The TLS state of a connection between two shards.
+pub(in crate::io) struct DetachedSession(Box<Session>);
+
+impl DetachedSession {
+    pub(in crate::io) fn new(reader: TlsReader, writer: TlsWriter) -> DetachedSession {
+        drop(writer);
+        let session = Rc::into_inner(reader.session).expect("only the halves own the session");
+        DetachedSession(Box::new(session.into_inner()))
+    }
+
+    pub(in crate::io) fn split(self) -> (TlsReader, TlsWriter, TlsCloser) {
+        let session = Rc::new(RefCell::new(*self.0));
+        let closer = TlsCloser {
+            session: Rc::downgrade(&session),
+        };
+        let reader = TlsReader {
+            session: Rc::clone(&session),
+        };
+        (reader, TlsWriter { session }, closer)
+    }
+}
+
 /// Ends the output and returns `close_notify`, because OpenSSL logs an error for a stream that ends
 /// without it. Returns nothing if the peer may have received only part of a send.
 fn last_records(session: &RefCell<Session>) -> BytesMut {

@@ -128,6 +128,7 @@ pub(in crate::io::sim) struct Network {
     listeners: BTreeMap<u64, ListenerState>,
     blocked: BTreeSet<(MachineId, MachineId)>,
     pub(in crate::io::sim) ports: PortFaults,
+    pub(in crate::io::sim) packet_count: u64,
     next_id: u64,
     next_port: u16,
     window_size: usize,
@@ -156,6 +157,7 @@ impl Network {
             listeners: BTreeMap::new(),
             blocked: BTreeSet::new(),
             ports: PortFaults::default(),
+            packet_count: 0,
             next_id: 1,
             next_port: FIRST_EPHEMERAL_PORT,
             window_size,
@@ -332,6 +334,7 @@ impl Network {
 
     fn send_packet(world: &mut World, to: EndId, packet: Packet) {
         let network = &mut world.network;
+        network.packet_count += 1;
         let Some(ends) = network.connections.get(&to.connection) else {
             return;
         };

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::io::{Error, ErrorKind, Result};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -85,7 +85,7 @@ impl Handle {
             id,
         };
         Ok(SimStream {
-            end,
+            end: Arc::new(end),
             peer_address: address,
         })
     }
@@ -138,10 +138,10 @@ impl SimListener {
     pub(in crate::io) async fn accept(&self) -> Result<SimSocket> {
         let id = poll_fn(|cx| self.world.lock().network.poll_accept(self.id, cx)).await;
         Ok(SimSocket {
-            end: EndHandle {
+            end: Arc::new(EndHandle {
                 world: self.world.clone(),
                 id,
-            },
+            }),
         })
     }
 
@@ -158,12 +158,12 @@ impl Drop for SimListener {
 
 /// An accepted connection of no shard yet.
 pub struct SimSocket {
-    end: EndHandle,
+    end: Arc<EndHandle>,
 }
 
 /// A connection of a shard.
 pub struct SimStream {
-    end: EndHandle,
+    end: Arc<EndHandle>,
     peer_address: SocketAddr,
 }
 
@@ -183,10 +183,10 @@ impl SimStream {
             world: self.end.world.clone(),
             id: self.end.id,
         };
-        let end = Rc::new(self.end);
+        let end = self.end;
         (
             SimReader {
-                end: Rc::clone(&end),
+                end: Arc::clone(&end),
             },
             SimWriter {
                 end,
@@ -199,10 +199,16 @@ impl SimStream {
 
 /// The reading half.
 pub struct SimReader {
-    end: Rc<EndHandle>,
+    end: Arc<EndHandle>,
 }
 
 impl SimReader {
+    pub(in crate::io) fn detach(&self) -> SimSocket {
+        SimSocket {
+            end: Arc::clone(&self.end),
+        }
+    }
+
     pub(in crate::io) async fn read(
         &mut self,
         into: &mut BytesMut,
@@ -221,7 +227,7 @@ impl SimReader {
 
 /// The writing half.
 pub struct SimWriter {
-    end: Rc<EndHandle>,
+    end: Arc<EndHandle>,
     sent: SentBytes,
 }
 
