@@ -108,6 +108,10 @@ metrics! {
         ProducePauses, "produce_pauses", Count,
             "Times that a connection's waiting Produce requests filled its window.";
         PushFallbacks, "push_fallbacks", Count, "Times that a pushed follower returned to Fetch.";
+        PushForwardedAppends, "push_forwarded_appends", Count,
+            "Pushed appends that arrived on another shard than their partition's.";
+        PushStreamMoves, "push_stream_moves", Count,
+            "Replication streams moved to the shard of their partitions.";
         ShardMoves, "shard_moves", Count, "Partitions moved to another shard.";
         ShardMovesAbandoned, "shard_moves_abandoned", Count,
             "Attempts to move a partition that left it on its shard.";
@@ -219,6 +223,8 @@ metrics! {
             "Produce requests waiting for the high watermark.";
         ParkedFetches, "parked_fetches", Count, "Fetch requests waiting for records.";
         PushedReplicas, "pushed_replicas", Count, "Followers here that their leaders push to.";
+        PushWindowLeasedBytes, "push_window_leased_bytes", Bytes,
+            "Bytes that the windows of replication streams have leased from this broker's pool.";
         FetchedReplicas, "fetched_replicas", Count, "Followers here that fetch from their leaders.";
         FetchSessions, "fetch_sessions", Count, "Cached incremental fetch sessions.";
         FetchSessionPartitions, "fetch_session_partitions", Count,

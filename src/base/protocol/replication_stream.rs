@@ -3,6 +3,9 @@
 //! The leader opens it with a Fetch request that has no partitions and a [`Greeting`] in a tagged
 //! field. If the response has a [`Grant`], both ends leave Kafka's protocol. Older releases ignore
 //! the tag. Each message then starts with a kind byte, and its integers are big-endian.
+//!
+//! A stream is *adaptive* if the greeting and the grant both have a probe interval, which releases
+//! before 0.6.0 ignore. Only then may it carry a [`Control`] other than a heartbeat.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +13,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 
 use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
-/// The tag of the greeting and the grant. Another version of the messages needs another tag.
+/// The tag of the greeting and the grant. A reader ignores further bytes in its value.
 const STREAM_TAG: i32 = 10_100;
 /// The most bytes of records in one message, as in a Fetch response.
 pub const RECORDS_SIZE_MAX: usize = 128 << 20;
@@ -25,6 +28,9 @@ const OFFER: u8 = 2;
 const ACCEPT: u8 = 3;
 const APPEND: u8 = 4;
 const STORED: u8 = 5;
+const PROBE: u8 = 6;
+const WINDOW_REQUEST: u8 = 7;
+const WINDOW: u8 = 8;
 
 /// Names one partition in one leader epoch. A stream never reuses an ID.
 pub type LaneId = u64;
@@ -37,52 +43,58 @@ pub struct Greeting {
     pub shard_count: u32,
     /// The interval at which the leader expects heartbeats.
     pub heartbeat_ms: u32,
+    /// The longest interval of probes that suits the leader.
+    pub probe_ms: Option<u32>,
 }
 
 /// A follower's consent to a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Grant {
-    /// Bytes of records that may be sent and not yet stored.
+    /// Bytes of records that may be sent and not yet stored. An adaptive stream can lease more.
     pub window_size: u32,
     /// The interval at which both ends send heartbeats.
     pub heartbeat_ms: u32,
+    /// The interval at which the leader probes a quiet stream that has lanes.
+    pub probe_ms: Option<u32>,
 }
 
-fn pair_to_tags(first: u32, second: u32) -> Tags {
-    let value = [first.to_be_bytes(), second.to_be_bytes()].concat();
-    Tags::from([(STREAM_TAG, value.into())])
+fn to_tags(first: u32, second: u32, third: Option<u32>) -> Tags {
+    let numbers = [first, second].into_iter().chain(third);
+    Tags::from([(STREAM_TAG, numbers.flat_map(u32::to_be_bytes).collect())])
 }
 
-fn pair_from_tags(tags: &Tags) -> Option<(u32, u32)> {
+fn from_tags(tags: &Tags) -> Option<(u32, u32, Option<u32>)> {
     let mut value = &tags.get(&STREAM_TAG)?[..];
-    let pair = (value.try_get_u32().ok()?, value.try_get_u32().ok()?);
-    (pair.0 > 0 && pair.1 > 0).then_some(pair)
+    let mut next = || value.try_get_u32().ok().filter(|it| *it > 0);
+    Some((next()?, next()?, next()))
 }
 
 impl Greeting {
     pub fn to_tags(self) -> Tags {
-        pair_to_tags(self.shard_count, self.heartbeat_ms)
+        to_tags(self.shard_count, self.heartbeat_ms, self.probe_ms)
     }
 
     pub fn from_tags(tags: &Tags) -> Option<Greeting> {
-        let (shard_count, heartbeat_ms) = pair_from_tags(tags)?;
+        let (shard_count, heartbeat_ms, probe_ms) = from_tags(tags)?;
         Some(Greeting {
             shard_count,
             heartbeat_ms,
+            probe_ms,
         })
     }
 }
 
 impl Grant {
     pub fn to_tags(self) -> Tags {
-        pair_to_tags(self.window_size, self.heartbeat_ms)
+        to_tags(self.window_size, self.heartbeat_ms, self.probe_ms)
     }
 
     pub fn from_tags(tags: &Tags) -> Option<Grant> {
-        let (window_size, heartbeat_ms) = pair_from_tags(tags)?;
+        let (window_size, heartbeat_ms, probe_ms) = from_tags(tags)?;
         Some(Grant {
             window_size,
             heartbeat_ms,
+            probe_ms,
         })
     }
 }
@@ -124,9 +136,31 @@ pub enum LaneMessage {
     Close,
 }
 
+/// A leader's request for another window, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct WindowRequest {
+    pub wanted_size: u32,
+    /// The leader uses no more than this until it has the response.
+    pub held_size: u32,
+}
+
+/// A message about the whole stream.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Control {
+    /// From either end. Those that follow each other while the socket is full take a byte each.
+    Heartbeat,
+    /// From the leader: the follower responds with one heartbeat, and sends no further ones until
+    /// the leader sends another message.
+    Probe,
+    /// From the leader.
+    WindowRequest(WindowRequest),
+    /// From the follower: the size of the window from now on, in response to a request.
+    Window(u32),
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Decoded {
-    Heartbeat,
+    Control(Control),
     Lane(LaneId, LaneMessage),
     /// The next message lacks at least this many bytes.
     Incomplete(usize),
@@ -145,7 +179,7 @@ pub fn decode(buffer: &mut BytesMut) -> Result<Decoded, MalformedMessage> {
     let Some((&kind, mut rest)) = buffer.split_first() else {
         return Ok(Decoded::Incomplete(1));
     };
-    if kind > STORED {
+    if kind > WINDOW {
         return Err(MalformedMessage::Kind(kind));
     }
     let Ok((mut decoded, size)) = decode_header(kind, &mut rest) else {
@@ -167,9 +201,20 @@ pub fn decode(buffer: &mut BytesMut) -> Result<Decoded, MalformedMessage> {
 
 /// Returns a message without its records, and their size.
 fn decode_header(kind: u8, from: &mut &[u8]) -> Result<(Decoded, usize), TryGetError> {
-    if kind == HEARTBEAT {
-        return Ok((Decoded::Heartbeat, 0));
-    }
+    let control = match kind {
+        HEARTBEAT => Control::Heartbeat,
+        PROBE => Control::Probe,
+        WINDOW_REQUEST => Control::WindowRequest(WindowRequest {
+            wanted_size: from.try_get_u32()?,
+            held_size: from.try_get_u32()?,
+        }),
+        WINDOW => Control::Window(from.try_get_u32()?),
+        _ => return decode_lane_header(kind, from),
+    };
+    Ok((Decoded::Control(control), 0))
+}
+
+fn decode_lane_header(kind: u8, from: &mut &[u8]) -> Result<(Decoded, usize), TryGetError> {
     let (lane, mut size) = (from.try_get_u64()?, 0);
     let message = match kind {
         OFFER => LaneMessage::Offer {
@@ -210,9 +255,25 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Adds a heartbeat. Those that follow each other while the socket is full take a byte each.
-    pub fn put_heartbeat(&mut self) {
-        self.buffer.put_u8(HEARTBEAT);
+    pub fn is_empty(&self) -> bool {
+        self.pieces.is_empty() && self.buffer.is_empty()
+    }
+
+    pub fn put_control(&mut self, message: Control) {
+        let out = &mut self.buffer;
+        match message {
+            Control::Heartbeat => out.put_u8(HEARTBEAT),
+            Control::Probe => out.put_u8(PROBE),
+            Control::WindowRequest(request) => {
+                out.put_u8(WINDOW_REQUEST);
+                out.put_u32(request.wanted_size);
+                out.put_u32(request.held_size);
+            }
+            Control::Window(size) => {
+                out.put_u8(WINDOW);
+                out.put_u32(size);
+            }
+        }
     }
 
     pub fn put(&mut self, lane: LaneId, message: LaneMessage) {

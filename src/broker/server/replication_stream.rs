@@ -5,10 +5,9 @@ use super::dispatch::{Call, CloseReason, ReplyFuture, ready};
 use super::node::Node;
 use super::session::Session;
 use crate::io::{Closer, Reader, Writer};
-use crate::protocol::Api;
 use crate::protocol::messages::{FetchRequest, FetchResponse};
 use crate::protocol::replication_stream::Greeting;
-use crate::shard::GrantedStream;
+use crate::shard::{FollowerAccess, GrantedStream};
 use crate::types::KafkaErrorCode;
 
 /// Responds to a Fetch request with a greeting. After a grant, the connection reads no request.
@@ -47,10 +46,14 @@ pub(super) async fn serve(
     granted: GrantedStream,
     halves: (Reader, Writer, Closer),
 ) {
-    let is_authorized =
-        || session.admit(Api::Fetch, node.reactor.now()).is_ok() && node.may_replicate(session);
+    let access = FollowerAccess {
+        authorizer: node.acl_authorizer.clone(),
+        principal: session.principal().to_owned(),
+        ip: session.peer_ip(),
+        expires_at: session.expires_at(),
+    };
     let stopping = node.connections.stopping();
     node.shard
-        .serve_stream(granted, halves, &is_authorized, stopping)
+        .serve_stream(granted, halves, session.peer, access, stopping)
         .await;
 }

@@ -4,7 +4,8 @@
 //! records, so a paused follower costs its leader no memory beyond one send.
 //!
 //! **Invariant:** unstored bytes exceed the window by at most one batch, and those of one lane
-//! exceed half of it by at most one batch. A lane with news is in the queue, or has used its half.
+//! exceed half of it by at most one batch, unless the window has shrunk. A lane with news is in the
+//! queue, or has used its half.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -83,8 +84,31 @@ impl<T> Lanes<T> {
         }
     }
 
+    /// Sets the window, also while appends are in flight.
     pub fn grant(&mut self, window_size: usize) {
-        self.window_size = window_size;
+        if std::mem::replace(&mut self.window_size, window_size) < window_size {
+            let blocked = self.lanes.iter().filter(|(_, lane)| lane.has_news);
+            for id in Vec::from_iter(blocked.map(|(id, _)| *id)) {
+                self.mark(id);
+            }
+        }
+    }
+
+    pub fn unstored_size(&self) -> usize {
+        self.unstored_size
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.lanes.is_empty()
+    }
+
+    /// Returns whether the follower has stored all records, and was told that they are committed.
+    pub fn is_settled(&self) -> bool {
+        self.lanes.values().all(|lane| {
+            lane.sent.zip(lane.stored).is_some_and(|(sent, stored)| {
+                !lane.has_news && stored.end == sent.from && sent.high_watermark >= sent.from
+            })
+        })
     }
 
     pub fn get(&self, id: LaneId) -> Option<&Lane<T>> {

@@ -76,6 +76,8 @@ pub struct ClusterConfig {
     pub fetches_by_rack: bool,
     /// Whether this node opens and accepts replication streams.
     pub pushes: bool,
+    /// Whether streams may become quiet, lease their windows and move between shards.
+    pub has_adaptive_streams: bool,
     /// The most unstored bytes on one stream to this node.
     pub push_window_size_max: i32,
 }
@@ -184,6 +186,7 @@ impl ClusterConfig {
                 "replica.high.watermark.checkpoint.interval.ms",
             ),
             pushes: settings.boolean("replica.push.enable"),
+            has_adaptive_streams: settings.boolean("replica.push.adaptive.enable"),
             push_window_size_max: size("replica.push.window.max.bytes"),
             controlled_shutdown: settings.boolean("controlled.shutdown.enable"),
             auto_leader_rebalance: settings.boolean("auto.leader.rebalance.enable"),

@@ -80,21 +80,24 @@ fn a_message_is_decoded_only_when_it_is_complete() {
         }
         buffer.put_u8(HEARTBEAT);
         assert_eq!(decode(&mut buffer), Ok(Decoded::Lane(9, message)));
-        assert_eq!(decode(&mut buffer), Ok(Decoded::Heartbeat));
+        assert_eq!(
+            decode(&mut buffer),
+            Ok(Decoded::Control(Control::Heartbeat))
+        );
         assert!(buffer.is_empty());
     }
 }
 
 #[test]
 fn unknown_kinds_and_oversized_appends_are_rejected() {
-    assert_eq!(decode(&mut [6][..].into()), Err(MalformedMessage::Kind(6)));
+    assert_eq!(decode(&mut [9][..].into()), Err(MalformedMessage::Kind(9)));
     let mut append = BytesMut::from(&[APPEND][..]);
     append.put_bytes(0xff, HEADER_SIZE_MAX);
     assert_eq!(
         decode(&mut append),
         Err(MalformedMessage::TooLarge(u32::MAX as usize))
     );
-    assert_eq!(Greeting::from_tags(&pair_to_tags(0, 1)), None);
+    assert_eq!(Greeting::from_tags(&to_tags(0, 1, None)), None);
 }
 
 #[test]
@@ -104,4 +107,44 @@ fn a_batch_of_one_kilobyte_is_sent_without_a_copy() {
     outbox.put_append(9, OFFSETS, vec![batch.clone()]);
     outbox.take_into(&mut pieces);
     assert_eq!(pieces.last().unwrap().as_ptr(), batch.as_ptr());
+}
+
+#[test]
+fn control_messages_have_their_golden_bytes() {
+    let request = WindowRequest {
+        wanted_size: 2,
+        held_size: 1,
+    };
+    for (message, bytes) in [
+        (Control::Heartbeat, &[0_u8][..]),
+        (Control::Probe, &[6][..]),
+        (
+            Control::WindowRequest(request),
+            &[7, 0, 0, 0, 2, 0, 0, 0, 1][..],
+        ),
+        (Control::Window(3), &[8, 0, 0, 0, 3][..]),
+    ] {
+        let mut outbox = Outbox::default();
+        outbox.put_control(message);
+        assert_eq!(&outbox.buffer[..], bytes);
+        let partial = &mut BytesMut::from(&bytes[..bytes.len() - 1]);
+        assert_eq!(decode(partial), Ok(Decoded::Incomplete(1)));
+        assert_eq!(decode(&mut outbox.buffer), Ok(Decoded::Control(message)));
+        assert!(outbox.is_empty());
+    }
+}
+
+#[test]
+fn an_adaptive_greeting_extends_that_of_older_releases() {
+    let bytes = [0_u8, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3];
+    for (probe_ms, size) in [(None, 8), (Some(3), 12)] {
+        let greeting = Greeting {
+            shard_count: 1,
+            heartbeat_ms: 2,
+            probe_ms,
+        };
+        let tags = greeting.to_tags();
+        assert_eq!(tags[&STREAM_TAG][..], bytes[..size]);
+        assert_eq!(Greeting::from_tags(&tags), Some(greeting));
+    }
 }

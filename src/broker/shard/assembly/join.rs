@@ -99,6 +99,8 @@ impl Shard {
                 replication: Replication::new(
                     &plan.config,
                     plan.throttles,
+                    plan.push_windows,
+                    plan.peer_addresses,
                     plan.broken_replication,
                 ),
                 routing: Routing::default(),

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
+use crate::io::MeshBuilder;
 use crate::io::store::{self, ObjectStore};
-use crate::io::{MeshBuilder, SharedNotify};
 use crate::log::{
     BrokenCleaning, BrokenJournal, CleanerResources, Journals, Landmarks, NodeTailCache,
 };
@@ -23,6 +23,8 @@ use crate::shard::kernel::progress::StartupProgress;
 use crate::shard::kernel::replicas::producer_budget::ProducerUsage;
 use crate::shard::kernel::replicas::state::OfflinePartitions;
 use crate::shard::kernel::replication::BrokenReplication;
+use crate::shard::kernel::replication::brokers::PeerAddresses;
+use crate::shard::kernel::replication::push::window::WindowPool;
 use crate::shard::kernel::replication::throttle::Throttles;
 use crate::shard::mirror::copy::NodeCopies;
 use crate::shard::share::session::SessionTable;
@@ -46,6 +48,8 @@ pub struct ShardPlan {
     pub(super) broken: Broken,
     pub(super) broken_replication: Option<BrokenReplication>,
     pub(super) throttles: Throttles,
+    pub(super) push_windows: WindowPool,
+    pub(super) peer_addresses: PeerAddresses,
     pub(super) store: Option<ObjectStore>,
     pub(super) tiering: NodeTiering,
     pub(super) copies: NodeCopies,
@@ -55,8 +59,6 @@ pub struct ShardPlan {
     pub(super) published: Published,
     pub(super) offline: OfflinePartitions,
     pub(super) timelines: Timelines,
-    /// Wakes idle shards to release memory.
-    pub(super) step_received: SharedNotify,
     pub(crate) startup: StartupProgress,
     pub(super) locks: DirectoryLocks,
     pub(super) inter_broker: InterBrokerSecurity,
@@ -83,11 +85,12 @@ impl ShardPlan {
             broken: Broken::default(),
             broken_replication: None,
             throttles: Throttles::default(),
+            push_windows: WindowPool::default(),
+            peer_addresses: PeerAddresses::default(),
             landmarks: Landmarks::default(),
             image_log: None,
             random_moves: None,
             offline: OfflinePartitions::default(),
-            step_received: SharedNotify::default(),
             timelines: Timelines::new(shard_count),
             startup: StartupProgress::default(),
             locks: DirectoryLocks::default(),

@@ -22,10 +22,10 @@ use crate::log::{DiskProbe, LogDirectory};
 use crate::shard::kernel::calls::{ShardMoves, command};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::condition::{NodeCondition, ShardReport};
+use crate::shard::kernel::replication::pulse::PULSE_INTERVAL_MAX;
 use crate::types::{DirectoryId, NodeId, ShardId};
 
 const CHECKS_PER_SESSION: u32 = 9;
-const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// Less than a stall takes, so that a slowdown of all disks is known before any counts as stalled.
 const PERIODS_BETWEEN_DISK_PROBES: u32 = 2;
@@ -55,7 +55,7 @@ fn period(core: &Core) -> Duration {
 }
 
 fn check_interval(core: &Core) -> Duration {
-    period(core).min(CHECK_INTERVAL_MAX)
+    period(core).min(PULSE_INTERVAL_MAX)
 }
 
 /// Starts the checks, which run until the node stops.

@@ -50,7 +50,7 @@ impl Core {
         metrics.set_gauge(ShardGauge::TailCacheBytes, gauge(tail_bytes));
         metrics.set_gauge(ShardGauge::ParkedProduces, gauge(parked_produces));
         self.fetches.set_gauges(metrics);
-        self.replication.set_gauges(metrics);
+        self.replication.set_gauges(self.reactor.shard(), metrics);
 
         self.set_stable_offset_gauges();
         self.features.tell(|it| it.set_gauges(self));

@@ -124,3 +124,13 @@ fn heartbeats_refresh_idle_lanes_in_turn() {
         [[1, 3], [2, 3], [1, 3]]
     );
 }
+
+#[test]
+fn a_larger_window_resumes_a_lane_that_has_used_its_half() {
+    let mut lanes = accepted(1);
+    while send(&mut lanes, &[99]).is_some() {}
+    lanes.grant(2 * WINDOW_SIZE);
+    lanes.check_invariants();
+    while send(&mut lanes, &[99]).is_some() {}
+    assert_eq!(lanes.unstored_size(), WINDOW_SIZE);
+}

@@ -106,6 +106,13 @@ pub(in crate::config) const KEYS: &[Key] = &[
             "Whether leaders push batches to in-sync followers. If it is off on either broker, the \
          follower fetches them.",
         ),
+    Key::broker("replica.push.adaptive.enable", Kind::Boolean)
+        .own()
+        .default("true")
+        .doc(
+            "Whether this broker's replication streams adapt to their load. If it is off, they \
+         have fixed windows and heartbeats, and stay on the shard that accepted them.",
+        ),
     at_least("replica.push.window.max.bytes", Kind::Int, "67108864", 1024)
         .own()
         .doc(

@@ -195,6 +195,8 @@ pub(super) struct Plan {
     segment_size: u64,
     /// This node, if it exists, replicates only with Fetch, like one of an older release.
     fetching_node: NodeId,
+    /// The node whose streams are not adaptive, like those of 0.5.0, if there is such a node.
+    fixed_stream_node: NodeId,
     pub(super) settings: Vec<String>,
 }
 
@@ -250,6 +252,7 @@ impl Plan {
             session_timeout: Duration::from_millis(random.between(600, 1_500)),
             segment_size: random.between(8 << 10, 24 << 10),
             fetching_node: 0,
+            fixed_stream_node: 0,
             settings: Vec::new(),
         };
         for node in &plan.nodes {
@@ -302,6 +305,7 @@ impl Plan {
             session_timeout: Duration::from_millis(random.between(1_000, 1_500)),
             segment_size: random.between(8 << 10, 24 << 10),
             fetching_node: 0,
+            fixed_stream_node: 0,
             settings: Vec::new(),
         };
         plan.complete(sim, random, false);
@@ -342,6 +346,7 @@ impl Plan {
         self.settings
             .push(format!("replica.push.window.max.bytes={window_size}"));
         self.fetching_node = push.between(1, 12) as NodeId;
+        self.fixed_stream_node = push.between(1, 12) as NodeId;
         if self.has_balancer {
             let moves = &mut sim.random("moves");
             self.faults
@@ -502,6 +507,8 @@ impl Plan {
         );
         settings.push(format!("node.id={id}"));
         settings.push(format!("replica.push.enable={}", id != self.fetching_node));
+        let is_adaptive = id != self.fixed_stream_node;
+        settings.push(format!("replica.push.adaptive.enable={is_adaptive}"));
         settings.push(format!("listeners={}", listeners.join(",")));
         let mut config = BrokerConfig::load(None, &settings).expect("valid settings");
         config.log_segment_size_limit = self.segment_size;

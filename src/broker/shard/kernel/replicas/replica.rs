@@ -281,6 +281,9 @@ impl Replica {
 
     /// Tells the machine how far the log has come.
     pub(in crate::shard) fn log_progressed(&self, core: &Core) {
+        if !self.log.takes_batches() {
+            core.replication.log_ended.notify_all();
+        }
         if !self.is_leader() {
             return self.follower_progressed(core);
         }

@@ -5,7 +5,10 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::{Arc, RwLock};
+use std::time::Duration;
 
 use futures_lite::future;
 
@@ -16,6 +19,12 @@ use crate::client::Connection;
 use crate::io::Notify;
 use crate::shard::kernel::core::Core;
 use crate::types::{NodeId, ShardId};
+
+/// Pings also keep the state of firewalls and address translators alive.
+const PING_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// The number of other brokers at each address; 0 where only controllers are. Shard 0 writes it.
+pub(in crate::shard) type PeerAddresses = Arc<RwLock<Arc<BTreeMap<IpAddr, usize>>>>;
 
 /// The other registered brokers, as one shard sees them.
 #[derive(Default)]
@@ -78,7 +87,8 @@ impl Brokers {
 impl Broker {
     fn start(core: &Rc<Core>, node_id: NodeId, broker_epoch: i64) -> Rc<Broker> {
         let silence_max = core.replication.silence_max();
-        let (often, rarely) = (silence_max / 3, silence_max * 4);
+        let rarely = (silence_max * 12).min(PING_INTERVAL_MAX);
+        let often = silence_max.min(PING_INTERVAL_MAX) / 3;
         let interval = if is_watching(core) { often } else { rarely };
         let broker = Rc::new(Broker {
             node_id,

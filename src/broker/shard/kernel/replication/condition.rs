@@ -67,6 +67,7 @@ impl Core {
     /// Takes the node's condition, and returns this shard's report.
     pub(in crate::shard) fn check_health(&self, condition: NodeCondition) -> ShardReport {
         let (replication, replicas) = (&self.replication, self.replicas.all());
+        replication.pulse.beat();
         let is_isolated = condition.is_isolated;
         if replication.condition.replace(condition).is_isolated != is_isolated {
             replicas.iter().for_each(|it| it.isolation_changed(self));

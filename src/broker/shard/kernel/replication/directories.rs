@@ -21,7 +21,7 @@ pub(super) async fn run(core: Rc<Core>) {
             let request = ClusterRequest::AssignDirectories { node_id, replicas };
             core.control_cluster(request).await;
         }
-        core.reactor.sleep(CHECK_INTERVAL).await;
+        super::pulse::sleep(&core, CHECK_INTERVAL).await;
     }
 }
 

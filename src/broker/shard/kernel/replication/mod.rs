@@ -11,6 +11,7 @@ mod fetcher;
 mod isr_changes;
 mod pace;
 pub(in crate::shard) mod placement;
+pub(in crate::shard) mod pulse;
 pub(in crate::shard) mod push;
 mod repair;
 mod response;

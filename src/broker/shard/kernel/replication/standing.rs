@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use futures_lite::future;
 
+use super::pulse::{self, PULSE_INTERVAL_MAX, Schedule};
 use crate::client::{ClientError, Connection};
 use crate::protocol::messages::ApiVersionsRequest;
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Core;
 use crate::types::{Monotonic, NodeId};
 
-/// Also keeps the state of firewalls and address translators alive.
-const PING_INTERVAL_MAX: Duration = Duration::from_secs(20);
+/// Pings at this interval or a longer one may be late, so they need no timer.
+const RARE_PING_INTERVAL_MIN: Duration = PULSE_INTERVAL_MAX.saturating_mul(10);
 const PING_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 pub(super) struct StandingConnection {
@@ -30,9 +31,7 @@ impl StandingConnection {
         let idle_max = core.config.connections_max_idle.unwrap_or(Duration::MAX);
         StandingConnection {
             node_id,
-            ping_interval: ping_interval
-                .min(idle_max / 3)
-                .clamp(PING_INTERVAL_MIN, PING_INTERVAL_MAX),
+            ping_interval: ping_interval.min(idle_max / 3).max(PING_INTERVAL_MIN),
             connection: RefCell::new(None),
             waiting_since: Cell::new(None),
         }
@@ -110,14 +109,29 @@ impl StandingConnection {
         connection: &Connection,
         wanted: impl Future<Output = ()>,
     ) -> Result<(), ClientError> {
-        let left = (connection.received_at() + self.ping_interval).since(core.reactor.now());
+        let is_rare = self.ping_interval >= RARE_PING_INTERVAL_MIN;
+        let due_at = if is_rare {
+            Schedule::new(core, self.ping_interval).after(connection.received_at())
+        } else {
+            connection.received_at() + self.ping_interval
+        };
+        let left = due_at.since(core.reactor.now());
         if left.is_zero() {
             return self.ping(core, connection).await;
         }
         let waited = async {
-            core.reactor.timeout(left, wanted).await;
+            if is_rare {
+                future::or(wanted, pulse::sleep(core, left)).await;
+            } else {
+                core.reactor.timeout(left, wanted).await;
+            }
             Ok(())
         };
-        future::or(waited, async { Err(connection.closed().await) }).await
+        future::or(waited, async { Err(connection.closed().await) }).await?;
+        // A ping replaces a dead connection much sooner than a fetch times out.
+        if is_rare && core.reactor.now().since(connection.received_at()) > RARE_PING_INTERVAL_MIN {
+            return self.ping(core, connection).await;
+        }
+        Ok(())
     }
 }

@@ -4,23 +4,29 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::brokers::{self, Brokers};
+use futures_lite::future;
+
+use super::brokers::{self, Brokers, PeerAddresses};
 use super::condition::NodeCondition;
 use super::fetcher::Fetchers;
 use super::isr_changes::{self, IsrChanges};
+use super::pulse::{self, Pulse};
 use super::push::follower::{self, IncomingLanes};
 use super::push::receiver::Receivers;
 use super::push::sender::Senders;
+use super::push::window::WindowPool;
 use super::repair::{self, Repairs};
 use super::status::RecordedEnds;
 use super::throttle::Throttles;
 use crate::config::{BrokerConfig, ClusterConfig, ReplicationRates};
+use crate::io::Notify;
 use crate::metrics::{ShardGauge, ShardMetrics};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::gauges::gauge;
-use crate::types::NodeId;
+use crate::types::{NodeId, ShardId};
 
-/// The longest pause between two checks of followers' lag and of logs' faults.
+/// The longest pause between two checks of followers' lag and of logs' faults, on a shard
+/// with appends.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// A rule of replication that a simulation breaks to show that its checks notice.
@@ -49,9 +55,14 @@ pub(in crate::shard) struct Replication {
     is_stopping: Cell<bool>,
     pub(super) condition: RefCell<NodeCondition>,
     pub(in crate::shard) brokers: Brokers,
+    pub(in crate::shard) peer_addresses: PeerAddresses,
     pub(super) fetchers: Fetchers,
     pub(in crate::shard) senders: Senders,
     pub(in crate::shard) receivers: Receivers,
+    pub(super) windows: WindowPool,
+    pub(in crate::shard) pulse: Pulse,
+    /// A log has failed or closed.
+    pub(in crate::shard) log_ended: Notify,
     pub(super) incoming_lanes: IncomingLanes,
     pub(super) isr_changes: IsrChanges,
     pub(super) repairs: Repairs,
@@ -61,6 +72,8 @@ impl Replication {
     pub(in crate::shard) fn new(
         config: &BrokerConfig,
         throttles: Throttles,
+        windows: WindowPool,
+        peer_addresses: PeerAddresses,
         broken: Option<BrokenReplication>,
     ) -> Replication {
         Replication {
@@ -73,9 +86,13 @@ impl Replication {
             is_stopping: Cell::new(false),
             condition: RefCell::default(),
             brokers: Brokers::default(),
+            peer_addresses,
             fetchers: Fetchers::default(),
             senders: Senders::default(),
             receivers: Receivers::default(),
+            windows,
+            pulse: Pulse::default(),
+            log_ended: Notify::new(),
             incoming_lanes: IncomingLanes::default(),
             isr_changes: IsrChanges::default(),
             repairs: Repairs::default(),
@@ -96,7 +113,13 @@ impl Replication {
         self.condition.borrow().unreachable.contains(&node_id)
     }
 
-    pub(in crate::shard) fn set_gauges(&self, metrics: &ShardMetrics) {
+    pub(in crate::shard) fn set_gauges(&self, shard: ShardId, metrics: &ShardMetrics) {
+        if shard == ShardId(0) {
+            metrics.set_gauge(
+                ShardGauge::PushWindowLeasedBytes,
+                gauge(self.windows.leased_size()),
+            );
+        }
         metrics.set_gauge(
             ShardGauge::PushedReplicas,
             gauge(self.incoming_lanes.count()),
@@ -182,15 +205,29 @@ impl Core {
 
 async fn check_replicas(core: Rc<Core>) {
     let interval = CHECK_INTERVAL_MAX.min(core.replication.config.replica_lag_time_max / 2);
+    let interval = interval.max(Duration::from_millis(1));
+    let mut checked_sum = 0;
     while !core.replication.is_stopping() {
+        let (mut sum_of_ends, mut has_uncommitted) = (0_i64, false);
         for replica in core.replicas.all() {
+            let end = replica.log().state().log_end_offset;
+            sum_of_ends = sum_of_ends.wrapping_add(end);
             if replica.is_leader() {
                 replica.check_followers(&core);
+                has_uncommitted |= replica.high_watermark() < end;
             }
             core.check_for_faults(&replica);
         }
-        core.reactor
-            .sleep(interval.max(Duration::from_millis(1)))
-            .await;
+        if std::mem::replace(&mut checked_sum, sum_of_ends) != sum_of_ends || has_uncommitted {
+            core.reactor.sleep(interval).await;
+            continue;
+        }
+        let checked_at = core.reactor.now();
+        let failed = async {
+            core.replication.log_ended.notified().await;
+            let left = (checked_at + interval).since(core.reactor.now());
+            core.reactor.sleep(left).await;
+        };
+        future::or(pulse::sleep(&core, interval / 2), failed).await;
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::security::acl::{Acls, StandardAuthorizer};
 use crate::types::Monotonic;
 
-/// The identity of a follower's connection.
+/// The identity of a follower's connection, or of a leader's stream.
 pub(crate) struct FollowerAccess {
     pub(crate) authorizer: Option<Arc<StandardAuthorizer>>,
     pub(crate) principal: String,

@@ -5,10 +5,11 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::receiver::{StreamId, StreamNotice};
+use super::receiver::address::{StreamAddress, StreamId};
 use crate::io::Notify;
 use crate::metrics::ShardCounter;
 use crate::protocol::replication_stream::{LaneId, LaneMessage, PushedOffsets, StoredOffsets};
@@ -23,8 +24,13 @@ use crate::types::{LeaderEpoch, TopicIdPartition};
 pub(in crate::shard) struct IncomingLanes {
     open: RefCell<BTreeMap<(StreamId, LaneId), Rc<Lane>>>,
     /// Messages for sockets on other shards. Those of one turn leave together.
-    unsent: RefCell<BTreeMap<StreamId, Vec<(LaneId, LaneMessage)>>>,
+    unsent: RefCell<BTreeMap<StreamId, Unsent>>,
     has_unsent: Notify,
+}
+
+struct Unsent {
+    stream: Arc<StreamAddress>,
+    messages: Vec<(LaneId, LaneMessage)>,
 }
 
 /// A follower's lane, if it has one.
@@ -32,7 +38,7 @@ pub(in crate::shard) struct IncomingLanes {
 pub(in crate::shard) struct IncomingLane(RefCell<Weak<Lane>>);
 
 struct Lane {
-    stream: StreamId,
+    stream: Arc<StreamAddress>,
     id: LaneId,
     followed: Rc<Followed>,
     leader_epoch: LeaderEpoch,
@@ -43,9 +49,8 @@ struct Lane {
 
 /// What a lane keeps while its replica moves to another shard. The socket's shard holds the
 /// leader's messages meanwhile.
-#[derive(Clone, Copy)]
 pub(in crate::shard) struct LaneAddress {
-    stream: StreamId,
+    stream: Arc<StreamAddress>,
     id: LaneId,
     leader_epoch: LeaderEpoch,
 }
@@ -103,7 +108,7 @@ impl IncomingLane {
             log_start_offset: replica.log().state().log_start_offset,
         };
         if lane.reported.replace(Some(stored)) != Some(stored) {
-            send(core, lane.stream, lane.id, LaneMessage::Stored(stored));
+            send(core, &lane.stream, lane.id, LaneMessage::Stored(stored));
         }
     }
 
@@ -118,21 +123,13 @@ impl IncomingLane {
 
     /// Takes the lane from this shard, without a message to the leader.
     pub(in crate::shard) fn detach(&self, core: &Core) -> Option<LaneAddress> {
-        let Lane {
-            stream,
-            id,
-            leader_epoch,
-            ..
-        } = *self.0.take().upgrade()?;
-        core.replication
-            .incoming_lanes
-            .open
-            .borrow_mut()
-            .remove(&(stream, id));
+        let lane = self.0.take().upgrade()?;
+        let open = &core.replication.incoming_lanes.open;
+        open.borrow_mut().remove(&(lane.stream.id, lane.id));
         Some(LaneAddress {
-            stream,
-            id,
-            leader_epoch,
+            stream: Arc::clone(&lane.stream),
+            id: lane.id,
+            leader_epoch: lane.leader_epoch,
         })
     }
 
@@ -144,35 +141,42 @@ impl IncomingLane {
     }
 }
 
-fn send(core: &Core, stream: StreamId, lane: LaneId, message: LaneMessage) {
-    if stream.shard == core.reactor.shard() {
-        return core.replication.receivers.send(stream, lane, message);
+fn send(core: &Core, stream: &Arc<StreamAddress>, lane: LaneId, message: LaneMessage) {
+    if let Some(receiver) = core.replication.receivers.get(stream.id) {
+        return receiver.send(lane, message);
     }
     let lanes = &core.replication.incoming_lanes;
-    lanes
-        .unsent
-        .borrow_mut()
-        .entry(stream)
-        .or_default()
-        .push((lane, message));
+    let mut unsent = lanes.unsent.borrow_mut();
+    let unsent = unsent.entry(stream.id).or_insert_with(|| Unsent {
+        stream: Arc::clone(stream),
+        messages: Vec::new(),
+    });
+    unsent.messages.push((lane, message));
     lanes.has_unsent.notify_all();
 }
 
 /// Hands messages to the shards that have their streams' sockets.
 pub(in crate::shard) async fn forward_messages(core: Rc<Core>) {
-    let lanes = &core.replication.incoming_lanes;
     loop {
-        for (stream, messages) in lanes.unsent.take() {
-            let notice = StreamNotice::ToLeader(messages);
-            core.peers.tell(stream.shard, notice.of(stream));
-        }
-        lanes.has_unsent.notified().await;
+        post_messages(&core);
+        core.replication.incoming_lanes.has_unsent.notified().await;
     }
 }
 
-pub(super) fn receive(core: &Rc<Core>, stream: StreamId, id: LaneId, message: LaneMessage) {
+pub(super) fn post_messages(core: &Core) {
+    for unsent in core.replication.incoming_lanes.unsent.take().into_values() {
+        unsent.stream.post(core, unsent.messages);
+    }
+}
+
+pub(super) fn receive(
+    core: &Rc<Core>,
+    stream: &Arc<StreamAddress>,
+    id: LaneId,
+    message: LaneMessage,
+) {
     let open = &core.replication.incoming_lanes.open;
-    let lane = open.borrow().get(&(stream, id)).cloned();
+    let lane = open.borrow().get(&(stream.id, id)).cloned();
     match (message, lane) {
         (
             LaneMessage::Offer {
@@ -182,7 +186,7 @@ pub(super) fn receive(core: &Rc<Core>, stream: StreamId, id: LaneId, message: La
             None,
         ) => match take_from_source(core, stream, partition, leader_epoch) {
             Some(followed) => LaneAddress {
-                stream,
+                stream: Arc::clone(stream),
                 id,
                 leader_epoch,
             }
@@ -208,7 +212,7 @@ pub(super) fn stream_ended(core: &Rc<Core>, stream: StreamId) {
 /// Takes a partition from its fetcher, or from the lane of the shard that has led it so far.
 fn take_from_source(
     core: &Core,
-    stream: StreamId,
+    stream: &StreamAddress,
     partition: TopicIdPartition,
     leader_epoch: LeaderEpoch,
 ) -> Option<Rc<Followed>> {
@@ -241,16 +245,16 @@ impl LaneAddress {
         let end = replica.log().state().log_end_offset;
         send(
             core,
-            self.stream,
+            &self.stream,
             self.id,
             LaneMessage::Accept { end, last_epoch },
         );
         replica.incoming_lane.report(core);
     }
 
-    fn open(self, core: &Core, followed: Rc<Followed>) {
+    fn open(&self, core: &Core, followed: Rc<Followed>) {
         let lane = Rc::new(Lane {
-            stream: self.stream,
+            stream: Arc::clone(&self.stream),
             id: self.id,
             followed,
             leader_epoch: self.leader_epoch,
@@ -260,7 +264,7 @@ impl LaneAddress {
         });
         lane.replica().incoming_lane.0.replace(Rc::downgrade(&lane));
         let open = &core.replication.incoming_lanes.open;
-        open.borrow_mut().insert((self.stream, self.id), lane);
+        open.borrow_mut().insert((self.stream.id, self.id), lane);
     }
 }
 
@@ -272,11 +276,14 @@ impl Lane {
     /// Returns whether the lane was open.
     fn close(&self, core: &Core) -> bool {
         let open = &core.replication.incoming_lanes.open;
-        let was_open = open.borrow_mut().remove(&(self.stream, self.id)).is_some();
+        let was_open = open
+            .borrow_mut()
+            .remove(&(self.stream.id, self.id))
+            .is_some();
         if was_open {
             self.replica().incoming_lane.0.take();
             self.waiting.take();
-            send(core, self.stream, self.id, LaneMessage::Close);
+            send(core, &self.stream, self.id, LaneMessage::Close);
         }
         was_open
     }

@@ -8,9 +8,9 @@
 //! | Module | Runs on |
 //! |---|---|
 //! | `sender`, `access` | The leader's shard, which owns the partitions and the socket |
-//! | `receiver` | The follower's shard that accepted the connection |
+//! | `receiver` | The follower's shard with the socket, which follows the partitions |
 //! | `follower` | The follower's shard that owns a partition |
-//! | `socket` | Both ends |
+//! | `socket`, `heartbeats`, `window` | Both ends |
 //!
 //! # Non-obvious
 //! - A follower can have batches that its leader has not written. The leader never reuses their
@@ -19,6 +19,8 @@
 
 pub(in crate::shard) mod access;
 pub(in crate::shard) mod follower;
+mod heartbeats;
 pub(in crate::shard) mod receiver;
 pub(in crate::shard) mod sender;
 mod socket;
+pub(in crate::shard) mod window;

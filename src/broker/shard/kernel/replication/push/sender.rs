@@ -213,7 +213,7 @@ impl Sender {
             self.accesses.borrow_mut().insert(lane, Arc::clone(access));
             self.checked_acls.take();
         }
-        self.socket.send(
+        self.send(
             lane,
             LaneMessage::Offer {
                 partition,
@@ -233,9 +233,16 @@ impl Sender {
         None
     }
 
+    fn send(&self, lane: LaneId, message: LaneMessage) {
+        if let Some(core) = self.core.upgrade() {
+            self.socket.mark_used(&core);
+        }
+        self.socket.send(lane, message);
+    }
+
     fn close(&self, lane: LaneId) {
         self.forget(lane);
-        self.socket.send(lane, LaneMessage::Close);
+        self.send(lane, LaneMessage::Close);
     }
 
     /// Forgets the lanes and the messages of a stream that has ended or did not open.

@@ -7,22 +7,23 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_lite::future::or;
 
+use super::heartbeats::{Heartbeats, Silence};
 use crate::io::{Closer, Notify, Reader, Writer};
 use crate::metrics::ShardCounter;
 use crate::partition::LaneViolation;
 use crate::protocol::replication_stream::{
-    Decoded, HEADER_SIZE_MAX, LaneId, LaneMessage, MalformedMessage, Outbox, decode,
+    Control, Decoded, HEADER_SIZE_MAX, LaneId, LaneMessage, MalformedMessage, Outbox, decode,
 };
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Core;
-use crate::types::{KafkaErrorCode, Monotonic};
+use crate::types::KafkaErrorCode;
 
 /// Small messages share a buffer of this size.
 const BUFFER_SIZE: usize = 64 << 10;
 /// A buffer with less free space is replaced, and a message that lacks more gets one of its own.
 const SPARE_SIZE_MIN: usize = 16 << 10;
-const HEARTBEAT_MS_MIN: u32 = 10;
-const HEARTBEAT_MS_MAX: u32 = 500;
+
+pub(super) type Halves = (Reader, Writer, Closer);
 
 /// Why a stream did not open, or has ended.
 #[derive(Debug, thiserror::Error)]
@@ -43,6 +44,8 @@ pub(super) enum StreamError {
     Violation(#[from] LaneViolation),
     #[error("the peer sent a message that only this end may send")]
     WrongDirection,
+    #[error("the peer sent the unexpected message {0:?}")]
+    Unexpected(Control),
     #[error("the leader offered a lane twice")]
     ReusedLane,
     #[error("the leader's SASL session has expired, or it has lost CLUSTER_ACTION")]
@@ -63,8 +66,24 @@ pub(super) trait End {
         has_heartbeat: bool,
     ) -> Result<(), StreamError>;
 
-    /// Called once in each heartbeat interval.
+    /// Takes a message about the whole stream, other than a heartbeat.
+    fn control(&self, message: Control) -> Result<(), StreamError>;
+
+    /// Called once in each heartbeat interval. On a quiet stream, it is called for each pulse and
+    /// each metadata change.
     fn tick(&self) -> Result<(), StreamError>;
+
+    fn has_lanes(&self) -> bool;
+
+    /// On the leader: returns whether the stream may become quiet.
+    fn is_settled(&self) -> bool {
+        false
+    }
+
+    /// On the follower: returns all partitions to Fetch.
+    fn close_lanes(&self) -> Result<(), StreamError> {
+        Ok(())
+    }
 }
 
 /// The part of a stream's socket that other tasks of its shard use.
@@ -72,16 +91,12 @@ pub(super) trait End {
 pub(super) struct Socket {
     pub(super) outbox: RefCell<Outbox>,
     pub(super) has_work: Notify,
-    heard_at: Cell<Monotonic>,
-    has_heard: Cell<bool>,
-}
-
-/// Returns the longest heartbeat interval that suits this node.
-pub(super) fn heartbeat_ms(core: &Core) -> u32 {
-    let wait_ms = core.replication.config.replica_fetch_wait_max.as_millis();
-    u32::try_from(wait_ms)
-        .map_or(HEARTBEAT_MS_MAX, |it| it.min(HEARTBEAT_MS_MAX))
-        .max(HEARTBEAT_MS_MIN)
+    pub(super) heartbeats: RefCell<Heartbeats>,
+    /// The stream is no longer quiet.
+    activated: Notify,
+    is_sending: Cell<bool>,
+    is_paused: Cell<bool>,
+    resumed: Notify,
 }
 
 impl Socket {
@@ -90,65 +105,121 @@ impl Socket {
         self.has_work.notify_all();
     }
 
-    /// Runs the stream until it fails, and closes the connection.
+    pub(super) fn send_control(&self, message: Control) {
+        self.outbox.borrow_mut().put_control(message);
+        self.has_work.notify_all();
+    }
+
+    /// Makes the stream active. The leader calls this for each message that it adds.
+    pub(super) fn mark_used(&self, core: &Core) {
+        if self.heartbeats.borrow_mut().used(core.reactor.recent()) {
+            self.activated.notify_all();
+        }
+    }
+
+    pub(super) fn is_sending(&self) -> bool {
+        self.is_sending.get()
+    }
+
+    /// Stops or resumes decoding.
+    pub(super) fn set_paused(&self, is_paused: bool) {
+        self.is_paused.set(is_paused);
+        self.resumed.notify_all();
+    }
+
+    /// Runs the stream until it fails. Unless the socket [is sending](Socket::is_sending), the
+    /// future can be dropped, and another one can continue with the bytes in `unread`.
     pub(super) async fn run(
         &self,
         core: &Core,
-        (reader, writer, closer): (Reader, Writer, Closer),
-        heartbeat_ms: u32,
+        (reader, writer, _): &mut Halves,
+        unread: &mut BytesMut,
         end: &dyn End,
     ) -> StreamError {
-        self.heard_at.set(core.reactor.now());
-        let interval = Duration::from_millis(heartbeat_ms.max(HEARTBEAT_MS_MIN).into());
-        let transfer = or(self.read(core, reader, end), self.write(core, writer, end));
-        let Err(error) = or(transfer, self.keep_alive(core, interval, end)).await;
-        closer.close();
+        let transfer = or(
+            self.read(core, reader, unread, end),
+            self.write(core, writer, end),
+        );
+        let Err(error) = or(transfer, self.keep_alive(core, end)).await;
         error
     }
 
     async fn read(
         &self,
         core: &Core,
-        mut reader: Reader,
+        reader: &mut Reader,
+        buffer: &mut BytesMut,
         end: &dyn End,
     ) -> Result<Infallible, StreamError> {
-        let (mut buffer, mut messages, mut missing) = (BytesMut::new(), Vec::new(), 1);
+        let (mut messages, mut missing) = (Vec::new(), 1);
         loop {
-            let size_max = make_room(&mut buffer, missing);
-            let size = reader.read(&mut buffer, size_max).await?;
+            if !buffer.is_empty() {
+                missing = self.deliver(core, buffer, &mut messages, end)?;
+            }
+            let size_max = make_room(buffer, missing);
+            let size = reader.read(buffer, size_max).await?;
             if size == 0 {
                 return Err(StreamError::Io(std::io::ErrorKind::UnexpectedEof.into()));
             }
-            self.heard_at.set(core.reactor.recent());
-            self.has_heard.set(true);
             core.metrics.count(ShardCounter::ReceivedBytes, size as u64);
-            let mut has_heartbeat = false;
-            missing = loop {
-                match decode(&mut buffer)? {
-                    Decoded::Heartbeat => has_heartbeat = true,
-                    Decoded::Lane(lane, message) => messages.push((lane, message)),
-                    Decoded::Incomplete(missing) => break missing,
-                }
-            };
-            end.receive(&mut messages, has_heartbeat)?;
+            while self.is_paused.get() {
+                self.resumed.notified().await;
+            }
         }
+    }
+
+    /// Hands the complete messages to `end`, and returns the bytes that the next one lacks.
+    fn deliver(
+        &self,
+        core: &Core,
+        buffer: &mut BytesMut,
+        messages: &mut Vec<(LaneId, LaneMessage)>,
+        end: &dyn End,
+    ) -> Result<usize, StreamError> {
+        let (mut has_heartbeat, mut ends_with_probe) = (false, false);
+        let missing = loop {
+            match decode(buffer)? {
+                Decoded::Control(Control::Heartbeat) => has_heartbeat = true,
+                Decoded::Control(message) => {
+                    ends_with_probe = message == Control::Probe && buffer.is_empty();
+                    end.control(message)?;
+                }
+                Decoded::Lane(lane, message) => messages.push((lane, message)),
+                Decoded::Incomplete(missing) => break missing,
+            }
+        };
+        let now = core.reactor.recent();
+        if self.heartbeats.borrow_mut().heard(now, ends_with_probe) {
+            self.activated.notify_all();
+        }
+        end.receive(messages, has_heartbeat)?;
+        Ok(missing)
     }
 
     async fn write(
         &self,
         core: &Core,
-        mut writer: Writer,
+        writer: &mut Writer,
         end: &dyn End,
     ) -> Result<Infallible, StreamError> {
         let mut pieces = Vec::new();
         loop {
             end.fill();
-            self.outbox.borrow_mut().take_into(&mut pieces);
-            if pieces.is_empty() {
+            if self.outbox.borrow().is_empty() {
                 self.has_work.notified().await;
                 continue;
             }
+            if self
+                .heartbeats
+                .borrow_mut()
+                .take_early(core.reactor.recent())
+            {
+                self.outbox.borrow_mut().put_control(Control::Heartbeat);
+            }
+            self.outbox.borrow_mut().take_into(&mut pieces);
+            self.is_sending.set(true);
             writer.send(&pieces).await?;
+            self.is_sending.set(false);
             let size: usize = pieces.iter().map(Bytes::len).sum();
             core.metrics.count(ShardCounter::SentBytes, size as u64);
             pieces.clear();
@@ -158,26 +229,44 @@ impl Socket {
         }
     }
 
-    async fn keep_alive(
-        &self,
-        core: &Core,
-        interval: Duration,
-        end: &dyn End,
-    ) -> Result<Infallible, StreamError> {
-        let silence_max = core.replication.silence_max().max(2 * interval);
+    async fn keep_alive(&self, core: &Core, end: &dyn End) -> Result<Infallible, StreamError> {
         loop {
-            core.reactor.sleep(interval).await;
-            let silence = core.reactor.now().since(self.heard_at.get());
-            if silence > silence_max {
-                return Err(StreamError::Silent(silence));
+            self.next_tick(core, end).await;
+            let now = core.reactor.now();
+            let silence = self.heartbeats.borrow().silence(now);
+            match silence {
+                Silence::Tolerable => {}
+                Silence::EndsLanes => end.close_lanes()?,
+                Silence::EndsStream(time) => return Err(StreamError::Silent(time)),
             }
             end.tick()?;
-            // The leader speaks first, so that it reads the response to its greeting alone.
-            if self.has_heard.get() {
-                self.outbox.borrow_mut().put_heartbeat();
-                self.has_work.notify_all();
+            let due = self
+                .heartbeats
+                .borrow_mut()
+                .take_due(now, end.has_lanes(), || end.is_settled());
+            if let Some(message) = due {
+                self.send_control(message);
             }
         }
+    }
+
+    async fn next_tick(&self, core: &Core, end: &dyn End) {
+        let timer = self.heartbeats.borrow().timer(end.has_lanes());
+        let due = async {
+            match timer {
+                Some(at) => core.reactor.sleep(at.since(core.reactor.now())).await,
+                None => std::future::pending().await,
+            }
+        };
+        if !self.heartbeats.borrow().is_quiet() {
+            return due.await;
+        }
+        let replication = &core.replication;
+        let woken = or(
+            replication.pulse.next(),
+            replication.brokers.changed.notified(),
+        );
+        or(or(self.activated.notified(), woken), due).await;
     }
 }
 

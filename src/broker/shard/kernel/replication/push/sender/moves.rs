@@ -95,7 +95,7 @@ impl Senders {
     /// Runs on the shard that had the lane.
     pub(in crate::shard) fn close_former(&self, lane: &FormerLane) {
         if let Some(sender) = self.to(lane.follower_id, lane.broker_epoch) {
-            sender.socket.send(lane.id, LaneMessage::Close);
+            sender.send(lane.id, LaneMessage::Close);
         }
     }
 }

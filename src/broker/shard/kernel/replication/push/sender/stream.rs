@@ -1,24 +1,27 @@
 //! The leader's end of a stream: opens it, sends appends and counts acknowledgements.
 
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::BytesMut;
 use futures_lite::future;
 
 use super::{Sender, Source};
-use crate::io::{Closer, Reader, Writer};
 use crate::metrics::ShardCounter;
 use crate::partition::{FollowerFetch, SendPermit};
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::ReplicaState;
 use crate::protocol::replication_stream::{
-    Grant, Greeting, LaneId, LaneMessage, PushedOffsets, StoredOffsets,
+    Control, Grant, Greeting, LaneId, LaneMessage, PushedOffsets, StoredOffsets, WindowRequest,
 };
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::BrokenReplication;
 use crate::shard::kernel::replication::brokers::{Broker, unfenced};
-use crate::shard::kernel::replication::push::socket::{End, StreamError, heartbeat_ms};
+use crate::shard::kernel::replication::push::heartbeats::{Heartbeats, heartbeat_ms, probe_ms};
+use crate::shard::kernel::replication::push::socket::{End, Halves, StreamError};
+use crate::shard::kernel::replication::push::window::Demand;
 use crate::types::KafkaErrorCode;
 
 const GREETING_FETCH_VERSION: i16 = 15;
@@ -32,7 +35,12 @@ const REFRESH_COUNT_MIN: u64 = 2;
 
 /// Runs one stream after the other, until the follower's process is obsolete or takes none.
 pub(super) async fn run(core: Rc<Core>, broker: Rc<Broker>, sender: Rc<Sender>) {
-    let outgoing = Outgoing { core, sender };
+    let outgoing = Outgoing {
+        core,
+        sender,
+        demand: RefCell::new(None),
+        was_quiet: Cell::new(false),
+    };
     let (core, sender, follower) = (&outgoing.core, &outgoing.sender, broker.node_id);
     loop {
         let pause = RETRY_INTERVAL * sender.failure_count.get().min(LOGGED_FAILURE);
@@ -65,11 +73,15 @@ pub(super) async fn run(core: Rc<Core>, broker: Rc<Broker>, sender: Rc<Sender>) 
 struct Outgoing {
     core: Rc<Core>,
     sender: Rc<Sender>,
+    /// `None` if the window is fixed.
+    demand: RefCell<Option<Demand>>,
+    /// Whether the stream was quiet at the follower's last heartbeat.
+    was_quiet: Cell<bool>,
 }
 
 impl Outgoing {
     async fn serve(&self) -> StreamError {
-        let (halves, grant) = match Box::pin(self.open()).await {
+        let (mut halves, grant) = match Box::pin(self.open()).await {
             Ok(opened) => opened,
             Err(error) => return error,
         };
@@ -77,12 +89,36 @@ impl Outgoing {
         sender.lanes.borrow_mut().grant(grant.window_size as usize);
         sender.is_open.set(true);
         self.core.recorder.watch_link(sender.follower_id, &halves.2);
+        let (core, socket) = (&self.core, &sender.socket);
+        self.demand
+            .replace(grant.probe_ms.map(|_| Demand::new(grant.window_size)));
+        socket
+            .heartbeats
+            .replace(Heartbeats::of_leader(core, grant));
         // The follower sends nothing until it has heard from the leader.
-        sender.socket.outbox.borrow_mut().put_heartbeat();
-        sender
-            .socket
-            .run(&self.core, halves, grant.heartbeat_ms, self)
-            .await
+        socket.send_control(Control::Heartbeat);
+        let reason = socket
+            .run(core, &mut halves, &mut BytesMut::new(), self)
+            .await;
+        halves.2.close();
+        reason
+    }
+
+    /// Sends the request that `step` returns for the unstored bytes.
+    fn request_window(&self, step: fn(&mut Demand, usize) -> Option<WindowRequest>) {
+        let (socket, size) = (
+            &self.sender.socket,
+            self.sender.lanes.borrow().unstored_size(),
+        );
+        if let Some(request) = self
+            .demand
+            .borrow_mut()
+            .as_mut()
+            .and_then(|it| step(it, size))
+        {
+            socket.mark_used(&self.core);
+            socket.send_control(Control::WindowRequest(request));
+        }
     }
 
     /// Closes the lanes whose follower's SASL session has expired, or whose permission is revoked.
@@ -99,13 +135,14 @@ impl Outgoing {
         ended.into_iter().for_each(|lane| sender.close(lane));
     }
 
-    async fn open(&self) -> Result<((Reader, Writer, Closer), Grant), StreamError> {
+    async fn open(&self) -> Result<(Halves, Grant), StreamError> {
         let core = &self.core;
         let connection = core.connect_to_broker(self.sender.follower_id).await?;
         self.check_follower()?;
         let greeting = Greeting {
             shard_count: core.reactor.shard_count() as u32,
             heartbeat_ms: heartbeat_ms(core),
+            probe_ms: probe_ms(core),
         };
         let leader = ReplicaState::default()
             .with_replica_id(core.config.node_id.into())
@@ -147,6 +184,7 @@ impl Outgoing {
         if size == 0 && offsets == permit.sent {
             return 0;
         }
+        sender.socket.mark_used(core);
         sender
             .socket
             .outbox
@@ -203,7 +241,11 @@ impl Outgoing {
             .min(replication.config.replica_lag_time_max);
         let stride =
             patience.as_millis() as u64 / REFRESH_COUNT_MIN / u64::from(heartbeat_ms(&self.core));
-        let lanes = sender.lanes.borrow_mut().due_at_heartbeat(stride.max(1));
+        // Responses to probes are too rare for the lanes to take turns.
+        let is_quiet = sender.socket.heartbeats.borrow().is_quiet();
+        let is_rare = self.was_quiet.replace(is_quiet) || is_quiet;
+        let stride = if is_rare { 1 } else { stride.max(1) };
+        let lanes = sender.lanes.borrow_mut().due_at_heartbeat(stride);
         for lane in lanes {
             let Some(source) = sender.source_or_close(lane) else {
                 continue;
@@ -237,6 +279,7 @@ impl End for Outgoing {
             let Some((permit, source)) = next else { break };
             size += self.push(permit, &source);
         }
+        self.request_window(Demand::grow);
         if self.core.reactor.is_simulated() {
             lanes.borrow().check_invariants();
         }
@@ -278,6 +321,30 @@ impl End for Outgoing {
         Ok(())
     }
 
+    fn control(&self, message: Control) -> Result<(), StreamError> {
+        if let Control::Window(size) = message
+            && self
+                .demand
+                .borrow_mut()
+                .as_mut()
+                .is_some_and(|it| it.granted(size))
+        {
+            self.sender.lanes.borrow_mut().grant(size as usize);
+            self.request_window(Demand::grow);
+            return Ok(());
+        }
+        Err(StreamError::Unexpected(message))
+    }
+
+    fn has_lanes(&self) -> bool {
+        !self.sender.lanes.borrow().is_empty()
+    }
+
+    fn is_settled(&self) -> bool {
+        self.demand.borrow().as_ref().is_some_and(Demand::is_idle)
+            && self.sender.lanes.borrow().is_settled()
+    }
+
     fn tick(&self) -> Result<(), StreamError> {
         if self.core.replication.is_stopping() {
             return Err(StreamError::Obsolete);
@@ -285,6 +352,7 @@ impl End for Outgoing {
         self.close_unauthorized_lanes();
         let stalled = self.sender.lanes.borrow().stalled(self.core.reactor.now());
         stalled.into_iter().for_each(|lane| self.sender.close(lane));
+        self.request_window(Demand::renew);
         self.check_follower()
     }
 }
