@@ -1,16 +1,18 @@
 //! Accepting connections and handing them out.
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_lite::future;
+
 use super::connections::ConnectionCounts;
 use super::descriptor_share::DescriptorShare;
 use super::quotas::{ConnectionRate, QuotaBuckets};
-use crate::io::{Accepted, Listener, Reactor, Semaphore, Watchdog};
+use crate::io::{Accepted, Listener, Notify, Reactor, Semaphore, Watchdog};
 use crate::metrics::ShardCounter;
 use crate::shard::{Incoming, Shard};
 use crate::types::{Monotonic, ShardId};
@@ -30,6 +32,9 @@ const FINAL_ACCEPT_COUNT_MAX: usize = 1024;
 
 /// Connections above their quota that one listener holds open. Further ones are closed at once.
 pub(super) const THROTTLED_COUNT_MAX: usize = 256;
+
+/// Accepted connections that wait while there are `max.connections`. Further ones are closed.
+const WAITING_COUNT_MAX: usize = 1024;
 
 /// The shortest time between two warnings about connection quotas.
 const THROTTLE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -55,8 +60,16 @@ pub(super) struct Acceptor {
     /// What the listeners have in common.
     pub(super) descriptors: Rc<DescriptorShare>,
     pub(super) watchdog: Option<Watchdog>,
+    pub(super) waiting: Waiting,
     /// What is not said again until it has ended.
     pub(super) told: Told,
+}
+
+/// The clients of a full listener that keeps accepting, because other brokers connect to it too.
+#[derive(Default)]
+pub(super) struct Waiting {
+    queue: RefCell<VecDeque<Accepted>>,
+    added: Notify,
 }
 
 /// What was said in the log.
@@ -71,21 +84,24 @@ pub(super) struct Told {
 
 impl Acceptor {
     /// Accepts until dropped. While there are `max.connections`, new ones wait in the kernel's
-    /// queue, as with Kafka (`ConnectionQuotas`).
+    /// queue, as with Kafka (`ConnectionQuotas`), or else in [`Waiting`].
     pub(super) async fn run(self: Rc<Self>) {
-        futures_lite::future::or(self.rate.run(), self.accept()).await;
+        let accepting = future::or(self.admit_waiting(), self.accept());
+        future::or(self.rate.run(), accepting).await;
     }
 
     async fn accept(&self) {
         loop {
-            self.place_free().await;
+            if !self.is_shared_with_brokers() {
+                self.place_free().await;
+            }
             self.descriptor_free().await;
             match self.listener.accept().await {
                 Ok(accepted) => {
                     if self.told.cannot_accept.replace(false) {
                         logging::info!("accepting connections again");
                     }
-                    self.place(accepted);
+                    self.place_or_queue(accepted);
                 }
                 Err(error) => {
                     if !self.told.cannot_accept.replace(true) {
@@ -101,8 +117,50 @@ impl Acceptor {
         }
     }
 
+    fn is_shared_with_brokers(&self) -> bool {
+        !self.is_for_brokers && self.shard.is_cluster() && self.counts.peers.applies_to(self.index)
+    }
+
+    /// Returns the connections that count towards `max.connections`.
+    fn client_count(&self) -> usize {
+        let exempt_count = self.counts.peers.used(&self.shard);
+        self.counts.total().saturating_sub(exempt_count)
+    }
+
+    fn place_or_queue(&self, accepted: Accepted) {
+        let mut queue = self.waiting.queue.borrow_mut();
+        let ip = accepted.peer_address().map(|it| it.ip().to_canonical());
+        if !self.is_shared_with_brokers()
+            || ip.is_some_and(|it| self.counts.peers.admits(&self.shard, self.index, it))
+            || (queue.is_empty() && self.client_count() < self.limit("max.connections"))
+        {
+            self.place(accepted);
+        } else if queue.len() < WAITING_COUNT_MAX {
+            queue.push_back(accepted);
+            self.waiting.added.notify_all();
+        } else {
+            self.shard
+                .metrics()
+                .count_one(ShardCounter::ConnectionsRefused);
+        }
+    }
+
+    async fn admit_waiting(&self) {
+        loop {
+            while self.waiting.queue.borrow().is_empty() {
+                self.waiting.added.notified().await;
+            }
+            self.place_free().await;
+            let first = self.waiting.queue.borrow_mut().pop_front();
+            self.place(first.expect("only this task takes from the queue"));
+        }
+    }
+
     /// Hands out what the kernel still has queued.
     pub(super) async fn drain(&self) {
+        for accepted in self.waiting.queue.take() {
+            self.place(accepted);
+        }
         for _ in 0..FINAL_ACCEPT_COUNT_MAX {
             let accept = self.listener.accept();
             match self.reactor.timeout(FINAL_ACCEPT_WAIT, accept).await {
@@ -119,7 +177,7 @@ impl Acceptor {
         }
         loop {
             let total = self.limit("max.connections");
-            if self.counts.total() < total {
+            if self.client_count() < total {
                 break;
             }
             if !self.told.is_full.replace(true) {
@@ -196,7 +254,11 @@ impl Acceptor {
         }
         let own_limit = self.ip_limits.get(&ip).copied();
         let of_ip_max = own_limit.unwrap_or_else(|| self.limit("max.connections.per.ip"));
-        let Some(to) = self.counts.add(ip, of_ip_max) else {
+        let raised = self
+            .counts
+            .peers
+            .raise(&self.shard, self.index, ip, of_ip_max);
+        let Some(to) = self.counts.add(self.index, ip, raised) else {
             self.shard
                 .metrics()
                 .count_one(ShardCounter::ConnectionsRefused);
@@ -215,7 +277,7 @@ impl Acceptor {
             listener: self.index,
         };
         if let Some((shard, closed)) = self.rate.hand_over(to, incoming) {
-            self.counts.remove(closed.ip, shard.index());
+            self.counts.remove(self.index, closed.ip, shard.index());
         }
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use super::connection::{ConnectionState, Overdue};
 use super::node::Node;
+use super::peer_allowance::PeerAllowance;
 use super::request_memory::{RequestMemory, SMALL_REQUEST_SIZE_MAX};
 use crate::io::{Notify, Reactor};
 use crate::metrics::{Baseline, ConnectionActivity, ShardCounter};
@@ -33,13 +34,15 @@ const NEGLIGIBLE_SIZE_MAX: usize = 4 << 10;
 pub(super) struct ConnectionCounts {
     counts: Arc<[AtomicUsize]>,
     by_ip: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
+    pub(super) peers: PeerAllowance,
 }
 
 impl ConnectionCounts {
-    pub(super) fn new(shard_count: usize) -> ConnectionCounts {
+    pub(super) fn new(shard_count: usize, peers: PeerAllowance) -> ConnectionCounts {
         ConnectionCounts {
             counts: (0..shard_count).map(|_| AtomicUsize::new(0)).collect(),
             by_ip: Arc::default(),
+            peers,
         }
     }
 
@@ -52,13 +55,14 @@ impl ConnectionCounts {
 
     /// Counts a connection from an address on the shard with the fewest (the first of several),
     /// from when it is handed over; `None` if the address has as many as it may.
-    pub(super) fn add(&self, ip: IpAddr, of_ip_max: usize) -> Option<usize> {
+    pub(super) fn add(&self, listener: usize, ip: IpAddr, of_ip_max: usize) -> Option<usize> {
         let mut by_ip = self.by_ip.lock().expect("no panic under this lock");
         let of_ip = by_ip.get(&ip).copied().unwrap_or(0);
         if of_ip >= of_ip_max {
             return None;
         }
         by_ip.insert(ip, of_ip + 1);
+        self.peers.add(listener, ip);
         let counts = self.counts.iter();
         let loads = counts.map(|count| count.load(Ordering::Relaxed));
         let least = loads.enumerate().min_by_key(|&(_, count)| count);
@@ -78,7 +82,8 @@ impl ConnectionCounts {
         self.counts[from].fetch_sub(1, Ordering::Relaxed);
     }
 
-    pub(super) fn remove(&self, ip: IpAddr, shard: usize) {
+    pub(super) fn remove(&self, listener: usize, ip: IpAddr, shard: usize) {
+        self.peers.remove(listener, ip);
         self.counts[shard].fetch_sub(1, Ordering::Relaxed);
         let mut by_ip = self.by_ip.lock().expect("no panic under this lock");
         match by_ip.get(&ip) {

@@ -34,6 +34,7 @@ mod monitor;
 mod node;
 mod origin;
 mod pages;
+mod peer_allowance;
 mod produce_window;
 mod profiling;
 mod quotas;

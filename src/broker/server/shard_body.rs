@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_lite::future::or;
 
-use super::acceptor::{Acceptor, IpLimits, THROTTLED_COUNT_MAX, Told};
+use super::acceptor::{Acceptor, IpLimits, THROTTLED_COUNT_MAX, Told, Waiting};
 use super::authentication::Gate;
 use super::authorization::Authorizer;
 use super::broker::BrokerInfo;
@@ -24,6 +24,7 @@ use super::metadata_listings::{ListingCache, Listings};
 use super::monitor::{self, Monitor, SnapshotRequests};
 use super::node::Node;
 use super::pages::Pages;
+use super::peer_allowance::PeerAllowance;
 use super::profiling::Profiling;
 use super::quotas::ConnectionRate;
 use super::request_memory::RequestMemory;
@@ -87,12 +88,13 @@ impl BrokerPlan {
         report: Report,
     ) -> BrokerPlan {
         let config = Arc::new(config);
+        let peers = PeerAllowance::new(&config, shard_count);
         BrokerPlan {
             shards: ShardPlan::new(Arc::clone(&config), shard_count),
             response_pools: ResponsePools::new(&config, shard_count),
             telemetry: config.telemetry_size_max().map(Telemetry::new),
             config,
-            counts: ConnectionCounts::new(shard_count),
+            counts: ConnectionCounts::new(shard_count, peers),
             creators: Creators::default(),
             listings: ListingCache::default(),
             stop,
@@ -426,6 +428,7 @@ fn acceptors(
             rate: ConnectionRate::new(reactor, shard, &security.quotas, &plan.config, index),
             throttled: Semaphore::new(THROTTLED_COUNT_MAX),
             watchdog: watchdog.clone(),
+            waiting: Waiting::default(),
             told: Told::default(),
         })
     });
@@ -550,7 +553,7 @@ async fn serve_incoming(node: Rc<Node>, counts: ConnectionCounts, incoming: Inco
         );
     } else {
         metrics.count_one(ShardCounter::ConnectionsClosed);
-        counts.remove(incoming.ip, node.reactor.shard().index());
+        counts.remove(incoming.listener, incoming.ip, node.reactor.shard().index());
     }
 }
 

@@ -14,6 +14,7 @@ pub(super) mod load;
 mod loader;
 pub(super) mod node;
 mod pace;
+mod peer_addresses;
 mod publisher;
 pub(super) mod quorum_recovery;
 mod recovery_marker;

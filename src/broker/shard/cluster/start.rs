@@ -144,6 +144,8 @@ impl Starting<'_> {
             Rc::clone(node),
             image,
         )));
+        let following = super::peer_addresses::run(Rc::clone(core), Rc::clone(node));
+        spawn(Box::pin(following));
         if !core.replication.config.is_broker {
             health::start(core, node);
             return Ok(0);

@@ -1,9 +1,11 @@
 //! Scenarios on a simulated cluster with the default timeouts, which `cluster` shortens.
 
 mod balancer;
+mod connection_limits;
 mod connections;
 mod interrupted_changes;
 mod large_changes;
 mod rig;
 mod slow_links;
+mod streams;
 mod warnings;

@@ -27,7 +27,7 @@ pub(super) const PRODUCE_VERSION: i16 = 9;
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 const METRICS_PORT: u16 = 9404;
 
-/// Combined nodes with two shards each and IDs from 1, or a single node.
+/// Combined nodes with IDs from 1, or a single node. Each has two shards unless `shards` is set.
 pub(super) struct Rig {
     pub(super) sim: Simulation,
     /// Suspended at first.
@@ -54,9 +54,10 @@ impl Node {
         let report = Arc::new(move |result: Result<_, _>| {
             reported.store(result.is_ok(), Ordering::Relaxed);
         });
-        let plan =
-            BrokerPlan::new(config, 2, stop.clone(), report).with_random_moves(Some(moves.clone()));
-        let process = sim.start(machine, 2, |reactor| {
+        let shard_count = config.shards.unwrap_or(2);
+        let plan = BrokerPlan::new(config, shard_count, stop.clone(), report)
+            .with_random_moves(Some(moves.clone()));
+        let process = sim.start(machine, shard_count, |reactor| {
             let plan = plan.clone();
             async move { run_shard(reactor, plan).await.unwrap() }
         });
