@@ -47,6 +47,11 @@ async fn start(password: &str) -> (Site, Visitor, Arc<AtomicUsize>) {
     let mut registry =
         SchemaRegistryConfig::new(&format!("http://{address}/down,http://{address}"));
     (registry.username, registry.password) = (Some("u".into()), Some(password.into()));
+    let (site, admin) = start_with(registry).await;
+    (site, admin, requests)
+}
+
+async fn start_with(registry: SchemaRegistryConfig) -> (Site, Visitor) {
     let site = Site::start_with(|it| it.clusters[0].schema_registry = Some(registry)).await;
     let admin = site.admin().await;
     admin
@@ -58,7 +63,7 @@ async fn start(password: &str) -> (Site, Visitor, Arc<AtomicUsize>) {
     admin
         .json_when("/clusters/test/topics", |it| it["topics"]["total"] == 1)
         .await;
-    (site, admin, requests)
+    (site, admin)
 }
 
 async fn send(admin: &Visitor, form: &[(&str, &str)]) -> Value {
@@ -195,5 +200,45 @@ async fn keys_are_detected_and_an_override_survives_a_restart() {
     assert_eq!(
         record["value"]["decoded"]["text"],
         r#"{"x":7,"@unknown_fields":[2]}"#
+    );
+}
+
+/// Registers the samples' latest schema of `subject`, and returns its ID.
+async fn register(registry: &Visitor, subject: &str) -> u64 {
+    let path = format!("/subjects/{subject}/versions");
+    let mut schema = SAMPLES["registry"][format!("{path}/latest")].clone();
+    let fields = schema.as_object_mut().unwrap();
+    fields.retain(|name, _| name.starts_with("schema") || name == "references");
+    let request = registry.request(reqwest::Method::POST, &path);
+    let request = request.header("content-type", "application/vnd.schemaregistry.v1+json");
+    let response = request.body(schema.to_string()).send().await.unwrap();
+    let body: Value = serde_json::from_str(&response.text().await.unwrap()).unwrap();
+    body["id"]
+        .as_u64()
+        .unwrap_or_else(|| panic!("{subject}: {body}"))
+}
+
+#[tokio::test]
+#[ignore = "needs an empty schema registry; monitor/tests/apicurio starts one"]
+async fn records_decode_and_encode_with_a_real_registry() {
+    let url = std::env::var("SCHEMA_REGISTRY_URL").unwrap();
+    let (_site, admin) = start_with(SchemaRegistryConfig::new(&url)).await;
+    let registry = Visitor::new(url, None);
+    for referenced in ["shop.Address", "place.proto"] {
+        register(&registry, referenced).await;
+    }
+    for sample in SAMPLES["records"].as_array().unwrap() {
+        let id = register(&registry, text(&sample["subject"])).await;
+        let value = decode(&admin, &format!("{id:010x}{}", &text(&sample["hex"])[10..])).await;
+        assert_eq!(value["decoded"]["text"], sample["value"], "{value}");
+        let form = ["value", "subject", "message_type"].map(|it| (it, text(&sample[it])));
+        let form = [&form[..], &[("format", "schema")]].concat();
+        assert_eq!(send(&admin, &form).await["value"], value);
+    }
+    assert!(
+        admin
+            .html("/clusters/test/schemas")
+            .await
+            .contains("parcel-value")
     );
 }
