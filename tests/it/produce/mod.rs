@@ -2,6 +2,7 @@
 
 pub(crate) mod accepted;
 pub(crate) mod errors;
+pub(crate) mod folding;
 pub(crate) mod idempotence;
 pub(crate) mod stored_batches;
 pub(crate) mod transactions;

@@ -3,6 +3,7 @@
 mod balancer;
 mod connection_limits;
 mod connections;
+mod folding;
 mod interrupted_changes;
 mod large_changes;
 mod rig;

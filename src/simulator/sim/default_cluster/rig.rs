@@ -33,6 +33,7 @@ pub(super) struct Rig {
     /// Suspended at first.
     pub(super) moves: RandomMoves,
     pub(super) nodes: Vec<Node>,
+    adjust: Box<dyn Fn(BrokerPlan, NodeId) -> BrokerPlan>,
 }
 
 pub(super) struct Node {
@@ -43,21 +44,17 @@ pub(super) struct Node {
 }
 
 impl Node {
-    fn start(
-        sim: &Simulation,
-        machine: MachineId,
-        config: BrokerConfig,
-        moves: &RandomMoves,
-    ) -> Node {
+    fn start(rig: &Rig, machine: MachineId, config: BrokerConfig) -> Node {
         let (is_ready, stop) = (Arc::new(AtomicBool::new(false)), StopSignal::new());
         let reported = Arc::clone(&is_ready);
         let report = Arc::new(move |result: Result<_, _>| {
             reported.store(result.is_ok(), Ordering::Relaxed);
         });
-        let shard_count = config.shards.unwrap_or(2);
+        let (id, shard_count) = (config.node_id, config.shards.unwrap_or(2));
         let plan = BrokerPlan::new(config, shard_count, stop.clone(), report)
-            .with_random_moves(Some(moves.clone()));
-        let process = sim.start(machine, shard_count, |reactor| {
+            .with_random_moves(Some(rig.moves.clone()));
+        let plan = (rig.adjust)(plan, id);
+        let process = rig.sim.start(machine, shard_count, |reactor| {
             let plan = plan.clone();
             async move { run_shard(reactor, plan).await.unwrap() }
         });
@@ -99,20 +96,33 @@ fn config(machines: &[MachineId], id: NodeId, more: &[&str]) -> BrokerConfig {
 
 impl Rig {
     pub(super) fn start(seed: u64, node_count: usize, settings: &[&str]) -> Rig {
-        let (sim, moves) = (
-            Simulation::new(SimOptions::with_seed(seed)),
-            RandomMoves::default(),
-        );
-        moves.set_suspended(true);
+        let sim = Simulation::new(SimOptions::with_seed(seed));
+        Rig::start_in(sim, node_count, settings, |plan, _| plan)
+    }
+
+    /// Like [`Rig::start`], but `adjust` changes the plan of each process.
+    pub(super) fn start_in(
+        sim: Simulation,
+        node_count: usize,
+        settings: &[&str],
+        adjust: impl Fn(BrokerPlan, NodeId) -> BrokerPlan + 'static,
+    ) -> Rig {
         let machines = Vec::from_iter((0..node_count).map(|_| sim.add_machine()));
-        let nodes = Vec::from_iter((1..).zip(&machines).map(|(id, &machine)| {
+        let mut rig = Rig {
+            sim,
+            moves: RandomMoves::default(),
+            nodes: Vec::new(),
+            adjust: Box::new(adjust),
+        };
+        rig.moves.set_suspended(true);
+        for (id, &machine) in (1..).zip(&machines) {
             let formatted = config(&machines, id, settings);
-            sim.run(machine, |reactor| async move {
+            rig.sim.run(machine, |reactor| async move {
                 Shard::format(&reactor, &formatted).await.unwrap();
             });
-            Node::start(&sim, machine, config(&machines, id, settings), &moves)
-        }));
-        let rig = Rig { sim, moves, nodes };
+            let node = Node::start(&rig, machine, config(&machines, id, settings));
+            rig.nodes.push(node);
+        }
         rig.wait_until_serving();
         rig
     }
@@ -120,10 +130,10 @@ impl Rig {
     /// Starts the nodes that are not running.
     pub(super) fn restart(&mut self, settings: &[&str]) {
         let machines = Vec::from_iter(self.nodes.iter().map(|it| it.machine));
-        for (id, node) in (1..).zip(&mut self.nodes) {
-            if !self.sim.is_running(node.process) {
-                let config = config(&machines, id, settings);
-                *node = Node::start(&self.sim, node.machine, config, &self.moves);
+        for (id, &machine) in (1..).zip(&machines) {
+            if !self.sim.is_running(self.node(id).process) {
+                let node = Node::start(self, machine, config(&machines, id, settings));
+                self.nodes[id as usize - 1] = node;
             }
         }
         self.wait_until_serving();
@@ -209,6 +219,11 @@ impl Rig {
 
     /// Returns the sum of a metric over the running nodes.
     pub(super) fn metric(&self, name: &str) -> f64 {
+        self.metrics([name])[0]
+    }
+
+    /// Like [`Rig::metric`], with one scrape for all names.
+    pub(super) fn metrics<const N: usize>(&self, names: [&str; N]) -> [f64; N] {
         let running = self
             .nodes
             .iter()
@@ -218,12 +233,15 @@ impl Rig {
             self.sim
                 .run(MachineId::FIRST, |reactor| scrape(reactor, address))
         });
-        let (text, name) = (String::from_iter(pages), format!("ringlog_{name}"));
-        let lines = text
-            .lines()
-            .filter(|it| it.split(['{', ' ']).next() == Some(&name));
-        let values = lines.map(|it| it.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
-        values.reduce(|a, b| a + b).expect("the metric exists")
+        let text = String::from_iter(pages);
+        names.map(|name| {
+            let name = format!("ringlog_{name}");
+            let lines = text
+                .lines()
+                .filter(|it| it.split(['{', ' ']).next() == Some(&name));
+            let values = lines.map(|it| it.rsplit(' ').next().unwrap().parse::<f64>().unwrap());
+            values.reduce(|a, b| a + b).expect("the metric exists")
+        })
     }
 
     /// Requires `is_done` to hold within a simulated time.

@@ -331,9 +331,9 @@ fn simulate(seed: u64, node_count: i32, moves: RandomMoves) {
 #[test]
 fn clients_notice_no_move_on_a_single_node_or_in_a_cluster() {
     for seed in 0..std::env::var("RINGLOG_SIM_SEEDS").map_or(2, |it| it.parse().unwrap()) {
-        simulate(seed, 1, RandomMoves::default());
-        simulate(seed, 3, RandomMoves::default());
-        simulate(seed, [3, 1][seed as usize % 2], RandomMoves::folding());
+        let moves = [RandomMoves::default, RandomMoves::folding][seed as usize % 2];
+        simulate(seed, 1, moves());
+        simulate(seed, 3, moves());
     }
 }
 
