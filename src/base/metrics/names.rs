@@ -103,6 +103,8 @@ metrics! {
         CleanerReadBytes, "cleaner_read_bytes", Bytes, "Bytes read by the log cleaner.";
         CleanerWrittenBytes, "cleaner_written_bytes", Bytes, "Bytes written by the log cleaner.";
         CleanerRemovedRecords, "cleaner_removed_records", Count, "Records removed by compaction.";
+        CoordinatorYields, "coordinator_yields", Count,
+            "Times that coordinators paused long work for the shard's other tasks.";
         ReplicatedBytes, "replicated_bytes", Bytes, "Batch bytes copied from leaders.";
         PushedBytes, "pushed_bytes", Bytes, "Batch bytes pushed to followers.";
         ProducePauses, "produce_pauses", Count,
@@ -243,6 +245,14 @@ metrics! {
             "Compacted partitions whose last cleaning failed.";
         GroupMemoryBytes, "group_memory_bytes", Bytes,
             "Estimated memory of groups, members and committed offsets.";
+        GroupMemoryLimitBytes, "group_memory_limit_bytes", Bytes,
+            "The value of group.coordinator.memory.bytes; only shard 0 reports it.";
+        Groups, "groups", Count, "Groups coordinated here, including empty ones.";
+        TransactionMemoryBytes, "transaction_memory_bytes", Bytes,
+            "Estimated memory of transactional IDs and their open transactions.";
+        TransactionMemoryLimitBytes, "transaction_memory_limit_bytes", Bytes,
+            "The value of transaction.coordinator.memory.bytes; only shard 0 reports it.";
+        TransactionalIds, "transactional_ids", Count, "Transactional IDs coordinated here.";
         UnavailableCoordinators, "unavailable_coordinators", Count,
             "Partitions of __consumer_offsets that are loading or have failed.";
         ShareSessions, "share_sessions", Count, "Open share sessions; shard 0 reports all.";

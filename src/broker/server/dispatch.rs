@@ -28,6 +28,13 @@ use crate::protocol::{
 };
 use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
 
+/// When a group starts, all its members send their topics or their topology in these requests.
+const PACED_APIS: [Api; 3] = [
+    Api::ConsumerGroupHeartbeat,
+    Api::ShareGroupHeartbeat,
+    Api::StreamsGroupHeartbeat,
+];
+
 /// What a request may take beyond its size without being counted: nearly all do.
 const UNCOUNTED_SIZE_MAX: usize = 4 << 10;
 
@@ -230,6 +237,11 @@ pub(super) async fn dispatch(
                 .check_request(header.api_version, replace_null_metrics(&header, body))
                 .map_err(|error| malformed(&header, error))?;
             admit_answer(node, session, &header, &body, charge, gone).await?;
+            if PACED_APIS.contains(&header.api_key) {
+                node.shard
+                    .pace_coordinator_message(body.element_count())
+                    .await;
+            }
             let call = Call {
                 node: Rc::clone(node),
                 header,

@@ -6,6 +6,14 @@ use crate::batch::TransactionMarker;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::types::{KafkaErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
 
+/// The work after which a coordinator lets other tasks run. One unit of work is about one lookup
+/// in a map, or one allocation.
+pub const WORK_PER_SLICE: usize = 4096;
+
+/// The work of writing a record, and the bytes that add one unit to it.
+const RECORD_WORK: usize = 4;
+const BYTES_PER_WORK: usize = 32;
+
 /// Identifies a request until its response. Each token gets exactly one response.
 pub type Token = u64;
 
@@ -73,10 +81,14 @@ pub struct Output<R> {
     pub(super) split_points: Vec<usize>,
     pub(super) responses: Vec<(Token, Result<R, Failure>)>,
     pub(super) effects: Vec<R>,
-    /// The producer whose transaction all `records` belong to. They are never split.
+    /// The producer whose transaction the records from `transaction_start` on belong to. They are
+    /// never split.
     pub(super) transaction: Option<(ProducerId, ProducerEpoch)>,
+    pub(super) transaction_start: usize,
     /// Appended after `records`.
     pub(super) marker: Option<TransactionMarker>,
+    /// In the units of [`WORK_PER_SLICE`].
+    pub(super) work: usize,
 }
 
 impl<R> Default for Output<R> {
@@ -87,13 +99,16 @@ impl<R> Default for Output<R> {
             responses: Vec::new(),
             effects: Vec::new(),
             transaction: None,
+            transaction_start: 0,
             marker: None,
+            work: 0,
         }
     }
 }
 
 impl<R> Output<R> {
     pub fn write(&mut self, record: Record) {
+        self.add_work(RECORD_WORK + record.size() / BYTES_PER_WORK);
         self.records.push(record);
     }
 
@@ -101,10 +116,25 @@ impl<R> Output<R> {
         !self.records.is_empty()
     }
 
-    /// Makes the records of this step part of a producer's transaction.
+    /// Makes the remaining records of this step part of a producer's transaction.
     pub fn write_in_transaction(&mut self, id: ProducerId, epoch: ProducerEpoch) {
-        assert!(!self.has_records(), "a step is transactional as a whole");
+        assert!(self.transaction.is_none(), "a step has one transaction");
         self.transaction = Some((id, epoch));
+        self.transaction_start = self.records.len();
+    }
+
+    pub(super) fn has_transactional_records(&self) -> bool {
+        self.transaction.is_some() && self.records.len() > self.transaction_start
+    }
+
+    /// Counts work other than writing records.
+    pub(super) fn add_work(&mut self, work: usize) {
+        self.work += work;
+    }
+
+    /// Returns whether this step should leave further work to a later one.
+    pub(super) fn is_slice_full(&self) -> bool {
+        self.work >= WORK_PER_SLICE
     }
 
     pub fn write_marker(&mut self, marker: TransactionMarker) {
@@ -129,7 +159,7 @@ impl<R> Output<R> {
 }
 
 /// The state of one partition of an internal topic.
-pub trait StateMachine: 'static {
+pub trait StateMachine: Send + 'static {
     type Request: Send;
     type Response: Send;
 
@@ -154,6 +184,17 @@ pub trait StateMachine: 'static {
     fn on_timer(&mut self, now: Now, output: &mut Output<Self::Response>);
 
     fn next_deadline(&self) -> Monotonic;
+
+    /// Returns whether [`StateMachine::run_backlog`] has work to do.
+    fn has_backlog(&self) -> bool {
+        false
+    }
+
+    /// Continues deferred work until the slice is full.
+    fn run_backlog(&mut self, _now: Now, _output: &mut Output<Self::Response>) {}
+
+    /// Returns the estimated memory of the state in bytes.
+    fn memory_size(&self) -> usize;
 
     /// Asserts what must hold between any two steps. Only simulations call it.
     fn check_invariants(&self);
@@ -182,6 +223,12 @@ pub trait Loader {
     fn replay(&mut self, record: StoredRecord<'_>) -> Result<(), Unreadable>;
 
     fn end_transaction(&mut self, producer_id: ProducerId, is_commit: bool);
+
+    /// Does one slice of the work of [`Loader::finish`] in advance, after the last record. Returns
+    /// whether more is left.
+    fn prepare(&mut self) -> bool {
+        false
+    }
 
     fn finish(
         self,

@@ -12,6 +12,8 @@
 //!   if an append fails, the state is dropped and the next leader loads it from the log.
 //! - Reads therefore wait for earlier writes too, or they could reveal uncommitted state.
 //! - A request that times out may still take effect, as in Kafka.
+//! - Work that grows with the number of entries, such as expiry, is a *backlog* that runs in
+//!   slices. Steps count their work instead of timing it, so simulations stay deterministic.
 
 pub mod groups;
 mod machine;
@@ -23,7 +25,7 @@ pub mod share;
 pub mod transactions;
 mod wire;
 
-pub use machine::{Failure, Loader, Now, StateMachine, Token};
+pub use machine::{Failure, Loader, Now, StateMachine, Token, WORK_PER_SLICE};
 pub use memory::MemoryBudget;
 pub use pattern::compile_pattern;
 pub use replay::Replay;

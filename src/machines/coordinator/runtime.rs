@@ -16,6 +16,10 @@ const BATCH_SIZE_MAX: usize = 512 << 10;
 /// Requests are rejected while this many bytes of records are not committed.
 const UNCOMMITTED_SIZE_MAX: usize = 16 << 20;
 
+/// While this many bytes are not committed, each slice of the backlog waits for the commit of the
+/// previous one. Its records thus neither delay responses for long nor get requests rejected.
+const BACKLOG_UNCOMMITTED_SIZE_MAX: usize = 256 << 10;
+
 /// Numbers the batches of one runtime, from 1.
 pub(crate) type BatchNumber = usize;
 
@@ -53,6 +57,10 @@ pub struct Runtime<M: StateMachine> {
     ready: VecDeque<(Token, Outcome<M>)>,
     /// Each with the batch that must be committed first.
     effects: VecDeque<(BatchNumber, M::Response)>,
+    /// The work since [`Runtime::take_work`].
+    work: usize,
+    /// The last batch at the end of the latest slice of the backlog.
+    backlog_batch: BatchNumber,
 }
 
 impl<M: StateMachine> Runtime<M> {
@@ -78,6 +86,8 @@ impl<M: StateMachine> Runtime<M> {
             waiting: VecDeque::new(),
             ready: VecDeque::new(),
             effects: VecDeque::new(),
+            work: 0,
+            backlog_batch: 0,
         };
         runtime.take_output(now);
         runtime
@@ -86,6 +96,26 @@ impl<M: StateMachine> Runtime<M> {
     /// The state, including changes that are not committed. For metrics only.
     pub fn machine(&self) -> &M {
         &self.machine
+    }
+
+    pub fn into_machine(self) -> M {
+        self.machine
+    }
+
+    /// Applies new settings. The deadline may change.
+    pub fn configure(&mut self, configure: impl FnOnce(&mut M)) {
+        configure(&mut self.machine);
+    }
+
+    /// Returns the work since the last call; see [`WORK_PER_SLICE`](super::WORK_PER_SLICE).
+    pub fn take_work(&mut self) -> usize {
+        std::mem::take(&mut self.work)
+    }
+
+    fn can_run_backlog(&self) -> bool {
+        self.machine.has_backlog()
+            && (self.uncommitted_size < BACKLOG_UNCOMMITTED_SIZE_MAX
+                || self.backlog_batch <= self.committed)
     }
 
     /// Asserts what must hold between any two steps, here and in the state machine.
@@ -131,6 +161,11 @@ impl<M: StateMachine> Runtime<M> {
     pub fn on_timer(&mut self, now: Now) {
         self.machine.on_timer(now, &mut self.output);
         self.take_output(now);
+        if self.can_run_backlog() {
+            self.machine.run_backlog(now, &mut self.output);
+            self.take_output(now);
+            self.backlog_batch = self.committed + self.uncommitted.len();
+        }
         if self.is_stalled(now) {
             let timed_out = self.waiting.drain(..);
             self.ready
@@ -140,6 +175,9 @@ impl<M: StateMachine> Runtime<M> {
 
     /// When to call [`Runtime::on_timer`].
     pub fn next_deadline(&self) -> Monotonic {
+        if self.can_run_backlog() {
+            return Monotonic(0);
+        }
         let oldest = self
             .uncommitted
             .front()
@@ -211,9 +249,15 @@ impl<M: StateMachine> Runtime<M> {
 
     fn take_output(&mut self, now: Now) {
         let records = std::mem::take(&mut self.output.records);
-        let split_points = std::mem::take(&mut self.output.split_points);
+        self.work += std::mem::take(&mut self.output.work);
+        let mut split_points = std::mem::take(&mut self.output.split_points);
         match self.output.transaction.take() {
-            Some(producer) => self.write_in_transaction(now, producer, &records),
+            Some(producer) => {
+                let (plain, transactional) = records.split_at(self.output.transaction_start);
+                split_points.retain(|&point| point <= plain.len());
+                self.write_split(now, plain, split_points);
+                self.write_in_transaction(now, producer, transactional);
+            }
             None => self.write_split(now, &records, split_points),
         }
         if let Some(marker) = self.output.marker.take() {

@@ -60,6 +60,7 @@ async fn list(
             Err(KafkaErrorCode::NOT_COORDINATOR) => continue,
             Err(error) => return Err(error),
         };
+        shard.pace_coordinator_message(summaries.len()).await;
         let listed = summaries.into_iter().filter(is_listed).map(to_wire);
         let part = ListTransactionsResponse::default().with_transaction_states(listed.collect());
         let part = call.admit(part).map_err(|failure| failure.error)?;

@@ -41,6 +41,14 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         if !heartbeat.missing_topics.is_empty() {
             create_topics(&call, &mut heartbeat).await?;
         }
+        let endpoints = heartbeat
+            .response
+            .partitions_by_user_endpoint
+            .iter()
+            .flatten();
+        let counts =
+            endpoints.map(|it| 1 + it.active_partitions.len() + it.standby_partitions.len());
+        call.node.shard.pace_coordinator_message(counts.sum()).await;
         let admitted = call.admit(*heartbeat.response);
         call.finish(&admitted.unwrap_or_else(|failure| failed(&call, failure)))
     }))

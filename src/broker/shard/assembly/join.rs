@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::plan::ShardPlan;
 use crate::batch::Decompressor;
-use crate::io::{Reactor, SharedNotify};
+use crate::io::Reactor;
 use crate::log::TailBudget;
 use crate::metadata::OwnerTable;
 use crate::metrics::ShardMetrics;
@@ -15,6 +15,7 @@ use crate::shard::cluster::forward;
 use crate::shard::cluster::node::ClusterMember;
 use crate::shard::coordinators::group_transactions;
 use crate::shard::coordinators::groups::GroupCoordinators;
+use crate::shard::coordinators::pacer::Pacer;
 use crate::shard::coordinators::share_states::ShareStates;
 use crate::shard::kernel::calls::{Peers, receive_messages};
 use crate::shard::kernel::core::{Core, Shard};
@@ -68,6 +69,7 @@ impl Shard {
             .with(ShareStates::new(config, plan.share_state_memory))
             .with(Shares::new(plan.share_sessions))
             .with(GroupCoordinators::new(config, plan.group_memory))
+            .with(Pacer::new())
             .with(Copies::new(plan.copies))
             .with(Supervisor::default())
             .with(Balance::new(plan.random_moves))
@@ -111,12 +113,12 @@ impl Shard {
             }),
         };
         shard.core.connect_tail_cache();
-        start_tasks(&shard.core, plan.step_received);
+        start_tasks(&shard.core);
         shard
     }
 }
 
-fn start_tasks(core: &Rc<Core>, step_received: SharedNotify) {
+fn start_tasks(core: &Rc<Core>) {
     let reactor = &core.reactor;
     reactor.spawn(receive_messages(Rc::clone(core))).detach();
     reactor
@@ -129,7 +131,5 @@ fn start_tasks(core: &Rc<Core>, step_received: SharedNotify) {
         .spawn(producer_budget::run(Rc::clone(core)))
         .detach();
     reactor.spawn(tiering::run(Rc::clone(core))).detach();
-    reactor
-        .spawn(tick::run(Rc::clone(core), step_received))
-        .detach();
+    reactor.spawn(tick::run(Rc::clone(core))).detach();
 }

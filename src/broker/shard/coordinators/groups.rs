@@ -1,6 +1,6 @@
 //! The group coordinators of a shard, and the routing of group requests to their shard.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use super::host::{Caller, Outcome};
 use super::hosts::Hosts;
 use super::load::{LoadOptions, load};
 use super::new_groups::{self, OnNewGroup};
-use super::share_calls;
-use crate::config::{BrokerConfig, GroupSettings};
+use super::{pacer, share_calls};
+use crate::config::{BrokerConfig, GroupSettings, Settings};
 use crate::coordinator::groups::{GroupCoordinator, GroupLoader, GroupRequest, GroupResponse};
-use crate::coordinator::{Failure, MemoryBudget};
+use crate::coordinator::{Failure, MemoryBudget, StateMachine};
 use crate::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
 use crate::metrics::ShardGauge;
 use crate::shard::kernel::calls::ReplyTo;
@@ -23,7 +23,7 @@ use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 pub(in crate::shard) struct GroupCoordinators {
     pub(super) hosts: Hosts<GroupCoordinator>,
-    settings: Arc<GroupSettings>,
+    settings: RefCell<Arc<GroupSettings>>,
     memory: MemoryBudget,
     load_options: LoadOptions,
     is_draining: Cell<bool>,
@@ -36,13 +36,26 @@ impl GroupCoordinators {
             hosts: Hosts::new(GROUP_METADATA_TOPIC),
             memory,
             load_options: LoadOptions::new(settings.load_buffer_size, settings.commit_timeout),
-            settings,
+            settings: RefCell::new(settings),
             is_draining: Cell::new(false),
         }
+    }
+
+    fn settings(&self) -> Arc<GroupSettings> {
+        Arc::clone(&self.settings.borrow())
     }
 }
 
 impl Feature for GroupCoordinators {
+    fn configure(&self, settings: &Settings) {
+        let settings = GroupSettings::of(settings);
+        self.memory.set_limit(settings.memory_size_max);
+        self.settings.replace(Arc::new(settings));
+        for host in self.hosts.all() {
+            host.configure(|it| it.configure(self.settings()));
+        }
+    }
+
     fn image_applied(&self, core: &Core, delta: &MetadataDelta) {
         self.hosts.on_metadata(core, delta);
     }
@@ -53,10 +66,12 @@ impl Feature for GroupCoordinators {
         let reactor = &core.reactor;
         for host in self.hosts.add_newly_led(core) {
             let seed = [core.reactor.random(), core.reactor.random()];
-            let loader = GroupLoader::new(Arc::clone(&self.settings), self.memory.clone(), seed);
+            let loader = GroupLoader::new(self.settings(), self.memory.clone(), seed);
             let (core, options) = (Rc::clone(core), self.load_options.clone());
             let run = async move {
                 load(Rc::clone(&core), Rc::clone(&host), loader, options).await;
+                // The settings may have changed during the load.
+                host.configure(|it| it.configure(GroupCoordinators::of(&core).settings()));
                 share_calls::run_tasks(Shard { core }, host).await;
             };
             reactor.spawn(run).detach();
@@ -75,17 +90,21 @@ impl Feature for GroupCoordinators {
     }
 
     fn set_gauges(&self, core: &Core) {
-        let (mut memory_size, mut unavailable_count) = (0, 0);
+        let (mut memory_size, mut group_count, mut unavailable_count) = (0, 0, 0);
         for host in self.hosts.all() {
-            match host.inspect(|coordinator| coordinator.memory_size()) {
-                Some(size) => memory_size += size,
-                None => unavailable_count += 1,
-            }
+            let loaded = host.inspect(|coordinator| {
+                memory_size += coordinator.memory_size();
+                group_count += coordinator.group_count();
+            });
+            unavailable_count += usize::from(loaded.is_none());
         }
-        core.metrics
-            .set_gauge(ShardGauge::GroupMemoryBytes, gauge(memory_size));
-        core.metrics
-            .set_gauge(ShardGauge::UnavailableCoordinators, unavailable_count);
+        let set = |name, value: usize| core.metrics.set_gauge(name, gauge(value));
+        set(ShardGauge::GroupMemoryBytes, memory_size);
+        set(ShardGauge::Groups, group_count);
+        set(ShardGauge::UnavailableCoordinators, unavailable_count);
+        if core.reactor.shard().index() == 0 {
+            set(ShardGauge::GroupMemoryLimitBytes, self.memory.limit());
+        }
     }
 
     /// Ends the requests that wait for a rebalance.
@@ -134,8 +153,9 @@ impl Shard {
         self.partition_of_key(GROUP_METADATA_TOPIC, group_id)
     }
 
-    /// Sends a request to the coordinator of a partition. It is on its way, in order, when this
-    /// returns. Without a partition, and at shutdown, it fails with NOT_COORDINATOR.
+    /// Sends a request to the coordinator of a partition. It is on its way when this returns, and
+    /// in order unless it may queue. Without a partition, and at shutdown, it fails with
+    /// NOT_COORDINATOR.
     pub(crate) fn ask_group_coordinator(
         &self,
         partition: Option<TopicIdPartition>,
@@ -144,8 +164,11 @@ impl Shard {
     ) -> impl Future<Output = Result<GroupResponse, Failure>> + use<> {
         let asked = partition.map(|partition| {
             self.core.ask(self.core.owner(partition), move |core, to| {
-                new_groups::report(core, partition, &request, on_new_group);
-                start(core, to, partition, request)
+                let may_queue = request.call.may_queue();
+                pacer::run(core, may_queue, move |core| {
+                    new_groups::report(core, partition, &request, on_new_group);
+                    start(core, to, partition, request);
+                });
             })
         });
         async move {

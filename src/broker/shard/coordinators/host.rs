@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::pacer;
 use crate::coordinator::{Failure, Now, Runtime, StateMachine, Token};
 use crate::io::Notify;
 use crate::metadata::MetadataDelta;
@@ -17,6 +18,9 @@ use crate::types::{KafkaErrorCode, Monotonic};
 
 /// The pause before a batch is offered again to a disk that is full or has a backlog.
 const APPEND_RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// State with more estimated memory is freed on a worker thread.
+const INLINE_DROP_SIZE_MAX: usize = 1 << 20;
 
 enum Phase<M: StateMachine> {
     Loading,
@@ -96,7 +100,13 @@ impl<M: StateMachine> Host<M> {
 
     /// Drops the state and fails all waiting requests.
     pub(in crate::shard) fn unload(&self, core: &Core) {
-        *self.phase.borrow_mut() = Phase::Unloaded;
+        if let Phase::Active(runtime) = self.phase.replace(Phase::Unloaded)
+            && runtime.machine().memory_size() > INLINE_DROP_SIZE_MAX
+        {
+            let (reactor, machine) = (core.reactor.clone(), runtime.into_machine());
+            let dropping = async move { reactor.beside(move || drop(machine)).await };
+            core.reactor.spawn(dropping).detach();
+        }
         self.reject_callers(core, |_| true);
         self.has_batch.notify_all();
         self.has_effect.notify_all();
@@ -148,6 +158,14 @@ impl<M: StateMachine> Host<M> {
         }
     }
 
+    /// Applies new settings to the state machine, if it is loaded.
+    pub(in crate::shard) fn configure(&self, configure: impl FnOnce(&mut M)) {
+        if let Phase::Active(runtime) = &mut *self.phase.borrow_mut() {
+            runtime.configure(configure);
+            self.timer_moved.notify_all();
+        }
+    }
+
     /// Reads the state machine, if it is loaded.
     pub(in crate::shard) fn inspect<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
         match &*self.phase.borrow() {
@@ -166,6 +184,7 @@ impl<M: StateMachine> Host<M> {
             return None;
         };
         let result = step(runtime);
+        pacer::charge(core, runtime.take_work());
         if core.reactor.is_simulated() {
             runtime.check_invariants();
         }
@@ -217,6 +236,7 @@ impl<M: StateMachine> Host<M> {
             core.reactor
                 .timeout(pause, self.timer_moved.notified())
                 .await;
+            pacer::wait(&core).await;
         }
     }
 }

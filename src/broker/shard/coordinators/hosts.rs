@@ -29,7 +29,7 @@ impl<M: StateMachine> Hosts<M> {
         self.hosts.borrow().get(partition).cloned()
     }
 
-    pub(super) fn all(&self) -> Vec<Rc<Host<M>>> {
+    pub(in crate::shard) fn all(&self) -> Vec<Rc<Host<M>>> {
         self.hosts.borrow().values().cloned().collect()
     }
 

@@ -19,8 +19,9 @@ use crate::types::Offset;
 const READ_RETRIES_MAX: usize = 10;
 const READ_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A load lets other tasks run after this many records.
+/// A load lets other tasks run after this many records, or bytes of their values.
 const RECORDS_PER_TURN: u64 = 1024;
+const BYTES_PER_TURN: usize = 128 << 10;
 
 /// The most that a batch may expand to, and the most that is decompressed on the shard's thread.
 const RECORDS_SIZE_MAX: usize = 128 << 20;
@@ -72,6 +73,9 @@ pub(in crate::shard) async fn load<L: Loader<Machine: 'static>>(
         wait_until_committed(&host, end).await;
     }
     let outcome = read_log(&core, &host, &mut replay, end, &options).await;
+    while outcome.is_ok() && !host.is_unloaded() && replay.loader.prepare() {
+        core.reactor.yield_now().await;
+    }
     let log = host.replica.log();
     let partition = log.partition();
     if host.is_unloaded() || log.is_closed() {
@@ -164,6 +168,7 @@ async fn replay_batches<L: Loader>(
     };
     let mut batches = BatchIter::new(&bytes, CrcCheck::Verify);
     let mut decompressor = Decompressor::new();
+    let mut turn_size = 0;
     for batch in (&mut batches).filter(|it| it.header().record_count > 0) {
         let header = batch.header();
         let corrupt = |error| LoadError::Batch(header.base_offset, error);
@@ -171,10 +176,11 @@ async fn replay_batches<L: Loader>(
             .await
             .map_err(corrupt)?;
         for record in RecordIter::new(header, &records) {
-            record
-                .and_then(|it| replay.record(header, &it))
-                .map_err(corrupt)?;
-            if replay.record_count.is_multiple_of(RECORDS_PER_TURN) {
+            let record = record.map_err(corrupt)?;
+            replay.record(header, &record).map_err(corrupt)?;
+            turn_size += record.value.map_or(0, <[u8]>::len);
+            if replay.record_count.is_multiple_of(RECORDS_PER_TURN) || turn_size >= BYTES_PER_TURN {
+                turn_size = 0;
                 reactor.yield_now().await;
             }
         }

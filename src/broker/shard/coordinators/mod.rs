@@ -7,6 +7,7 @@ pub(super) mod host;
 pub(super) mod hosts;
 pub(super) mod load;
 pub(super) mod new_groups;
+pub(super) mod pacer;
 mod placement;
 mod share_calls;
 pub(super) mod share_states;

@@ -8,7 +8,7 @@ use super::host::Host;
 use super::hosts::Hosts;
 use super::load::{LoadOptions, load};
 use super::share_calls::ShareCalls;
-use crate::config::{BrokerConfig, ShareGroupSettings, ShareSettings};
+use crate::config::{BrokerConfig, Settings, ShareGroupSettings, ShareSettings};
 use crate::coordinator::MemoryBudget;
 use crate::coordinator::share::{
     ShareCoordinator, ShareLoader, SharePartitionKey, ShareStateRequest, ShareStateResponse,
@@ -45,6 +45,11 @@ impl ShareStates {
 }
 
 impl Feature for ShareStates {
+    fn configure(&self, settings: &Settings) {
+        self.memory
+            .set_limit(ShareSettings::of(settings).memory_bytes);
+    }
+
     fn image_applied(&self, core: &Core, delta: &MetadataDelta) {
         self.hosts.on_metadata(core, delta);
     }

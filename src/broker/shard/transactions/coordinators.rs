@@ -1,5 +1,6 @@
 //! The transaction coordinators of a shard, and the routing of requests to their shard.
 
+use std::cell::RefCell;
 use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -7,13 +8,14 @@ use std::time::Duration;
 
 use super::enlist::PendingEnlistments;
 use super::markers;
-use crate::config::{BrokerConfig, TransactionSettings};
-use crate::coordinator::MemoryBudget;
+use crate::config::{BrokerConfig, Settings, TransactionSettings};
 use crate::coordinator::transactions::{
     TransactionCall, TransactionCoordinator, TransactionLoader, TransactionRequest,
     TransactionResponse,
 };
+use crate::coordinator::{MemoryBudget, StateMachine};
 use crate::metadata::TRANSACTION_STATE_TOPIC;
+use crate::metrics::ShardGauge;
 use crate::protocol::StrBytes;
 use crate::protocol::latest::write_txn_markers_request::WritableTxnMarker;
 use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
@@ -22,6 +24,7 @@ use crate::shard::coordinators::hosts::Hosts;
 use crate::shard::coordinators::load::{LoadOptions, load};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::gauges::gauge;
 use crate::shard::kernel::links::Links;
 use crate::types::{KafkaErrorCode, TopicIdPartition};
 
@@ -32,7 +35,7 @@ pub(super) type TransactionHost = Host<TransactionCoordinator>;
 
 pub(in crate::shard) struct Transactions {
     pub(super) hosts: Hosts<TransactionCoordinator>,
-    settings: Arc<TransactionSettings>,
+    settings: RefCell<Arc<TransactionSettings>>,
     memory: MemoryBudget,
     load_options: LoadOptions,
     pub(super) pending: PendingEnlistments,
@@ -47,22 +50,37 @@ impl Transactions {
             hosts: Hosts::new(TRANSACTION_STATE_TOPIC),
             memory,
             load_options: LoadOptions::new(settings.load_buffer_size, COMMIT_TIMEOUT),
-            settings,
+            settings: RefCell::new(settings),
             pending: PendingEnlistments::default(),
             to_coordinators: Links::default(),
             to_leaders: Links::default(),
         }
     }
+
+    fn settings(&self) -> Arc<TransactionSettings> {
+        Arc::clone(&self.settings.borrow())
+    }
 }
 
 impl Feature for Transactions {
+    fn configure(&self, settings: &Settings) {
+        let settings = TransactionSettings::of(settings);
+        self.memory.set_limit(settings.memory_bytes);
+        self.settings.replace(Arc::new(settings));
+        for host in self.hosts.all() {
+            host.configure(|it| it.configure(self.settings()));
+        }
+    }
+
     fn leadership_gained(&self, core: &Rc<Core>) {
         let reactor = &core.reactor;
         for host in self.hosts.add_newly_led(core) {
-            let loader = TransactionLoader::new(Arc::clone(&self.settings), self.memory.clone());
+            let loader = TransactionLoader::new(self.settings(), self.memory.clone());
             let (core, options) = (Rc::clone(core), self.load_options.clone());
             let run = async move {
                 load(Rc::clone(&core), Rc::clone(&host), loader, options).await;
+                // The settings may have changed during the load.
+                host.configure(|it| it.configure(Transactions::of(&core).settings()));
                 markers::run(Shard { core }, host).await;
             };
             reactor.spawn(run).detach();
@@ -71,6 +89,22 @@ impl Feature for Transactions {
 
     fn leadership_lost(&self, core: &Core, partition: &TopicIdPartition) {
         self.hosts.remove(core, partition);
+    }
+
+    fn set_gauges(&self, core: &Core) {
+        let (mut memory_size, mut id_count) = (0, 0);
+        for host in self.hosts.all() {
+            host.inspect(|coordinator| {
+                memory_size += coordinator.memory_size();
+                id_count += coordinator.id_count();
+            });
+        }
+        let set = |name, value: usize| core.metrics.set_gauge(name, gauge(value));
+        set(ShardGauge::TransactionMemoryBytes, memory_size);
+        set(ShardGauge::TransactionalIds, id_count);
+        if core.reactor.shard().index() == 0 {
+            set(ShardGauge::TransactionMemoryLimitBytes, self.memory.limit());
+        }
     }
 
     /// Ends the coordinators and the connections to other brokers.

@@ -31,17 +31,29 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Returns whether the broker's groups may grow by `size` bytes, and warns if not.
+    /// Returns whether a new group of `size` bytes may be created, and warns if not.
+    pub(super) fn admits_group(&mut self, now: Now, size: usize) -> bool {
+        self.warn_unless(self.memory.admits_entry(size), now, "groups")
+    }
+
+    /// Returns whether a group's offsets may grow by `size` bytes, and warns if not.
     pub(super) fn has_room(&mut self, now: Now, size: usize) -> bool {
-        let has_room = self.memory.has_room(size);
-        if !has_room && now.monotonic >= self.next_warning {
+        self.warn_unless(self.memory.has_room(size), now, "offsets")
+    }
+
+    fn admits_members(&mut self, now: Now, size: usize) -> bool {
+        self.warn_unless(self.memory.admits_activity(size), now, "members")
+    }
+
+    fn warn_unless(&mut self, is_admitted: bool, now: Now, kind: &str) -> bool {
+        if !is_admitted && now.monotonic >= self.next_warning {
             self.next_warning = now.monotonic + WARNING_INTERVAL;
             logging::warn!(
-                "rejecting new groups, members and offsets because they would exceed \
-                 group.coordinator.memory.bytes; delete unused groups or raise the limit"
+                "rejecting new {kind} because of group.coordinator.memory.bytes; raise the limit, \
+                 delete unused groups or lower offsets.retention.minutes"
             );
         }
-        has_room
+        is_admitted
     }
 
     fn random_uuid(&mut self) -> uuid::Uuid {
@@ -135,7 +147,7 @@ impl Context<'_> {
                 message,
             ));
         }
-        match self.shared.has_room(self.now, growth) {
+        match self.shared.admits_members(self.now, growth) {
             true => Ok(()),
             false => Err(memory_exhausted()),
         }

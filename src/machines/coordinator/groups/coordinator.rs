@@ -1,23 +1,30 @@
 //! The groups of one partition: routing requests to them, their timers and their memory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 use std::sync::Arc;
 
+use super::cleanup::{Cleanup, LOADED};
 use super::context::{Context, Shared, memory_exhausted, own};
 use super::group::{Group, Membership};
 use super::limits::{GROUP_SIZE, STRING_SIZE};
 use super::offset_requests;
-use super::offsets::{Committed, Offsets};
+use super::offsets::Offsets;
 use super::request::{Client, GroupCall, GroupRequest, GroupResponse};
 use super::share::{ShareFailures, ShareGroup};
 use super::{classic, consumer, share, streams};
 use crate::batch::TransactionMarker;
+use crate::config::GroupSettings;
 use crate::coordinator::machine::{Failure, Now, Output, StateMachine, Token};
+use crate::coordinator::memory::MemoryShare;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::metrics::GroupMetrics;
 use crate::protocol::StrBytes;
 use crate::purgatory::{TimerId, TimingWheel};
 use crate::types::{KafkaErrorCode, Monotonic, Offset, ProducerId, TopicIdPartition};
+
+/// The bytes of a group's estimated memory that cost one unit of work to scan.
+const SCANNED_BYTES_PER_WORK: usize = 256;
 
 type Out = Output<GroupResponse>;
 
@@ -29,21 +36,46 @@ pub(super) struct Entry {
     pub(super) group: Group,
     timer: Option<(TimerId, Monotonic)>,
     members_size: usize,
-    /// The bytes charged to the memory budget.
+    /// The bytes charged to the memory budget besides `members_size`.
     size: usize,
+    /// The version of [`Cleanup`] that the group reflects.
+    version: u64,
     rebalance_count: u64,
     /// The producers whose open transactions have written to the group.
     producers: BTreeSet<ProducerId>,
 }
 
 impl Entry {
-    /// Updates the group's share of the memory budget.
-    fn charge(&mut self, group_id: &str, shared: &mut Shared) {
+    /// Wraps a loaded group, and charges its memory. Its first step resumes it.
+    pub(super) fn loaded(group_id: &str, group: Group, memory: &mut MemoryShare) -> Box<Entry> {
+        let mut entry = Box::new(Entry {
+            group,
+            version: LOADED,
+            ..Entry::default()
+        });
+        entry.charge_members(memory);
+        entry.charge(group_id, memory);
+        entry
+    }
+
+    /// Returns the work of looking at all members and offsets.
+    pub(super) fn scan_work(&self) -> usize {
+        (self.size + self.members_size) / SCANNED_BYTES_PER_WORK
+    }
+
+    fn charge_members(&mut self, memory: &mut MemoryShare) {
+        self.group.membership.shrink();
+        let size = self.group.membership.size();
+        memory.resize_activity(self.members_size, size);
+        self.members_size = size;
+    }
+
+    /// Updates the group's share of the memory budget, except for its members.
+    fn charge(&mut self, group_id: &str, memory: &mut MemoryShare) {
         let size = group_size(group_id)
-            + self.members_size
             + self.group.offsets.size()
             + self.producers.len() * (STRING_SIZE + group_id.len());
-        shared.memory.resize(self.size, size);
+        memory.resize(self.size, size);
         self.size = size;
     }
 }
@@ -55,7 +87,13 @@ pub struct GroupCoordinator {
     transactions: BTreeSet<(ProducerId, StrBytes)>,
     shared: Shared,
     timers: TimingWheel<StrBytes>,
-    next_expiry_check: Monotonic,
+    /// The groups whose timers have fired and that have not had their step yet.
+    due: VecDeque<StrBytes>,
+    cleanup: Cleanup,
+    /// When the last expiry pass began, or the coordinator was loaded.
+    expiry_checked_at: Monotonic,
+    /// The group at which the current expiry pass continues.
+    expiry_cursor: Option<StrBytes>,
 }
 
 fn done(response: impl Into<GroupResponse>) -> Option<GroupResponse> {
@@ -66,28 +104,21 @@ impl GroupCoordinator {
     /// Starts with the groups that were loaded from the log.
     pub(super) fn new(
         shared: Shared,
-        groups: impl Iterator<Item = (StrBytes, Group)>,
+        groups: BTreeMap<StrBytes, Box<Entry>>,
         now: Now,
         output: &mut Out,
     ) -> GroupCoordinator {
         let mut coordinator = GroupCoordinator {
-            groups: BTreeMap::new(),
+            groups,
             transactions: BTreeSet::new(),
             timers: TimingWheel::new(now.monotonic),
-            next_expiry_check: now.monotonic + shared.settings.offsets_retention_check_interval,
+            due: VecDeque::new(),
+            cleanup: Cleanup::after_load(),
+            expiry_checked_at: now.monotonic,
+            expiry_cursor: None,
             shared,
         };
-        for (group_id, group) in groups {
-            let entry = Entry {
-                group,
-                ..Entry::default()
-            };
-            coordinator.groups.insert(group_id.clone(), Box::new(entry));
-            coordinator.step(now, &group_id, output, |group, context| {
-                group.membership.resume(context);
-                group.delete_stale_offsets(context);
-            });
-        }
+        coordinator.clean_up(now, output);
         coordinator
     }
 
@@ -95,9 +126,12 @@ impl GroupCoordinator {
         self.groups.contains_key(group_id)
     }
 
-    /// The estimated memory of all groups in bytes.
-    pub fn memory_size(&self) -> usize {
-        self.shared.memory.size()
+    pub fn configure(&mut self, settings: Arc<GroupSettings>) {
+        self.shared.settings = settings;
+    }
+
+    pub fn group_count(&self) -> usize {
+        self.groups.len()
     }
 
     /// Returns the metrics of each group. `high_watermarks` has this broker's partitions.
@@ -146,10 +180,15 @@ impl GroupCoordinator {
             wake_at: Monotonic::MAX,
             rebalance_count: 0,
         };
+        self.cleanup
+            .apply(&mut entry.version, &mut entry.group, &mut context);
         let result = step(&mut entry.group, &mut context);
         entry.rebalance_count += context.rebalance_count;
         if context.is_resized {
-            entry.members_size = entry.group.membership.size();
+            context
+                .output
+                .add_work(entry.group.membership.member_count());
+            entry.charge_members(&mut context.shared.memory);
         }
         let wake_at = context.wake_at;
         if wake_at < entry.timer.map_or(Monotonic::MAX, |(_, at)| at) {
@@ -157,7 +196,7 @@ impl GroupCoordinator {
             let id = id.unwrap_or_else(|| own(group_id));
             entry.timer = Some((self.timers.insert(wake_at, id), wake_at));
         }
-        entry.charge(group_id, &mut self.shared);
+        entry.charge(group_id, &mut self.shared.memory);
         output.allow_split();
         Some(result)
     }
@@ -165,6 +204,7 @@ impl GroupCoordinator {
     fn remove(&mut self, group_id: &StrBytes) {
         if let Some(entry) = self.groups.remove(group_id) {
             self.shared.memory.resize(entry.size, 0);
+            self.shared.memory.resize_activity(entry.members_size, 0);
             if let Some((timer, _)) = entry.timer {
                 self.timers.cancel(timer);
             }
@@ -180,7 +220,7 @@ impl GroupCoordinator {
             && entry.producers.insert(producer_id)
         {
             self.transactions.insert((producer_id, own(group_id)));
-            entry.charge(group_id, &mut self.shared);
+            entry.charge(group_id, &mut self.shared.memory);
         }
     }
 
@@ -196,7 +236,7 @@ impl GroupCoordinator {
             entry.producers.remove(&producer_id);
             let offsets = &mut entry.group.offsets;
             offsets.end_transaction(producer_id, marker.is_commit);
-            entry.charge(&key.1, &mut self.shared);
+            entry.charge(&key.1, &mut self.shared.memory);
         }
         output.write_marker(marker);
     }
@@ -230,6 +270,7 @@ impl GroupCoordinator {
             call,
         } = request;
         if matches!(call, GroupCall::List) {
+            out.add_work(self.groups.len());
             let groups = self.groups.iter();
             let listed = groups.map(|(id, entry)| entry.group.membership.listed(id));
             return Ok(done(listed.collect::<Vec<_>>()));
@@ -247,7 +288,7 @@ impl GroupCoordinator {
             if !creates_group(&call) {
                 return without_group(&group_id, &client, call);
             }
-            if !self.shared.has_room(now, group_size(&group_id)) {
+            if !self.shared.admits_group(now, group_size(&group_id)) {
                 return Err(match call {
                     GroupCall::CommitOffsets(_) | GroupCall::CommitInTransaction(..) => {
                         KafkaErrorCode::INVALID_COMMIT_OFFSET_SIZE.into()
@@ -255,7 +296,8 @@ impl GroupCoordinator {
                     _ => memory_exhausted(),
                 });
             }
-            self.groups.insert(own(&group_id), Box::default());
+            let entry = self.groups.entry(own(&group_id)).or_default();
+            entry.version = self.cleanup.version();
         }
         let is_deletion = matches!(call, GroupCall::Delete);
         let mut is_unused = false;
@@ -267,7 +309,7 @@ impl GroupCoordinator {
         let handled = handled.expect("the group exists");
         if is_unused || (is_deletion && matches!(handled, Ok(Some(_)))) {
             self.remove(&group_id);
-        } else if let Some(producer_id) = producer_id.filter(|_| out.has_records()) {
+        } else if let Some(producer_id) = producer_id.filter(|_| out.has_transactional_records()) {
             self.add_to_transaction(producer_id, &group_id);
         }
         handled
@@ -302,21 +344,48 @@ impl GroupCoordinator {
         });
     }
 
-    fn group_ids(&self) -> Vec<StrBytes> {
-        self.groups.keys().cloned().collect()
+    /// Visits the groups from `cursor` on until the slice is full, and removes those for which
+    /// `visit` returns true. Returns the next cursor, or `None` after the last group.
+    fn sweep(
+        &mut self,
+        now: Now,
+        cursor: Option<StrBytes>,
+        output: &mut Out,
+        visit: fn(&mut Group, &mut Context<'_>) -> bool,
+    ) -> Option<StrBytes> {
+        let mut start = Bound::Included(cursor?);
+        loop {
+            let (group_id, entry) = self.groups.range((start, Bound::Unbounded)).next()?;
+            let group_id = group_id.clone();
+            if output.is_slice_full() {
+                return Some(group_id);
+            }
+            output.add_work(entry.scan_work());
+            if self.step(now, &group_id, output, visit) == Some(true) {
+                self.remove(&group_id);
+            }
+            start = Bound::Excluded(group_id);
+        }
+    }
+
+    fn clean_up(&mut self, now: Now, output: &mut Out) {
+        let cursor = self.cleanup.cursor.take();
+        // Every step cleans up its group first.
+        self.cleanup.cursor = self.sweep(now, cursor, output, |_, _| false);
+        self.cleanup.restart_if_needed();
     }
 
     /// Deletes expired offsets, and the empty groups that have no offsets left. Share groups stay.
     fn expire_offsets(&mut self, now: Now, output: &mut Out) {
-        for group_id in self.group_ids() {
-            let is_deleted = self.step(now, &group_id, output, |group, context| {
-                group.expire_offsets(context);
-                group.offsets.is_empty() && group.delete(context).is_ok()
-            });
-            if is_deleted == Some(true) {
-                self.remove(&group_id);
-            }
-        }
+        let cursor = self.expiry_cursor.take();
+        self.expiry_cursor = self.sweep(now, cursor, output, |group, context| {
+            group.expire_offsets(context);
+            group.offsets.is_empty() && group.delete(context).is_ok()
+        });
+    }
+
+    fn expiry_check_at(&self) -> Monotonic {
+        self.expiry_checked_at + self.shared.settings.offsets_retention_check_interval
     }
 }
 
@@ -505,18 +574,10 @@ impl StateMachine for GroupCoordinator {
         {
             self.shared.topics_version += 1;
         }
-        let deleted: BTreeSet<&str> = delta.topics_deleted.values().map(|it| &*it.name).collect();
-        if deleted.is_empty() {
-            return;
-        }
-        for group_id in self.group_ids() {
-            self.step(now, &group_id, output, |group, context| {
-                let rule = |topic: &str| deleted.contains(topic).then_some(|_: &Committed| true);
-                group.offsets.delete_where(context, rule);
-                if let Membership::Share(group) = &mut group.membership {
-                    group.forget_deleted_topics(context);
-                }
-            });
+        if !delta.topics_deleted.is_empty() {
+            let names = delta.topics_deleted.values().map(|it| Arc::clone(&it.name));
+            self.cleanup.add_deleted_topics(names);
+            self.clean_up(now, output);
         }
     }
 
@@ -526,20 +587,45 @@ impl StateMachine for GroupCoordinator {
         for group_id in due {
             let entry = self.groups.get_mut(&group_id);
             entry.expect("a deleted group's timer is cancelled").timer = None;
+            self.due.push_back(group_id);
+        }
+        while !output.is_slice_full()
+            && let Some(group_id) = self.due.pop_front()
+        {
+            output.add_work(self.groups.get(&group_id).map_or(1, |it| it.scan_work()));
             self.step(now, &group_id, output, |group, context| {
                 group.membership.on_timer(context);
             });
         }
-        if now.monotonic >= self.next_expiry_check {
-            let interval = self.shared.settings.offsets_retention_check_interval;
-            self.next_expiry_check = now.monotonic + interval;
-            self.expire_offsets(now, output);
+        if now.monotonic >= self.expiry_check_at() {
+            self.expiry_checked_at = now.monotonic;
+            self.expiry_cursor.get_or_insert_default();
         }
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.cleanup.cursor.is_some() || self.expiry_cursor.is_some()
+    }
+
+    /// Expiry goes first: it also cleans up, and frequent topic deletions must not starve it.
+    fn run_backlog(&mut self, now: Now, output: &mut Out) {
+        self.expire_offsets(now, output);
+        self.clean_up(now, output);
+    }
+
+    fn memory_size(&self) -> usize {
+        self.shared.memory.size()
     }
 
     fn check_invariants(&self) {
         let (mut size, mut transaction_count) = (0, 0);
         for (id, entry) in &self.groups {
+            size += entry.size + entry.members_size;
+            transaction_count += entry.producers.len();
+            assert!(entry.version == self.cleanup.version() || self.cleanup.cursor.is_some());
+            if entry.version == LOADED {
+                continue;
+            }
             match &entry.group.membership {
                 Membership::Classic(group) => group.check_invariants(),
                 Membership::Consumer(group) => group.check_invariants(),
@@ -548,18 +634,19 @@ impl StateMachine for GroupCoordinator {
             }
             let has_members = entry.group.membership.member_count() > 0;
             assert!(
-                !has_members || entry.timer.is_some(),
+                !has_members || entry.timer.is_some() || self.due.contains(id),
                 "no session of {id:?} can expire"
             );
-            size += entry.size;
-            transaction_count += entry.producers.len();
         }
         assert_eq!(size, self.memory_size());
         assert_eq!(transaction_count, self.transactions.len());
     }
 
     fn next_deadline(&self) -> Monotonic {
+        if !self.due.is_empty() {
+            return Monotonic(0);
+        }
         let timer = self.timers.next_deadline().unwrap_or(Monotonic::MAX);
-        timer.min(self.next_expiry_check)
+        timer.min(self.expiry_check_at())
     }
 }

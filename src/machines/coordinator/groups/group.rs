@@ -68,6 +68,20 @@ impl Membership {
         }
     }
 
+    /// Frees the node that a map keeps after its last member has left. It is larger than the
+    /// estimate of a whole empty group.
+    pub(super) fn shrink(&mut self) {
+        if self.member_count() > 0 {
+            return;
+        }
+        match self {
+            Membership::Classic(group) => group.members.clear(),
+            Membership::Consumer(group) => group.members.clear(),
+            Membership::Share(group) => group.members.clear(),
+            Membership::Streams(group) => group.members.clear(),
+        }
+    }
+
     /// Whether the members are consumers, and not Connect workers for example.
     pub(super) fn has_consumers(&self) -> bool {
         match self {
@@ -203,14 +217,22 @@ impl Group {
             Membership::Consumer(_) | Membership::Streams(_) => -1,
             Membership::Share(_) => return,
         };
-        let Some(subscribed) = self.membership.subscribed_topics() else {
-            return;
-        };
         let (now, retention_ms) = (context.now.wall, context.settings().offsets_retention_ms);
         let has_expired = |committed: &Committed| match committed.expire_timestamp {
             // A commit to a group that has long been empty gets the full retention time too.
             -1 => now.saturating_sub(committed.commit_timestamp.max(empty_since)) >= retention_ms,
             expire_timestamp => now >= expire_timestamp,
+        };
+        // Decoding the subscriptions of a large classic group costs far more than this scan.
+        if !self
+            .offsets
+            .topics()
+            .any(|(_, it)| it.values().any(has_expired))
+        {
+            return;
+        }
+        let Some(subscribed) = self.membership.subscribed_topics() else {
+            return;
         };
         let rule = |topic: &str| (!subscribed.contains(topic.as_bytes())).then_some(&has_expired);
         self.offsets.delete_settled_where(context, rule);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::classic::ClassicGroup;
 use super::consumer::{ConsumerGroup, StoredConsumerGroup};
 use super::context::{Shared, own};
-use super::coordinator::GroupCoordinator;
+use super::coordinator::{Entry, GroupCoordinator};
 use super::group::{Group, Membership};
 use super::offsets::Offsets;
 use super::records::{self, Key, Subject};
@@ -14,8 +14,8 @@ use super::request::GroupResponse;
 use super::share::{DeletedEpochs, ShareGroup, StoredShareGroup};
 use super::streams::StoredStreamsGroup;
 use crate::config::GroupSettings;
-use crate::coordinator::machine::{Loader, Now, Output, StoredRecord, Unreadable};
-use crate::coordinator::memory::MemoryBudget;
+use crate::coordinator::machine::{Loader, Now, Output, StoredRecord, Unreadable, WORK_PER_SLICE};
+use crate::coordinator::memory::{MemoryBudget, MemoryShare};
 use crate::metadata::MetadataImage;
 use crate::protocol::StrBytes;
 use crate::types::{Monotonic, ProducerId};
@@ -38,13 +38,36 @@ impl StoredGroup {
             && self.share.is_deleted()
             && self.streams.is_deleted()
     }
+
+    fn into_group(self) -> Group {
+        let membership = match self.classic {
+            None if !self.consumer.is_deleted() => {
+                Membership::Consumer(ConsumerGroup::from(self.consumer))
+            }
+            None if !self.share.is_deleted() && self.offsets.is_empty() => {
+                Membership::Share(Box::new(ShareGroup::from(self.share)))
+            }
+            None => self
+                .streams
+                .into_group()
+                .map(Membership::Streams)
+                .unwrap_or_default(),
+            Some(classic) => Membership::Classic(classic),
+        };
+        Group {
+            membership,
+            offsets: self.offsets,
+        }
+    }
 }
 
 pub struct GroupLoader {
     settings: Arc<GroupSettings>,
-    memory: MemoryBudget,
+    memory: MemoryShare,
     seed: [u64; 2],
     groups: BTreeMap<StrBytes, Box<StoredGroup>>,
+    /// The groups that [`Loader::prepare`] has taken from `groups`.
+    entries: BTreeMap<StrBytes, Box<Entry>>,
     /// The groups to which each open transaction has written.
     transactions: BTreeMap<ProducerId, BTreeSet<StrBytes>>,
     deleted_share_groups: DeletedEpochs,
@@ -55,9 +78,10 @@ impl GroupLoader {
     pub fn new(settings: Arc<GroupSettings>, memory: MemoryBudget, seed: [u64; 2]) -> Self {
         GroupLoader {
             settings,
-            memory,
+            memory: memory.share(),
             seed,
             groups: BTreeMap::new(),
+            entries: BTreeMap::new(),
             transactions: BTreeMap::new(),
             deleted_share_groups: DeletedEpochs::default(),
         }
@@ -137,51 +161,35 @@ impl Loader for GroupLoader {
         }
     }
 
+    fn prepare(&mut self) -> bool {
+        let mut work = 0;
+        while work < WORK_PER_SLICE
+            && let Some((group_id, stored)) = self.groups.pop_first()
+        {
+            let entry = Entry::loaded(&group_id, stored.into_group(), &mut self.memory);
+            work += entry.scan_work();
+            self.entries.insert(group_id, entry);
+        }
+        !self.groups.is_empty()
+    }
+
     fn finish(
-        self,
+        mut self,
         now: Now,
         image: Arc<MetadataImage>,
         output: &mut Output<GroupResponse>,
     ) -> GroupCoordinator {
+        while self.prepare() {}
         let shared = Shared {
             settings: self.settings,
             image,
             topics_version: 1,
-            memory: self.memory.share(),
+            memory: self.memory,
             random: self.seed,
             next_warning: Monotonic(0),
             deleted_share_groups: self.deleted_share_groups,
         };
-        let groups = self.groups.into_iter().map(|(group_id, stored)| {
-            let StoredGroup {
-                classic,
-                consumer,
-                share,
-                streams,
-                offsets,
-            } = *stored;
-            let membership = match classic {
-                None if !consumer.is_deleted() => {
-                    Membership::Consumer(ConsumerGroup::from(consumer))
-                }
-                None if !share.is_deleted() && offsets.is_empty() => {
-                    Membership::Share(Box::new(ShareGroup::from(share)))
-                }
-                None => streams
-                    .into_group()
-                    .map(Membership::Streams)
-                    .unwrap_or_default(),
-                Some(classic) => Membership::Classic(classic),
-            };
-            (
-                group_id,
-                Group {
-                    membership,
-                    offsets,
-                },
-            )
-        });
-        let mut coordinator = GroupCoordinator::new(shared, groups, now, output);
+        let mut coordinator = GroupCoordinator::new(shared, self.entries, now, output);
         for (producer_id, group_ids) in self.transactions {
             for group_id in group_ids {
                 coordinator.add_to_transaction(producer_id, &group_id);

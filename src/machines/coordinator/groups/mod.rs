@@ -12,6 +12,7 @@
 //!   deadline; when the timer fires early, the group looks at its members and sets it again.
 
 mod classic;
+mod cleanup;
 mod consumer;
 mod context;
 mod coordinator;

@@ -107,6 +107,18 @@ impl GroupCall {
     pub fn waits_for_members(&self) -> bool {
         matches!(self, GroupCall::Join(_) | GroupCall::Sync(_))
     }
+
+    /// Returns whether the call can be expensive, and may wait for its turn while other calls pass
+    /// it. The broker reads no request after a heartbeat until it has responded.
+    pub fn may_queue(&self) -> bool {
+        matches!(
+            self,
+            GroupCall::ConsumerHeartbeat(_)
+                | GroupCall::ShareHeartbeat(_)
+                | GroupCall::StreamsHeartbeat(_)
+                | GroupCall::List
+        )
+    }
 }
 
 macro_rules! responses {

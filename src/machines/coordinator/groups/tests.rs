@@ -1,5 +1,6 @@
 //! Tests of the group coordinator, with a clock and a log in memory.
 
+mod abandoned;
 mod classic;
 mod consumer;
 mod harness;

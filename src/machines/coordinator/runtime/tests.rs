@@ -48,6 +48,10 @@ impl StateMachine for Writer {
 
     fn check_invariants(&self) {}
 
+    fn memory_size(&self) -> usize {
+        0
+    }
+
     fn on_timer(&mut self, _: Now, _: &mut Output<()>) {}
 
     fn next_deadline(&self) -> Monotonic {

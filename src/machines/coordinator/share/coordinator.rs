@@ -326,11 +326,6 @@ impl ShareCoordinator {
         }
         true
     }
-
-    #[cfg(test)]
-    pub(super) fn memory_size(&self) -> usize {
-        self.memory.size()
-    }
 }
 
 impl StateMachine for ShareCoordinator {
@@ -385,6 +380,10 @@ impl StateMachine for ShareCoordinator {
             total += entry.size(key);
         }
         assert_eq!(total, self.memory.size());
+    }
+
+    fn memory_size(&self) -> usize {
+        self.memory.size()
     }
 
     fn next_deadline(&self) -> Monotonic {

@@ -1,6 +1,6 @@
 //! Applies requests and timeouts to the transactional IDs of one partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,12 +31,8 @@ const PARTITION_SIZE: usize = 8;
 /// loaders can read it in one piece.
 pub(super) const TRANSACTION_SIZE_MAX: usize = 1_000_000;
 
-/// New IDs leave this fraction of the memory to the transactions of existing IDs.
-const RESERVE_DIVISOR: usize = 8;
-
-/// One pass expires at most this many IDs; the next follows after the pause.
-const EXPIRED_PER_PASS_MAX: usize = 10_000;
-const EXPIRY_PAUSE: Duration = Duration::from_secs(1);
+/// The work of logging an abort and starting its markers.
+const ABORT_WORK: usize = 64;
 
 /// The longest time from a load to its first pass.
 const FIRST_EXPIRY_MAX: Duration = Duration::from_secs(60);
@@ -45,24 +41,59 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 type Out = Output<TransactionResponse>;
 
-struct Entry {
+pub(super) struct Entry {
     transaction: Transaction,
     /// While Ongoing, when it times out. In a Prepare state, until when requests are held.
     deadline: Monotonic,
-    /// What it has taken from the memory budget.
-    size: usize,
+    /// The bytes that its partitions have taken from the memory budget.
+    partitions_size: usize,
+}
+
+impl Entry {
+    pub(super) fn new(transaction: Transaction) -> Entry {
+        Entry {
+            transaction,
+            deadline: Monotonic::MAX,
+            partitions_size: 0,
+        }
+    }
+
+    fn has_timed_out(&self, now: Now) -> bool {
+        self.transaction.state == State::Ongoing && self.deadline <= now.monotonic
+    }
+}
+
+/// The transactional IDs that a loader has read.
+#[derive(Default)]
+pub(super) struct Loaded {
+    pub(super) entries: BTreeMap<StrBytes, Entry>,
+    pub(super) unfinished: BTreeSet<StrBytes>,
+    /// The sum of [`id_size`] over `entries`.
+    pub(super) size: usize,
 }
 
 pub struct TransactionCoordinator {
     settings: Arc<TransactionSettings>,
     memory: MemoryShare,
     entries: BTreeMap<StrBytes, Entry>,
+    /// The IDs in the Ongoing and Prepare states, so that timeouts need no scan of idle IDs.
+    unfinished: BTreeSet<StrBytes>,
+    /// The IDs that the last abort check found, and that the backlog has yet to abort.
+    timed_out: BTreeSet<StrBytes>,
+    /// The ID at which the current expiry pass continues.
+    expiry_cursor: Option<StrBytes>,
     /// The requests that wait for markers, in order, by their entry's deadline and ID. Bounded by
     /// the requests that connections have admitted.
     held: BTreeMap<(Monotonic, StrBytes), Vec<(Token, TransactionRequest)>>,
     abort_check_at: Monotonic,
-    expiry_check_at: Monotonic,
+    /// When the last expiry pass began, or the coordinator was loaded.
+    expiry_checked_at: Monotonic,
+    is_first_expiry: bool,
     next_warning_at: Monotonic,
+}
+
+pub(super) fn id_size(id: &str) -> usize {
+    ID_SIZE + id.len()
 }
 
 fn size_of_partitions(partitions: &Partitions) -> usize {
@@ -76,30 +107,49 @@ fn millis(ms: i64) -> Duration {
 }
 
 impl TransactionCoordinator {
-    pub(super) fn new(now: Now, settings: Arc<TransactionSettings>, memory: MemoryShare) -> Self {
-        TransactionCoordinator {
+    pub(super) fn new(
+        now: Now,
+        settings: Arc<TransactionSettings>,
+        mut memory: MemoryShare,
+        loaded: Loaded,
+        output: &mut Out,
+    ) -> Self {
+        memory.resize(0, loaded.size);
+        let mut coordinator = TransactionCoordinator {
             memory,
-            entries: BTreeMap::new(),
+            entries: loaded.entries,
+            unfinished: BTreeSet::new(),
+            timed_out: BTreeSet::new(),
+            expiry_cursor: None,
             held: BTreeMap::new(),
             // Leadership may move more often than the intervals pass.
             abort_check_at: now.monotonic,
-            expiry_check_at: now.monotonic + settings.expiry_check_interval.min(FIRST_EXPIRY_MAX),
+            expiry_checked_at: now.monotonic,
+            is_first_expiry: true,
             next_warning_at: now.monotonic,
             settings,
+        };
+        for id in &loaded.unfinished {
+            coordinator.resume(now, id, output);
         }
+        coordinator
     }
 
-    /// Takes over a loaded transactional ID.
-    pub(super) fn resume(&mut self, now: Now, id: StrBytes, it: Transaction, output: &mut Out) {
-        let timeout_ms = i64::from(it.timeout_ms);
-        let elapsed_ms = now.wall.saturating_sub(it.started_at).max(0);
-        let entry = Entry {
-            transaction: it,
-            deadline: now.monotonic + millis(timeout_ms.saturating_sub(elapsed_ms)),
-            size: 0,
-        };
-        self.entries.insert(id.clone(), entry);
-        self.settle(now, &id, output);
+    /// Continues a loaded transaction.
+    fn resume(&mut self, now: Now, id: &StrBytes, output: &mut Out) {
+        let entry = self.entry(id).expect("the ID was loaded");
+        let timeout_ms = i64::from(entry.transaction.timeout_ms);
+        let elapsed_ms = now.wall.saturating_sub(entry.transaction.started_at).max(0);
+        entry.deadline = now.monotonic + millis(timeout_ms.saturating_sub(elapsed_ms));
+        self.settle(now, id, output);
+    }
+
+    pub fn configure(&mut self, settings: Arc<TransactionSettings>) {
+        self.settings = settings;
+    }
+
+    pub fn id_count(&self) -> usize {
+        self.entries.len()
     }
 
     /// The shard has written the markers of a [`Decision`].
@@ -130,9 +180,14 @@ impl TransactionCoordinator {
     fn settle(&mut self, now: Now, id: &StrBytes, output: &mut Out) {
         let entry = self.entries.get_mut(id).expect("the ID exists");
         let transaction = &entry.transaction;
-        let size = ID_SIZE + id.len() + size_of_partitions(&transaction.partitions);
-        self.memory.resize(entry.size, size);
-        entry.size = size;
+        let size = size_of_partitions(&transaction.partitions);
+        self.memory.resize_activity(entry.partitions_size, size);
+        entry.partitions_size = size;
+        if transaction.is_idle() {
+            self.unfinished.remove(id);
+        } else if !self.unfinished.contains(id) {
+            self.unfinished.insert(own(id));
+        }
         if let State::Prepare { is_commit } = transaction.state {
             entry.deadline = now.monotonic + HOLD_TIME;
             output.after_commit(TransactionResponse::WriteMarkers(Decision {
@@ -152,14 +207,11 @@ impl TransactionCoordinator {
         }
     }
 
-    fn reserve(&mut self, now: Now, id: &str, size: usize) -> Result<(), KafkaErrorCode> {
-        if self.memory.has_room(size) {
-            return Ok(());
-        }
+    fn out_of_memory(&mut self, now: Now, id: &str) -> KafkaErrorCode {
         let reason = "the transaction coordinators are out of memory; raise \
             transaction.coordinator.memory.bytes or lower transactional.id.expiration.ms";
         self.warn(now, id, reason);
-        Err(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE)
+        KafkaErrorCode::COORDINATOR_NOT_AVAILABLE
     }
 
     /// Returns the key under which a request waits for markers, if it should.
@@ -186,14 +238,12 @@ impl TransactionCoordinator {
         if let Ok(Entry { transaction, .. }) = self.entry(id) {
             transaction.init(now.wall, timeout_ms, current, spare_id)?;
         } else {
-            let reserve = self.settings.memory_bytes / RESERVE_DIVISOR;
-            self.reserve(now, id, ID_SIZE + id.len() + reserve)?;
+            if !self.memory.admits_entry(id_size(id)) {
+                return Err(self.out_of_memory(now, id).into());
+            }
             let producer_id = spare_id.ok_or(Refusal::NeedsProducerId)?;
-            let entry = Entry {
-                transaction: Transaction::new(producer_id, timeout_ms, now.wall),
-                deadline: Monotonic::MAX,
-                size: 0,
-            };
+            let entry = Entry::new(Transaction::new(producer_id, timeout_ms, now.wall));
+            self.memory.resize(0, id_size(id));
             self.entries.insert(own(id), entry);
         }
         self.store(now, id, output);
@@ -223,11 +273,13 @@ impl TransactionCoordinator {
             return Ok(());
         }
         let size = size_of_partitions(&missing);
-        if entry.size + size > TRANSACTION_SIZE_MAX {
+        if id_size(id) + entry.partitions_size + size > TRANSACTION_SIZE_MAX {
             self.warn(now, id, "the transaction has too many partitions");
             return Err(KafkaErrorCode::UNKNOWN_SERVER_ERROR);
         }
-        self.reserve(now, id, size)?;
+        if !self.memory.admits_activity(size) {
+            return Err(self.out_of_memory(now, id));
+        }
         let entry = self.entry(id)?;
         if !is_open {
             entry.deadline = now.monotonic + millis(entry.transaction.timeout_ms.into());
@@ -296,14 +348,17 @@ impl TransactionCoordinator {
                 TransactionResponse::Listed(self.abort_writers(now, topic, index, output))
             }
             TransactionCall::List => {
+                output.add_work(self.entries.len());
                 TransactionResponse::Listed(self.entries.iter().map(summarize).collect())
             }
         })
     }
 
-    fn ids_where(&self, is_wanted: impl Fn(&Entry) -> bool) -> impl Iterator<Item = StrBytes> {
-        let wanted = self.entries.iter().filter(move |(_, it)| is_wanted(it));
-        wanted.map(|(id, _)| id.clone())
+    fn unfinished_where(&self, is_wanted: impl Fn(&Entry) -> bool) -> BTreeSet<StrBytes> {
+        let ids = self.unfinished.iter();
+        ids.filter(|id| is_wanted(&self.entries[*id]))
+            .cloned()
+            .collect()
     }
 
     fn abort_writers(
@@ -317,53 +372,65 @@ impl TransactionCoordinator {
             let indexes = transaction.partitions.get(topic);
             transaction.state == state && indexes.is_some_and(|it| it.contains(&index))
         };
-        for id in self
-            .ids_where(|it| is_writer(it, State::Ongoing))
-            .collect::<Vec<_>>()
-        {
+        for id in self.unfinished_where(|it| is_writer(it, State::Ongoing)) {
             logging::info!(transactional_id = ?&*id, "aborting a transaction for a promotion");
             let entry = self.entry(&id).expect("the ID exists");
             entry.transaction.fence(now.wall);
             self.store(now, &id, output);
         }
         let committing = State::Prepare { is_commit: true };
-        self.entries
-            .iter()
-            .filter(|(_, it)| is_writer(it, committing))
-            .map(summarize)
+        let ids = self.unfinished_where(|it| is_writer(it, committing));
+        ids.iter()
+            .map(|id| summarize((id, &self.entries[id])))
             .collect()
     }
 
     fn abort_timed_out(&mut self, now: Now, output: &mut Out) {
-        self.abort_check_at = now.monotonic + self.settings.abort_check_interval;
-        let is_due =
-            |it: &Entry| it.transaction.state == State::Ongoing && it.deadline <= now.monotonic;
-        for id in self.ids_where(is_due).collect::<Vec<_>>() {
-            let transaction = &mut self.entry(&id).expect("the ID exists").transaction;
-            let timeout_ms = transaction.timeout_ms;
+        while !output.is_slice_full()
+            && let Some(id) = self.timed_out.pop_first()
+        {
+            // The transaction may have ended since the check.
+            let Some(entry) = self.entries.get_mut(&id).filter(|it| it.has_timed_out(now)) else {
+                continue;
+            };
+            let timeout_ms = entry.transaction.timeout_ms;
             logging::info!(transactional_id = ?&*id, timeout_ms,
                 "aborting a timed-out transaction");
-            transaction.fence(now.wall);
+            entry.transaction.fence(now.wall);
+            output.add_work(ABORT_WORK);
             self.store(now, &id, output);
         }
     }
 
+    fn expiry_check_at(&self) -> Monotonic {
+        let interval = self.settings.expiry_check_interval;
+        if self.is_first_expiry {
+            return self.expiry_checked_at + interval.min(FIRST_EXPIRY_MAX);
+        }
+        self.expiry_checked_at + interval
+    }
+
     fn expire_ids(&mut self, now: Now, output: &mut Out) {
-        let is_due = |Entry { transaction, .. }: &Entry| {
-            let idle = millis(now.wall.saturating_sub(transaction.updated_at));
-            matches!(transaction.state, State::Empty | State::Complete { .. })
-                && idle >= self.settings.id_expiration
+        let Some(cursor) = self.expiry_cursor.take() else {
+            return;
         };
-        let expired: Vec<_> = self.ids_where(is_due).take(EXPIRED_PER_PASS_MAX).collect();
-        self.expiry_check_at = match expired.len() {
-            EXPIRED_PER_PASS_MAX => now.monotonic + EXPIRY_PAUSE,
-            _ => now.monotonic + self.settings.expiry_check_interval,
-        };
+        let mut expired = Vec::new();
+        for (id, Entry { transaction, .. }) in self.entries.range(cursor..) {
+            if output.is_slice_full() {
+                self.expiry_cursor = Some(id.clone());
+                break;
+            }
+            output.add_work(1);
+            let idle_time = millis(now.wall.saturating_sub(transaction.updated_at));
+            if transaction.is_idle() && idle_time >= self.settings.id_expiration {
+                output.write(record(id, None));
+                output.allow_split();
+                expired.push(id.clone());
+            }
+        }
         for id in expired {
-            let entry = self.entries.remove(&id).expect("the ID exists");
-            self.memory.resize(entry.size, 0);
-            output.write(record(&id, None));
-            output.allow_split();
+            self.entries.remove(&id);
+            self.memory.resize(id_size(&id), 0);
         }
     }
 }
@@ -422,19 +489,34 @@ impl StateMachine for TransactionCoordinator {
             }
         }
         if self.abort_check_at <= now.monotonic {
-            self.abort_timed_out(now, output);
+            self.abort_check_at = now.monotonic + self.settings.abort_check_interval;
+            self.timed_out = self.unfinished_where(|it| it.has_timed_out(now));
+            output.add_work(self.unfinished.len());
         }
-        if self.expiry_check_at <= now.monotonic {
-            self.expire_ids(now, output);
+        if self.expiry_check_at() <= now.monotonic {
+            (self.expiry_checked_at, self.is_first_expiry) = (now.monotonic, false);
+            self.expiry_cursor.get_or_insert_default();
         }
+    }
+
+    fn has_backlog(&self) -> bool {
+        !self.timed_out.is_empty() || self.expiry_cursor.is_some()
+    }
+
+    fn run_backlog(&mut self, now: Now, output: &mut Out) {
+        self.abort_timed_out(now, output);
+        self.expire_ids(now, output);
+    }
+
+    fn memory_size(&self) -> usize {
+        self.memory.size()
     }
 
     fn check_invariants(&self) {
         let mut total = 0;
-        for Entry {
-            transaction, size, ..
-        } in self.entries.values()
-        {
+        for (id, entry) in &self.entries {
+            let transaction = &entry.transaction;
+            assert_ne!(transaction.is_idle(), self.unfinished.contains(id));
             let is_prepared = matches!(transaction.state, State::Prepare { .. });
             let is_open = transaction.state == State::Ongoing;
             assert!(
@@ -449,7 +531,7 @@ impl StateMachine for TransactionCoordinator {
                 !is_open || transaction.producer.epoch <= EPOCH_MAX,
                 "{transaction:?}"
             );
-            total += size;
+            total += id_size(id) + entry.partitions_size;
         }
         assert_eq!(total, self.memory.size());
         for (deadline, id) in self.held.keys() {
@@ -464,6 +546,6 @@ impl StateMachine for TransactionCoordinator {
 
     fn next_deadline(&self) -> Monotonic {
         let held = self.held.keys().next().map_or(Monotonic::MAX, |key| key.0);
-        held.min(self.abort_check_at).min(self.expiry_check_at)
+        held.min(self.abort_check_at).min(self.expiry_check_at())
     }
 }

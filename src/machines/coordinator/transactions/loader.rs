@@ -1,24 +1,21 @@
 //! Rebuilds the transactional IDs of a partition from its log.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::coordinator::TransactionCoordinator;
+use super::coordinator::{Entry, Loaded, TransactionCoordinator, id_size};
 use super::record::{parse_key, parse_value};
 use super::request::TransactionResponse;
-use super::transaction::Transaction;
 use crate::config::TransactionSettings;
 use crate::coordinator::machine::{Loader, Now, Output, StoredRecord, Unreadable};
 use crate::coordinator::memory::MemoryBudget;
 use crate::coordinator::wire::own;
 use crate::metadata::MetadataImage;
-use crate::protocol::StrBytes;
 use crate::types::ProducerId;
 
 pub struct TransactionLoader {
     settings: Arc<TransactionSettings>,
     memory: MemoryBudget,
-    transactions: BTreeMap<StrBytes, Transaction>,
+    loaded: Loaded,
 }
 
 impl TransactionLoader {
@@ -26,7 +23,7 @@ impl TransactionLoader {
         TransactionLoader {
             settings,
             memory,
-            transactions: BTreeMap::new(),
+            loaded: Loaded::default(),
         }
     }
 }
@@ -36,10 +33,23 @@ impl Loader for TransactionLoader {
 
     fn replay(&mut self, record: StoredRecord<'_>) -> Result<(), Unreadable> {
         let id = parse_key(record.key)?;
-        match record.value.map(parse_value).transpose()? {
-            Some(transaction) => self.transactions.insert(own(id), transaction),
-            None => self.transactions.remove(id.as_bytes()),
+        let transaction = record.value.map(parse_value).transpose()?;
+        let loaded = &mut self.loaded;
+        if transaction.as_ref().is_some_and(|it| !it.is_idle()) {
+            loaded.unfinished.insert(own(id));
+        } else {
+            loaded.unfinished.remove(id.as_bytes());
+        }
+        let replaced = match transaction {
+            Some(transaction) => {
+                loaded.size += id_size(id);
+                loaded.entries.insert(own(id), Entry::new(transaction))
+            }
+            None => loaded.entries.remove(id.as_bytes()),
         };
+        if replaced.is_some() {
+            loaded.size -= id_size(id);
+        }
         Ok(())
     }
 
@@ -52,10 +62,6 @@ impl Loader for TransactionLoader {
         _: Arc<MetadataImage>,
         output: &mut Output<TransactionResponse>,
     ) -> TransactionCoordinator {
-        let mut coordinator = TransactionCoordinator::new(now, self.settings, self.memory.share());
-        for (id, transaction) in self.transactions {
-            coordinator.resume(now, id, transaction, output);
-        }
-        coordinator
+        TransactionCoordinator::new(now, self.settings, self.memory.share(), self.loaded, output)
     }
 }

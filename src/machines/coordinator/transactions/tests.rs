@@ -155,13 +155,40 @@ impl Harness {
         decision
     }
 
-    fn advance(&mut self, time: Duration) {
+    fn fire_timers_after(&mut self, time: Duration) {
         self.now.monotonic = self.now.monotonic + time;
         self.now.wall += time.as_millis() as i64;
         let mut output = Output::default();
         self.coordinator.on_timer(self.now, &mut output);
         assert!(self.coordinator.next_deadline() > self.now.monotonic);
         self.take(output);
+    }
+
+    /// Runs one slice of the backlog, and returns the number of its records.
+    fn run_slice(&mut self) -> usize {
+        let mut output = Output::default();
+        self.coordinator.run_backlog(self.now, &mut output);
+        self.coordinator.check_invariants();
+        let count = output.records.len();
+        self.take(output);
+        count
+    }
+
+    fn advance(&mut self, time: Duration) {
+        self.fire_timers_after(time);
+        while self.coordinator.has_backlog() {
+            self.run_slice();
+        }
+    }
+
+    /// Loads `count` idle IDs besides the existing ones. They sort before `x`.
+    fn load_idle_ids(&mut self, count: i64) {
+        for number in 0..count {
+            let transaction = Transaction::new(number, 60_000, self.now.wall);
+            self.log
+                .push(record(&format!("{number:080}"), Some(&transaction)));
+        }
+        self.reload();
     }
 
     fn reload(&mut self) {
@@ -321,6 +348,62 @@ fn only_idle_ids_expire_and_their_memory_is_reused() {
     let token = harness.send(TransactionCall::List);
     let listed = &harness.responses[&token];
     assert!(matches!(listed, Ok(TransactionResponse::Listed(it)) if it.len() == 2));
+}
+
+#[test]
+fn an_existing_id_can_transact_while_loaded_ids_exceed_the_limit() {
+    let mut harness = Harness::new(&["transaction.coordinator.memory.bytes=1048576"]);
+    harness.call(init(None)).unwrap();
+    harness.load_idle_ids(3000);
+    assert!(harness.coordinator.memory_size() > 1 << 20);
+    let producer = harness.call(init(None)).unwrap();
+    assert_eq!(harness.call(add(producer, 0..100)), Ok(producer));
+    let rejected = Err(KafkaErrorCode::COORDINATOR_NOT_AVAILABLE);
+    assert_eq!(
+        harness.call(add(producer, 0..20_000)),
+        rejected,
+        "beyond the reserve"
+    );
+    harness.id = "new".into();
+    assert_eq!(harness.call(init(None)), rejected);
+}
+
+#[test]
+fn ids_expire_in_slices_and_an_id_that_is_used_meanwhile_stays() {
+    let (mut harness, _) = Harness::at_epoch(0);
+    harness.load_idle_ids(3000);
+    harness.fire_timers_after(Duration::from_secs(7 * 24 * 3600));
+    assert!((1..1000).contains(&harness.run_slice()));
+    harness.call(init(None)).unwrap();
+    harness.advance(Duration::ZERO);
+    harness.reload();
+    assert_eq!(harness.coordinator.id_count(), 1);
+    assert!(harness.describe().is_ok());
+}
+
+#[test]
+fn a_transaction_that_begins_after_the_abort_check_is_not_aborted() {
+    let (mut harness, producer) = Harness::at_epoch(0);
+    harness.call(add(producer, [0])).unwrap();
+    harness.fire_timers_after(TIMEOUT);
+    let producer = harness.call(end(producer, true, true)).unwrap();
+    harness.write_markers();
+    harness.call(add(producer, [0])).unwrap();
+    assert_eq!(harness.run_slice(), 0);
+}
+
+#[test]
+fn the_default_limit_of_8_gib_admits_a_million_ids() {
+    let mut config = BrokerConfig::default();
+    crate::config::MemoryBudget::apply(&mut config, Some(8 << 30), 2);
+    let budget = MemoryBudget::new(config.transaction_settings().memory_bytes);
+    let mut harness = Harness::new(&[]);
+    harness.load_idle_ids(1);
+    assert!(
+        budget
+            .share()
+            .admits_entry(1_000_000 * harness.coordinator.memory_size())
+    );
 }
 
 #[test]

@@ -100,6 +100,11 @@ impl Transaction {
         }
     }
 
+    /// Returns whether no transaction is open or waits for its markers.
+    pub(super) fn is_idle(&self) -> bool {
+        matches!(self.state, State::Empty | State::Complete { .. })
+    }
+
     /// The ID and epoch that the producer uses after the current transition.
     pub(super) fn successor(&self) -> Producer {
         let replaced = self.next_producer_id.map(|id| Producer { id, epoch: 0 });

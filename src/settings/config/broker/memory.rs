@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::config::coordinators::memory::scale_defaults;
 use crate::config::{BrokerConfig, FULL_BUDGET_SHARDS_MAX, Value};
 use crate::types::{Lease, LeasePool};
 
@@ -28,6 +29,9 @@ const JOURNAL_MEMORY_FACTOR: u64 = 3;
 
 /// The default of `shard.journal.bytes`.
 const RING_SIZE_DEFAULT: usize = 32 << 20;
+
+/// The pool of rings allows for this fraction more journals than placement intends.
+const SPARE_JOURNALS_DIVISOR: usize = 4;
 
 /// A holder's floor is its equal share of a derived budget divided by these. The rest is pooled.
 const TAIL_CACHE_FLOOR_DIVISOR: usize = 8;
@@ -69,6 +73,7 @@ impl MemoryBudget {
         shard_count: usize,
     ) -> MemoryBudget {
         let limit = limit.unwrap_or(LIMIT_UNKNOWN);
+        scale_defaults(&mut config.settings, limit);
         let total = u64::try_from(config.settings.number("memory.total.bytes")).ok();
         let total = total.filter(|&total| total > 0);
         let share = total.unwrap_or(limit / LIMIT_DIVISOR) / shard_count as u64;
@@ -177,14 +182,16 @@ impl BrokerConfig {
     }
 
     /// Returns the ring size that a journal asks for. The pool suffices for the journals that
-    /// placement intends; any further journal may get only its floor.
+    /// placement intends, and some more; any further journal may get only its floor.
     #[doc(hidden)]
     pub fn ring_size(&self, shard_count: usize) -> u64 {
         let SharedBudget { floor, pool } = self.ring_budget(shard_count);
         // The directories divide the shards among them, and share a shard at an uneven boundary.
         let count = self.log_dirs.len().max(1);
         let uneven = (1..count).filter(|index| !(index * shard_count).is_multiple_of(count));
-        let size = floor + pool.capacity() / (shard_count + uneven.count());
+        let intended = shard_count + uneven.count();
+        let expected = (intended + intended / SPARE_JOURNALS_DIVISOR).min(shard_count * count);
+        let size = floor + pool.capacity() / expected;
         size.min(RING_SIZE_DEFAULT).max(floor) as u64
     }
 
@@ -321,7 +328,7 @@ mod tests {
         };
         assert_eq!(
             rings("memory.total.bytes=0", 128),
-            [23040, 23040, 2560, 1024 * 5120]
+            [18944, 18944, 2560, 1024 * 5120]
         );
         assert_eq!(
             rings("memory.total.bytes=0", 2),

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::config::{BrokerConfig, Overrides, ShareSettings, StreamsSettings, table};
+use crate::config::{BrokerConfig, Overrides, Settings, ShareSettings, StreamsSettings, table};
 
 /// An assignor that the coordinator runs for KIP-848 groups.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -74,7 +74,12 @@ impl BrokerConfig {
 
     #[doc(hidden)]
     pub fn group_settings(&self) -> GroupSettings {
-        let settings = &self.settings;
+        GroupSettings::of(&self.settings)
+    }
+}
+
+impl GroupSettings {
+    pub fn of(settings: &Settings) -> GroupSettings {
         let int = |name| i32::try_from(settings.number(name)).expect("the key is an int");
         let size = |name| usize::try_from(settings.number(name)).unwrap_or(0);
         let time = |name| Duration::from_millis(settings.number(name).unsigned_abs());
@@ -103,8 +108,8 @@ impl BrokerConfig {
             offsets_retention_check_interval: time("offsets.retention.check.interval.ms"),
             commit_timeout: time("offsets.commit.timeout.ms"),
             load_buffer_size: size("offsets.load.buffer.size"),
-            share: self.share_settings(),
-            streams: self.streams_settings(),
+            share: ShareSettings::of(settings),
+            streams: StreamsSettings::of(settings),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::config::{BrokerConfig, Overrides, table};
+use crate::config::{BrokerConfig, Overrides, Settings, table};
 
 /// Where a share group starts in a partition for which it has no start offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -150,7 +150,12 @@ impl BrokerConfig {
 
     #[doc(hidden)]
     pub fn share_settings(&self) -> ShareSettings {
-        let settings = &self.settings;
+        ShareSettings::of(&self.settings)
+    }
+}
+
+impl ShareSettings {
+    pub fn of(settings: &Settings) -> ShareSettings {
         let int = |name| i32::try_from(settings.number(name)).expect("the key is an int");
         let size = |name| usize::try_from(settings.number(name)).unwrap_or(0);
         let time = |name| Duration::from_millis(settings.number(name).unsigned_abs());

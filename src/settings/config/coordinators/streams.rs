@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::config::{BrokerConfig, Overrides};
+use crate::config::{Overrides, Settings};
 
 /// The name of the only task assignor.
 pub const STREAMS_ASSIGNOR: &str = "sticky";
@@ -50,11 +50,8 @@ impl StreamsSettings {
     pub fn heartbeat_interval(&self) -> Duration {
         Duration::from_millis(self.heartbeat_interval_ms.unsigned_abs().into())
     }
-}
 
-impl BrokerConfig {
-    pub(super) fn streams_settings(&self) -> StreamsSettings {
-        let settings = &self.settings;
+    pub(super) fn of(settings: &Settings) -> StreamsSettings {
         let int = |name| i32::try_from(settings.number(name)).expect("the key is an int");
         let size = |name| usize::try_from(settings.number(name)).unwrap_or(0);
         let interval_ms = settings.number("group.streams.assignment.interval.ms");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::config::{BrokerConfig, DynamicBrokerConfig, table};
+use crate::config::{BrokerConfig, DynamicBrokerConfig, Settings, table};
 
 const VERIFICATION_KEY: &str = "transaction.partition.verification.enable";
 
@@ -28,7 +28,12 @@ impl BrokerConfig {
 
     #[doc(hidden)]
     pub fn transaction_settings(&self) -> TransactionSettings {
-        let settings = &self.settings;
+        TransactionSettings::of(&self.settings)
+    }
+}
+
+impl TransactionSettings {
+    pub fn of(settings: &Settings) -> TransactionSettings {
         let size = |name| usize::try_from(settings.number(name)).unwrap_or(0);
         let time = |name| Duration::from_millis(settings.number(name).unsigned_abs());
         TransactionSettings {

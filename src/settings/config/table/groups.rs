@@ -57,19 +57,24 @@ pub(in crate::config) const KEYS: &[Key] = &[
         ),
     Key::broker("group.coordinator.memory.bytes", Kind::Long)
         .own()
-        .default("536870912")
+        .dynamic()
+        .default("629145600")
         .valid(Valid::AtLeast(1 << 20))
         .doc(
             "The memory that groups, members and committed offsets may take on the whole broker. \
-             Requests that would exceed it are rejected.",
+             An eighth is reserved for existing groups. The default rises to a sixth of the \
+             node's memory.",
         ),
     int("offset.metadata.max.bytes", "4096")
         .doc("The maximum size of the metadata string of a committed offset."),
-    positive("offsets.retention.minutes", "10080").doc(
-        "How long committed offsets are kept after their group becomes empty. For a topic that \
+    positive("offsets.retention.minutes", "10080")
+        .dynamic()
+        .doc(
+            "How long committed offsets are kept after their group becomes empty. For a topic that \
          the group does not subscribe to, the time counts from the last commit.",
-    ),
+        ),
     Key::broker("offsets.retention.check.interval.ms", Kind::Long)
+        .dynamic()
         .default("600000")
         .valid(Valid::AtLeast(1))
         .doc("How often the coordinator looks for expired offsets."),

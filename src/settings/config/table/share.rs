@@ -80,6 +80,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
     positive("group.share.max.share.sessions", "2000")
         .doc("The maximum number of share sessions on the broker."),
     Key::broker("share.coordinator.memory.bytes", Kind::Long)
+        .dynamic()
         .own()
         .default("268435456")
         .valid(Valid::AtLeast(1 << 20))

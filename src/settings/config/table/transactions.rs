@@ -12,6 +12,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
     positive("transaction.max.timeout.ms", "900000")
         .doc("The longest `transaction.timeout.ms` that a producer may request."),
     positive("transactional.id.expiration.ms", "604800000")
+        .dynamic()
         .doc("How long the coordinator keeps an unused transactional ID with no open transaction."),
     positive(
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",
@@ -22,6 +23,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
         "transaction.remove.expired.transaction.cleanup.interval.ms",
         "3600000",
     )
+    .dynamic()
     .doc("How often the coordinator removes expired transactional IDs."),
     Key::broker("transaction.partition.verification.enable", Kind::Boolean)
         .dynamic()
@@ -33,11 +35,13 @@ pub(in crate::config) const KEYS: &[Key] = &[
         ),
     Key::broker("transaction.coordinator.memory.bytes", Kind::Long)
         .own()
+        .dynamic()
         .default("268435456")
         .valid(Valid::AtLeast(1 << 20))
         .doc(
             "The memory that transactional IDs and their partitions may take on the whole broker. \
-             Requests that would exceed it are rejected.",
+             An eighth is reserved for existing IDs. The default rises to a twelfth of the node's \
+             memory.",
         ),
     positive("transaction.state.log.load.buffer.size", "5242880")
         .doc("The size of each read while a transaction coordinator loads its partition."),

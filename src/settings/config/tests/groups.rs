@@ -80,3 +80,22 @@ fn group_keys_that_are_set_are_listed_for_the_log() {
     let config = crate::config::BrokerConfig::load(None, &options).unwrap();
     assert_eq!(config.group_keys_in_effect(), ["offsets.retention.minutes"]);
 }
+
+#[test]
+fn default_coordinator_limits_grow_with_the_memory_and_never_shrink() {
+    let limits_mib = |text: &str, memory_gib: u64| {
+        let mut config = load(text).unwrap();
+        crate::config::MemoryBudget::apply(&mut config, Some(memory_gib << 30), 2);
+        let groups = config.group_settings().memory_size_max;
+        [
+            groups >> 20,
+            config.transaction_settings().memory_bytes >> 20,
+        ]
+    };
+    assert_eq!(limits_mib("", 1), [600, 256]);
+    assert_eq!(limits_mib("", 24), [4096, 2048]);
+    assert_eq!(
+        limits_mib("group.coordinator.memory.bytes=1048576", 24),
+        [1, 2048]
+    );
+}

@@ -1,6 +1,7 @@
 //! Classic groups: rebalances, timeouts, static members and limits.
 
 use super::harness::*;
+use crate::coordinator::StateMachine;
 use crate::coordinator::groups::GroupCall;
 use crate::protocol::messages::{JoinGroupResponse, LeaveGroupResponse, SyncGroupResponse};
 use crate::types::KafkaErrorCode;

@@ -51,6 +51,8 @@ pub(super) struct Harness {
     pub(super) task: Option<ShareTask>,
     pub(super) image: MetadataImage,
     pub(super) api_version: i16,
+    /// The group that requests go to.
+    pub(super) group_id: StrBytes,
     pub(super) next_token: Token,
     pub(super) now: Now,
     settings: Arc<GroupSettings>,
@@ -77,6 +79,7 @@ impl Harness {
             task: None,
             image: MetadataImage::default(),
             api_version: 9,
+            group_id: text("g"),
             next_token: 0,
             now,
             settings,
@@ -210,23 +213,31 @@ impl Harness {
                 self.coordinator.on_timer(self.now, &mut output);
                 self.take(output);
             }
+            while self.coordinator.has_backlog() {
+                let mut output = Output::default();
+                self.coordinator.run_backlog(self.now, &mut output);
+                self.take(output);
+            }
         }
     }
 
-    pub(super) fn send(&mut self, call: GroupCall) -> Token {
+    pub(super) fn request(&self, call: GroupCall) -> GroupRequest {
         let client = Client {
             id: text("client"),
             ip: [127, 0, 0, 1].into(),
             api_version: self.api_version,
             subscriber: None,
         };
-        let (group_id, mut output) = (text("g"), Output::default());
-        self.next_token += 1;
-        let request = GroupRequest {
-            group_id,
+        GroupRequest {
+            group_id: self.group_id.clone(),
             client,
             call,
-        };
+        }
+    }
+
+    pub(super) fn send(&mut self, call: GroupCall) -> Token {
+        let (request, mut output) = (self.request(call), Output::default());
+        self.next_token += 1;
         self.coordinator
             .handle(self.now, self.next_token, request, &mut output);
         self.take(output);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::harness::*;
-use crate::coordinator::machine::{Loader, Output, StoredRecord};
+use crate::coordinator::machine::{Loader, Output, StateMachine, StoredRecord};
 use crate::protocol::messages::LeaveGroupResponse;
 use crate::types::{KafkaErrorCode, TopicId};
 

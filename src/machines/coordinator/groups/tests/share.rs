@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use fastrand::Rng;
 
 use super::harness::*;
+use crate::coordinator::StateMachine;
 use crate::coordinator::groups::group::Membership;
 use crate::coordinator::groups::share::ShareGroup;
 use crate::coordinator::groups::{GroupCall, GroupCoordinator, ShareFailures};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::harness::*;
 use crate::batch::TransactionMarker;
 use crate::coordinator::groups::GroupCall;
-use crate::coordinator::machine::{Loader, Output, StoredRecord};
+use crate::coordinator::machine::{Loader, Output, StateMachine, StoredRecord};
 use crate::protocol::latest::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
