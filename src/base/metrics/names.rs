@@ -103,6 +103,8 @@ metrics! {
         CleanerReadBytes, "cleaner_read_bytes", Bytes, "Bytes read by the log cleaner.";
         CleanerWrittenBytes, "cleaner_written_bytes", Bytes, "Bytes written by the log cleaner.";
         CleanerRemovedRecords, "cleaner_removed_records", Count, "Records removed by compaction.";
+        GroupAssignmentsOffloaded, "group_assignments_offloaded", Count,
+            "Target assignments of large groups that were computed on a worker thread.";
         CoordinatorYields, "coordinator_yields", Count,
             "Times that coordinators paused long work for the shard's other tasks.";
         ReplicatedBytes, "replicated_bytes", Bytes, "Batch bytes copied from leaders.";

@@ -300,18 +300,12 @@ pub static GROUPS: &[Group] = &[
         ],
     },
     Group {
-        title: "Assignment batching",
-        rest: Rest::NotBuilt,
-        reason: "the coordinator computes a new assignment at the first heartbeat after a change",
+        title: "Assignor offloading",
+        rest: Rest::NotNeeded,
+        reason: "`group.assignment.inline.max.size` decides where an assignment is computed",
         names: &[
-            "group.consumer.assignment.interval.ms",
             "group.consumer.assignor.offload.enable",
-            "group.consumer.max.assignment.interval.ms",
-            "group.consumer.min.assignment.interval.ms",
-            "group.share.assignment.interval.ms",
             "group.share.assignor.offload.enable",
-            "group.share.max.assignment.interval.ms",
-            "group.share.min.assignment.interval.ms",
         ],
     },
     Group {

@@ -8,6 +8,9 @@ use crate::io::sim::Random;
 const GROUPS_REMAINDER: u64 = 2;
 const GROUPS_EVERY: u64 = 4;
 
+/// One seed with groups in this many treats every assignment as large.
+const OFFLOADED_EVERY: u64 = 3;
+
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The topic that a seed with groups never deletes, so that some offsets must last the whole run.
@@ -78,10 +81,21 @@ impl GroupsPlan {
                 HEARTBEAT_INTERVAL_MS,
             ),
         ];
+        let mut settings = settings.to_vec();
+        if seed.is_multiple_of(OFFLOADED_EVERY) {
+            settings.push(("group.assignment.inline.max.size", 0));
+            settings.push((
+                "group.consumer.assignment.interval.ms",
+                HEARTBEAT_INTERVAL_MS,
+            ));
+        }
         GroupsPlan {
             groups,
             is_kill_safe: random.below(5) == 0,
-            broker_settings: (settings.map(|(key, value)| format!("{key}={value}"))).to_vec(),
+            broker_settings: settings
+                .iter()
+                .map(|(key, value)| format!("{key}={value}"))
+                .collect(),
         }
     }
 

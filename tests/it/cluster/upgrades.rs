@@ -163,6 +163,29 @@ fn what_the_previous_release_cannot_read_waits_for_finalization() {
 }
 
 #[test]
+fn dynamic_coordinator_settings_wait_for_finalization() {
+    let directory = copy_of(Path::new(FORMAT_1));
+    let broker = BrokerProcess::start(directory.path(), &["shards=1"]);
+    let wire = &mut broker.connect();
+    let attempts = |wire: &mut Wire| {
+        let settings = [
+            ((BROKER, ""), "group.coordinator.memory.bytes", "2000000"),
+            ((BROKER, ""), "offsets.retention.minutes", "20000"),
+            ((BROKER, ""), "transactional.id.expiration.ms", "60000"),
+            ((32, "g"), "consumer.assignment.interval.ms", "0"),
+        ];
+        settings.map(|(resource, key, value)| alter(wire, resource, (key, SET, Some(value))))
+    };
+    assert_eq!(update(wire, &[(METADATA, 33, 1)]), 0);
+    assert_eq!(update(wire, &[(RINGLOG, 2, 1)]), 0);
+    for (code, message) in attempts(wire) {
+        assert!(code != 0 && message.unwrap().contains(REMEDY));
+    }
+    assert_eq!(update(wire, &[(RINGLOG, 3, 1)]), 0);
+    assert_eq!(attempts(wire).map(|(code, _)| code), [0; 4]);
+}
+
+#[test]
 fn a_cluster_is_finalized_only_while_every_node_runs() {
     let mut cluster = TestCluster::new(&[(1, Roles::Combined), (2, Roles::Broker)], &[]);
     for id in [1, 2] {

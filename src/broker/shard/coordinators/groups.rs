@@ -9,10 +9,11 @@ use super::host::{Caller, Outcome};
 use super::hosts::Hosts;
 use super::load::{LoadOptions, load};
 use super::new_groups::{self, OnNewGroup};
-use super::{pacer, share_calls};
+use super::{group_effects, pacer};
 use crate::config::{BrokerConfig, GroupSettings, Settings};
 use crate::coordinator::groups::{GroupCoordinator, GroupLoader, GroupRequest, GroupResponse};
 use crate::coordinator::{Failure, MemoryBudget, StateMachine};
+use crate::io::Semaphore;
 use crate::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
 use crate::metrics::ShardGauge;
 use crate::shard::kernel::calls::ReplyTo;
@@ -27,6 +28,8 @@ pub(in crate::shard) struct GroupCoordinators {
     memory: MemoryBudget,
     load_options: LoadOptions,
     is_draining: Cell<bool>,
+    /// Lets one assignment at a time use a worker thread and hold a copy of its group.
+    pub(super) assignor: Semaphore,
 }
 
 impl GroupCoordinators {
@@ -38,6 +41,7 @@ impl GroupCoordinators {
             load_options: LoadOptions::new(settings.load_buffer_size, settings.commit_timeout),
             settings: RefCell::new(settings),
             is_draining: Cell::new(false),
+            assignor: Semaphore::new(1),
         }
     }
 
@@ -72,7 +76,7 @@ impl Feature for GroupCoordinators {
                 load(Rc::clone(&core), Rc::clone(&host), loader, options).await;
                 // The settings may have changed during the load.
                 host.configure(|it| it.configure(GroupCoordinators::of(&core).settings()));
-                share_calls::run_tasks(Shard { core }, host).await;
+                group_effects::run(Shard { core }, host).await;
             };
             reactor.spawn(run).detach();
         }

@@ -1,5 +1,6 @@
 //! Runs the [coordinators](crate::coordinator) of the internal partitions that a shard leads.
 
+mod group_effects;
 pub(super) mod group_metrics;
 pub(super) mod group_transactions;
 pub(super) mod groups;

@@ -13,7 +13,7 @@ use super::host::{Host, now};
 use super::share_states::ShareStates;
 use crate::client::{Backoff, Connection};
 use crate::coordinator::Failure;
-use crate::coordinator::groups::{GroupCoordinator, GroupResponse, ShareTask};
+use crate::coordinator::groups::{GroupCoordinator, ShareTask};
 use crate::coordinator::share::{
     ByTopic, SharePartitionKey, ShareState, ShareStateCall, ShareStateRequest, StateApi,
     StateOutcome,
@@ -224,18 +224,8 @@ impl Shard {
     }
 }
 
-/// Carries out the tasks of a group coordinator's share groups until it is unloaded.
-pub(super) async fn run_tasks(shard: Shard, host: Rc<Host<GroupCoordinator>>) {
-    while let Some(effect) = host.next_effect(&shard.core).await {
-        let GroupResponse::ShareTask(task) = effect else {
-            panic!("{effect:?} is not an effect");
-        };
-        let running = run_task(shard.clone(), Rc::clone(&host), task);
-        shard.core.reactor.spawn(running).detach();
-    }
-}
-
-async fn run_task(shard: Shard, host: Rc<Host<GroupCoordinator>>, task: ShareTask) {
+/// Carries out a share group's task, and gives its coordinator the result.
+pub(super) async fn run_task(shard: Shard, host: Rc<Host<GroupCoordinator>>, task: ShareTask) {
     let limit = shard.retry_limit(Some(Rc::clone(&host)));
     let outcomes = shard.call_all(&task.group_id, &task.calls, limit).await;
     let pairs = task.calls.iter().zip(outcomes);

@@ -100,6 +100,11 @@ impl Context<'_> {
         self.shared.image.group_config(self.group_id)
     }
 
+    /// Returns whether an assignment of this size is too large to compute within a heartbeat.
+    pub(super) fn is_large(&self, assignment_size: usize) -> bool {
+        assignment_size > self.settings().inline_assignment_size_max
+    }
+
     /// Returns the time `timeout_ms` from now, and makes sure that the group is woken then.
     pub(super) fn deadline(&mut self, timeout_ms: i32) -> Monotonic {
         let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use super::assignment::AssignmentJob;
 use super::cleanup::{Cleanup, LOADED};
 use super::context::{Context, Shared, memory_exhausted, own};
 use super::group::{Group, Membership};
@@ -344,6 +345,32 @@ impl GroupCoordinator {
         });
     }
 
+    /// Returns the job for a group's [`AssignmentDue`](super::AssignmentDue), unless the group no
+    /// longer needs it. The driver must finish the job before it begins another.
+    pub fn begin_assignment(
+        &mut self,
+        now: Now,
+        group_id: &StrBytes,
+        output: &mut Out,
+    ) -> Option<AssignmentJob> {
+        self.step(now, group_id, output, |group, context| {
+            group.membership.begin_assignment(context)
+        })?
+    }
+
+    /// Gives a group the result of its job.
+    pub fn finish_assignment(
+        &mut self,
+        now: Now,
+        group_id: &StrBytes,
+        job: AssignmentJob,
+        output: &mut Out,
+    ) {
+        self.step(now, group_id, output, |group, context| {
+            group.membership.finish_assignment(context, job);
+        });
+    }
+
     /// Visits the groups from `cursor` on until the slice is full, and removes those for which
     /// `visit` returns true. Returns the next cursor, or `None` after the last group.
     fn sweep(
@@ -630,7 +657,10 @@ impl StateMachine for GroupCoordinator {
                 Membership::Classic(group) => group.check_invariants(),
                 Membership::Consumer(group) => group.check_invariants(),
                 Membership::Streams(group) => group.check_invariants(),
-                Membership::Share(_) => assert!(entry.group.offsets.topics().next().is_none()),
+                Membership::Share(group) => {
+                    group.check_invariants();
+                    assert!(entry.group.offsets.topics().next().is_none());
+                }
             }
             let has_members = entry.group.membership.member_count() > 0;
             assert!(

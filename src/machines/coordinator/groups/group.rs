@@ -182,6 +182,12 @@ impl Membership {
             Membership::Consumer(group) => {
                 let expired = group.expired_members(context);
                 self.remove_consumer_members(context, &expired);
+                if let Membership::Consumer(group) = self
+                    && group.schedule.is_waiting()
+                {
+                    group.update_epoch(context, false);
+                    group.update_target(context);
+                }
             }
         }
     }

@@ -35,6 +35,13 @@ pub(super) const MEMBER_SIZE: usize = 1536;
 /// The estimated overhead of a string or byte array in a collection.
 pub(super) const STRING_SIZE: usize = 96;
 
+/// The memory that an assignor needs for each topic of each member. Charging it bounds the product
+/// of the two, although members share their lists of topics.
+pub(super) const SUBSCRIBED_TOPIC_SIZE: usize = 16;
+
+/// The estimated memory of a partition in a share group's assignment, which has no index of owners.
+pub(super) const SHARED_PARTITION_SIZE: usize = 24;
+
 /// The estimated memory of a partition in an assignment.
 pub(super) const PARTITION_SIZE: usize = 64;
 

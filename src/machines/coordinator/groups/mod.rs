@@ -11,6 +11,7 @@
 //! - Each group has one timer, set to its earliest deadline. A heartbeat only moves a member's
 //!   deadline; when the timer fires early, the group looks at its members and sets it again.
 
+mod assignment;
 mod classic;
 mod cleanup;
 mod consumer;
@@ -28,7 +29,9 @@ mod records;
 mod request;
 mod share;
 mod streams;
+mod subscriptions;
 
+pub use assignment::{AssignmentDue, AssignmentJob};
 pub use coordinator::{GroupCoordinator, creates_group};
 pub use loader::GroupLoader;
 pub use request::{Client, GroupCall, GroupRequest, GroupResponse, Subscriber};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::assignment::AssignmentDue;
 use super::share::{ShareFailures, ShareTask};
 use super::streams::StreamsHeartbeat;
 use crate::batch::TransactionMarker;
@@ -165,6 +166,7 @@ responses! {
     SharePartitions(Vec<(TopicId, Vec<PartitionIndex>)>),
     ShareOffsets(ShareFailures),
     ShareTask(ShareTask),
+    AssignmentDue(AssignmentDue),
     List(Vec<ListedGroup>),
     StreamsHeartbeat(StreamsHeartbeat),
     DescribeStreams(Box<streams_group_describe_response::DescribedGroup>),

@@ -4,6 +4,7 @@ mod abandoned;
 mod classic;
 mod consumer;
 mod harness;
+mod large;
 mod model;
 mod offsets;
 mod share;

@@ -155,6 +155,8 @@ fn group_timeouts(settings: &Settings) -> Option<Mistake> {
             bounded!("group.streams", "heartbeat.interval.ms"),
             bounded!("group.streams", "session.timeout.ms"),
         ),
+        bound_rules(bounded!("group.consumer", "assignment.interval.ms")),
+        bound_rules(bounded!("group.share", "assignment.interval.ms")),
         bound_rules(bounded!("group.streams", "assignment.interval.ms")),
         vec![(
             "group.streams.num.standby.replicas",

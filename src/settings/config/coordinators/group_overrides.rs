@@ -98,7 +98,29 @@ static SHARE_RECORD_LOCKS: GroupKey = GroupKey {
     max: "group.share.max.partition.max.record.locks",
 };
 
-static KEYS: [&GroupKey; 7] = [
+static INTERVAL: GroupKey = GroupKey {
+    key: positive(
+        "consumer.assignment.interval.ms",
+        "The shortest time between two target assignments of this consumer group, if it is large.",
+    )
+    .valid(Valid::AtLeast(0)),
+    default: "group.consumer.assignment.interval.ms",
+    min: "group.consumer.min.assignment.interval.ms",
+    max: "group.consumer.max.assignment.interval.ms",
+};
+
+static SHARE_INTERVAL: GroupKey = GroupKey {
+    key: positive(
+        "share.assignment.interval.ms",
+        "The shortest time between two target assignments of this share group, if it is large.",
+    )
+    .valid(Valid::AtLeast(0)),
+    default: "group.share.assignment.interval.ms",
+    min: "group.share.min.assignment.interval.ms",
+    max: "group.share.max.assignment.interval.ms",
+};
+
+static KEYS: [&GroupKey; 9] = [
     &HEARTBEAT,
     &SESSION,
     &SHARE_HEARTBEAT,
@@ -106,6 +128,8 @@ static KEYS: [&GroupKey; 7] = [
     &SHARE_LOCK,
     &SHARE_DELIVERIES,
     &SHARE_RECORD_LOCKS,
+    &INTERVAL,
+    &SHARE_INTERVAL,
 ];
 
 const OFFSET_RESET: &str = "share.auto.offset.reset";
@@ -168,11 +192,9 @@ pub fn key(name: &str) -> Option<&'static Key> {
 /// Checks one setting by itself and returns its value as it is stored: trimmed text, or a plain
 /// decimal number.
 pub fn normalize(name: &str, text: &str) -> Result<String, String> {
-    if let Some(("consumer" | "share", "assignment.interval.ms" | "assignor.offload.enable")) =
-        name.split_once('.')
-    {
+    if let Some(("consumer" | "share", "assignor.offload.enable")) = name.split_once('.') {
         return Err(format!(
-            "Unsupported group config name: {name}; assignments are computed at once"
+            "Unsupported group config name: {name}; use group.assignment.inline.max.size"
         ));
     }
     let Some(key) = key(name) else {

@@ -26,6 +26,7 @@ impl ServerAssignor {
 pub struct ConsumerTiming {
     pub session_timeout_ms: i32,
     pub heartbeat_interval_ms: i32,
+    pub assignment_interval_ms: i32,
 }
 
 /// The values of the keys in `table/groups.rs`.
@@ -36,6 +37,7 @@ pub struct GroupSettings {
     pub initial_rebalance_delay_ms: i32,
     consumer_timing: ConsumerTiming,
     pub consumer_group_size_max: usize,
+    pub inline_assignment_size_max: usize,
     /// The first is the default.
     pub assignors: Vec<ServerAssignor>,
     pub allows_upgrade: bool,
@@ -60,6 +62,8 @@ impl GroupSettings {
                 .unwrap_or(default.session_timeout_ms),
             heartbeat_interval_ms: own("consumer.heartbeat.interval.ms")
                 .unwrap_or(default.heartbeat_interval_ms),
+            assignment_interval_ms: own("consumer.assignment.interval.ms")
+                .unwrap_or(default.assignment_interval_ms),
         }
     }
 }
@@ -97,8 +101,10 @@ impl GroupSettings {
             consumer_timing: ConsumerTiming {
                 session_timeout_ms: int("group.consumer.session.timeout.ms"),
                 heartbeat_interval_ms: int("group.consumer.heartbeat.interval.ms"),
+                assignment_interval_ms: int("group.consumer.assignment.interval.ms"),
             },
             consumer_group_size_max: size("group.consumer.max.size"),
+            inline_assignment_size_max: size("group.assignment.inline.max.size"),
             assignors: assignors.collect(),
             allows_upgrade: matches!(&*policy, "upgrade" | "bidirectional"),
             allows_downgrade: matches!(&*policy, "downgrade" | "bidirectional"),

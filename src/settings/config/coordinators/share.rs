@@ -82,6 +82,7 @@ impl DeadLetterTopic {
 pub struct ShareGroupSettings {
     pub session_timeout_ms: i32,
     pub heartbeat_interval_ms: i32,
+    pub assignment_interval_ms: i32,
     pub record_lock_duration: Duration,
     pub offset_reset: ShareOffsetReset,
     pub is_read_committed: bool,
@@ -122,6 +123,8 @@ impl ShareSettings {
                 .unwrap_or(default.session_timeout_ms),
             heartbeat_interval_ms: int("share.heartbeat.interval.ms")
                 .unwrap_or(default.heartbeat_interval_ms),
+            assignment_interval_ms: int("share.assignment.interval.ms")
+                .unwrap_or(default.assignment_interval_ms),
             record_lock_duration: lock_ms.map_or(default.record_lock_duration, |ms| {
                 Duration::from_millis(ms.unsigned_abs().into())
             }),
@@ -163,6 +166,7 @@ impl ShareSettings {
             group_defaults: ShareGroupSettings {
                 session_timeout_ms: int("group.share.session.timeout.ms"),
                 heartbeat_interval_ms: int("group.share.heartbeat.interval.ms"),
+                assignment_interval_ms: int("group.share.assignment.interval.ms"),
                 record_lock_duration: time("group.share.record.lock.duration.ms"),
                 offset_reset: ShareOffsetReset::Latest,
                 is_read_committed: false,

@@ -36,6 +36,25 @@ pub(in crate::config) const KEYS: &[Key] = &[
         .doc("The upper bound of the consumer protocol's heartbeat interval."),
     positive("group.consumer.max.size", INT_MAX)
         .doc("The maximum number of members of a group that uses the consumer protocol."),
+    int("group.consumer.assignment.interval.ms", "1000")
+        .valid(Valid::AtLeast(0))
+        .dynamic()
+        .doc("The shortest time between two target assignments of a large consumer group."),
+    int("group.consumer.min.assignment.interval.ms", "0")
+        .valid(Valid::AtLeast(0))
+        .doc("The lower bound of a consumer group's assignment interval."),
+    int("group.consumer.max.assignment.interval.ms", "15000")
+        .valid(Valid::AtLeast(0))
+        .doc("The upper bound of a consumer group's assignment interval."),
+    int("group.assignment.inline.max.size", "8192")
+        .own()
+        .dynamic()
+        .valid(Valid::AtLeast(0))
+        .doc(
+            "The largest assignment that is computed within a heartbeat, counted as members plus \
+             each member's topics plus partitions or tasks. A larger one waits for the assignment \
+             interval, and is computed on a worker thread.",
+        ),
     Key::broker("group.consumer.assignors", Kind::List)
         .default("uniform,range")
         .doc(

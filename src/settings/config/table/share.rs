@@ -32,6 +32,16 @@ pub(in crate::config) const KEYS: &[Key] = &[
         .doc("The lower bound of a share group's heartbeat interval."),
     positive("group.share.max.heartbeat.interval.ms", "15000")
         .doc("The upper bound of a share group's heartbeat interval."),
+    positive("group.share.assignment.interval.ms", "1000")
+        .valid(Valid::AtLeast(0))
+        .dynamic()
+        .doc("The shortest time between two target assignments of a large share group."),
+    positive("group.share.min.assignment.interval.ms", "0")
+        .valid(Valid::AtLeast(0))
+        .doc("The lower bound of a share group's assignment interval."),
+    positive("group.share.max.assignment.interval.ms", "15000")
+        .valid(Valid::AtLeast(0))
+        .doc("The upper bound of a share group's assignment interval."),
     between("group.share.max.size", "200", 1, 1000)
         .doc("The maximum number of members of a share group."),
     between("group.share.delivery.count.limit", "5", 2, 10)

@@ -30,6 +30,7 @@ pub(in crate::config) const KEYS: &[Key] = &[
     at_least(0, "group.streams.initial.rebalance.delay.ms", "3000")
         .doc("How long an empty streams group waits for more members before it assigns tasks."),
     at_least(0, "group.streams.assignment.interval.ms", "1000")
+        .dynamic()
         .doc("The shortest time between two target assignments of a streams group."),
     at_least(0, "group.streams.min.assignment.interval.ms", "0")
         .doc("The lower bound of a streams group's assignment interval."),

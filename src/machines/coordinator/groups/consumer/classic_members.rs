@@ -44,16 +44,13 @@ impl ClassicMetadata {
 impl MemberMetadata {
     /// Takes the topics and the rack of a classic member's subscription.
     pub(in crate::coordinator::groups) fn subscribed_as(subscription: &Subscription) -> Self {
-        let mut topics: Vec<_> = subscription.topics.iter().map(|topic| own(topic)).collect();
-        topics.sort();
-        topics.dedup();
         MemberMetadata {
             rack_id: subscription
                 .rack
                 .as_deref()
                 .filter(|rack| !rack.is_empty())
                 .map(own),
-            topics,
+            topics: subscription.topics.iter().map(|topic| own(topic)).collect(),
             ..MemberMetadata::default()
         }
     }
@@ -197,8 +194,14 @@ impl ConsumerGroup {
         )?;
         self.touch(context, id);
         self.update_epoch(context, false);
+        let mut epoch = self.epoch;
+        if self.target_epoch < epoch && context.is_large(self.assignment_size()) {
+            // Rejoining is of no use before the assignment is ready (KAFKA-20272).
+            self.update_target(context);
+            epoch = self.target_epoch;
+        }
         let member = &self.members[id];
-        let must_rejoin = member.current.epoch < self.epoch
+        let must_rejoin = member.current.epoch < epoch
             || match member.current.state {
                 MemberState::Stable => false,
                 MemberState::Revoking => true,

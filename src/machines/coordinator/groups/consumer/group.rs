@@ -1,14 +1,15 @@
 //! The state of a consumer group, and the records that change its members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::member::{ConsumerMember, Current, MemberMetadata, MemberState};
 use super::partitions::Partition;
+use crate::coordinator::groups::assignment::Schedule;
 use crate::coordinator::groups::context::Context;
-use crate::coordinator::groups::limits::STRING_SIZE;
 use crate::coordinator::groups::records::{Subject, consumer as record};
 use crate::coordinator::groups::request::Subscriber;
+use crate::coordinator::groups::subscriptions::{Subscriptions, TopicNames};
 use crate::coordinator::machine::Failure;
 use crate::protocol::StrBytes;
 use crate::types::{KafkaErrorCode, Monotonic};
@@ -23,15 +24,21 @@ pub(in crate::coordinator::groups) struct ConsumerGroup {
     pub(super) static_members: BTreeMap<StrBytes, StrBytes>,
     /// The partitions that some member holds.
     pub(super) held: BTreeSet<Partition>,
+    pub(super) subscriptions: Subscriptions,
     /// The sorted topics that each regular expression of the members matches.
-    pub(super) regexes: BTreeMap<StrBytes, Vec<StrBytes>>,
+    pub(super) regexes: BTreeMap<StrBytes, TopicNames>,
+    /// The expressions that have yet to be matched against the current topics, oldest first.
+    pub(super) stale_regexes: VecDeque<StrBytes>,
     /// The latest member to send a regular expression. `regexes` has only topics that it may
     /// describe. After loading, the first heartbeat of a member with an expression sets it.
     pub(super) subscriber: Option<Arc<Subscriber>>,
     /// A hash of the IDs and partition counts of the subscribed topics.
     pub(super) metadata_hash: i64,
-    /// The `topics_version` that `regexes` and `metadata_hash` reflect.
+    /// The number of partitions of the subscribed topics.
+    pub(super) partition_count: usize,
+    /// The `topics_version` that the fields above reflect.
     pub(super) topics_version: u64,
+    pub(in crate::coordinator::groups) schedule: Schedule,
 }
 
 pub(in crate::coordinator::groups) fn not_a_consumer_group(context: &Context<'_>) -> Failure {
@@ -41,6 +48,8 @@ pub(in crate::coordinator::groups) fn not_a_consumer_group(context: &Context<'_>
 
 impl ConsumerGroup {
     pub(in crate::coordinator::groups) fn check_invariants(&self) {
+        self.subscriptions
+            .check_invariants(self.members.values().map(|it| &it.metadata.topics));
         let mut held_count = 0;
         for member in self.members.values() {
             assert!(member.current.epoch <= self.target_epoch, "{self:?}");
@@ -76,12 +85,8 @@ impl ConsumerGroup {
             .members
             .iter()
             .map(|(id, member)| id.len() + member.size());
-        let matched = self
-            .regexes
-            .values()
-            .flatten()
-            .map(|topic| STRING_SIZE + topic.len());
-        members.chain(matched).sum()
+        let matched = self.regexes.values().map(TopicNames::size);
+        self.subscriptions.size() + members.chain(matched).sum::<usize>()
     }
 
     pub(in crate::coordinator::groups) fn state_name(&self) -> &'static str {
@@ -100,31 +105,13 @@ impl ConsumerGroup {
         }
     }
 
-    /// The topics of a member, by name and by regular expression. A topic can appear twice.
-    pub(super) fn topics_of<'a>(
-        &'a self,
-        member: &'a ConsumerMember,
-    ) -> impl Iterator<Item = &'a StrBytes> {
-        let matched = self
-            .regexes
-            .get(&member.metadata.regex)
-            .into_iter()
-            .flatten();
-        member.metadata.topics.iter().chain(matched)
-    }
-
     pub(in crate::coordinator::groups) fn subscribed_topics(&self) -> BTreeSet<StrBytes> {
-        let named = self
-            .members
-            .values()
-            .flat_map(|member| &member.metadata.topics);
-        let mut topics = BTreeSet::new();
-        for topic in named.chain(self.regexes.values().flatten()) {
-            if !topics.contains(topic) {
-                topics.insert(topic.clone());
-            }
-        }
-        topics
+        let matched = self.regexes.values().flat_map(|topics| topics.iter());
+        self.subscriptions
+            .topics()
+            .chain(matched)
+            .cloned()
+            .collect()
     }
 
     /// Returns the member, unless it is unknown or another one has taken its instance ID.
@@ -155,7 +142,12 @@ impl ConsumerGroup {
     }
 
     /// Adds a member without writing it.
-    pub(in crate::coordinator::groups) fn insert(&mut self, id: StrBytes, member: ConsumerMember) {
+    pub(in crate::coordinator::groups) fn insert(
+        &mut self,
+        id: StrBytes,
+        mut member: ConsumerMember,
+    ) {
+        self.subscriptions.add(&mut member.metadata.topics);
         if let Some(instance_id) = &member.metadata.instance_id {
             self.static_members.insert(instance_id.clone(), id.clone());
         }
@@ -182,6 +174,7 @@ impl ConsumerGroup {
         id: &StrBytes,
     ) -> Option<ConsumerMember> {
         let member = self.members.remove(id)?;
+        self.subscriptions.remove(&member.metadata.topics);
         if let Some(instance_id) = &member.metadata.instance_id {
             self.static_members.remove(instance_id);
         }
@@ -197,7 +190,7 @@ impl ConsumerGroup {
         &mut self,
         context: &mut Context<'_>,
         id: &StrBytes,
-        metadata: MemberMetadata,
+        mut metadata: MemberMetadata,
     ) -> bool {
         let is_new = !self.members.contains_key(id);
         let member = self.members.entry(id.clone()).or_default();
@@ -208,6 +201,8 @@ impl ConsumerGroup {
             self.static_members.insert(instance_id.clone(), id.clone());
         }
         context.write(record::metadata(context.group_id, id, &metadata));
+        self.subscriptions.add(&mut metadata.topics);
+        self.subscriptions.remove(&member.metadata.topics);
         let old = std::mem::replace(&mut member.metadata, metadata);
         old.topics != member.metadata.topics || old.regex != member.metadata.regex
     }

@@ -108,12 +108,10 @@ fn updated_metadata(before: MemberMetadata, client: &Client, request: &Request) 
         _ => before,
     };
     let copy = |text: &Option<StrBytes>| text.as_deref().map(own);
-    let topics = request.subscribed_topic_names.as_ref().map(|names| {
-        let mut topics: Vec<_> = names.iter().map(|name| own(name)).collect();
-        topics.sort();
-        topics.dedup();
-        topics
-    });
+    let topics = request
+        .subscribed_topic_names
+        .as_ref()
+        .map(|names| names.iter().map(|name| own(name)).collect());
     MemberMetadata {
         instance_id: before.instance_id.or_else(|| copy(&request.instance_id)),
         rack_id: copy(&request.rack_id).or(before.rack_id),
@@ -184,6 +182,9 @@ impl ConsumerGroup {
             .map(|member| member.metadata.clone())
             .unwrap_or_default();
         let metadata = updated_metadata(metadata, client, request);
+        context
+            .output
+            .add_work(request.subscribed_topic_names.as_ref().map_or(0, Vec::len));
         let is_new = request.subscribed_topic_regex.is_some() || self.subscriber.is_none();
         if is_new && !metadata.regex.is_empty() {
             self.set_subscriber(&client.subscriber);
@@ -272,8 +273,10 @@ impl ConsumerGroup {
                 message,
             ));
         }
-        let before = before_id.map(|id| id.len() + self.members[id].metadata.size());
-        context.reserve(before.unwrap_or(0), id.len() + metadata.size())?;
+        let before = before_id.map_or(0, |id| id.len() + self.members[id].metadata.size());
+        let old_topics = before_id.map(|id| &self.members[id].metadata.topics);
+        let (freed, added) = self.subscriptions.size_change(old_topics, &metadata.topics);
+        context.reserve(before + freed, id.len() + metadata.size() + added)?;
         if let Some(old_id) = before_id.filter(|old_id| *old_id != id) {
             let mut member = self
                 .remove(context, old_id)
@@ -292,6 +295,9 @@ impl ConsumerGroup {
             || preferred.is_some_and(|before| before != self.assignor(context.settings()));
         self.update_epoch(context, has_changed);
         self.update_target(context);
+        if has_changed && self.target_epoch < self.epoch {
+            self.trim_target(context, id);
+        }
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use super::partitions::{Partition, Partitions};
 use crate::coordinator::groups::classic::Protocol;
 use crate::coordinator::groups::limits::{MEMBER_SIZE, PARTITION_SIZE, STRING_SIZE};
+use crate::coordinator::groups::subscriptions::TopicNames;
 use crate::protocol::StrBytes;
 use crate::types::Monotonic;
 
@@ -25,8 +26,7 @@ pub(in crate::coordinator::groups) struct MemberMetadata {
     pub(in crate::coordinator::groups) rack_id: Option<StrBytes>,
     pub(in crate::coordinator::groups) client_id: StrBytes,
     pub(in crate::coordinator::groups) client_host: StrBytes,
-    /// Sorted.
-    pub(in crate::coordinator::groups) topics: Vec<StrBytes>,
+    pub(in crate::coordinator::groups) topics: TopicNames,
     /// Empty without a regular expression.
     pub(in crate::coordinator::groups) regex: StrBytes,
     pub(in crate::coordinator::groups) rebalance_timeout_ms: i32,
@@ -35,17 +35,18 @@ pub(in crate::coordinator::groups) struct MemberMetadata {
 }
 
 impl MemberMetadata {
-    /// The estimated memory of a member with this metadata, without its ID and partitions.
+    /// The estimated memory of a member with this metadata, without its ID, partitions and list
+    /// of topics.
     pub(super) fn size(&self) -> usize {
         let optional = [&self.instance_id, &self.rack_id, &self.assignor]
             .into_iter()
             .flatten();
-        let strings = optional
-            .chain([&self.client_id, &self.regex])
-            .chain(&self.topics);
+        let strings = optional.chain([&self.client_id, &self.regex]);
         let protocols = self.classic.iter().flat_map(|classic| &classic.protocols);
         let sizes = strings.map(|text| STRING_SIZE + text.len());
-        MEMBER_SIZE + sizes.chain(protocols.map(Protocol::size)).sum::<usize>()
+        MEMBER_SIZE
+            + self.topics.size_per_member()
+            + sizes.chain(protocols.map(Protocol::size)).sum::<usize>()
     }
 }
 
@@ -117,5 +118,7 @@ impl ConsumerMember {
 
     pub(super) fn is_reconciled_to(&self, target_epoch: i32) -> bool {
         self.current.state == MemberState::Stable && self.current.epoch == target_epoch
+            // A target loses unsubscribed topics without a new epoch.
+            && self.current.assigned.len() == self.target.len()
     }
 }

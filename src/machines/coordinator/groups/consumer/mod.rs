@@ -9,6 +9,7 @@
 
 mod classic_members;
 mod describe;
+mod epoch;
 mod group;
 mod heartbeat;
 mod member;
@@ -17,9 +18,10 @@ mod reconcile;
 mod stored;
 mod target;
 
+pub(super) use epoch::metadata_hash;
 pub(super) use group::{ConsumerGroup, not_a_consumer_group};
 pub(super) use heartbeat::validate_heartbeat;
 pub(super) use member::{ClassicMetadata, ConsumerMember, Current, MemberMetadata, MemberState};
 pub(super) use partitions::Partitions;
 pub(super) use stored::{StoredConsumerGroup, set_or_remove};
-pub(super) use target::metadata_hash;
+pub(super) use target::TargetJob;

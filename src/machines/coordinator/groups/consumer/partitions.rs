@@ -15,6 +15,7 @@ impl FromIterator<Partition> for Partitions {
         let mut sorted: Vec<_> = partitions.into_iter().collect();
         sorted.sort_unstable();
         sorted.dedup();
+        sorted.shrink_to_fit();
         Partitions(sorted)
     }
 }
@@ -54,13 +55,31 @@ impl Partitions {
     pub(in crate::coordinator::groups) fn by_topic(
         &self,
     ) -> impl Iterator<Item = (TopicId, Vec<i32>)> {
-        let topics = self.0.chunk_by(|one, other| one.0 == other.0);
-        topics.map(|topic| {
+        self.topic_slices().map(|topic| {
             (
                 topic[0].0,
                 topic.iter().map(|&(_, number)| number).collect(),
             )
         })
+    }
+
+    /// Returns the partitions of each topic. No slice is empty.
+    pub(in crate::coordinator::groups) fn topic_slices(
+        &self,
+    ) -> impl Iterator<Item = &[Partition]> {
+        self.0.chunk_by(|one, other| one.0 == other.0)
+    }
+
+    /// Keeps the existing topics whose names pass a test. Returns whether it removed a partition.
+    pub(in crate::coordinator::groups) fn retain_topics(
+        &mut self,
+        image: &MetadataImage,
+        is_kept: impl Fn(&str) -> bool,
+    ) -> bool {
+        let count = self.len();
+        self.0
+            .retain(|(id, _)| image.topic(*id).is_some_and(|topic| is_kept(&topic.name)));
+        self.len() < count
     }
 
     pub(in crate::coordinator::groups) fn iter(&self) -> impl Iterator<Item = Partition> {

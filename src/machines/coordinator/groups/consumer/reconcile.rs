@@ -28,6 +28,9 @@ impl ConsumerGroup {
         if member.is_reconciled_to(self.target_epoch) || owns_any(owned, &member.current.revoking) {
             return;
         }
+        context
+            .output
+            .add_work(member.target.len() + member.current.assigned.len());
         let next = self.next_assignment(member, owned);
         let timeout_ms = member.metadata.rebalance_timeout_ms;
         let is_revoking = next.state == MemberState::Revoking;
@@ -43,7 +46,7 @@ impl ConsumerGroup {
             // A second revocation in a row gets a new epoch, which fences requests of the first.
             let has_revoked = current.state == MemberState::Revoking;
             return Current {
-                epoch: current.epoch + i32::from(has_revoked),
+                epoch: (current.epoch + i32::from(has_revoked)).min(self.target_epoch),
                 previous_epoch: current.epoch,
                 state: MemberState::Revoking,
                 assigned: kept,

@@ -7,6 +7,7 @@ use super::member::{ConsumerMember, Current, MemberMetadata};
 use super::partitions::Partitions;
 use crate::coordinator::groups::context::own;
 use crate::coordinator::groups::records::{Subject, consumer as record};
+use crate::coordinator::groups::subscriptions::{Subscriptions, TopicNames};
 use crate::coordinator::machine::Unreadable;
 use crate::protocol::StrBytes;
 
@@ -19,7 +20,9 @@ pub(in crate::coordinator::groups) struct StoredConsumerGroup {
     metadata: BTreeMap<StrBytes, MemberMetadata>,
     targets: BTreeMap<StrBytes, Partitions>,
     currents: BTreeMap<StrBytes, Current>,
-    regexes: BTreeMap<StrBytes, Vec<StrBytes>>,
+    regexes: BTreeMap<StrBytes, TopicNames>,
+    /// Shares the lists of `metadata` already during the load.
+    subscriptions: Subscriptions,
 }
 
 /// Applies the value or the tombstone of a record about a member.
@@ -46,7 +49,16 @@ impl StoredConsumerGroup {
             Subject::GroupEpoch => self.epoch = epoch()?,
             Subject::TargetEpoch => self.target_epoch = epoch()?.map(|(epoch, _)| epoch),
             Subject::MemberMetadata(id) => {
-                set_or_remove(&mut self.metadata, id, value.map(record::decode_metadata))?;
+                let replaced = match value.map(record::decode_metadata).transpose()? {
+                    Some(mut metadata) => {
+                        self.subscriptions.add(&mut metadata.topics);
+                        self.metadata.insert(own(id), metadata)
+                    }
+                    None => self.metadata.remove(id.as_bytes()),
+                };
+                if let Some(replaced) = replaced {
+                    self.subscriptions.remove(&replaced.topics);
+                }
             }
             Subject::TargetAssignment(id) => {
                 set_or_remove(&mut self.targets, id, value.map(record::decode_target))?;

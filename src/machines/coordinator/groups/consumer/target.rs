@@ -1,123 +1,100 @@
-//! The group epoch and the target assignment.
+//! Computes and stores the target assignment.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::group::ConsumerGroup;
+use super::member::MemberMetadata;
 use super::partitions::Partitions;
 use crate::assignor;
 use crate::config::{GroupSettings, ServerAssignor};
-use crate::coordinator::compile_pattern;
-use crate::coordinator::groups::context::{Context, own};
-use crate::coordinator::groups::records::{Subject, consumer as record};
-use crate::coordinator::groups::request::Subscriber;
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::coordinator::groups::assignment::MemberKey;
+use crate::coordinator::groups::context::Context;
+use crate::coordinator::groups::records::consumer as record;
+use crate::coordinator::groups::subscriptions::TopicNames;
+use crate::metadata::TopicImage;
 use crate::protocol::StrBytes;
 use crate::types::TopicId;
 
-/// Returns the sorted topics that match. Only an imported group can have an invalid expression.
-fn matching_topics(
-    image: &MetadataImage,
-    regex: &str,
-    subscriber: Option<&Subscriber>,
-) -> Option<Vec<StrBytes>> {
-    let regex = compile_pattern(regex).ok()?;
-    let matching = image.topics().filter(|topic| {
-        regex.is_match(&topic.name)
-            && subscriber.is_none_or(|it| it.may_describe(image, &topic.name))
-    });
-    let mut topics: Vec<_> = matching.map(|topic| own(&topic.name)).collect();
-    topics.sort();
-    Some(topics)
+/// The topics of one member. A topic can be in both lists.
+#[derive(PartialEq, Eq)]
+struct MemberTopics {
+    named: TopicNames,
+    matched: TopicNames,
 }
 
-/// FNV-1a over the topics' IDs and partition counts; 0 without topics.
-pub(in crate::coordinator::groups) fn metadata_hash(topics: &[Arc<TopicImage>]) -> i64 {
-    let bytes = topics.iter().flat_map(|topic| {
-        let count = topic.partitions.len() as u32;
-        topic.topic_id.0.into_iter().chain(count.to_be_bytes())
-    });
-    let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-    match topics.is_empty() {
-        true => 0,
-        false => bytes.fold(0xcbf2_9ce4_8422_2325, step) as i64,
+impl MemberTopics {
+    fn new(metadata: &MemberMetadata, regexes: &BTreeMap<StrBytes, TopicNames>) -> MemberTopics {
+        MemberTopics {
+            named: metadata.topics.clone(),
+            matched: regexes.get(&metadata.regex).cloned().unwrap_or_default(),
+        }
+    }
+
+    /// Removes other topics from a target, and returns whether it had any.
+    fn trim(&self, context: &Context<'_>, target: &mut Partitions) -> bool {
+        let is_kept = |name: &str| self.named.includes(name) || self.matched.includes(name);
+        target.retain_topics(&context.shared.image, is_kept)
+    }
+
+    /// Returns the sorted indexes in `topics`, which is sorted by name.
+    fn indexes(&self, topics: &[Arc<TopicImage>]) -> Vec<usize> {
+        let index = |name: &StrBytes| {
+            topics
+                .binary_search_by_key(&name.as_str(), |it| &*it.name)
+                .ok()
+        };
+        let names = self.named.iter().chain(self.matched.iter());
+        let mut indexes: Vec<usize> = names.filter_map(index).collect();
+        indexes.sort_unstable();
+        indexes.dedup();
+        indexes
+    }
+}
+
+pub(in crate::coordinator::groups) struct TargetJob {
+    epoch: i32,
+    assignor: ServerAssignor,
+    topics: Vec<Arc<TopicImage>>,
+    /// With the previous targets before the job has run, and the new ones afterwards.
+    members: BTreeMap<MemberKey, (MemberTopics, Partitions)>,
+}
+
+impl TargetJob {
+    pub(in crate::coordinator::groups) fn run(mut self) -> TargetJob {
+        let topics = &self.topics;
+        let by_id: BTreeMap<TopicId, usize> =
+            topics.iter().map(|it| it.topic_id).zip(0..).collect();
+        let (mut members, mut previous, mut indexes) = (Vec::new(), None, Vec::new());
+        for (subscribed, target) in self.members.values() {
+            if previous.replace(subscribed) != Some(subscribed) {
+                indexes = subscribed.indexes(topics);
+            }
+            let owned = target
+                .iter()
+                .filter_map(|(id, number)| Some((*by_id.get(&id)?, number)));
+            members.push(assignor::Member {
+                topics: indexes.clone(),
+                owned: owned.collect(),
+            });
+        }
+        let counts: Vec<i32> = topics.iter().map(|it| it.partitions.len() as i32).collect();
+        let assignment = match self.assignor {
+            ServerAssignor::Uniform => assignor::sticky(&counts, &members),
+            ServerAssignor::Range => assignor::range(&counts, &members),
+        };
+        for ((_, target), assigned) in self.members.values_mut().zip(assignment) {
+            let assigned = assigned.into_iter();
+            *target = assigned
+                .map(|(at, number)| (topics[at].topic_id, number))
+                .collect();
+        }
+        self
     }
 }
 
 impl ConsumerGroup {
-    /// Raises the group epoch if `has_changed` says that members or subscriptions have changed, or
-    /// if a subscribed topic has.
-    pub(in crate::coordinator::groups) fn update_epoch(
-        &mut self,
-        context: &mut Context<'_>,
-        has_changed: bool,
-    ) {
-        let has_changed = has_changed || self.epoch == 0;
-        let is_stale = self.topics_version != context.shared.topics_version;
-        if !has_changed && !is_stale {
-            return;
-        }
-        self.topics_version = context.shared.topics_version;
-        let has_new_matches = self.resolve_regexes(context, is_stale);
-        let hash = metadata_hash(&self.existing_topics(&context.shared.image));
-        if has_changed || has_new_matches || hash != self.metadata_hash {
-            // As in Kafka, epoch 1 stands for the new group without members.
-            self.epoch = self.epoch.max(1).saturating_add(1);
-            self.metadata_hash = hash;
-            context.rebalance_count += 1;
-            context.write(record::group_epoch(context.group_id, self.epoch, hash));
-        }
-    }
-
-    /// Matches the expressions again if `subscriber` is not the one that they were matched for.
-    pub(super) fn set_subscriber(&mut self, subscriber: &Option<Arc<Subscriber>>) {
-        let identities = [&self.subscriber, subscriber];
-        let [old, new] = identities.map(|it| it.as_ref().map(|it| (&it.principal, it.ip)));
-        if old != new {
-            self.subscriber.clone_from(subscriber);
-            self.topics_version = 0;
-        }
-    }
-
-    /// Matches new expressions, or all if `is_stale`. Returns whether any result has changed.
-    fn resolve_regexes(&mut self, context: &mut Context<'_>, is_stale: bool) -> bool {
-        let used = self.members.values().map(|member| &member.metadata.regex);
-        let used: BTreeSet<_> = used.filter(|regex| !regex.is_empty()).collect();
-        self.regexes.retain(|regex, _| {
-            if !used.contains(regex) {
-                context.write(Subject::Regex(regex).tombstone(context.group_id));
-            }
-            used.contains(regex)
-        });
-        let subscriber = self.subscriber.as_deref();
-        let mut has_changed = false;
-        for regex in used {
-            let before = self.regexes.get(regex);
-            if (is_stale || before.is_none())
-                && let Some(topics) = matching_topics(&context.shared.image, regex, subscriber)
-                && before != Some(&topics)
-            {
-                context.write(record::regex(
-                    context.group_id,
-                    regex,
-                    &topics,
-                    context.now.wall,
-                ));
-                self.regexes.insert(regex.clone(), topics);
-                has_changed = true;
-            }
-        }
-        has_changed
-    }
-
-    /// The subscribed topics that exist, sorted by name.
-    fn existing_topics(&self, image: &MetadataImage) -> Vec<Arc<TopicImage>> {
-        let names = self.subscribed_topics().into_iter();
-        names
-            .filter_map(|name| image.topic_by_name(&name).cloned())
-            .collect()
-    }
-
     /// The assignor that most members ask for, or the broker's first.
     pub(super) fn assignor(&self, settings: &GroupSettings) -> ServerAssignor {
         let votes = |assignor: &&ServerAssignor| {
@@ -131,68 +108,87 @@ impl ConsumerGroup {
         preferred.copied().unwrap_or(ServerAssignor::Uniform)
     }
 
-    /// Computes the target assignment if the group epoch has passed it.
+    pub(super) fn assignment_size(&self) -> usize {
+        let members = self.members.values().map(|member| {
+            let matched = self.regexes.get(&member.metadata.regex);
+            1 + member.metadata.topics.len() + matched.map_or(0, |topics| topics.len())
+        });
+        self.partition_count + members.sum::<usize>()
+    }
+
+    /// Computes or requests the target assignment if the group epoch has passed it.
     pub(in crate::coordinator::groups) fn update_target(&mut self, context: &mut Context<'_>) {
         if self.target_epoch >= self.epoch {
             return;
         }
-        let topics = self.existing_topics(&context.shared.image);
-        let indexed = || topics.iter().enumerate();
-        let by_name: BTreeMap<&str, usize> = indexed().map(|(at, it)| (&*it.name, at)).collect();
-        let by_id: BTreeMap<TopicId, usize> = indexed().map(|(at, it)| (it.topic_id, at)).collect();
-        // Static members come first, so that their ranges survive a change of their member IDs.
-        let dynamic = self
-            .members
-            .iter()
-            .filter(|(_, it)| it.metadata.instance_id.is_none());
-        let ids = self
-            .static_members
-            .values()
-            .chain(dynamic.map(|(id, _)| id));
-        let ids: Vec<StrBytes> = ids.cloned().collect();
-        let members = ids.iter().map(|id| {
-            let member = &self.members[id];
-            let subscribed = self
-                .topics_of(member)
-                .filter_map(|name| by_name.get(name.as_str()));
-            let owned = member.target.iter();
-            assignor::Member {
-                topics: subscribed
-                    .copied()
-                    .collect::<BTreeSet<_>>()
-                    .into_iter()
-                    .collect(),
-                owned: owned
-                    .filter_map(|(id, number)| Some((*by_id.get(&id)?, number)))
-                    .collect(),
-            }
+        let size = self.assignment_size();
+        if !context.is_large(size) {
+            context.output.add_work(size);
+            let job = self.target_job(context).run();
+            return self.store_target(context, job);
+        }
+        if self.target_epoch == 0 {
+            // A member with epoch 0 would join again. As in Kafka, epoch 1 assigns nothing.
+            self.target_epoch = 1;
+            context.write(record::target_epoch(context.group_id, self.target_epoch));
+        }
+        let timing = context.settings().consumer_timing(context.group_config());
+        let interval = Duration::from_millis(timing.assignment_interval_ms.unsigned_abs().into());
+        self.schedule.request(context, interval);
+    }
+
+    /// Takes the topics that a member has unsubscribed from out of its outdated target.
+    pub(super) fn trim_target(&mut self, context: &mut Context<'_>, id: &StrBytes) {
+        let member = self.members.get_mut(id).expect("the member was looked up");
+        if MemberTopics::new(&member.metadata, &self.regexes).trim(context, &mut member.target) {
+            context.write(record::target(context.group_id, id, &member.target));
+        }
+    }
+
+    pub(in crate::coordinator::groups) fn target_job(
+        &self,
+        context: &mut Context<'_>,
+    ) -> TargetJob {
+        let members = self.members.iter().map(|(id, member)| {
+            let key = MemberKey::new(id, member.metadata.instance_id.as_ref());
+            let topics = MemberTopics::new(&member.metadata, &self.regexes);
+            (key, (topics, member.target.clone()))
         });
-        let members: Vec<_> = members.collect();
-        let counts: Vec<i32> = topics
-            .iter()
-            .map(|topic| topic.partitions.len() as i32)
-            .collect();
-        let assignment = match self.assignor(context.settings()) {
-            ServerAssignor::Uniform => assignor::sticky(&counts, &members),
-            ServerAssignor::Range => assignor::range(&counts, &members),
-        };
-        for (id, assigned) in ids.iter().zip(assignment) {
-            let assigned = assigned.into_iter();
-            let target: Partitions = assigned
-                .map(|(at, number)| (topics[at].topic_id, number))
-                .collect();
-            let member = self.member_mut(id);
+        TargetJob {
+            epoch: self.epoch,
+            assignor: self.assignor(context.settings()),
+            topics: self.existing_topics(context),
+            members: members.collect(),
+        }
+    }
+
+    /// Stores the result of a job. Members may have joined, left or resubscribed since it began.
+    pub(in crate::coordinator::groups) fn store_target(
+        &mut self,
+        context: &mut Context<'_>,
+        mut job: TargetJob,
+    ) {
+        assert!(self.target_epoch < job.epoch && job.epoch <= self.epoch);
+        for (id, member) in &mut self.members {
+            let key = MemberKey::new(id, member.metadata.instance_id.as_ref());
+            let (assigned_for, target) = job.members.remove(&key).unzip();
+            let mut target = target.unwrap_or_default();
+            let topics = MemberTopics::new(&member.metadata, &self.regexes);
+            if assigned_for.as_ref() != Some(&topics) {
+                topics.trim(context, &mut target);
+            }
             if member.target != target {
                 context.write(record::target(context.group_id, id, &target));
                 member.target = target;
             }
         }
-        self.target_epoch = self.epoch;
-        context.write(record::target_epoch(context.group_id, self.target_epoch));
-        let (group, members) = (context.group_id, self.members.len());
+        self.target_epoch = job.epoch;
+        self.schedule.complete(context);
+        let (group, epoch, members) = (context.group_id, job.epoch, self.members.len());
+        context.write(record::target_epoch(group, epoch));
         logging::info!(
             ?group,
-            epoch = self.epoch,
+            epoch,
             members,
             "the group has a new target assignment"
         );

@@ -5,6 +5,7 @@ use crate::coordinator::groups::classic::Protocol;
 use crate::coordinator::groups::consumer::{
     ClassicMetadata, Current, MemberMetadata, MemberState, Partitions,
 };
+use crate::coordinator::groups::subscriptions::TopicNames;
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
 use crate::protocol::StrBytes;
@@ -83,13 +84,12 @@ pub(in crate::coordinator::groups) fn decode_metadata(
         rack_id: value.nullable_string()?,
         client_id: value.string()?,
         client_host: value.string()?,
-        topics: value.array(Reader::string)?,
+        topics: value.array(Reader::string)?.into_iter().collect(),
         regex: value.nullable_string()?.unwrap_or_default(),
         rebalance_timeout_ms: value.i32()?,
         assignor: value.nullable_string()?,
         classic: None,
     };
-    metadata.topics.sort();
     if let Some(mut field) = value.end()?
         && field.raw()? == [1]
     {
@@ -170,20 +170,17 @@ pub(in crate::coordinator::groups) fn regex(
 }
 
 /// Decodes the sorted topics that a regular expression matched.
-pub(in crate::coordinator::groups) fn decode_regex(
-    bytes: &[u8],
-) -> Result<Vec<StrBytes>, Unreadable> {
-    let mut topics = reader(bytes)?.array(Reader::string)?;
-    topics.sort();
-    Ok(topics)
+pub(in crate::coordinator::groups) fn decode_regex(bytes: &[u8]) -> Result<TopicNames, Unreadable> {
+    Ok(reader(bytes)?.array(Reader::string)?.into_iter().collect())
 }
 
 pub(super) fn write_partitions(value: &mut Writer, partitions: &Partitions) {
-    value.length(partitions.by_topic().count());
-    for (topic_id, numbers) in partitions.by_topic() {
+    value.length(partitions.topic_slices().count());
+    for topic in partitions.topic_slices() {
+        let (topic_id, _) = topic[0];
         value.raw(&topic_id.0);
-        value.length(numbers.len());
-        numbers.into_iter().for_each(|number| value.i32(number));
+        value.length(topic.len());
+        topic.iter().for_each(|&(_, number)| value.i32(number));
         value.end();
     }
 }

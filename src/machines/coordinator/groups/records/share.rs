@@ -49,15 +49,12 @@ pub(in crate::coordinator::groups) fn decode_subscription(
     bytes: &[u8],
 ) -> Result<Subscription, Unreadable> {
     let mut value = reader(bytes)?;
-    let mut subscription = Subscription {
+    Ok(Subscription {
         rack_id: value.nullable_string()?,
         client_id: value.string()?,
         client_host: value.string()?,
-        topics: value.array(Reader::string)?,
-    };
-    subscription.topics.sort();
-    subscription.topics.dedup();
-    Ok(subscription)
+        topics: value.array(Reader::string)?.into_iter().collect(),
+    })
 }
 
 pub(in crate::coordinator::groups) fn target(

@@ -1,16 +1,17 @@
-//! A share group's members, epochs and target assignment.
+//! A share group's members and epochs.
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::assignor;
 use super::tasks::{Task, Topics};
+use crate::coordinator::groups::assignment::Schedule;
 use crate::coordinator::groups::consumer::{Partitions, not_a_consumer_group};
 use crate::coordinator::groups::context::{Context, own};
-use crate::coordinator::groups::limits::{MEMBER_SIZE, PARTITION_SIZE, STRING_SIZE};
+use crate::coordinator::groups::limits::{MEMBER_SIZE, SHARED_PARTITION_SIZE};
 use crate::coordinator::groups::offset_requests;
 use crate::coordinator::groups::offsets::Offsets;
 use crate::coordinator::groups::records::{Subject, share as record};
 use crate::coordinator::groups::request::{Client, GroupCall, GroupRequest, GroupResponse};
+use crate::coordinator::groups::subscriptions::{Subscriptions, TopicNames};
 use crate::coordinator::machine::{Failure, Token};
 use crate::protocol::messages::TopicName;
 use crate::protocol::messages::share_group_describe_response::{
@@ -25,15 +26,13 @@ pub(in crate::coordinator::groups) struct Subscription {
     pub(in crate::coordinator::groups) rack_id: Option<StrBytes>,
     pub(in crate::coordinator::groups) client_id: StrBytes,
     pub(in crate::coordinator::groups) client_host: StrBytes,
-    /// Sorted, without duplicates.
-    pub(in crate::coordinator::groups) topics: Vec<StrBytes>,
+    pub(in crate::coordinator::groups) topics: TopicNames,
 }
 
 impl Subscription {
     pub(super) fn size(&self) -> usize {
-        let topics = self.topics.iter().map(|topic| STRING_SIZE + topic.len());
         let rack_id = self.rack_id.as_deref().map_or(0, str::len);
-        MEMBER_SIZE + rack_id + self.client_id.len() + topics.sum::<usize>()
+        MEMBER_SIZE + rack_id + self.client_id.len() + self.topics.size_per_member()
     }
 }
 
@@ -59,9 +58,13 @@ pub(in crate::coordinator::groups) struct ShareGroup {
     /// The group epoch for which the members' targets were computed.
     pub(in crate::coordinator::groups) target_epoch: i32,
     pub(in crate::coordinator::groups) members: BTreeMap<StrBytes, ShareMember>,
+    pub(super) subscriptions: Subscriptions,
     pub(in crate::coordinator::groups) topics: Topics,
     /// The coordinator's `topics_version` when the targets were last checked; 0 forces a check.
     pub(super) topics_version: u64,
+    /// Whether partitions may have changed since the latest assignment began.
+    pub(super) has_new_partitions: bool,
+    pub(in crate::coordinator::groups) schedule: Schedule,
     pub(super) task: Option<Task>,
     /// The requests that need a task of their own, and wait for the current one.
     pub(in crate::coordinator::groups) waiting: VecDeque<(Token, GroupRequest)>,
@@ -77,14 +80,21 @@ pub(in crate::coordinator::groups) fn not_a_share_group(context: &Context<'_>) -
 }
 
 impl ShareGroup {
+    pub(in crate::coordinator::groups) fn check_invariants(&self) {
+        let lists = self.members.values().map(|it| &it.subscription.topics);
+        self.subscriptions.check_invariants(lists);
+        assert!(self.target_epoch <= self.epoch, "{self:?}");
+    }
+
     /// The estimated memory of the members and the share partitions in bytes.
     pub(in crate::coordinator::groups) fn size(&self) -> usize {
         let members = self.members.iter().map(|(id, member)| {
             let partition_count = member.target.len() + member.assigned.partitions.len();
-            id.len() + member.subscription.size() + partition_count * PARTITION_SIZE
+            id.len() + member.subscription.size() + partition_count * SHARED_PARTITION_SIZE
         });
         members
             .chain(self.topics.values().map(|topic| topic.size()))
+            .chain([self.subscriptions.size()])
             .sum()
     }
 
@@ -133,61 +143,16 @@ impl ShareGroup {
         context.write(record::group_epoch(context.group_id, self.epoch));
         // No heartbeat will compute the assignment of an empty group.
         if self.members.is_empty() {
+            self.schedule = Schedule::default();
             self.target_epoch = self.epoch;
-            context.write(record::target_epoch(context.group_id, self.epoch));
-        }
-    }
-
-    /// Brings the targets up to date with the members, the topics and the initialized partitions.
-    pub(super) fn update_targets(&mut self, context: &mut Context<'_>) {
-        if self.epoch == self.target_epoch && self.topics_version == context.shared.topics_version {
-            return;
-        }
-        self.topics_version = context.shared.topics_version;
-        let mut subscribers = BTreeMap::<StrBytes, Vec<usize>>::new();
-        for (index, member) in self.members.values().enumerate() {
-            for topic in &member.subscription.topics {
-                match subscribers.get_mut(topic) {
-                    Some(indexes) => indexes.push(index),
-                    None => drop(subscribers.insert(topic.clone(), vec![index])),
-                }
-            }
-        }
-        self.add_partitions(context, subscribers.keys());
-        let mut targets = vec![Vec::new(); self.members.len()];
-        for (name, indexes) in &subscribers {
-            let topic = context.shared.image.topic_by_name(name);
-            let Some((id, state)) = topic.and_then(|it| self.topics.get_key_value(&it.topic_id))
-            else {
-                continue;
-            };
-            let partitions: Vec<_> = state.initialized.iter().map(|&it| (*id, it)).collect();
-            for (position, &index) in indexes.iter().enumerate() {
-                let range = assignor::partitions_of(position, indexes.len(), partitions.len());
-                targets[index].extend_from_slice(&partitions[range]);
-            }
-        }
-        let mut has_changed = false;
-        for ((id, member), target) in self.members.iter_mut().zip(targets) {
-            let target = Partitions::from_iter(target);
-            if member.target != target {
-                context.write(record::target(context.group_id, id, &target));
-                (member.target, has_changed) = (target, true);
-            }
-        }
-        if has_changed && self.epoch == self.target_epoch {
-            self.raise_epoch(context);
-        }
-        if self.epoch != self.target_epoch {
-            self.target_epoch = self.epoch;
-            context.rebalance_count += 1;
             context.write(record::target_epoch(context.group_id, self.epoch));
         }
     }
 
     pub(super) fn remove_members(&mut self, context: &mut Context<'_>, ids: &[StrBytes]) {
         for id in ids {
-            self.members.remove(id);
+            let member = self.members.remove(id).expect("the member was looked up");
+            self.subscriptions.remove(&member.subscription.topics);
             for subject in [
                 Subject::ShareAssignment(id),
                 Subject::ShareTarget(id),
@@ -231,6 +196,9 @@ impl ShareGroup {
             Some(at) => context.wake_by(at),
             None => {}
         }
+        if self.schedule.is_waiting() {
+            self.update_target(context);
+        }
     }
 
     fn describe(&self, context: &Context<'_>) -> DescribedGroup {
@@ -254,7 +222,7 @@ impl ShareGroup {
                 .with_client_id(subscription.client_id)
                 .with_client_host(subscription.client_host)
                 .with_subscribed_topic_names(
-                    subscription.topics.into_iter().map(TopicName).collect(),
+                    subscription.topics.iter().cloned().map(TopicName).collect(),
                 )
                 .with_assignment(Assignment::default().with_topic_partitions(topics.collect()))
         });

@@ -73,12 +73,10 @@ fn check_epoch(assigned: &Assigned, epoch: i32) -> Result<(), Failure> {
 
 /// Applies the fields that a request carries. It omits those that have not changed.
 fn updated(before: Subscription, client: &Client, request: &Request) -> Subscription {
-    let topics = request.subscribed_topic_names.as_ref().map(|names| {
-        let mut topics: Vec<_> = names.iter().map(|name| own(name)).collect();
-        topics.sort();
-        topics.dedup();
-        topics
-    });
+    let topics = request
+        .subscribed_topic_names
+        .as_ref()
+        .map(|names| names.iter().map(|name| own(name)).collect());
     Subscription {
         rack_id: request.rack_id.as_deref().map(own).or(before.rack_id),
         client_id: own(&client.id),
@@ -123,7 +121,11 @@ impl ShareGroup {
             _ => check_epoch(&self.member(context, &id)?.assigned, epoch)?,
         }
         self.subscribe(context, &id, client, request)?;
-        self.update_targets(context);
+        self.update_target(context);
+        if let Some(names) = &request.subscribed_topic_names {
+            context.output.add_work(names.len());
+            self.trim_target(context, &id);
+        }
         let settings = context.settings().share.of_group(context.group_config());
         let interval_ms = match self.task.is_some() && !self.is_failing {
             true => settings.heartbeat_interval_ms.min(INITIALIZING_INTERVAL_MS),
@@ -137,7 +139,9 @@ impl ShareGroup {
         // A client sends its topics again after an error, and then needs the assignment too.
         let mut is_news =
             request.subscribed_topic_names.is_some() || epoch != member.assigned.epoch;
-        if member.assigned.epoch != self.target_epoch {
+        let is_trimmed = member.assigned.partitions.len() > member.target.len();
+        if member.assigned.epoch != self.target_epoch || is_trimmed {
+            context.output.add_work(member.target.len());
             is_news |= member.assigned.partitions != member.target;
             member.assigned = Assigned {
                 epoch: self.target_epoch,
@@ -177,17 +181,22 @@ impl ShareGroup {
                 message,
             ));
         }
-        let after = updated(before.cloned().unwrap_or_default(), client, request);
+        let mut after = updated(before.cloned().unwrap_or_default(), client, request);
         if before == Some(&after) {
             return Ok(());
         }
+        let old_topics = before.map(|it| &it.topics);
+        let (freed, added) = self.subscriptions.size_change(old_topics, &after.topics);
         context.reserve(
-            before.map_or(0, |it| id.len() + it.size()),
-            id.len() + after.size(),
+            before.map_or(0, |it| id.len() + it.size()) + freed,
+            id.len() + after.size() + added,
         )?;
         let has_other_topics = before.is_none_or(|before| before.topics != after.topics);
         context.write(record::subscription(context.group_id, id, &after));
-        self.members.entry(id.clone()).or_default().subscription = after;
+        let member = self.members.entry(id.clone()).or_default();
+        self.subscriptions.add(&mut after.topics);
+        self.subscriptions.remove(&member.subscription.topics);
+        member.subscription = after;
         if has_other_topics {
             self.raise_epoch(context);
         }

@@ -14,11 +14,13 @@ mod deleted;
 mod group;
 mod heartbeat;
 mod stored;
+mod target;
 mod tasks;
 
 pub(super) use deleted::DeletedEpochs;
 pub(super) use group::{Assigned, ShareGroup, Subscription, not_a_share_group};
 pub(super) use heartbeat::validate_heartbeat;
 pub(super) use stored::StoredShareGroup;
+pub(super) use target::TargetJob;
 pub use tasks::{ShareFailures, ShareTask};
 pub(super) use tasks::{TopicState, Topics};

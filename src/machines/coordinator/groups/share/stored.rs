@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use super::group::{Assigned, ShareGroup, ShareMember, Subscription};
 use super::tasks::Topics;
 use crate::coordinator::groups::consumer::{Partitions, set_or_remove};
+use crate::coordinator::groups::context::own;
 use crate::coordinator::groups::records::{Subject, consumer, share as record};
+use crate::coordinator::groups::subscriptions::Subscriptions;
 use crate::coordinator::machine::Unreadable;
 use crate::protocol::StrBytes;
 
@@ -16,6 +18,8 @@ pub(in crate::coordinator::groups) struct StoredShareGroup {
     target_epoch: Option<i32>,
     topics: Option<Topics>,
     subscriptions: BTreeMap<StrBytes, Subscription>,
+    /// The lists of topics in `subscriptions`.
+    lists: Subscriptions,
     targets: BTreeMap<StrBytes, Partitions>,
     assigned: BTreeMap<StrBytes, Assigned>,
 }
@@ -32,11 +36,16 @@ impl StoredShareGroup {
             Subject::ShareTargetEpoch => self.target_epoch = epoch()?,
             Subject::ShareTopics => self.topics = value.map(record::decode_topics).transpose()?,
             Subject::ShareMember(id) => {
-                set_or_remove(
-                    &mut self.subscriptions,
-                    id,
-                    value.map(record::decode_subscription),
-                )?;
+                let replaced = match value.map(record::decode_subscription).transpose()? {
+                    Some(mut subscription) => {
+                        self.lists.add(&mut subscription.topics);
+                        self.subscriptions.insert(own(id), subscription)
+                    }
+                    None => self.subscriptions.remove(id.as_bytes()),
+                };
+                if let Some(replaced) = replaced {
+                    self.lists.remove(&replaced.topics);
+                }
             }
             Subject::ShareTarget(id) => {
                 set_or_remove(&mut self.targets, id, value.map(consumer::decode_target))?;
@@ -72,6 +81,7 @@ impl From<StoredShareGroup> for ShareGroup {
         });
         ShareGroup {
             members: members.collect(),
+            subscriptions: stored.lists,
             epoch: stored.epoch.unwrap_or(0),
             target_epoch: stored.target_epoch.unwrap_or(0),
             topics: stored.topics.unwrap_or_default(),

@@ -147,11 +147,9 @@ impl ShareGroup {
     }
 
     /// Begins to initialize the new partitions of the subscribed topics.
-    pub(super) fn add_partitions<'a>(
-        &mut self,
-        context: &mut Context<'_>,
-        names: impl Iterator<Item = &'a StrBytes>,
-    ) {
+    pub(super) fn add_partitions(&mut self, context: &mut Context<'_>) {
+        let names = self.subscriptions.topics();
+        context.output.add_work(2 * names.len());
         let image = Arc::clone(&context.shared.image);
         let mut partitions = Vec::new();
         for topic in names.filter_map(|name| image.topic_by_name(name)) {
@@ -161,6 +159,7 @@ impl ShareGroup {
                 partitions.extend((0..count as i32).map(|index| partition(id, index)));
             }
         }
+        context.output.add_work(partitions.len());
         match self.mark_initializing(context, partitions) {
             Ok(()) => self.start_background_task(context),
             Err(failure) => self.retry_later(context, &failure),

@@ -6,6 +6,7 @@ use super::layout::Layout;
 use super::member::{Current, MemberState, StreamsMember};
 use super::topology;
 use crate::config::StreamsSettings;
+use crate::coordinator::groups::assignment::Schedule;
 use crate::coordinator::groups::context::Context;
 use crate::coordinator::groups::records::{Subject, streams as record};
 use crate::coordinator::machine::Failure;
@@ -36,14 +37,14 @@ pub(in crate::coordinator::groups) struct StreamsGroup {
     /// Member IDs by instance ID.
     pub(super) static_members: BTreeMap<StrBytes, StrBytes>,
     pub(in crate::coordinator::groups) topology: Topology,
-    topology_size: usize,
+    pub(super) topology_size: usize,
     pub(super) layout: Layout,
     /// The metadata hash and the `topics_version` that `layout` reflects.
     pub(super) layout_hash: Option<i64>,
     pub(super) topics_version: u64,
     /// The end of the initial rebalance delay.
     pub(super) delayed_until: Option<Monotonic>,
-    pub(super) assigned_at: Option<Monotonic>,
+    pub(in crate::coordinator::groups) schedule: Schedule,
     /// Changes with the members' endpoints and the tasks at them.
     pub(super) endpoint_epoch: i32,
     /// The first member that requested a shutdown since the group was last empty.
@@ -187,7 +188,8 @@ impl StreamsGroup {
         }
         self.raise_epoch(context);
         if self.members.is_empty() {
-            (self.shutdown_by, self.assigned_at, self.delayed_until) = (None, None, None);
+            (self.shutdown_by, self.delayed_until) = (None, None);
+            self.schedule = Schedule::default();
             self.target_epoch = self.epoch.number;
             context.write(record::target_epoch(context.group_id, self.target_epoch, 0));
         }
@@ -252,6 +254,9 @@ impl StreamsGroup {
                 self.update_target(context);
             }
             Some(end) => context.wake_by(end),
+            None if self.schedule.is_waiting() => {
+                self.update_target(context);
+            }
             None => {}
         }
     }

@@ -17,6 +17,12 @@ use crate::protocol::latest::StreamsGroupHeartbeatRequest as Request;
 use crate::protocol::latest::streams_group_heartbeat_request::TaskOffset;
 use crate::types::KafkaErrorCode;
 
+/// The bytes of a topology's estimated memory that cost one unit of work to validate and compare.
+const TOPOLOGY_BYTES_PER_WORK: usize = 64;
+
+/// The work of listing the partitions of one task at its endpoint.
+const ENDPOINT_TASK_WORK: usize = 4;
+
 /// A heartbeat that has passed its checks.
 struct Update {
     id: StrBytes,
@@ -169,6 +175,11 @@ impl StreamsGroup {
             check_epoch(&member.current, request.member_epoch, owned.as_ref())?;
             Some(id.clone())
         };
+        if request.topology.is_some() {
+            context
+                .output
+                .add_work(self.topology_size / TOPOLOGY_BYTES_PER_WORK);
+        }
         if let Some(topology) = &request.topology
             && topology.epoch >= self.topology.epoch
             && record::copy_topology(topology) != self.topology
@@ -324,6 +335,9 @@ impl StreamsGroup {
         }
         heartbeat.response.endpoint_information_epoch = self.endpoint_epoch;
         if has_stale_endpoints || request.endpoint_information_epoch != self.endpoint_epoch {
+            context
+                .output
+                .add_work(self.held_count() * ENDPOINT_TASK_WORK);
             heartbeat.response.partitions_by_user_endpoint =
                 Some(self.endpoints(&context.shared.image));
         }
@@ -332,6 +346,7 @@ impl StreamsGroup {
             heartbeat.add_status(StatusCode::AssignmentDelayed, detail);
         }
         self.add_statuses(context, client, &mut heartbeat);
+        context.output.add_work(heartbeat.missing_topics.len());
         heartbeat
     }
 

@@ -29,5 +29,6 @@ pub(super) use group::{GroupEpoch, StreamsGroup, not_a_streams_group};
 pub(super) use member::{Current, MemberMetadata, MemberState, Role, TaskId, Tasks};
 pub use response::StreamsHeartbeat;
 pub(super) use stored::StoredStreamsGroup;
+pub(super) use target::TargetJob;
 pub use topology::topology_topics;
 pub(super) use validate::validate_heartbeat;

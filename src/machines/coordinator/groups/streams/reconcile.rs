@@ -27,6 +27,7 @@ impl StreamsGroup {
         if current.is_reconciled_to(self.target_epoch) || must_revoke(current, owned) {
             return;
         }
+        context.output.add_work(self.held_count());
         let available = self.available_tasks(id);
         let mut next = Current {
             previous_epoch: current.epoch,
@@ -71,6 +72,14 @@ impl StreamsGroup {
         });
         next.active_since = since.collect();
         self.set_current(context, id, next);
+    }
+
+    /// Returns the number of tasks that all members hold, in any role.
+    pub(super) fn held_count(&self) -> usize {
+        let currents = self.members.values().map(|member| &member.current);
+        currents
+            .map(|it| it.assigned.len() + it.revoking.len())
+            .sum()
     }
 
     /// Returns the part of a member's target that it has already, or that no other member blocks.

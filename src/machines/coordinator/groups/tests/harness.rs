@@ -9,8 +9,8 @@ use bytes::Bytes;
 use crate::config::{BrokerConfig, GroupSettings};
 use crate::coordinator::groups::group::Group;
 use crate::coordinator::groups::{
-    Client, GroupCall, GroupCoordinator, GroupLoader, GroupRequest, GroupResponse, ShareFailures,
-    ShareTask,
+    AssignmentJob, Client, GroupCall, GroupCoordinator, GroupLoader, GroupRequest, GroupResponse,
+    ShareFailures, ShareTask,
 };
 use crate::coordinator::machine::{Loader, Now, Output, Record, StateMachine, StoredRecord, Token};
 use crate::coordinator::{Failure, MemoryBudget};
@@ -34,6 +34,9 @@ use crate::types::{DirectoryId, KafkaErrorCode, Monotonic, TopicId};
 pub(super) const SESSION_MS: i32 = 10_000;
 pub(super) const REBALANCE_MS: i32 = 30_000;
 
+/// Makes every group with members large.
+pub(super) const OFFLOADED: &str = "group.assignment.inline.max.size=0";
+
 /// The ID of topic `t`, which has four partitions.
 pub(super) const T: TopicId = TopicId([1; 16]);
 
@@ -49,6 +52,9 @@ pub(super) struct Harness {
     pub(super) responses: BTreeMap<Token, Result<GroupResponse, Failure>>,
     /// The task that the coordinator waits for.
     pub(super) task: Option<ShareTask>,
+    /// The groups whose assignments are due, and the job that has begun.
+    pub(super) due: Vec<StrBytes>,
+    job: Option<(StrBytes, AssignmentJob)>,
     pub(super) image: MetadataImage,
     pub(super) api_version: i16,
     /// The group that requests go to.
@@ -77,6 +83,8 @@ impl Harness {
             log: Vec::new(),
             responses: BTreeMap::new(),
             task: None,
+            due: Vec::new(),
+            job: None,
             image: MetadataImage::default(),
             api_version: 9,
             group_id: text("g"),
@@ -137,6 +145,7 @@ impl Harness {
     pub(super) fn restart(&mut self) {
         let (coordinator, output) = self.load(|| false);
         (self.coordinator, self.task) = (coordinator, None);
+        (self.due, self.job) = (Vec::new(), None);
         self.take(output);
     }
 
@@ -147,9 +156,31 @@ impl Harness {
         self.take(output);
     }
 
+    /// Finishes the assignment that has begun, or else begins one that is due.
+    pub(super) fn step_assignment(&mut self) {
+        let (coordinator, mut output) = (&mut self.coordinator, Output::default());
+        if let Some((group_id, job)) = self.job.take() {
+            coordinator.finish_assignment(self.now, &group_id, job.run(), &mut output);
+        } else if let Some(group_id) = self.due.pop() {
+            let job = coordinator.begin_assignment(self.now, &group_id, &mut output);
+            self.job = job.map(|job| (group_id, job));
+        }
+        self.take(output);
+    }
+
+    pub(super) fn finish_assignments(&mut self) {
+        while self.job.is_some() || !self.due.is_empty() {
+            self.step_assignment();
+        }
+    }
+
     fn take(&mut self, output: Output<GroupResponse>) {
         self.log.extend(output.records);
         for effect in output.effects {
+            if let GroupResponse::AssignmentDue(due) = effect {
+                self.due.push(due.group_id);
+                continue;
+            }
             assert!(
                 self.task.replace(effect.try_into().unwrap()).is_none(),
                 "two tasks"

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use fastrand::Rng;
 
 use super::harness::*;
+use crate::coordinator::StateMachine;
 use crate::coordinator::groups::group::Membership;
 use crate::coordinator::groups::{GroupCall, GroupCoordinator};
 use crate::protocol::StrBytes;
@@ -119,13 +120,23 @@ fn assert_one_owner(it: &Harness) {
 #[test]
 fn any_requests_leave_one_owner_a_loadable_log_and_no_request_waiting() {
     let mut states = BTreeSet::new();
-    for seed in 0..60 {
-        let (mut it, mut random) = (Harness::new(&["group.max.size=4"]), Rng::with_seed(seed));
+    for seed in 0..90 {
+        let options: &[&str] = match seed {
+            0..60 => &["group.max.size=4"],
+            60..75 => &["group.max.size=4", OFFLOADED],
+            // The group is large from its second or third member on.
+            _ => &["group.max.size=4", "group.assignment.inline.max.size=8"],
+        };
+        let (mut it, mut random) = (Harness::new(options), Rng::with_seed(seed));
         let mut unanswered = BTreeSet::new();
         for step in 0..300 {
             let before = it.next_token;
             act(&mut it, &mut random);
             unanswered.extend((before < it.next_token).then_some(it.next_token));
+            if step % 3 == 0 {
+                it.step_assignment();
+            }
+            it.coordinator.check_invariants();
             states.insert(it.state());
             assert_one_owner(&it);
             if step % 20 == 0 {

@@ -104,6 +104,47 @@ fn partitions_are_assigned_after_their_state_is_initialized() {
 }
 
 #[test]
+fn a_large_assignment_is_computed_by_the_driver_after_the_interval() {
+    let mut it = Harness::new(&[OFFLOADED]);
+    assert_eq!(share(&mut it, "a", 0), Ok((1, Some(vec![]))));
+    // The partitions become ready during the first job.
+    it.step_assignment();
+    it.finish_task(ShareFailures::new());
+    it.finish_assignments();
+    assert_eq!(share(&mut it, "a", 1), Ok((2, None)));
+    it.pass(1000);
+    // A member joins during the second.
+    it.step_assignment();
+    assert_eq!(share(&mut it, "b", 0), Ok((2, Some(vec![]))));
+    it.finish_assignments();
+    it.pass(1000);
+    it.finish_assignments();
+    assert_eq!(share(&mut it, "a", 2), Ok((3, Some(vec![0, 1]))));
+    assert_eq!(share(&mut it, "b", 2), Ok((3, Some(vec![2, 3]))));
+    let moved: ShareGroupHeartbeatResponse = it.call(heartbeat("b", 3, &["other"])).unwrap();
+    assert!(moved.assignment.unwrap().topic_partitions.is_empty());
+    it.restart();
+    it.coordinator.check_invariants();
+    assert_eq!(share(&mut it, "a", 3), Ok((3, None)));
+    it.finish_assignments();
+    assert_eq!(share(&mut it, "a", 3), Ok((4, Some(vec![0, 1, 2, 3]))));
+}
+
+#[test]
+fn equal_subscriptions_are_charged_once() {
+    let mut it = Harness::new(&["group.coordinator.memory.bytes=1048576"]);
+    let names: Vec<_> = (0..500).map(|number| format!("{number:0100}")).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    for number in 0..20 {
+        it.call::<ShareGroupHeartbeatResponse>(heartbeat(&number.to_string(), 0, &names))
+            .unwrap();
+    }
+    let size = it.coordinator.memory_size();
+    it.restart();
+    assert_eq!(it.coordinator.memory_size(), size);
+}
+
+#[test]
 fn members_share_partitions_and_are_fenced_by_epoch_and_timeout() {
     let mut it = used_group();
     assert_eq!(share(&mut it, "a", 0), Ok((4, Some(vec![0, 1, 2, 3]))));

@@ -110,6 +110,7 @@ impl Thread {
 fn settle(it: &mut Harness, threads: &mut [Thread]) {
     for _ in 0..12 {
         threads.iter_mut().for_each(|thread| thread.beat(it));
+        it.finish_assignments();
         it.pass(5000);
     }
     assert_eq!(it.state(), "streams Stable");
@@ -152,16 +153,19 @@ fn copies(threads: &[Thread]) -> Vec<usize> {
 
 #[test]
 fn tasks_never_collide_and_end_balanced_despite_lost_responses_and_restarts() {
-    for seed in 0..60 {
+    for seed in 0..80 {
         let mut random = Rng::with_seed(seed);
         let standby_count = random.usize(..3);
-        let it = &mut harness(&[&format!(
-            "group.streams.num.standby.replicas={standby_count}"
-        )]);
+        let standbys = format!("group.streams.num.standby.replicas={standby_count}");
+        let options = [standbys.as_str(), OFFLOADED];
+        let it = &mut harness(&options[..if seed < 60 { 1 } else { 2 }]);
         let mut threads = ["a1", "a2", "b1", "b2", "c1"].map(Thread::new);
         let threads = &mut threads[..random.usize(2..=5)];
         threads[0].beat(it);
-        for _ in 0..150 {
+        for step in 0..150 {
+            if step % 3 == 0 {
+                it.step_assignment();
+            }
             let index = random.usize(..threads.len());
             let thread = &mut threads[index];
             match random.u8(..20) {
@@ -211,6 +215,24 @@ fn a_standby_replaces_a_member_that_timed_out_and_other_tasks_stay() {
             .map(|it| BTreeSet::from_iter(it.active.clone())),
         expected
     );
+}
+
+#[test]
+fn a_large_assignment_is_computed_by_the_driver_after_the_interval() {
+    let it = &mut Harness::new(&[OFFLOADED, "group.streams.initial.rebalance.delay.ms=0"]);
+    it.create_topic("log", TopicId([2; 16]), 4);
+    let [mut a, mut b] = ["a", "b"].map(Thread::new);
+    a.beat(it);
+    assert_eq!((a.epoch, a.active.len()), (1, 0));
+    it.step_assignment();
+    b.beat(it);
+    it.finish_assignments();
+    a.beat(it);
+    assert_eq!((a.epoch, a.active.len()), (2, 4));
+    it.pass(1000);
+    it.finish_assignments();
+    a.beat(it);
+    assert_eq!(a.active.len(), 2);
 }
 
 #[test]
