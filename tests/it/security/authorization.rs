@@ -272,7 +272,16 @@ const WITHOUT_CASE: &[Api] = &[
     Api::PushTelemetry,
 ];
 
-const SETTINGS: [&str; 4] = [
+const SETTINGS: [&str; 12] = [
+    // On a slow machine, no write may time out, and no member may expire within a case.
+    "offsets.commit.timeout.ms=600000",
+    "share.coordinator.write.timeout.ms=600000",
+    "group.consumer.max.session.timeout.ms=3600000",
+    "group.consumer.session.timeout.ms=3600000",
+    "group.share.max.session.timeout.ms=3600000",
+    "group.share.session.timeout.ms=3600000",
+    "group.streams.max.session.timeout.ms=3600000",
+    "group.streams.session.timeout.ms=3600000",
     "metrics.client.telemetry.enable=true",
     "share.coordinator.state.topic.num.partitions=1",
     "offsets.topic.num.partitions=1",
@@ -305,7 +314,7 @@ fn fresh_topics(wire: &mut Wire) -> Topic {
     probes::delete_if_present(wire, "t");
     probes::delete_if_present(wire, "new");
     let topic = create(wire, "t", 1, &[]);
-    group_probes::prepare(wire);
+    group_probes::prepare(wire, &topic);
     security_probes::prepare(wire);
     topic
 }

@@ -6,29 +6,38 @@ use kafka_protocol::messages::offset_delete_request::{
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::*;
 
+use crate::eventually;
 use crate::groups::coordinator::{commit, committed, group};
 use crate::topics::{Topic, text, topic_name};
 use crate::wire::Wire;
 
 /// Gives `g` an offset of `t`, and makes `active` a group whose member is assigned `t`.
-pub(super) fn prepare(wire: &mut Wire) {
+pub(super) fn prepare(wire: &mut Wire, topic: &Topic) {
     committed(wire, "g");
     assert_eq!(commit(wire, "g", 1), 0);
-    assert_eq!(join_consumer_group(wire, "active"), 0);
+    eventually("the member is assigned the new topic", || {
+        let response = join_consumer_group(wire, "active");
+        assert_eq!(response.error_code, 0);
+        let topics = response.assignment?.topic_partitions;
+        topics
+            .iter()
+            .any(|it| it.topic_id == topic.id)
+            .then_some(())
+    });
 }
 
-fn join_consumer_group(wire: &mut Wire, id: &str) -> i32 {
+fn join_consumer_group(wire: &mut Wire, id: &str) -> ConsumerGroupHeartbeatResponse {
     let request = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(group(id))
         .with_member_id(text("m"))
         .with_rebalance_timeout_ms(60_000)
         .with_subscribed_topic_names(Some(vec![topic_name("t")]))
         .with_topic_partitions(Some(Vec::new()));
-    wire.call(1, &request).error_code.into()
+    wire.call(1, &request)
 }
 
 pub(super) fn consumer_heartbeat(wire: &mut Wire, _: &Topic) -> i32 {
-    join_consumer_group(wire, "active")
+    join_consumer_group(wire, "active").error_code.into()
 }
 
 pub(super) fn describe_consumer_group(wire: &mut Wire, _: &Topic) -> i32 {
