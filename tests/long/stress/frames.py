@@ -26,11 +26,12 @@ def frame(api, version, body, correlation_id=1):
     return struct.pack(">i", len(request)) + request
 
 
-def batch(values, codec="none"):
-    """A record batch of these values, by no producer in particular."""
+def batch(values, codec="none", producer_id=-1):
+    """A record batch of these values, which is the first of its producer if it has one."""
+    first = min(producer_id, 0)
     builder = DefaultRecordBatchBuilder(
-        magic=2, compression_type=CODECS[codec], is_transactional=0, producer_id=-1,
-        producer_epoch=-1, base_sequence=-1, batch_size=BATCH_SIZE_MAX,
+        magic=2, compression_type=CODECS[codec], is_transactional=0, producer_id=producer_id,
+        producer_epoch=first, base_sequence=first, batch_size=BATCH_SIZE_MAX,
     )
     now = int(time.time() * 1000)
     for index, value in enumerate(values):

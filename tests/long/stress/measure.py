@@ -28,6 +28,11 @@ def resident_size(pid):
     raise RuntimeError(f"process {pid} has ended")
 
 
+def cpu_clock(pid):
+    """Returns the ID of a process's CPU clock, as clock_getcpuclockid(3) does on Linux."""
+    return ~pid << 3 | 2
+
+
 def percentile(values, share):
     return sorted(values)[min(len(values) - 1, int(len(values) * share))]
 
@@ -54,30 +59,30 @@ class Memory(threading.Thread):
         return self.largest
 
 
-def probe(address, is_over, answers):
+def probe(address, is_over, answers, clock):
     """Produces a record with acks=all at a steady pace; puts (time, seconds) of each answer."""
     connection = frames.Connection(address)
     request = frames.produce(PROBE_TOPIC, {0: frames.batch([b"probe"])})
     found = []
     next_at = time.monotonic()
     while not is_over.is_set():
-        began = time.monotonic()
+        began, reading = time.monotonic(), time.clock_gettime(clock)
         errors = frames.produce_errors(connection.ask(request))
         assert errors == {0: 0}, f"the probe was refused: {errors}"
-        found.append((began, time.monotonic() - began))
+        found.append((began, time.clock_gettime(clock) - reading))
         next_at = max(next_at + PROBE_INTERVAL_S, time.monotonic())
         time.sleep(max(0, next_at - time.monotonic()))
     answers.put(found)
 
 
 class Probe:
-    """An unrelated connection, from its making to `stop`."""
+    """An unrelated connection, from its making to `stop`. Its waits are read from `clock`."""
 
-    def __init__(self, address):
+    def __init__(self, address, clock=time.CLOCK_MONOTONIC):
         self.is_over = multiprocessing.Event()
         self.answers = multiprocessing.Queue()
         self.process = multiprocessing.Process(
-            target=probe, args=(address, self.is_over, self.answers), daemon=True
+            target=probe, args=(address, self.is_over, self.answers, clock), daemon=True
         )
         self.process.start()
 
