@@ -77,6 +77,10 @@ fn shards_and_directories_on_one_disk_keep_the_reserve() {
         sim.run(MachineId::FIRST, |reactor| async move {
             let mut client = Client::connect(&reactor, 1).await;
             fill(&reactor).await;
+            assert!(free_bytes(&reactor).await >= RESERVE - MIB / 2);
+            // Writes into zeroed blocks are claimed twice until the next measurement.
+            reactor.sleep(PROMPTLY).await;
+            fill(&reactor).await;
             let free = free_bytes(&reactor).await;
             assert!((RESERVE - MIB / 2..2 * RESERVE).contains(&free), "{free}");
             let page = scrape(&reactor).await;
