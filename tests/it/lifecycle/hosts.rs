@@ -185,11 +185,14 @@ fn an_idle_broker_with_32_shards_and_8_log_directories_has_at_most_200_threads()
         "shards={}",
         32.min(16 * ringlog::io::available_cpus().len())
     );
-    let broker = BrokerProcess::start(directory.path(), &[&shards, &log_dirs]);
+    let mut broker = BrokerProcess::start(directory.path(), &[&shards, &log_dirs]);
+    // On epoll, each shard also keeps a thread for each log directory.
+    let is_epoll = broker.banner_line("I/O driver").ends_with("epoll");
+    let count_max = if is_epoll { 200 + 32 * 8 } else { 200 };
     works(&mut broker.connect(), "t");
     crate::eventually("the threads of the startup have exited", || {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap();
-        (tasks.count() <= 200).then_some(())
+        (tasks.count() <= count_max).then_some(())
     });
 }
 
