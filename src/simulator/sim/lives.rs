@@ -33,7 +33,7 @@ use crate::io::sim::{
 use crate::log::{BrokenCleaning, BrokenJournal, Landmark};
 use crate::server::{BrokerPlan, run_shard};
 use crate::shard::{Broken, BrokenPromise, ShardError};
-use crate::sim::shard_moves::ShardMoves;
+use crate::sim::shard_moves::{FIRST_FOLDING_SEED, ShardMoves};
 
 /// Steps of the world within which whatever is waited for must come.
 const STEP_COUNT_MAX: u64 = 5_000_000;
@@ -146,6 +146,16 @@ fn is_regular(options: &SeedOptions) -> bool {
     options.seed % 4 == 1 && !is_tiered_seed(options.seed) && options.broken == Broken::default()
 }
 
+/// Runs with many shards have fewer seeds, so they take the journal's rarest routes more often.
+fn draw_regular_load(sim: &Simulation) -> RegularLoad {
+    let random = &mut sim.random("regular");
+    if sim.seed() >= FIRST_FOLDING_SEED && sim.seed() % 16 == 1 {
+        RegularLoad::draw_bulk(random)
+    } else {
+        RegularLoad::draw(random)
+    }
+}
+
 fn draw_scenario(
     sim: &Simulation,
     options: &SeedOptions,
@@ -163,7 +173,7 @@ fn draw_scenario(
         // These flags concern segments, whose faults a journal would mostly repair.
         cleaner.push("shard.journal.bytes=0".to_owned());
     }
-    let regular = is_regular(options).then(|| RegularLoad::draw(&mut sim.random("regular")));
+    let regular = is_regular(options).then(|| draw_regular_load(sim));
     let mut settings = match regular {
         Some(load) => vec![
             format!("shard.journal.bytes={}", load.ring_size),

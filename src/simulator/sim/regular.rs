@@ -30,6 +30,16 @@ pub struct RegularLoad {
 }
 
 impl RegularLoad {
+    /// Draws large batches that the journal takes under any backlog.
+    pub(super) fn draw_bulk(random: &mut Random) -> RegularLoad {
+        let mut loads = std::iter::repeat_with(|| RegularLoad::draw(random));
+        let large = loads.find(|it| it.batch_size > 16 * WRITE_UNIT && it.ring_size > 0);
+        RegularLoad {
+            route: Some(Route::All),
+            ..large.expect("the draws do not end")
+        }
+    }
+
     /// Draws small, medium or large batches, as the journal classes them.
     pub fn draw(random: &mut Random) -> RegularLoad {
         let aligned_size = match random.below(8) {

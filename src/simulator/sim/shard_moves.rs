@@ -7,7 +7,7 @@ use crate::shard::RandomMoves;
 const FIRST_SEED: u64 = 1_000_000_000;
 
 /// From this seed on, brokers have at least 16 shards, and keep folding and spreading groups.
-const FIRST_FOLDING_SEED: u64 = 2_000_000_000;
+pub(super) const FIRST_FOLDING_SEED: u64 = 2_000_000_000;
 
 pub(super) struct ShardMoves(pub(super) Option<RandomMoves>);
 
