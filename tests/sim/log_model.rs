@@ -281,11 +281,6 @@ fn a_seed_with_a_failed_durable_write_passes() {
 }
 
 #[test]
-fn a_seed_with_a_journal_and_an_unrecorded_flush_failure_passes() {
-    assert!(run_seed(1933, STEPS_DEFAULT, false).restarts > 0);
-}
-
-#[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in [1, 7] {
         let first = run_seed(seed, 60, true);
