@@ -317,8 +317,15 @@ impl TestCluster {
         self.start_nodes(&[id]);
     }
 
+    /// Pauses a node with SIGSTOP. Its shards keep running until one thread has taken the signal,
+    /// so this waits for the main thread. Waiting for all threads would also wait for the disk.
     pub(crate) fn pause(&mut self, id: i32) {
         self.signal(id, Signal::SIGSTOP);
+        let path = format!("/proc/{}/status", self.pid(id));
+        crate::eventually("the node is paused", || {
+            let status = fs::read_to_string(&path).unwrap();
+            status.contains("\nState:\tT").then_some(())
+        });
         self.node(id).is_paused = true;
     }
 
