@@ -160,7 +160,13 @@ impl Wire {
     /// Whether an answer, or the end, comes within a while.
     pub(crate) fn answers_within(&mut self, patience: Duration) -> bool {
         self.stream.set_read_timeout(Some(patience)).unwrap();
-        let peeked = self.stream.peek(&mut [0]);
+        // The kernel does not restart an interrupted read that has a timeout.
+        let peeked = loop {
+            match self.stream.peek(&mut [0]) {
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                peeked => break peeked,
+            }
+        };
         self.stream.set_read_timeout(Some(DEADLINE)).unwrap();
         !matches!(
             peeked,
