@@ -172,15 +172,18 @@ fn segments_that_are_read_leave_descriptors_to_those_that_are_written() {
         produce(&mut wire, &topic, 0, &records);
     }
     broker.kill();
-    // Now nothing is in memory.
-    let limited = format!("ulimit -n {LIMIT} && exec \"$0\" \"$@\"");
+    // Now nothing is in memory. After a kill, new journals would open in the background.
+    let limited = format!("ulimit -n {LIMIT} && exec \"$0\" \"$@\" -o shard.journal.bytes=0");
     let broker = BrokerProcess::start_by(&["sh", "-c", &limited], directory.path());
     let mut wire = broker.connect();
     works(&mut wire, "before");
     let before = broker.descriptor_count();
     assert_eq!(values(&mut wire, &topic, 0).len() as i64, SEGMENT_COUNT);
-    let taken = broker.descriptor_count().saturating_sub(before);
-    assert!(taken <= LIMIT / 16, "{taken} files are kept open");
+    // Checkpoints and the removal of the old journals open files briefly.
+    eventually("readers keep at most 1/16 of the descriptors", || {
+        let taken = broker.descriptor_count().saturating_sub(before);
+        (taken <= LIMIT / 16).then_some(())
+    });
 }
 
 #[test]
