@@ -28,6 +28,10 @@ const ENDINGS: [Signal; 2] = [Signal::SIGKILL, Signal::SIGTERM];
 const VALUES: [&str; 3] = ["first", "second", "third"];
 const METADATA: &str = "a/__cluster_metadata-0";
 
+/// A ring starts with 1/128 of its size. That must hold a write unit for each of [`VALUES`], or a
+/// batch bypasses the journal whenever the ring grows too slowly.
+const JOURNAL_SIZE: &str = "shard.journal.bytes=2097152";
+
 /// A stopped broker with the log directories `a` and `b`.
 struct Node {
     root: TempDir,
@@ -94,7 +98,7 @@ impl Node {
             self.setting(),
             format!("cordoned.log.dirs={}", self.path("a").display()),
         );
-        let settings = [&log_dirs, &cordon, "shards=1", "shard.journal.bytes=65536"];
+        let settings = [&log_dirs, &cordon, "shards=1", JOURNAL_SIZE];
         let stderr = Stdio::from(fs::File::create(self.path("log")).unwrap());
         BrokerProcess::start_with(self.root.path(), &settings, "warn", stderr)
     }
@@ -359,9 +363,7 @@ fn the_loss_of_a_journal_must_be_accepted() {
     }
     assert_eq!(node.read("t"), served);
     let dumped = log("dump", &["--records"], &node.find("ringlog-unclaimed")[0]);
-    // While the ring is still growing, a batch may bypass it and be served from its segment.
-    assert!(dumped.stdout.contains(VALUES[0]), "{}", dumped.stdout);
-    for value in &VALUES[served.len()..] {
+    for value in VALUES {
         assert!(dumped.stdout.contains(value), "{value} is lost");
     }
 }
