@@ -161,7 +161,9 @@ fn topics_leave_descriptors_to_segments_and_connections() {
 #[test]
 fn segments_that_are_read_leave_descriptors_to_those_that_are_written() {
     const LIMIT: u64 = 1024;
-    const SEGMENT_COUNT: i64 = 2 * LIMIT as i64 / 16;
+    // The node's pool for readers, most of which one shard may lease.
+    const POOL_SIZE: u64 = LIMIT / 8;
+    const SEGMENT_COUNT: i64 = POOL_SIZE as i64 * 5 / 4;
     let directory = directory();
     let mut broker = BrokerProcess::start(directory.path(), &[]);
     let mut wire = broker.connect();
@@ -172,18 +174,15 @@ fn segments_that_are_read_leave_descriptors_to_those_that_are_written() {
         produce(&mut wire, &topic, 0, &records);
     }
     broker.kill();
-    // Now nothing is in memory. After a kill, new journals would open in the background.
-    let limited = format!("ulimit -n {LIMIT} && exec \"$0\" \"$@\" -o shard.journal.bytes=0");
+    // Now nothing is in memory.
+    let limited = format!("ulimit -n {LIMIT} && exec \"$0\" \"$@\"");
     let broker = BrokerProcess::start_by(&["sh", "-c", &limited], directory.path());
     let mut wire = broker.connect();
     works(&mut wire, "before");
     let before = broker.descriptor_count();
     assert_eq!(values(&mut wire, &topic, 0).len() as i64, SEGMENT_COUNT);
-    // Checkpoints and the removal of the old journals open files briefly.
-    eventually("readers keep at most 1/16 of the descriptors", || {
-        let taken = broker.descriptor_count().saturating_sub(before);
-        (taken <= LIMIT / 16).then_some(())
-    });
+    let taken = broker.descriptor_count().saturating_sub(before);
+    assert!(taken <= POOL_SIZE, "{taken} files are kept open");
 }
 
 #[test]
