@@ -107,21 +107,23 @@ fn streams_follow_their_partitions_without_a_new_connection() {
 #[test]
 fn a_moving_stream_does_not_overtake_the_appends_that_it_has_forwarded() {
     let rig = Rig::start(0, 3, &["shards=4"]);
-    // The followers get another placement than the leader, so that each stream has several owners.
-    rig.create("t", 4, ALL);
-    rig.create("other", 1, &[2, 3]);
-    rig.create("u", 4, ALL);
-    for (from, to) in [(0, 1), (1, 2), (2, 3), (3, 0), (0, 2), (1, 3)] {
-        rig.sim.delay_mesh(ShardId(from), ShardId(to), SECOND / 50);
+    // The followers get another placement than the leader, so that a stream has three owners.
+    for name in ["t", "u", "v"] {
+        rig.create(name, 4, ALL);
+        rig.create(&format!("after-{name}"), 1, &[2, 3]);
+    }
+    // Between two of any three shards, the way through the third is faster.
+    for (from, to) in [(0, 2), (2, 0), (1, 3), (3, 1)] {
+        rig.sim.delay_mesh(ShardId(from), ShardId(to), SECOND / 70);
     }
     rig.sim.run_for(4 * SECOND);
     let (address, before) = (rig.address(1), rig.metric("push_stream_moves_total"));
     rig.sim.run(MachineId::FIRST, |reactor| async move {
         let mut wire = connect(&reactor, address).await;
-        for names in [["t", "t", "t", "u"], ["u", "u", "u", "t"]] {
-            for name in names.into_iter().cycle().take(160) {
-                for index in 0..4 {
-                    let request = production(name, index, 10).with_acks(0);
+        for busiest in ["t", "u", "v", "t"] {
+            for _ in 0..160 {
+                for name in ["t", "u", "v", busiest, busiest, busiest] {
+                    let request = production(name, 0, 10).with_acks(0);
                     wire.send(PRODUCE_VERSION, &request).await.unwrap();
                 }
                 reactor.sleep(SECOND / 250).await;
@@ -129,9 +131,9 @@ fn a_moving_stream_does_not_overtake_the_appends_that_it_has_forwarded() {
             reactor.sleep(2 * SECOND).await;
         }
     });
-    assert!(rig.metric("push_stream_moves_total") > before);
+    assert!(rig.metric("push_stream_moves_total") >= before + 3.0);
     assert_eq!(rig.metric("push_fallbacks_total"), 0.0);
-    assert_eq!(rig.produce(1, "t", 0), Some(160));
+    assert_eq!(rig.produce(1, "t", 0), Some(1600));
 }
 
 #[test]
