@@ -108,11 +108,15 @@ async def attempt(bed: Bed, listener: str) -> None:
 
 async def connect_all(bed: Bed, listener: str, count: int, concurrency: int) -> float:
     """Connects clients that retry after a failure, and returns the connections per second."""
-    permits = asyncio.Semaphore(concurrency)
+    permits, starting = asyncio.Semaphore(concurrency), asyncio.Lock()
 
     async def connect() -> None:
         async with permits:
             for _ in range(ATTEMPTS_MAX):
+                # One start in each iteration of the event loop. A thousand would take seconds, and
+                # the clients that the broker has admitted would time out in this process.
+                async with starting:
+                    await asyncio.sleep(0)
                 try:
                     return await asyncio.wait_for(attempt(bed, listener), ATTEMPT_TIMEOUT_S)
                 except (OSError, EOFError):
