@@ -35,6 +35,9 @@ const PACED_APIS: [Api; 3] = [
     Api::StreamsGroupHeartbeat,
 ];
 
+/// Checking the lengths in this many of their bytes costs at most as much as decoding one element.
+const CHECKED_BYTES_PER_WORK: usize = 32;
+
 /// What a request may take beyond its size without being counted: nearly all do.
 const UNCOUNTED_SIZE_MAX: usize = 4 << 10;
 
@@ -232,12 +235,17 @@ pub(super) async fn dispatch(
             let row = header.api_key.row();
             identify(node, session, client, &header);
             let clock = start_clock(node, header.api_key, arrival);
+            let is_paced = PACED_APIS.contains(&header.api_key);
+            if is_paced {
+                let work = body.len() / CHECKED_BYTES_PER_WORK;
+                node.shard.pace_coordinator_message(work).await;
+            }
             let body = header
                 .api_key
                 .check_request(header.api_version, replace_null_metrics(&header, body))
                 .map_err(|error| malformed(&header, error))?;
             admit_answer(node, session, &header, &body, charge, gone).await?;
-            if PACED_APIS.contains(&header.api_key) {
+            if is_paced {
                 node.shard
                     .pace_coordinator_message(body.element_count())
                     .await;
