@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::groups::GroupCoordinators;
 use crate::metrics::GroupScrape;
+use crate::protocol::StrBytes;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 use crate::types::{Offset, TopicIdPartition};
@@ -47,8 +48,13 @@ pub(in crate::shard) fn high_watermarks_of(core: &Core) -> HighWatermarks {
 pub(in crate::shard) async fn scrape_groups(core: &Core, ends: &HighWatermarks) -> GroupScrape {
     let mut scrape = GroupScrape::default();
     for host in GroupCoordinators::of(core).hosts.all() {
-        host.inspect(|coordinator| scrape.extend(coordinator.metrics(ends)));
-        core.reactor.yield_now().await;
+        let mut next = Some(StrBytes::new());
+        while let Some(first) = next {
+            next = host
+                .inspect(|it| it.scrape(first, ends, &mut scrape))
+                .flatten();
+            core.reactor.yield_now().await;
+        }
     }
     scrape
 }

@@ -16,10 +16,10 @@ use super::share::{ShareFailures, ShareGroup};
 use super::{classic, consumer, share, streams};
 use crate::batch::TransactionMarker;
 use crate::config::GroupSettings;
-use crate::coordinator::machine::{Failure, Now, Output, StateMachine, Token};
+use crate::coordinator::machine::{Failure, Now, Output, StateMachine, Token, WORK_PER_SLICE};
 use crate::coordinator::memory::MemoryShare;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::metrics::GroupMetrics;
+use crate::metrics::{GroupMetrics, GroupScrape};
 use crate::protocol::StrBytes;
 use crate::purgatory::{TimerId, TimingWheel};
 use crate::types::{KafkaErrorCode, Monotonic, Offset, ProducerId, TopicIdPartition};
@@ -62,6 +62,32 @@ impl Entry {
     /// Returns the work of looking at all members and offsets.
     pub(super) fn scan_work(&self) -> usize {
         (self.size + self.members_size) / SCANNED_BYTES_PER_WORK
+    }
+
+    fn metrics(
+        &self,
+        group_id: &str,
+        image: &MetadataImage,
+        high_watermarks: &BTreeMap<TopicIdPartition, Offset>,
+    ) -> GroupMetrics {
+        let lags = self.group.offsets.topics().filter_map(|(topic, offsets)| {
+            let topic = image.topic_by_name(topic)?;
+            let lags = offsets.iter().filter_map(|(&partition, committed)| {
+                let topic_id = topic.topic_id;
+                let end = high_watermarks.get(&TopicIdPartition {
+                    topic_id,
+                    partition,
+                })?;
+                (committed.offset >= 0).then(|| (end - committed.offset).max(0))
+            });
+            Some((Arc::clone(&topic.name), lags.sum()))
+        });
+        GroupMetrics {
+            group_id: group_id.to_owned(),
+            member_count: self.group.membership.member_count(),
+            rebalance_count: self.rebalance_count,
+            lags: lags.collect(),
+        }
     }
 
     fn charge_members(&mut self, memory: &mut MemoryShare) {
@@ -135,31 +161,27 @@ impl GroupCoordinator {
         self.groups.len()
     }
 
-    /// Returns the metrics of each group. `high_watermarks` has this broker's partitions.
-    pub fn metrics<'a>(
-        &'a self,
-        high_watermarks: &'a BTreeMap<TopicIdPartition, Offset>,
-    ) -> impl ExactSizeIterator<Item = GroupMetrics> + 'a {
-        self.groups.iter().map(|(group_id, entry)| {
-            let lags = entry.group.offsets.topics().filter_map(|(topic, offsets)| {
-                let topic = self.shared.image.topic_by_name(topic)?;
-                let lags = offsets.iter().filter_map(|(&partition, committed)| {
-                    let topic_id = topic.topic_id;
-                    let end = high_watermarks.get(&TopicIdPartition {
-                        topic_id,
-                        partition,
-                    })?;
-                    (committed.offset >= 0).then(|| (end - committed.offset).max(0))
-                });
-                Some((Arc::clone(&topic.name), lags.sum()))
-            });
-            GroupMetrics {
-                group_id: group_id.to_string(),
-                member_count: entry.group.membership.member_count(),
-                rebalance_count: entry.rebalance_count,
-                lags: lags.collect(),
+    /// Adds one slice of the groups to `scrape`, from `first` on, and returns the next group.
+    /// `high_watermarks` has this broker's partitions.
+    pub fn scrape(
+        &self,
+        first: StrBytes,
+        high_watermarks: &BTreeMap<TopicIdPartition, Offset>,
+        scrape: &mut GroupScrape,
+    ) -> Option<StrBytes> {
+        let mut work = 0;
+        for (group_id, entry) in self.groups.range(first..) {
+            if work >= WORK_PER_SLICE {
+                return Some(group_id.clone());
             }
-        })
+            work += 1;
+            // A full scrape only counts the group.
+            scrape.extend(std::iter::once_with(|| {
+                work += entry.scan_work();
+                entry.metrics(group_id, &self.shared.image, high_watermarks)
+            }));
+        }
+        None
     }
 
     /// Runs one step of a group, then updates its timer and its memory. `None` without the group.

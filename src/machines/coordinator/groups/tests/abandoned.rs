@@ -1,5 +1,6 @@
 //! Many abandoned groups: the reserve of existing groups, and work that runs in slices.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use crate::config::BrokerConfig;
 use crate::coordinator::groups::{GroupCall, GroupCoordinator, GroupLoader};
 use crate::coordinator::machine::{Loader, StateMachine, StoredRecord, WORK_PER_SLICE};
 use crate::coordinator::{MemoryBudget, Runtime};
+use crate::metrics::GroupScrape;
 use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
 use crate::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
 use crate::types::{KafkaErrorCode, TopicId};
@@ -129,6 +131,18 @@ fn loading_and_expiry_run_in_slices_and_wait_for_the_log() {
     }
     assert!(commit_count >= 2, "{commit_count}");
     assert_eq!(runtime.machine().memory_size(), 0);
+}
+
+#[test]
+fn a_scrape_runs_in_slices_and_has_each_group_once() {
+    let it = crowded(&[], 300);
+    let (mut scrape, mut next, mut slice_count) = (GroupScrape::default(), Some(text("")), 0);
+    while let Some(first) = next {
+        next = it.coordinator.scrape(first, &BTreeMap::new(), &mut scrape);
+        slice_count += 1;
+    }
+    assert!(slice_count >= 3, "{slice_count}");
+    assert_eq!(scrape.text().matches("ringlog_group_members{").count(), 301);
 }
 
 #[test]
