@@ -36,9 +36,13 @@ PRODUCER_PARTITION_COUNT = 32
 PRODUCER_ENTRY_BUDGET = 40
 
 
+def group_id(number: int) -> str:
+    return f"anonymous.{number:036}"
+
+
 def commit(number: int) -> bytes:
     """OffsetCommit version 2, whose offsets expire at the next check."""
-    body = frames.text(f"anonymous.{number:036}") + struct.pack(">ihqi", -1, 0, 1, 1)
+    body = frames.text(group_id(number)) + struct.pack(">ihqi", -1, 0, 1, 1)
     body += frames.text(TOPIC) + struct.pack(">i", OFFSET_COUNT) + OFFSETS
     return frames.frame(OFFSET_COMMIT, 2, body)
 
@@ -133,9 +137,23 @@ def wait_for_metric(bed: Bed, name: str, is_reached: Callable[[float], bool]) ->
     raise AssertionError(f"{name} stays at {value}")
 
 
+def wait_for_last_group(bed: Bed) -> None:
+    """Waits without scrapes, whose number and cost would both grow with the crowd."""
+    topics = [{"Name": TOPIC, "PartitionIndexes": [0]}]
+    request = {"GroupId": group_id(bed.count - 1), "Topics": topics}
+    for _ in range(WAIT_S_MAX * 10):
+        (partition,) = bed.call("OffsetFetch", 1, request)["Topics"][0]["Partitions"]
+        if partition["CommittedOffset"] < 0:
+            return
+        time.sleep(0.1)
+    raise AssertionError("the last group does not expire")
+
+
 def expire(kind: Kind, bed: Bed) -> None:
     for key, value in kind.prompt_expiry.items():
         bed.configure(key, value)
+    if kind is GROUPS:
+        wait_for_last_group(bed)
     wait_for_metric(bed, kind.count_metric, lambda count: count <= 1)
 
 
