@@ -228,6 +228,12 @@ CROWDS: dict[str, Crowd] = {
         ("abandoned", make_room, overfill), ("expiring", fill, expire), ("moving", fill, reload)
     )
 } | {
+    # Only the full size fills segments, so compaction would add to its time alone. The next crowd
+    # writes as many tombstones with compaction.
+    "expiring-groups": Crowd(
+        partial(expire, GROUPS), 100_000, partial(fill, GROUPS),
+        NO_EXPIRY | {"log.cleaner.enable": "false"},
+    ),
     "deleted-topic": Crowd(delete_topic, 100_000, partial(fill, GROUPS), NO_EXPIRY),
     "short-lived-producers": Crowd(
         short_lived_producers, 30_000, prepare_producers, {"producer.state.eviction.idle.ms": 5000}
