@@ -235,21 +235,13 @@ pub(super) async fn dispatch(
             let row = header.api_key.row();
             identify(node, session, client, &header);
             let clock = start_clock(node, header.api_key, arrival);
-            let is_paced = PACED_APIS.contains(&header.api_key);
-            if is_paced {
-                let work = body.len() / CHECKED_BYTES_PER_WORK;
-                node.shard.pace_coordinator_message(work).await;
-            }
+            pace(node, api, body.len() / CHECKED_BYTES_PER_WORK).await;
             let body = header
                 .api_key
                 .check_request(header.api_version, replace_null_metrics(&header, body))
                 .map_err(|error| malformed(&header, error))?;
             admit_answer(node, session, &header, &body, charge, gone).await?;
-            if is_paced {
-                node.shard
-                    .pace_coordinator_message(body.element_count())
-                    .await;
-            }
+            pace(node, api, body.element_count()).await;
             let call = Call {
                 node: Rc::clone(node),
                 header,
@@ -270,6 +262,13 @@ pub(super) async fn dispatch(
             })
         }
         _ => Err(CloseReason::UnsupportedVersion { api, version }),
+    }
+}
+
+/// Waits for the turn to do `work` on a request of [`PACED_APIS`].
+async fn pace(node: &Node, api: Api, work: usize) {
+    if PACED_APIS.contains(&api) {
+        node.shard.pace_coordinator_message(work).await;
     }
 }
 

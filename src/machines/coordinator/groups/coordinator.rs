@@ -170,11 +170,10 @@ impl GroupCoordinator {
         scrape: &mut GroupScrape,
     ) -> Option<StrBytes> {
         let mut work = 0;
-        for (group_id, entry) in self.groups.range(first..) {
-            if work >= WORK_PER_SLICE {
+        for (count, (group_id, entry)) in self.groups.range(first..).enumerate() {
+            if count + work >= WORK_PER_SLICE {
                 return Some(group_id.clone());
             }
-            work += 1;
             // A full scrape only counts the group.
             scrape.extend(std::iter::once_with(|| {
                 work += entry.scan_work();
