@@ -43,7 +43,7 @@ enum Command {
     Format(FormatArgs),
     /// Run the broker until SIGTERM or Ctrl-C
     Start(ConfigArgs),
-    /// Run a local cluster, or inspect and change a running cluster
+    /// Set up a cluster, or inspect and change a running one
     Cluster(ClusterArgs),
     /// Create, list, describe, alter and delete topics
     Topic(TopicArgs),

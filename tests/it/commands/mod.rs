@@ -2,6 +2,7 @@
 
 pub(crate) mod client_properties;
 pub(crate) mod cluster;
+mod cluster_configure;
 pub(crate) mod cluster_local;
 mod cluster_verify;
 pub(crate) mod config;

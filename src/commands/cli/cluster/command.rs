@@ -6,6 +6,7 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 
 use super::balance::{self, BalanceArgs, UnpinArgs, WithdrawArgs};
+use super::configure::{self, ConfigureArgs};
 use super::copy_hold::{self, LiftHoldArgs};
 use super::decommission::{self, DecommissionArgs};
 use super::features::{self, FeaturesArgs, FinalizeArgs};
@@ -52,6 +53,8 @@ enum ClusterCommand {
     Recover(RecoverArgs),
     /// Run a cluster of separate processes on loopback until Ctrl-C
     Local(LocalArgs),
+    /// Write the properties files of a new cluster from a list of hosts
+    Configure(ConfigureArgs),
     /// Print a new cluster ID for `ringlog format --cluster-id`
     RandomUuid,
     /// Time the balancer's plan for a generated cluster, without any broker
@@ -75,6 +78,7 @@ pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
         ClusterCommand::Finalize(args) => features::finalize(args),
         ClusterCommand::Recover(args) => recover::run(args),
         ClusterCommand::Local(args) => local::run(args),
+        ClusterCommand::Configure(args) => configure::run(args),
         ClusterCommand::RandomUuid => {
             writeln!(std::io::stdout(), "{}", random_cluster_id()?)?;
             Ok(())

@@ -2,6 +2,7 @@
 
 mod balance;
 mod command;
+mod configure;
 mod confirm;
 mod copy_hold;
 mod decommission;

@@ -34,7 +34,7 @@ pub(crate) const PRIVATE: u32 = 0o600;
 const FREE_PORTS: std::ops::Range<u16> = 20_000..32_000;
 
 /// The keys that define the cluster's layout, which an override would break.
-const LAYOUT_KEYS: &[&str] = &[
+pub const LAYOUT_KEYS: &[&str] = &[
     "advertised.listeners",
     "broker.id",
     "cluster.id",
@@ -321,7 +321,7 @@ impl LocalOptions {
 
 /// Replaces the lines that set `key`. A value that continues on the next line is kept, and the new
 /// line at the end overrides it.
-fn with_setting(text: &str, key: &str, value: &str) -> String {
+pub fn with_setting(text: &str, key: &str, value: &str) -> String {
     let sets_key = |line: &str| {
         let parsed = properties::parse(line).unwrap_or_default();
         !line.ends_with('\\') && parsed.iter().any(|it| it.key == key)
