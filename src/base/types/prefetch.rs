@@ -7,9 +7,13 @@ const LINE_SIZE: usize = 64;
 #[inline]
 pub fn prefetch<T>(value: *const T) {
     let size = size_of::<T>();
+    let start = value.cast::<i8>();
+    for line in 0..size.div_ceil(LINE_SIZE) {
+        prefetch_line(start.wrapping_add(line * LINE_SIZE));
+    }
     // The last byte can be in a further line.
-    for offset in (0..size).step_by(LINE_SIZE).chain(size.checked_sub(1)) {
-        prefetch_line(value.cast::<i8>().wrapping_add(offset));
+    if size > 1 {
+        prefetch_line(start.wrapping_add(size - 1));
     }
 }
 
