@@ -1,12 +1,20 @@
 //! The CRC32C of record batches.
 
+#[cfg(target_arch = "x86_64")]
+mod interleaved;
+
 /// From this size on, `crc-fast` is faster than `crc32c`: it folds with carry-less multiplication.
 const FOLDED_SIZE_MIN: usize = 512;
 
 pub fn checksum(bytes: &[u8]) -> u32 {
-    match bytes.len() >= FOLDED_SIZE_MIN {
-        true => crc_fast::crc32_iscsi(bytes),
-        false => crc32c::crc32c(bytes),
+    #[cfg(target_arch = "x86_64")]
+    if let Some(crc) = interleaved::checksum(bytes) {
+        return crc;
+    }
+    if bytes.len() >= FOLDED_SIZE_MIN {
+        crc_fast::crc32_iscsi(bytes)
+    } else {
+        crc32c::crc32c(bytes)
     }
 }
 
@@ -20,7 +28,7 @@ mod tests {
         let mut random = fastrand::Rng::with_seed(1);
         let bytes: Vec<u8> = (0..70_000).map(|_| random.u8(..)).collect();
         let large: Vec<usize> = (0..200).map(|_| random.usize(..65_536)).collect();
-        for size in (0..2_000).chain(large) {
+        for size in (0..2_100).chain(large) {
             let piece = &bytes[random.usize(..64)..][..size];
             assert_eq!(checksum(piece), crc32c::crc32c(piece), "{size} bytes");
         }
