@@ -54,6 +54,7 @@ impl Codec {
     ];
 
     /// The codec of a number in attributes; [`BatchError::UnknownCodec`] for 5 to 7.
+    #[inline]
     pub fn from_id(id: u8) -> Result<Codec, BatchError> {
         let codec = Codec::ALL.get(usize::from(id)).copied();
         codec.ok_or(BatchError::UnknownCodec(id))
@@ -288,6 +289,12 @@ impl RecordSource for DecompressedStream<'_> {
             self.refill(want)?;
         }
         Ok(&self.window[self.start..self.end])
+    }
+
+    #[inline(always)]
+    fn buffered(&self, want: usize) -> &[u8] {
+        let unread = &self.window[self.start..self.end];
+        &unread[..unread.len().saturating_sub(want)]
     }
 
     #[inline(always)]

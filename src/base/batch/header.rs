@@ -77,6 +77,7 @@ impl BatchHeader {
     ///
     /// Checks the length and the magic, nothing else: [`BatchError::Truncated`],
     /// [`BatchError::Length`], [`BatchError::OldMagic`], [`BatchError::UnknownMagic`].
+    #[inline]
     pub fn parse(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
         let Some(header) = bytes.first_chunk::<HEADER_SIZE>() else {
             return Err(cut_header(bytes));
@@ -123,6 +124,7 @@ impl BatchHeader {
     }
 
     /// The codec of the records, or the unknown number of it.
+    #[inline]
     pub fn codec(&self) -> Result<Codec, BatchError> {
         Codec::from_id((self.attributes & CODEC_MASK) as u8)
     }
@@ -235,6 +237,7 @@ impl BatchHeader {
 }
 
 /// A buffer that ends inside a header: still says what it can about the magic and the length.
+#[cold]
 fn cut_header(bytes: &[u8]) -> BatchError {
     if bytes.is_empty() {
         return BatchError::Empty;
@@ -255,6 +258,7 @@ fn cut_header(bytes: &[u8]) -> BatchError {
     }
 }
 
+#[inline]
 fn field<const N: usize>(header: &[u8; HEADER_SIZE], position: usize) -> [u8; N] {
     *header[position..]
         .first_chunk()
@@ -282,6 +286,7 @@ impl<'a> BatchView<'a> {
 
     /// The batch at the start of `bytes`, which may go on after it. Errors as
     /// [`BatchHeader::parse`], and [`BatchError::Truncated`] when the records are cut off.
+    #[inline]
     pub fn parse(bytes: &'a [u8]) -> Result<BatchView<'a>, BatchError> {
         let header = BatchHeader::parse(bytes)?;
         let size = header.size_in_bytes();
@@ -302,11 +307,13 @@ impl<'a> BatchView<'a> {
     }
 
     /// What follows the header: the records as they were sent, compressed or not.
+    #[inline]
     pub fn payload(&self) -> &'a [u8] {
         &self.bytes[HEADER_SIZE..]
     }
 
     /// [`BatchError::Crc`] if the bytes are not those that the writer sealed.
+    #[inline]
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let computed = super::checksum(&self.bytes[CRC_START..]);
         if computed == self.header.crc {

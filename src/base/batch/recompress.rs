@@ -15,6 +15,7 @@ use super::walk::{RecordRules, walk_records};
 /// meanwhile, at most `decompressed_size_max` bytes.
 ///
 /// [`BatchError::TooLarge`] when the batch is larger than `max_message_bytes` then.
+#[inline(never)]
 pub(super) fn recompressed(
     batch: &BatchView<'_>,
     target: Compression,

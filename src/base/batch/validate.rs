@@ -10,7 +10,7 @@ use super::error::BatchError;
 use super::header::{BatchHeader, BatchView, HEAD_SIZE, Producer, TimestampType};
 use super::recompress::recompressed;
 use super::record::RecordIter;
-use super::walk::{RecordRules, RecordSummary, walk_records};
+use super::walk::{RecordRules, RecordSummary, walk_field_by_field, walk_records};
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// First Produce version that may carry zstd (KIP-110).
@@ -37,6 +37,36 @@ pub struct ProduceLimits {
     pub is_compacted: bool,
     /// The clock on the wall.
     pub now: Timestamp,
+}
+
+impl ProduceLimits {
+    /// Panics unless the records of `batch` get the same result with and without the fast path.
+    /// For fuzzing: it ignores the CRC and the rules for the header.
+    #[doc(hidden)]
+    pub fn assert_walks_agree(
+        &self,
+        batch: &BatchView<'_>,
+        record_size_max: usize,
+        decompressor: &mut Decompressor,
+    ) {
+        let Ok(codec) = batch.codec() else { return };
+        let rules = RecordRules {
+            size_max: record_size_max,
+            ..rules(self)
+        };
+        let expected = if codec == Codec::None {
+            walk_field_by_field(&mut batch.payload(), batch.header(), &rules)
+        } else {
+            let size_max = self.decompressed_size_max;
+            decompressor.with_stream(codec, batch.payload(), size_max, |stream| {
+                walk_field_by_field(stream, batch.header(), &rules)
+            })
+        };
+        assert_eq!(
+            check_records(batch, codec, self, &rules, decompressor),
+            expected
+        );
+    }
 }
 
 /// One batch that may be stored as it is: all that producer state, indexes and the log want to
@@ -208,6 +238,7 @@ fn rules(limits: &ProduceLimits) -> RecordRules {
     rules
 }
 
+#[inline(always)]
 fn check_records(
     batch: &BatchView<'_>,
     codec: Codec,

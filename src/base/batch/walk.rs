@@ -1,7 +1,11 @@
 //! One pass over the records of a batch that a producer sent, without keeping any of them.
 //!
 //! The same walk reads records from memory and from a decompressor's window, so it asks for bytes
-//! where it needs to look at them and skips keys and values.
+//! where it needs to look at them and skips keys and values. [`fast_path`] accepts runs of valid
+//! records that are entirely in memory. Any other record is read field by field, which is the only
+//! source of errors.
+
+mod fast_path;
 
 use super::error::BatchError;
 use super::header::{BatchHeader, NO_TIMESTAMP};
@@ -14,7 +18,10 @@ pub(super) trait RecordSource {
     /// What comes next: at least `want` bytes, fewer only where the records end.
     fn fill(&mut self, want: usize) -> Result<&[u8], BatchError>;
 
-    /// Goes past `size` bytes that `fill` has shown.
+    /// Returns the next bytes within which no `fill` of up to `want` bytes would read more input.
+    fn buffered(&self, want: usize) -> &[u8];
+
+    /// Goes past `size` bytes that `fill` or `buffered` has shown.
     fn consume(&mut self, size: usize);
 
     /// Goes past `size` bytes; false if the records end before.
@@ -25,6 +32,11 @@ impl RecordSource for &[u8] {
     #[inline(always)]
     fn fill(&mut self, _want: usize) -> Result<&[u8], BatchError> {
         Ok(self)
+    }
+
+    #[inline(always)]
+    fn buffered(&self, _want: usize) -> &[u8] {
+        self
     }
 
     #[inline(always)]
@@ -62,8 +74,7 @@ impl RecordRules {
         if self.needs_key && !has_key {
             return Err(BatchError::MissingKey(index));
         }
-        let in_range = (self.timestamp_min..=self.timestamp_max).contains(&timestamp);
-        if !in_range && timestamp != NO_TIMESTAMP {
+        if !self.allows_timestamp(timestamp) {
             return Err(BatchError::Timestamp {
                 index,
                 timestamp,
@@ -72,6 +83,11 @@ impl RecordRules {
             });
         }
         Ok(())
+    }
+
+    #[inline(always)]
+    fn allows_timestamp(&self, timestamp: Timestamp) -> bool {
+        (self.timestamp_min..=self.timestamp_max).contains(&timestamp) || timestamp == NO_TIMESTAMP
     }
 }
 
@@ -84,6 +100,21 @@ pub(super) struct RecordSummary {
     pub(super) max_timestamp_delta: i32,
 }
 
+impl RecordSummary {
+    const EMPTY: RecordSummary = RecordSummary {
+        max_timestamp: NO_TIMESTAMP,
+        max_timestamp_delta: 0,
+    };
+
+    #[inline(always)]
+    fn include(&mut self, index: i32, timestamp: Timestamp) {
+        if timestamp > self.max_timestamp {
+            self.max_timestamp = timestamp;
+            self.max_timestamp_delta = index;
+        }
+    }
+}
+
 /// Longest start of a record: length, attributes, timestamp delta, offset delta, key length.
 const PREFIX_SIZE_MAX: usize = VARINT_SIZE_MAX + 1 + VARLONG_SIZE_MAX + 2 * VARINT_SIZE_MAX;
 
@@ -94,36 +125,69 @@ pub(super) fn walk_records<S: RecordSource>(
     header: &BatchHeader,
     rules: &RecordRules,
 ) -> Result<RecordSummary, BatchError> {
-    let mut summary = RecordSummary {
-        max_timestamp: NO_TIMESTAMP,
-        max_timestamp_delta: 0,
-    };
-    for index in 0..header.record_count {
-        let start = record_start(source, index)?;
-        if start.offset_delta != index {
-            let fault = "offset deltas must be consecutive, starting at 0";
-            return Err(BatchError::Record { index, fault });
+    let mut summary = RecordSummary::EMPTY;
+    let mut index = 0;
+    while index < header.record_count {
+        // The margin keeps a decompressor's reads, and so the first error of a batch with several
+        // faults, independent of the fast path.
+        let bytes = source.buffered(PREFIX_SIZE_MAX);
+        let run = fast_path::accept_records(bytes, index, header, rules, &mut summary);
+        source.consume(run.size);
+        index = run.next_index;
+        if index < header.record_count {
+            summary.include(index, read_record(source, index, header, rules)?);
+            index += 1;
         }
-        if start.size > rules.size_max {
-            let fault = "its decompressed size exceeds max.decompressed.message.bytes";
-            return Err(BatchError::Record { index, fault });
-        }
-        let timestamp = header.base_timestamp.wrapping_add(start.timestamp_delta);
-        rules.check(index, start.key_length >= 0, timestamp)?;
-        if timestamp > summary.max_timestamp {
-            summary.max_timestamp = timestamp;
-            summary.max_timestamp_delta = index;
-        }
-        let mut body = Body {
-            source,
-            index,
-            rest: start.rest,
-        };
-        body.skip(start.key_length)?;
-        body.value_and_headers()?;
     }
+    check_end(source).map(|()| summary)
+}
+
+/// Does the work of [`walk_records`] without the fast path, as a reference for tests and fuzzing.
+pub(super) fn walk_field_by_field<S: RecordSource>(
+    source: &mut S,
+    header: &BatchHeader,
+    rules: &RecordRules,
+) -> Result<RecordSummary, BatchError> {
+    let mut summary = RecordSummary::EMPTY;
+    for index in 0..header.record_count {
+        summary.include(index, read_record(source, index, header, rules)?);
+    }
+    check_end(source).map(|()| summary)
+}
+
+/// Checks one record field by field, and returns its timestamp.
+#[inline(never)]
+fn read_record<S: RecordSource>(
+    source: &mut S,
+    index: i32,
+    header: &BatchHeader,
+    rules: &RecordRules,
+) -> Result<Timestamp, BatchError> {
+    let start = record_start(source, index)?;
+    if start.offset_delta != index {
+        let fault = "offset deltas must be consecutive, starting at 0";
+        return Err(BatchError::Record { index, fault });
+    }
+    if start.size > rules.size_max {
+        let fault = "its decompressed size exceeds max.decompressed.message.bytes";
+        return Err(BatchError::Record { index, fault });
+    }
+    let timestamp = header.base_timestamp.wrapping_add(start.timestamp_delta);
+    rules.check(index, start.key_length >= 0, timestamp)?;
+    let mut body = Body {
+        source,
+        index,
+        rest: start.rest,
+    };
+    body.skip(start.key_length)?;
+    body.value_and_headers()?;
+    Ok(timestamp)
+}
+
+#[inline(always)]
+fn check_end<S: RecordSource>(source: &mut S) -> Result<(), BatchError> {
     if source.fill(1)?.is_empty() {
-        Ok(summary)
+        Ok(())
     } else {
         Err(BatchError::TrailingBytes)
     }
@@ -245,3 +309,6 @@ impl<S: RecordSource> Body<'_, S> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,4 +1,5 @@
 //! The records of a partition in a Produce request: validation, decompression, recompression.
+//! Validation must give the same result with and without its fast path.
 //!
 //! Input: settings (4 bytes), then the batch. A bit of the settings sets its length and CRC right.
 
@@ -54,6 +55,14 @@ pub fn run(data: &[u8]) {
             let faults = faulty_records(&error, &records, &limits, &mut decompressor, FAULTS_MAX);
             assert!(faults.len() <= FAULTS_MAX);
         }
+    }
+    if let Ok(batch) = BatchView::parse(&records) {
+        let record_size_max = if flags & 32 == 0 {
+            usize::MAX
+        } else {
+            usize::from(size)
+        };
+        limits.assert_walks_agree(&batch, record_size_max, &mut decompressor);
     }
     read_as_client(&records, &mut decompressor);
 }
