@@ -347,6 +347,24 @@ pub const UPTIME: Metric = Metric {
     doc: "Time since the broker started.",
 };
 
+pub(super) const PROCESS_CPU_TIME: Metric = Metric {
+    name: "process_cpu",
+    unit: Unit::Nanoseconds,
+    doc: "User and system CPU time of all threads, including io_uring's workers.",
+};
+
+pub(super) const PROCESS_CPUS: Metric = Metric {
+    name: "process_cpus",
+    unit: Unit::Count,
+    doc: "CPUs that the affinity mask and the cgroup's quota allowed at startup.",
+};
+
+pub(super) const PROCESS_MEMORY_LIMIT: Metric = Metric {
+    name: "process_memory_limit_bytes",
+    unit: Unit::Bytes,
+    doc: "This node's share of the host's memory, or of the cgroup's limit, at startup.",
+};
+
 /// For each log directory: label `directory`, its path.
 pub const LOG_DIRECTORY_ONLINE: Metric = Metric {
     name: "log_directory_online",
@@ -435,6 +453,9 @@ pub const FAMILIES: &[Metric] = &[
     REQUEST_ERRORS,
     BUILD_INFO,
     UPTIME,
+    PROCESS_CPU_TIME,
+    PROCESS_CPUS,
+    PROCESS_MEMORY_LIMIT,
     LOG_DIRECTORY_ONLINE,
     LOG_DIRECTORY_FREE,
     LOG_DIRECTORY_FULL,

@@ -12,7 +12,7 @@ use super::profiling::stopping;
 use super::shard_body::{BrokerPlan, run_shard};
 use crate::config::{BrokerConfig, FetchPath, IoDriver, MemoryBudget};
 use crate::io::{self, ReactorOptions, SendCall, StopSignal};
-use crate::metrics::Snapshot;
+use crate::metrics::{ProcessLimits, Snapshot};
 use crate::profile::{Profile, ProfileError, WindowId};
 use crate::shard::{LogDirState, ShardError, StartupProgress};
 
@@ -118,6 +118,10 @@ impl Broker {
             .map_err(|error| StartError::Machine(format!("cannot start a thread: {error}")))?;
         let plan = plan.with_authorizer(authorizer).with_watchdog(watchdog);
         let plan = plan.with_progress(progress);
+        let plan = plan.with_process_limits(ProcessLimits {
+            cpu_count: Some(io::available_cpus().len() as u64),
+            memory_bytes: memory_limit,
+        });
         let snapshot_requests = plan.snapshot_requests();
         let body = move |reactor| run_shard(reactor, plan.clone());
         let shards = io::start_with_driver(options, driver, body)

@@ -15,8 +15,8 @@ use crate::http::{Request, Response, Status};
 use crate::io::{Listener, Mailbox, Reactor, Semaphore, SocketBuffers};
 use crate::metadata::Endpoint;
 use crate::metrics::{
-    Broker, Buckets, CONTENT_TYPE, LogDirSpace, ShardCounter, ShardGauge, Snapshot,
-    log_dir_space_text, prometheus_text_with,
+    Broker, Buckets, CONTENT_TYPE, LogDirSpace, ProcessLimits, ShardCounter, ShardGauge, Snapshot,
+    log_dir_space_text, process_text, prometheus_text_with,
 };
 use crate::profile::{Filter, Profile, ProfileError, WindowId};
 use crate::protocol::Api;
@@ -42,6 +42,7 @@ pub(super) struct Monitor {
     pub(super) bound: Vec<SocketAddr>,
     pub(super) endpoints: Arc<[Option<Endpoint>]>,
     pub(super) started: Monotonic,
+    pub(super) process_limits: ProcessLimits,
     pub(super) profiling: Profiling,
     pub(super) creators: Creators,
     /// Keeps concurrent scrapes from taking the threads of file operations.
@@ -139,6 +140,7 @@ impl Monitor {
         let (cluster_id, node_id) = (Arc::clone(&self.cluster_id), self.config.node_id);
         let uptime = self.reactor.now().since(self.started);
         let spaces = log_dir_space_text(&self.shard.log_dir_spaces());
+        let process = process_text(self.process_limits, self.reactor.process_cpu_time());
         let render = move || {
             let broker = Broker {
                 cluster_id: &cluster_id,
@@ -148,6 +150,7 @@ impl Monitor {
                 api_name: |key| Api::from_code(key).map(Api::name),
             };
             prometheus_text_with(&broker, &shards, buckets)
+                + &process
                 + &spaces
                 + &replication.map(|it| it.text()).unwrap_or_default()
                 + &mirrors

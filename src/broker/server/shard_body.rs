@@ -38,8 +38,7 @@ use crate::io::{
 };
 use crate::log::{BrokenCleaning, BrokenJournal, Landmarks};
 use crate::metadata::Endpoint;
-use crate::metrics::ShardCounter;
-use crate::metrics::ShardGauge;
+use crate::metrics::{ProcessLimits, ShardCounter, ShardGauge};
 use crate::security::listener::ListenerSecurity;
 use crate::shard::{
     Broken, BrokenReplication, ImageLog, Incoming, Opened, RandomMoves, ServerEvent, ServerStart,
@@ -69,6 +68,7 @@ pub struct BrokerPlan {
     snapshot_requests: SnapshotRequests,
     /// Memory left to the page cache; `None` if unknown.
     page_cache_bytes: Option<u64>,
+    process_limits: ProcessLimits,
     authorizer: Option<Arc<dyn Authorizer>>,
     /// Set by shard 0 before any shard serves connections.
     security: Arc<OnceLock<BrokerSecurity>>,
@@ -101,6 +101,7 @@ impl BrokerPlan {
             report,
             snapshot_requests: SnapshotRequests::default(),
             page_cache_bytes: None,
+            process_limits: ProcessLimits::default(),
             authorizer: None,
             security: Arc::default(),
             metrics_address: Arc::default(),
@@ -180,6 +181,13 @@ impl BrokerPlan {
     pub fn with_image_log(self, log: ImageLog) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.with_image_log(log),
+            ..self
+        }
+    }
+
+    pub(super) fn with_process_limits(self, process_limits: ProcessLimits) -> BrokerPlan {
+        BrokerPlan {
+            process_limits,
             ..self
         }
     }
@@ -387,6 +395,7 @@ async fn start(
         bound: addresses,
         endpoints,
         started,
+        process_limits: plan.process_limits,
         rendering: Semaphore::new(1),
         creators: plan.creators.clone(),
         profiling: Profiling::new(plan.watchdog.clone(), plan.telemetry.clone()),

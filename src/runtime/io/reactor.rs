@@ -119,6 +119,15 @@ impl Reactor {
         }
     }
 
+    /// Returns the CPU time of all threads of the process; `None` in a simulation.
+    #[doc(hidden)]
+    pub fn process_cpu_time(&self) -> Option<Duration> {
+        match &self.side {
+            Side::Uring(_) => uring::ThreadUsage::read_all().map(|it| it.cpu_time),
+            Side::Sim(_) => None,
+        }
+    }
+
     /// Returns this shard's CPU time without idle polling; `None` in a simulation without costs.
     #[doc(hidden)]
     pub fn busy_time(&self) -> Option<Duration> {

@@ -127,6 +127,18 @@ fn each_shard_reports_its_cpu_seconds_wakeups_and_messages() {
 }
 
 #[test]
+fn the_process_reports_its_cpus_memory_and_cpu_seconds() {
+    let broker = TestBroker::start(&["shards=1"]);
+    let value = |name| page(pages_of(&broker)).sum(name, &[]);
+    let cpu_count = ringlog::io::available_cpus().len();
+    assert_eq!(value("ringlog_process_cpus"), cpu_count as f64);
+    let request_memory = value("ringlog_request_memory_limit_bytes");
+    assert!(value("ringlog_process_memory_limit_bytes") > request_memory);
+    let of_shard = value("ringlog_shard_cpu_seconds_total");
+    assert!(value("ringlog_process_cpu_seconds_total") > of_shard);
+}
+
+#[test]
 fn an_embedded_broker_gives_the_same_as_a_snapshot() {
     let broker = TestBroker::start(&[]);
     works(&mut broker.connect(), "t");

@@ -17,7 +17,16 @@ pub struct ThreadUsage {
 impl ThreadUsage {
     /// Reads the usage of the calling thread with one system call.
     pub(in crate::io) fn read() -> Option<ThreadUsage> {
-        let usage = getrusage(UsageWho::RUSAGE_THREAD).ok()?;
+        ThreadUsage::of(UsageWho::RUSAGE_THREAD)
+    }
+
+    /// Reads the total of this process's threads, including those that have ended.
+    pub(in crate::io) fn read_all() -> Option<ThreadUsage> {
+        ThreadUsage::of(UsageWho::RUSAGE_SELF)
+    }
+
+    fn of(threads: UsageWho) -> Option<ThreadUsage> {
+        let usage = getrusage(threads).ok()?;
         let cpu_time = usage.user_time() + usage.system_time();
         Some(ThreadUsage {
             cpu_time: Duration::from_micros(cpu_time.num_microseconds().try_into().ok()?),
