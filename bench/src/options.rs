@@ -94,7 +94,7 @@ pub(crate) struct BrokerArgs {
     /// its slowest requests [default: those of all its brokers]
     #[arg(long, value_name = "URL", value_delimiter = ',', requires = "external")]
     pub(crate) metrics_url: Vec<String>,
-    /// Do not profile the requests of an external Ringlog cluster
+    /// Do not profile an external Ringlog cluster, or read its resources from its metrics
     #[arg(long, conflicts_with = "metrics_url", requires = "external")]
     pub(crate) no_profile: bool,
     /// Number of shards (threads) of the embedded broker [default: one per core that the clients
@@ -214,10 +214,11 @@ pub(crate) struct EndToEndCommand {
     pub(crate) workload: Option<PathBuf>,
 }
 
-const WORKLOAD_CONFLICTS: [&str; 9] = [
+const WORKLOAD_CONFLICTS: [&str; 10] = [
     "partitions",
     "record_size",
     "producers",
+    "find_producers",
     "consumers",
     "keys",
     "spread",
@@ -339,6 +340,10 @@ pub(crate) struct ProduceArgs {
     /// or fewer if --rate, --shards or --partitions needs fewer; 1 on an external broker]
     #[arg(long, value_name = "N", value_parser = client_count)]
     pub(crate) producers: Option<usize>,
+    /// Double --producers in short trials until the rate stops rising, then measure. An external
+    /// Ringlog gets 8 partitions per shard, and half of its free space as --max-bytes
+    #[arg(long, conflicts_with_all = ["rate", "records", "baseline"])]
+    pub(crate) find_producers: bool,
     /// Total records per second, on a fixed schedule; latency is then measured from each record's
     /// scheduled time [default: full speed]
     #[arg(long, value_name = "RECORDS", value_parser = quantity::positive::<u64>)]
@@ -363,7 +368,8 @@ pub(crate) struct ProduceArgs {
     #[arg(long, conflicts_with_all = ["brokers", "broker_rtt_ms"])]
     pub(crate) keep: bool,
     /// Measure at the retention limit: retain this many bytes, and warm up only after writing as
-    /// many [default BYTES: the most that this machine's page cache may hold dirty]
+    /// many [default BYTES: the most that this machine's page cache may hold dirty, or a fifth of
+    /// the memory of a remote Ringlog cluster]
     #[arg(long, value_name = "BYTES", num_args = 0..=1, conflicts_with = "agents")]
     #[arg(value_parser = quantity::positive::<u64>)]
     pub(crate) steady: Option<Option<u64>>,
@@ -383,6 +389,9 @@ pub(crate) struct ProduceArgs {
     /// Also write the latencies as an HdrHistogram interval log
     #[arg(long, value_name = "FILE")]
     pub(crate) hdr_log: Option<PathBuf>,
+    /// Also print all percentiles, the slowest requests, the disk's baselines and the host's tuning
+    #[arg(long)]
+    pub(crate) details: bool,
     /// Also sample the brokers' CPU time and write a flame graph as SVG. Needs Ringlog
     #[arg(long, value_name = "FILE")]
     pub(crate) flame: Option<PathBuf>,
@@ -398,6 +407,23 @@ pub(crate) struct ProduceArgs {
 impl ProduceArgs {
     pub(crate) fn seconds(&self) -> f64 {
         self.seconds.unwrap_or(10.0)
+    }
+
+    /// Returns the same load as a short run that keeps nothing and takes no extra measurements.
+    pub(crate) fn trial(&self, seconds_max: f64) -> ProduceArgs {
+        let mut trial = ProduceArgs {
+            seconds: Some(self.seconds().min(seconds_max)),
+            records: None,
+            keep: false,
+            disk: DiskArgs::default(),
+            report: ReportArgs::default(),
+            flame: None,
+            counts: false,
+            backlog_size: None,
+            ..self.clone()
+        };
+        trial.load.warmup_seconds = None;
+        trial
     }
 
     /// Returns the bytes that `--steady` writes before the warm-up.
@@ -708,6 +734,8 @@ mod tests {
             "bench consume --bootstrap-server h:1",
             "bench produce --steady --verify",
             "bench produce --steady 0",
+            "bench produce --find-producers --rate 1k",
+            "bench e2e --find-producers --workload w",
             "bench produce --seconds 31d",
             "bench produce --broker-dir .",
             "bench produce --seconds -3",

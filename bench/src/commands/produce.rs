@@ -1,6 +1,7 @@
 //! `bench produce` and `bench e2e`: from the arguments to the report.
 
 mod loaded;
+mod search;
 mod summary;
 
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use ringlog_client::client::{Acks, ClientProperties};
 use ringlog_client::protocol::ApiKey;
 
 use self::loaded::{Clients, Loaded};
+pub(crate) use self::search::Trial;
 use self::summary::settings;
 use crate::agents::Remote;
 use crate::commands::consume::{self, Reading};
@@ -30,11 +32,12 @@ use crate::load::end_to_end::Group;
 use crate::load::interrupt::Interrupt;
 use crate::load::producer::ProducePlan;
 use crate::load::retention::{self, RetentionWatch, SpaceLimit};
-use crate::load::sizing::{BYTES_MAX, LocalBroker, Request, Sizing};
+use crate::load::sizing::{BYTES_MAX, Capacity, LocalBroker, Request, Sizing};
 use crate::load::{LoadPlan, LoadState, watch};
 use crate::measurement::bottleneck::Bottleneck;
 use crate::measurement::counts::CountMeter;
 use crate::measurement::host::{self, CpuMeter};
+use crate::measurement::nodes::{self, NodeMeter};
 use crate::measurement::profiler::Profiler;
 use crate::measurement::stages;
 use crate::measurement::validity;
@@ -111,7 +114,11 @@ pub(crate) fn run(args: &ProduceArgs, read_back: ReadBack) -> Result<()> {
     if args.workload.as_ref().is_some_and(|it| it.is_rate_searched) {
         args.rate = Some(sustainable_rate(&args, read_back, &properties, &interrupt)?);
     }
-    let mut report = measure(&args, read_back, &properties, &interrupt)?;
+    let mut report = if args.find_producers {
+        search::measure_best(&args, read_back, &properties, &interrupt)?
+    } else {
+        measure(&args, read_back, &properties, &interrupt)?
+    };
     let compared = saved.compare(&report).map(|it| report.baseline = it);
     outputs.write(&report)?;
     report.verified.as_ref().map_or(Ok(()), consume::verdict)?;
@@ -133,10 +140,7 @@ pub(crate) fn measure(
     let external = Target::external(&args.load.broker, directory, properties)?;
     let machine = Machine::detect();
     let mut report = match external.filter(|_| args.load.brokers.is_none()) {
-        Some(target) => {
-            let run = Run::new(args, read_back, target.properties(), &machine, None)?;
-            run_external(&run, &target, interrupt)?
-        }
+        Some(target) => size_and_run_external(args, read_back, &target, &machine, interrupt)?,
         None if !args.load.driver.agents.is_empty() => {
             bail!("--agents needs a cluster that they can reach; specify --bootstrap-server")
         }
@@ -156,9 +160,46 @@ pub(crate) fn measure(
             .warnings
             .extend(ignored::with_own_broker(&args.load.broker, properties));
     }
+    (report.is_searched, report.is_detailed) = (args.find_producers, args.details);
     report.invalid = validity::of_produce(&report);
     report.warnings.extend_from_slice(&report.invalid);
     report.limited_by = Bottleneck::of(&report);
+    Ok(report)
+}
+
+/// Sizes `--steady` and `--find-producers` by the brokers' metrics, or warns that it cannot.
+fn size_and_run_external(
+    args: &ProduceArgs,
+    read_back: ReadBack,
+    target: &Target,
+    machine: &Machine,
+    interrupt: &Interrupt,
+) -> Result<ProduceReport> {
+    let needs_memory = args.steady == Some(None) && !target.is_local();
+    let is_needed = needs_memory || args.find_producers;
+    let cluster = is_needed.then(|| nodes::capacity(target)).flatten();
+    let mut args = args.clone();
+    if needs_memory {
+        args.steady = Some(cluster.map(Capacity::steady_size));
+    }
+    let run = Run::new(
+        &args,
+        read_back,
+        target.properties(),
+        machine,
+        None,
+        cluster,
+    )?;
+    let mut report = run_external(&run, target, interrupt)?;
+    let needs_shards = args.find_producers && args.partitions.is_none();
+    for (is_needed, option) in [(needs_memory, "--steady"), (needs_shards, "--partitions")] {
+        if is_needed && cluster.is_none() {
+            report.warnings.push(format!(
+                "the brokers' size is unknown, so {option} follows the load machine; give it a \
+                 value"
+            ));
+        }
+    }
     Ok(report)
 }
 
@@ -236,7 +277,7 @@ fn run_embedded(
         .map(|default| args.load.topic.replication_factor().unwrap_or(default));
     let copies = factor.map_or(1, u64::from);
     let local = local_broker(&args.load, free_size, copies);
-    let run = Run::new(args, read_back, properties, machine, Some(local))?;
+    let run = Run::new(args, read_back, properties, machine, Some(local), None)?;
     let probe_duration = args
         .report
         .baseline_duration()
@@ -312,6 +353,7 @@ impl<'a> Run<'a> {
         properties: &ClientProperties,
         machine: &Machine,
         local: Option<LocalBroker>,
+        cluster: Option<Capacity>,
     ) -> Result<Self> {
         let mut request = Request {
             producers: args.producers,
@@ -327,6 +369,9 @@ impl<'a> Run<'a> {
             has_retention: args.has_retention(),
             local,
         };
+        if let Some(cluster) = cluster.filter(|_| args.find_producers) {
+            request.for_cluster(cluster);
+        }
         let driver = &args.load.driver;
         if !driver.agents.is_empty() {
             request.for_agents(driver.agents.len(), driver.check()?);
@@ -541,6 +586,20 @@ impl<'a> Run<'a> {
         }
     }
 
+    fn load_plan(&self, plan: &ProducePlan, thread_count: usize) -> LoadPlan {
+        let args = self.args;
+        LoadPlan {
+            what: "producing",
+            thread_count,
+            backlog: args.backlog(),
+            warmup: plan.warmup,
+            duration: Some(Duration::from_secs_f64(args.seconds())),
+            bytes_expected: args
+                .records
+                .map(|count| count.saturating_mul(args.record_size as u64)),
+        }
+    }
+
     /// Runs the clients. `directory` is on the broker's disk.
     fn load(
         &self,
@@ -568,23 +627,17 @@ impl<'a> Run<'a> {
             let threads = on_cpus(&self.sizing.client_cpus, start)?;
             (Clients::Local(threads), all.len())
         };
-        let load = LoadPlan {
-            what: "producing",
-            thread_count,
-            backlog: args.backlog(),
-            warmup: plan.warmup,
-            duration: Some(Duration::from_secs_f64(args.seconds())),
-            bytes_expected: args
-                .records
-                .map(|count| count.saturating_mul(args.record_size as u64)),
-        };
+        let load = self.load_plan(&plan, thread_count);
+        let mut nodes = None;
         let on_warm = || {
             profiler.begin(load.length());
+            nodes = NodeMeter::begin(target);
             counter.iter_mut().for_each(CountMeter::begin);
         };
         let watched = watch(&state, load, &mut meter, on_warm, interrupt);
         let mut warnings = Vec::new();
         let counts = counter.map(|it| it.finish(watched.bytes, &mut warnings));
+        let usage = nodes.map(NodeMeter::finish);
         let profiled = profiler.finish(&[ApiKey::Produce, ApiKey::Fetch][..1 + members.min(1)]);
         let mut loaded = Loaded {
             measured_from: state.started_unix() + state.fill_time() + load.warmup,
@@ -593,6 +646,9 @@ impl<'a> Run<'a> {
             profiled,
             ..clients.join(self.number, watched, &groups)?
         };
+        if let Some(usage) = usage {
+            loaded.add_usage(usage);
+        }
         if let Some(watch) = retention {
             loaded.retention = watch.join()?;
         }

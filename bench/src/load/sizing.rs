@@ -1,8 +1,8 @@
 //! Derives the size of a load from the machine, where no option sets it.
 //!
 //! # Non-obvious
-//! - The machine of an external broker is unknown, so its load has one producer and a fixed byte
-//!   cap. That also keeps the workloads of `bench compare` the same on every machine.
+//! - Without `--find-producers`, the load of an external broker has one producer and a fixed byte
+//!   cap. That keeps the workloads of `bench compare` the same for every broker and machine.
 //! - The division of the cores ignores the number of clients, so that runs with different numbers
 //!   of producers measure the same broker.
 
@@ -44,7 +44,34 @@ pub(crate) struct Request {
     pub(crate) local: Option<LocalBroker>,
 }
 
+/// The size of an external Ringlog cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Capacity {
+    /// Of all brokers together, like `memory_bytes`.
+    pub(crate) shard_count: usize,
+    pub(crate) memory_bytes: u64,
+    /// Of the fullest log directory.
+    pub(crate) free_size: u64,
+}
+
+impl Capacity {
+    /// Returns the default of `--steady`: what the page caches may hold dirty with Linux's default
+    /// `vm.dirty_ratio` of 20 %.
+    pub(crate) fn steady_size(self) -> u64 {
+        self.memory_bytes / 5
+    }
+}
+
 impl Request {
+    /// Fills in the defaults of a load that is to saturate an external cluster.
+    pub(crate) fn for_cluster(&mut self, cluster: Capacity) {
+        self.partitions
+            .get_or_insert(PARTITIONS_PER_CPU * cluster.shard_count);
+        if !self.has_retention {
+            self.max_bytes.get_or_insert(cluster.free_size / FREE_SHARE);
+        }
+    }
+
     /// Fills in the defaults of a load on `count` agents, each with at least `cpu_count` CPUs.
     pub(crate) fn for_agents(&mut self, count: usize, cpu_count: usize) {
         let clients = (count * (cpu_count / CPUS_PER_PRODUCER).max(1)).min(CLIENT_COUNT_MAX);

@@ -1,4 +1,9 @@
-//! Names the side that limits the producers' throughput.
+//! Names what limits the producers' throughput, and what to try next.
+//!
+//! A saturated resource is the limit. Without one, the producers wait for responses, and the limit
+//! is what their requests wait for longest.
+
+use ringlog_base::metrics::{RequestStage, Unread};
 
 use crate::load::Watched;
 use crate::load::clients::THREAD_NAME;
@@ -9,6 +14,12 @@ use crate::output::report::ProduceReport;
 pub(super) const SATURATED_SHARE: f64 = 0.85;
 /// CPU times have a resolution of 10 ms.
 pub(super) const ELAPSED_S_MIN: f64 = 0.5;
+/// The brokers' stages explain a batch's latency only if they make up this share of it.
+const BROKER_SHARE_MIN: f64 = 0.5;
+
+const DISK_ADVICE: &str = "use a faster disk, or give the broker several log directories";
+const NETWORK_ADVICE: &str =
+    "compare the rate with the network's bandwidth, or try --compression lz4";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -28,7 +39,7 @@ enum Side {
 #[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct Busiest {
     pub(crate) producer_share: f64,
-    /// Known for the embedded broker.
+    /// Known for Ringlog.
     pub(crate) shard_share: Option<f64>,
 }
 
@@ -42,11 +53,14 @@ impl Busiest {
         }
     }
 
-    /// Subtracts the share of its time in which each shard polled for work.
+    /// Subtracts the share of its time in which each embedded shard polled for work.
     pub(crate) fn without_polling(mut self, watched: &Watched, polling: &[f64]) -> Busiest {
         let busy = shares(watched, "shard")
             .map(|(shard, share)| share - polling.get(shard).unwrap_or(&0.0));
-        self.shard_share = self.shard_share.map(|_| busy.fold(0.0, f64::max));
+        self.shard_share = busy
+            .reduce(f64::max)
+            .map(|it| it.max(0.0))
+            .or(self.shard_share);
         self
     }
 }
@@ -62,14 +76,57 @@ fn shares(watched: &Watched, kind: &str) -> impl Iterator<Item = (usize, f64)> {
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct Bottleneck {
     side: Side,
+    /// With [`Side::Responses`], if the brokers were profiled.
+    waits_for: Option<&'static str>,
     pub(crate) text: String,
+    /// The one thing to try next.
+    pub(crate) advice: String,
 }
 
 impl Bottleneck {
     /// Call it once the report has its disk limit.
     pub(crate) fn of(report: &ProduceReport) -> Bottleneck {
-        let (side, text) = find(report);
-        Bottleneck { side, text }
+        let mut found = of_load(report)
+            .or_else(|| of_saturation(report))
+            .or_else(|| of_longest_wait(report))
+            .unwrap_or_else(|| unexplained(report));
+        if let Some(node) = report.nodes.iter().find(|it| it.is_lost) {
+            found.advice = format!("check the log of node {}, and repeat the run", node.node_id);
+        }
+        found
+    }
+
+    fn new(side: Side, text: &str, advice: &str) -> Bottleneck {
+        Bottleneck {
+            side,
+            waits_for: None,
+            text: text.to_owned(),
+            advice: advice.to_owned(),
+        }
+    }
+}
+
+fn percent(share: f64) -> String {
+    format!("{:.0} %", 100.0 * share)
+}
+
+/// Says how to add producers, unless the run has already found that more do not help.
+fn more_producers(report: &ProduceReport) -> Option<&'static str> {
+    let advice = if report.workload.is_some() {
+        "raise producersPerTopic in the workload file"
+    } else if report.settings.rate.is_some() {
+        "raise --producers, or lower --rate"
+    } else {
+        "--find-producers, which adds producers until the rate stops rising"
+    };
+    (!report.is_searched).then_some(advice)
+}
+
+fn more_client_cores(report: &ProduceReport) -> &'static str {
+    if report.is_external && !report.shares_cores {
+        "add load machines with --agents"
+    } else {
+        "run bench on another machine than the broker, with -b and --find-producers"
     }
 }
 
@@ -85,118 +142,194 @@ fn disk_share(report: &ProduceReport) -> Option<f64> {
     )
 }
 
-fn find(report: &ProduceReport) -> (Side, String) {
-    if report.rate.elapsed_s < ELAPSED_S_MIN {
-        return (Side::Unknown, "unknown; the run was too short".to_owned());
-    }
-    if validity::starved_broker(report).is_some() {
-        return (
-            Side::Client,
-            "the clients, which starved the broker".to_owned(),
-        );
-    }
-    if report.settings.rate.is_some() && report.shortfall_warning().is_none() {
-        if validity::slow_consumers(report).is_some() {
-            return (
-                Side::Consumers,
-                "the consumers, which fell behind".to_owned(),
-            );
-        }
-        return (Side::Rate, "the offered rate".to_owned());
-    }
-    for agent in &report.agents {
-        let percent = 100.0 * agent.busy_cores / agent.cpu_count as f64;
-        if percent >= 100.0 * SATURATED_SHARE {
-            let text = format!(
-                "agent {}, whose cores were {percent:.0} % busy",
-                agent.address
-            );
-            return (Side::Client, text);
-        }
-    }
-    let (cpu, sizing) = (&report.cpu, &report.sizing);
+/// Finds a limit that follows from the load that was requested.
+fn of_load(report: &ProduceReport) -> Option<Bottleneck> {
+    let (side, text, advice) = if report.rate.elapsed_s < ELAPSED_S_MIN {
+        let advice = "raise --seconds, --records or --max-bytes";
+        (Side::Unknown, "unknown; the run was too short", advice)
+    } else if validity::starved_broker(report).is_some() {
+        let text = "the clients, which starved the broker";
+        (Side::Client, text, more_client_cores(report))
+    } else if report.settings.rate.is_none() || report.shortfall_warning().is_some() {
+        return None;
+    } else if validity::slow_consumers(report).is_some() {
+        let advice = "add consumers, or lower --rate";
+        (Side::Consumers, "the consumers, which fell behind", advice)
+    } else {
+        let advice = "`bench sweep`, which finds the highest rate within a latency bound";
+        (Side::Rate, "the offered rate", advice)
+    };
+    Some(Bottleneck::new(side, text, advice))
+}
+
+fn of_saturation(report: &ProduceReport) -> Option<Bottleneck> {
+    let (cpu, sizing, busiest) = (&report.cpu, &report.sizing, report.busiest_threads);
+    let more_cores = more_client_cores(report);
+    let saturated = |side: Side, share: Option<f64>, text: &str, advice: &str| {
+        let text = text.replace("{}", &percent(share.filter(|it| *it >= SATURATED_SHARE)?));
+        Some(Bottleneck::new(side, &text, advice))
+    };
     let share_of = |cores: f64, count: usize| (count > 0).then(|| cores / count as f64);
+    let agent = report.agents.iter().find_map(|it| {
+        let text = format!("agent {}, whose cores were {{}} busy", it.address);
+        let share = share_of(it.busy_cores, it.cpu_count);
+        saturated(Side::Client, share, &text, more_cores)
+    });
+    let has_own_machine = report.is_external && !report.shares_cores && report.agents.is_empty();
+    let own_cpu_count = if has_own_machine {
+        sizing.cpu_count
+    } else {
+        sizing.client_cpus.len()
+    };
+    let client = saturated(
+        Side::Client,
+        share_of(cpu.client_cores, own_cpu_count),
+        "the client, whose cores were {} busy",
+        more_cores,
+    );
     let total = cpu.client_cores + cpu.broker_cores.unwrap_or(0.0);
     // Time that the host gave to other guests was not available.
     let total = total / (1.0 - cpu.steal_percent / 100.0).max(0.5);
-    let is_shared = sizing.client_cpus.is_empty() && report.agents.is_empty();
-    let shared = share_of(total, sizing.cpu_count).filter(|_| is_shared);
-    let candidates = [
-        (
-            Side::Client,
-            share_of(cpu.client_cores, sizing.client_cpus.len()),
-            "the client, whose cores were {} busy",
-        ),
-        (
-            Side::Client,
-            Some(report.busiest_threads.producer_share),
-            "the client: a producer was {} busy; raise --producers if cores are free",
-        ),
-        (
-            Side::Disk,
-            disk_share(report),
-            "the disk, at {} of its limit",
-        ),
-        (
-            Side::SharedCores,
-            shared,
-            "the cores that client and broker share, which were {} busy",
-        ),
-        (
-            Side::Broker,
-            report.busiest_threads.shard_share,
-            "the broker: a shard was {} busy",
-        ),
-    ];
-    let found = candidates.into_iter().find_map(|(side, share, text)| {
-        let share = share.filter(|it| *it >= SATURATED_SHARE)?;
-        Some((side, text.replace("{}", &format!("{:.0} %", 100.0 * share))))
-    });
-    let waited = "the broker's responses, the network or other programs; no producer was saturated";
-    found.unwrap_or((Side::Responses, waited.to_owned()))
+    let shared = saturated(
+        Side::SharedCores,
+        share_of(total, sizing.cpu_count).filter(|_| report.shares_cores),
+        "the cores that client and broker share, which were {} busy",
+        more_cores,
+    );
+    let on_free_cores = more_producers(report).filter(|_| shared.is_none());
+    let producer = saturated(
+        Side::Client,
+        Some(busiest.producer_share),
+        "the client: a producer was {} busy",
+        on_free_cores.unwrap_or(more_cores),
+    );
+    let disk = saturated(
+        Side::Disk,
+        disk_share(report),
+        "the disk, at {} of its limit",
+        DISK_ADVICE,
+    );
+    // One shard reads all requests of a connection, so more producers can spread the work.
+    let shard = saturated(
+        Side::Broker,
+        busiest.shard_share,
+        "the broker: a shard was {} busy",
+        more_producers(report)
+            .filter(|_| has_spare_shards(report))
+            .unwrap_or("--flame cpu.svg, which shows where the broker's CPU time goes"),
+    );
+    agent.or(client).or(producer).or(disk).or(shared).or(shard)
+}
+
+/// Returns whether a broker has more shards than connections from producers.
+fn has_spare_shards(report: &ProduceReport) -> bool {
+    let shard_counts = report.nodes.iter().map(|it| it.shard_count);
+    shard_counts
+        .max()
+        .unwrap_or(report.sizing.broker_cpus.len())
+        > report.settings.producers
+}
+
+/// What a request waits for in some of its stages.
+struct Wait {
+    name: &'static str,
+    subject: &'static str,
+    stages: Vec<&'static str>,
+    advice: &'static str,
+}
+
+/// Omits `socket` and `reply_queue`, in which a request waits for the earlier ones.
+fn waits(more_producers: Option<&'static str>) -> [Wait; 6] {
+    use RequestStage::{
+        Admit, Append, Decode, Enqueue, Flush, ReadFrame, Replicate, Validate, WaitHighWatermark,
+        Write,
+    };
+    let names = |stages: &[RequestStage]| Vec::from_iter(stages.iter().map(|it| it.name()));
+    // More requests in flight hide a latency, so try that before other hardware.
+    let unless_hidden = |advice: &'static str| more_producers.unwrap_or(advice);
+    [
+        Wait {
+            name: "disk",
+            subject: "the disk",
+            stages: names(&[Write, Flush]),
+            advice: unless_hidden(DISK_ADVICE),
+        },
+        Wait {
+            name: "followers",
+            subject: "the followers",
+            stages: names(&[Replicate, WaitHighWatermark]),
+            advice: unless_hidden("`ringlog profile -b` during a run, to find the slow follower"),
+        },
+        Wait {
+            name: "network",
+            subject: "the network",
+            stages: names(&[ReadFrame, RequestStage::Send]),
+            advice: unless_hidden(NETWORK_ADVICE),
+        },
+        Wait {
+            name: "shards",
+            subject: "the shards",
+            stages: names(&[Decode, Validate, Enqueue, Append]),
+            advice: unless_hidden("`ringlog profile` during a run, to see what delays the shards"),
+        },
+        Wait {
+            name: "memory",
+            subject: "request memory",
+            stages: names(&[Admit]),
+            advice: "raise the broker's shard.request.memory.bytes",
+        },
+        Wait {
+            name: "quota",
+            subject: "a quota",
+            stages: vec![Unread::THROTTLE],
+            advice: "raise the client's quota with `ringlog quota set`",
+        },
+    ]
+}
+
+fn of_longest_wait(report: &ProduceReport) -> Option<Bottleneck> {
+    let request = &report.mean_request;
+    if request.total_us == 0.0 || report.settings.acks == "0" {
+        return None;
+    }
+    let found = |name: &'static str, text: String, advice: &str| Bottleneck {
+        waits_for: Some(name),
+        ..Bottleneck::new(Side::Responses, &text, advice)
+    };
+    let share_of = |wait: &Wait| -> f64 { request.among(&wait.stages).map(|it| it.1).sum() };
+    let all = waits(more_producers(report));
+    let longest = all
+        .iter()
+        .max_by(|a, b| share_of(a).total_cmp(&share_of(b)))?;
+    let in_broker = request.total_us / report.batch_us.mean;
+    // A paused connection also holds requests back in the client's socket.
+    let pauses_reading = matches!(longest.name, "quota" | "memory");
+    if in_broker < BROKER_SHARE_MIN && !pauses_reading {
+        let text = format!(
+            "the network or socket queues: batches spent {} of their time outside the broker",
+            percent(1.0 - in_broker)
+        );
+        let advice = more_producers(report).unwrap_or(NETWORK_ADVICE);
+        return Some(found("transport", text, advice));
+    }
+    let stages = Vec::from_iter(request.among(&longest.stages).map(|it| it.0));
+    let text = format!(
+        "waiting for {}: requests spent {} of their time in {}",
+        longest.subject,
+        percent(share_of(longest)),
+        stages.join(" + ")
+    );
+    (!stages.is_empty()).then(|| found(longest.name, text, longest.advice))
+}
+
+fn unexplained(report: &ProduceReport) -> Bottleneck {
+    let advice = "watch the brokers' CPUs, disks and network during a run";
+    Bottleneck::new(
+        Side::Responses,
+        "the broker or the network; no producer was saturated",
+        more_producers(report).unwrap_or(advice),
+    )
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::output::report::RateReport;
-
-    fn side(change: fn(&mut ProduceReport)) -> Side {
-        let mut report = ProduceReport {
-            rate: RateReport::new(1000, 1000, 10.0, &[]),
-            ..ProduceReport::default()
-        };
-        report.sizing.cpu_count = 8;
-        (report.cpu.client_cores, report.cpu.broker_cores) = (1.9, Some(2.0));
-        change(&mut report);
-        Bottleneck::of(&report).side
-    }
-
-    #[test]
-    fn a_polling_shard_does_not_count_as_busy() {
-        let watched = Watched {
-            elapsed: std::time::Duration::from_secs(2),
-            threads: vec![("shard-0".to_owned(), 2.0), ("shard-1".to_owned(), 1.0)],
-            ..Watched::default()
-        };
-        let busiest = Busiest::of(&watched, 1).without_polling(&watched, &[0.75, 0.0]);
-        assert_eq!(busiest.shard_share, Some(0.5));
-    }
-
-    #[test]
-    fn the_saturated_side_is_named() {
-        assert_eq!(side(|_| {}), Side::Responses);
-        assert_eq!(side(|it| it.rate.elapsed_s = 0.1), Side::Unknown);
-        assert_eq!(side(|it| it.settings.rate = Some(100)), Side::Rate);
-        assert_eq!(side(|it| it.settings.rate = Some(200)), Side::Responses);
-        assert_eq!(side(|it| it.share_of_appends = Some(0.9)), Side::Disk);
-        assert_eq!(side(|it| it.sizing.cpu_count = 4), Side::SharedCores);
-        assert_eq!(side(|it| it.sizing.client_cpus = vec![6, 7]), Side::Client);
-        let recycling =
-            side(|it| (it.share_of_appends, it.share_of_overwrites) = (Some(1.3), Some(0.6)));
-        assert_eq!(recycling, Side::Responses);
-        let producer = side(|it| it.busiest_threads.producer_share = 0.99);
-        let shard = side(|it| it.busiest_threads.shard_share = Some(0.99));
-        assert_eq!([producer, shard], [Side::Client, Side::Broker]);
-    }
-}
+mod tests;

@@ -8,6 +8,7 @@ pub(crate) mod fetch_paths;
 pub(crate) mod host;
 pub(crate) mod latencies;
 pub(crate) mod latency_log;
+pub(crate) mod nodes;
 pub(crate) mod profiler;
 pub(crate) mod stages;
 pub(crate) mod timeline;

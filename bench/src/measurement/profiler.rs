@@ -14,6 +14,7 @@ use ringlog_launcher::cli::{escape_control, prepare_sampling, wait_for_stacks};
 
 use crate::environment::target::Target;
 use crate::load::clients;
+use crate::measurement::stages::MeanRequest;
 use crate::output::html::units::{duration, thousands};
 
 /// The slowest requests that a report keeps for each broker and API.
@@ -109,6 +110,7 @@ impl BrokerProfile {
 #[derive(Default)]
 pub(crate) struct Profiled {
     pub(crate) profiles: Vec<BrokerProfile>,
+    pub(crate) mean_request: MeanRequest,
     /// `None` if no broker was profiled.
     pub(crate) verdict: Option<Verdict>,
     /// The share of its time in which each shard polled for work, broker by broker.
@@ -261,6 +263,7 @@ impl<'a> Profiler<'a> {
         let followers = Followers::of_profiles(ended.iter().flatten());
         let is_profiled = ended.iter().any(Result::is_ok);
         let verdict = is_profiled.then(|| Waits::of_profiles(ended.iter().flatten()).verdict());
+        let mean_request = mean_request(ended.iter().flatten());
         let (mut stacks, mut polling_shares) = (String::new(), Vec::new());
         for (window, ended) in self.windows.iter().zip(ended) {
             match ended {
@@ -286,12 +289,20 @@ impl<'a> Profiler<'a> {
         requests.for_each(|it| followers.explain(it));
         Profiled {
             profiles,
+            mean_request,
             verdict,
             polling_shares,
             failures,
             stacks,
         }
     }
+}
+
+fn mean_request<'a>(profiles: impl Iterator<Item = &'a Profile>) -> MeanRequest {
+    let apis = Vec::from_iter(profiles.filter_map(|it| it.api(ApiKey::Produce.name())));
+    let times = apis.iter().flat_map(|it| it.waits.iter().chain(&it.stages));
+    let count = apis.iter().map(|it| it.count).sum();
+    MeanRequest::new(count, times.map(|it| (it.stage.as_str(), it.us)))
 }
 
 fn failure(what: &str, name: &str, error: &impl ToString) -> String {

@@ -1,11 +1,61 @@
-//! Where the embedded broker's time went, by the stages of a request.
+//! Where the brokers' time went, by the stages of a request.
 
-use std::fmt::{self, Formatter};
+use std::collections::BTreeMap;
+use std::fmt::{self, Display, Formatter};
 
 use ringlog_base::metrics::{HistogramSnapshot, Snapshot};
 use ringlog_client::protocol::ApiKey;
 
 use crate::measurement::latency_log::percentile_curve;
+use crate::output::html::units::duration;
+
+/// [`MeanRequest`] omits stages with a smaller share.
+const SHARE_MIN: f64 = 0.03;
+
+/// The mean Produce request of all brokers after the warm-up, from its arrival.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct MeanRequest {
+    /// Zero without a profile.
+    pub(crate) total_us: f64,
+    /// Each stage's share in whole percents, so that printed sums agree. The longest is first.
+    shares: Vec<(String, f64)>,
+}
+
+impl MeanRequest {
+    /// Takes the microseconds that `count` requests spent in each stage. Stages may repeat.
+    pub(crate) fn new<'a>(count: u64, times: impl Iterator<Item = (&'a str, u64)>) -> MeanRequest {
+        let mut sums = BTreeMap::<&str, f64>::new();
+        for (stage, us) in times {
+            *sums.entry(stage).or_default() += us as f64;
+        }
+        let total: f64 = sums.values().sum();
+        let share = |us: f64| (100.0 * us / total.max(1.0)).round() / 100.0;
+        let mut shares = Vec::from_iter(sums.into_iter().map(|it| (it.0.to_owned(), share(it.1))));
+        shares.retain(|it| it.1 >= SHARE_MIN);
+        shares.sort_by(|a, b| b.1.total_cmp(&a.1));
+        MeanRequest {
+            total_us: total / count.max(1) as f64,
+            shares,
+        }
+    }
+
+    /// Returns the names and shares of these stages.
+    pub(crate) fn among<'a>(
+        &'a self,
+        stages: &'a [&'a str],
+    ) -> impl Iterator<Item = (&'a str, f64)> {
+        let all = self.shares.iter().map(|it| (it.0.as_str(), it.1));
+        all.filter(move |it| stages.contains(&it.0))
+    }
+}
+
+impl Display for MeanRequest {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let text = |it: &(String, f64)| format!("{} {:.0} %", it.0, 100.0 * it.1);
+        let stages = Vec::from_iter(self.shares.iter().map(text)).join(", ");
+        write!(f, "{} per request: {stages}", duration(self.total_us))
+    }
+}
 
 /// One stage, or the whole request, us.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]

@@ -11,6 +11,7 @@ use anyhow::Result;
 use ringlog_launcher::cli::escape_control;
 
 use crate::agents::AgentReport;
+use crate::commands::produce::Trial;
 use crate::limits::raw::RawReport;
 use crate::load::backlog::Backlog;
 use crate::load::end_to_end::EndToEndReport;
@@ -25,8 +26,9 @@ use crate::measurement::fetch_paths::FetchPathBytes;
 use crate::measurement::host::{CpuTimes, HostFacts};
 use crate::measurement::latencies::Latencies;
 use crate::measurement::latency_log::LatencySummary;
+use crate::measurement::nodes::NodeReport;
 use crate::measurement::profiler::BrokerProfile;
-use crate::measurement::stages::StageReport;
+use crate::measurement::stages::{MeanRequest, StageReport};
 use crate::measurement::timeline::{SlowestTenth, TimelinePoint};
 use crate::options::workload::WorkloadFile;
 use crate::output::baseline::Change;
@@ -120,6 +122,19 @@ pub(crate) struct ProduceReport {
     pub(crate) sizing: Sizing,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) agents: Vec<AgentReport>,
+    /// The brokers in other processes whose metrics could be read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) nodes: Vec<NodeReport>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) producer_trials: Vec<Trial>,
+    /// Set with `--find-producers`.
+    #[serde(skip)]
+    pub(crate) is_searched: bool,
+    /// Set with `--details`.
+    #[serde(skip)]
+    pub(crate) is_detailed: bool,
+    #[serde(skip)]
+    pub(crate) mean_request: MeanRequest,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backlog: Option<Backlog>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -317,15 +332,20 @@ pub(crate) fn wrapped_lines(f: &mut Formatter<'_>, mut name: &str, text: &str) -
     line(f, name, row.trim_end())
 }
 
+/// Prints several texts under one name.
+fn list_lines(f: &mut Formatter<'_>, mut name: &str, texts: &[String]) -> fmt::Result {
+    texts
+        .iter()
+        .try_for_each(|text| wrapped_lines(f, std::mem::take(&mut name), text))
+}
+
 /// Prints the explanation, then what the slowest requests of each broker have in common.
 pub(crate) fn explanation_lines(
     f: &mut Formatter<'_>,
     explanation: &Explanation,
     profiles: &[BrokerProfile],
 ) -> fmt::Result {
-    for (index, text) in explanation.answer().iter().enumerate() {
-        wrapped_lines(f, if index == 0 { "cause" } else { "" }, text)?;
-    }
+    list_lines(f, "cause", &explanation.answer())?;
     if !explanation.text.is_empty() {
         wrapped_lines(f, "p99.9", &explanation.text)?;
     }
@@ -449,7 +469,7 @@ impl Display for TransactionReport {
 }
 
 impl RateReport {
-    fn fmt_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+    fn records_line(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (records, per_second) = (
             thousands(self.records),
             thousands(self.records_per_s as u64),
@@ -458,7 +478,10 @@ impl RateReport {
             f,
             "records",
             format_args!("{per_second}/s ({records} in {:.2} s)", self.elapsed_s),
-        )?;
+        )
+    }
+
+    fn throughput_line(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let mut text = format!("{:.1} MB/s", self.mb_per_s);
         if let Some([least, median, largest]) = self.mb_per_s_of_seconds {
             write!(
@@ -492,7 +515,8 @@ impl Display for ConsumeReport {
         line(f, "broker", &self.broker)?;
         let state = if self.is_cold { ", cold" } else { "" };
         line(f, "topic", format_args!("{}{state}", self.topic))?;
-        self.rate.fmt_lines(f)?;
+        self.rate.records_line(f)?;
+        self.rate.throughput_line(f)?;
         line(f, "CPU", self.cpu)?;
         if let Some(bytes) = self.fetch_path_bytes {
             line(f, "served from", bytes)?;
@@ -609,14 +633,18 @@ fn latency_line(f: &mut Formatter<'_>, name: &str, of: &LatencySummary) -> fmt::
     writeln!(f)
 }
 
-pub(crate) fn host_lines(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result {
+fn host_line(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result {
     let memory = host.memory_bytes as f64 / f64::from(1 << 30);
     let (model, cores, kernel) = (&host.cpu_model, host.core_count, &host.kernel);
     line(
         f,
         "host",
         format_args!("{cores} cores, {model}, {memory:.0} GiB, Linux {kernel}"),
-    )?;
+    )
+}
+
+pub(crate) fn host_lines(f: &mut Formatter<'_>, host: &HostFacts) -> fmt::Result {
+    host_line(f, host)?;
     host.file_system
         .iter()
         .try_for_each(|text| line(f, "", text))?;

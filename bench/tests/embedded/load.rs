@@ -120,3 +120,30 @@ fn a_steady_run_is_measured_only_after_retention_has_deleted() {
         "{error}"
     );
 }
+
+#[test]
+fn a_search_sizes_itself_by_an_external_broker_and_reports_its_resources() {
+    let directory = directory();
+    let broker = start_broker(&directory);
+    let arguments = format!(
+        "produce -b {} --find-producers --verify --max-bytes 1M --warmup-seconds 0 --raw-seconds 0",
+        broker.info().address
+    );
+    let report = report(&mut bench(directory.path(), &arguments));
+    let trials = report["producer_trials"].as_array().unwrap();
+    assert_eq!(
+        json!([trials[0]["producers"], trials[1]["producers"]]),
+        json!([1, 2])
+    );
+    let (settings, node) = (&report["settings"], &report["nodes"][0]);
+    assert_eq!(settings["producers"], trials[trials.len() - 2]["producers"]);
+    assert_eq!(settings["partitions"], 8);
+    assert_eq!(
+        report["verified"]["rate"]["records"],
+        report["rate"]["records"]
+    );
+    assert_eq!(node["cpu_count"], report["host"]["core_count"]);
+    assert!(node["memory_bytes"].as_u64() > Some(0), "{node}");
+    assert!(report["cpu"]["broker_ms_per_mb"].as_f64() > Some(0.0));
+    broker.stop().unwrap();
+}

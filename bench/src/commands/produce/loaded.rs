@@ -12,6 +12,7 @@ use crate::load::{Watched, retention};
 use crate::measurement::bottleneck::Busiest;
 use crate::measurement::counts::CountReport;
 use crate::measurement::disk_bytes::DiskReport;
+use crate::measurement::nodes::{NodeReport, Usage};
 use crate::measurement::profiler::Profiled;
 use crate::measurement::stages::StageReport;
 use crate::records::checker::Written;
@@ -27,6 +28,7 @@ pub(super) struct Loaded {
     /// The end of the warm-up, since the Unix epoch.
     pub(super) measured_from: Duration,
     pub(super) profiled: Profiled,
+    pub(super) nodes: Vec<NodeReport>,
     pub(super) consumed: Option<Consumed>,
     pub(super) disk: Option<DiskReport>,
     pub(super) counts: Option<CountReport>,
@@ -35,6 +37,17 @@ pub(super) struct Loaded {
 }
 
 impl Loaded {
+    /// Takes from the brokers' metrics what this machine could not measure.
+    pub(super) fn add_usage(&mut self, usage: Usage) {
+        let seconds = self.watched.elapsed.as_secs_f64();
+        let cpu = &mut self.watched.cpu;
+        cpu.broker = cpu.broker.or(usage.busy_cores.map(|it| it * seconds));
+        let shares = usage.nodes.iter().filter_map(|it| it.shard_share);
+        self.busiest.shard_share = shares.reduce(f64::max);
+        self.warnings.extend(usage.warnings);
+        self.nodes = usage.nodes;
+    }
+
     fn new(run: u32, watched: Watched, results: Results, groups: &[Group]) -> Loaded {
         Loaded {
             watched,
@@ -48,6 +61,7 @@ impl Loaded {
             stages: Vec::new(),
             measured_from: Duration::ZERO,
             profiled: Profiled::default(),
+            nodes: Vec::new(),
             consumed: groups.iter().map(Group::finish).reduce(Consumed::merge),
             disk: None,
             counts: None,

@@ -66,6 +66,8 @@ impl Run<'_> {
                 && loaded.agents.is_empty()
                 && target.is_local(),
             agents: loaded.agents,
+            nodes: loaded.nodes,
+            mean_request: loaded.profiled.mean_request,
             backlog: watched.backlog,
             compression_ratio: (self.settings.compression != "none" && produced.batch_bytes > 0)
                 .then(|| bytes as f64 / produced.batch_bytes as f64),
@@ -85,13 +87,10 @@ impl Run<'_> {
         if let Some(consumed) = loaded.consumed {
             consumed.add_to(&mut report, &self.topics[0]);
         }
-        let retained = report
-            .steady
-            .and(self.retained_size())
-            .filter(|_| target.is_local());
-        report
-            .warnings
-            .extend(retained.and_then(retention::cache_warning));
+        if report.steady.is_some() && target.is_local() {
+            let warning = self.retained_size().and_then(retention::cache_warning);
+            report.warnings.extend(warning);
+        }
         report.explanation = Explanation::new(
             ClientTail::of(&report),
             &report.broker_profiles,

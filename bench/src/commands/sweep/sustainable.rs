@@ -7,8 +7,7 @@ use super::search::{Limits, Search};
 use crate::commands::consume;
 use crate::commands::produce::{self, ReadBack};
 use crate::load::interrupt::Interrupt;
-use crate::measurement::disk_bytes::DiskArgs;
-use crate::options::{ProduceArgs, ReportArgs};
+use crate::options::ProduceArgs;
 use crate::output::console;
 use crate::output::html::units::thousands;
 use crate::output::report::ACHIEVED_SHARE_MIN;
@@ -27,17 +26,7 @@ pub(crate) fn sustainable_rate(
     properties: &ClientProperties,
     interrupt: &Interrupt,
 ) -> Result<u64> {
-    let mut trial = ProduceArgs {
-        seconds: Some(args.seconds().min(TRIAL_SECONDS_MAX)),
-        records: None,
-        disk: DiskArgs::default(),
-        report: ReportArgs::default(),
-        flame: None,
-        counts: false,
-        backlog_size: None,
-        ..args.clone()
-    };
-    trial.load.warmup_seconds = None;
+    let mut trial = args.trial(TRIAL_SECONDS_MAX);
     let mut achieved_at = |rate: Option<u64>| {
         trial.rate = rate;
         let run = produce::measure(&trial, read_back, properties, interrupt)?;

@@ -107,3 +107,29 @@ fn the_byte_cap_leaves_half_of_the_disk_free() {
     assert_eq!(cap(|it| it.is_workload = true), Some(2 << 40));
     assert_eq!(cap(|it| (it.is_workload, it.local) = (true, None)), None);
 }
+
+#[test]
+fn a_cluster_sizes_only_what_the_options_leave_open() {
+    let cluster = Capacity {
+        shard_count: 6,
+        memory_bytes: 500,
+        free_size: 2000,
+    };
+    let sized = |mut request: Request| {
+        request.for_cluster(cluster);
+        (request.partitions, request.max_bytes)
+    };
+    let open = Request::default();
+    assert_eq!(sized(open), (Some(48), Some(1000)));
+    let steady = Request {
+        has_retention: true,
+        ..open
+    };
+    assert_eq!((sized(steady).1, cluster.steady_size()), (None, 100));
+    let chosen = Request {
+        partitions: Some(1),
+        max_bytes: Some(2),
+        ..open
+    };
+    assert_eq!(sized(chosen), (Some(1), Some(2)));
+}

@@ -61,6 +61,10 @@ impl Report for ProduceReport {
         let mut page = sections::new_page(title, &facts);
         page.verdict(&self.invalid, &self.warnings);
         page.figures(self.figures());
+        page.facts([
+            ("Limited by", self.limited_by.text.clone()),
+            ("Try next", self.limited_by.advice.clone()),
+        ]);
         sections::explanation(&mut page, &self.explanation);
         sections::baseline(&mut page, &self.baseline);
         self.throughput_section(&mut page)?;
@@ -139,7 +143,7 @@ impl ProduceReport {
                 .map(|it| ("Slowest tenth", it.to_string())),
         );
         facts.extend(self.steady.map(|it| ("Steady state", it.to_string())));
-        facts.push(("Limited by", self.limited_by.text.clone()));
+        facts.extend(self.trials_text().map(|it| ("Trials", it)));
         facts.extend(self.compression_text().map(|it| ("Compression", it)));
         facts.extend(self.ended_by.clone().map(|reason| ("Stopped by", reason)));
         facts.extend(
@@ -215,6 +219,8 @@ impl ProduceReport {
             &settings.topic_config,
         ));
         facts.extend(sections::producer_facts(settings));
+        let nodes = self.nodes.iter();
+        facts.extend(nodes.map(|it| ("Node", format!("{}: {it}", it.node_id))));
         facts
     }
 }

@@ -3,21 +3,123 @@
 use std::fmt::{self, Display, Formatter};
 
 use super::{
-    ACHIEVED_SHARE_MIN, ProduceReport, change_lines, explanation_lines, host_lines, latency_head,
-    latency_line, line, loopback_line, mode_text, topic_lines, warning_lines, wrapped_lines,
+    ACHIEVED_SHARE_MIN, ProduceReport, change_lines, explanation_lines, host_line, host_lines,
+    latency_head, latency_line, line, list_lines, loopback_line, mode_text, topic_lines,
+    warning_lines, wrapped_lines,
 };
 use crate::limits::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::stages;
 use crate::options::AckClass;
-use crate::output::html::units::thousands;
+use crate::output::html::units::{duration, thousands};
 
 impl Display for ProduceReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        warning_lines(f, &self.invalid, &self.warnings)?;
-        self.load_lines(f)?;
+        self.result_lines(f)?;
         writeln!(f)?;
         self.rate_lines(f)?;
+        self.resource_lines(f)?;
+        writeln!(f)?;
+        if let Some(counts) = &self.counts {
+            writeln!(f, "{counts}")?;
+        }
+        self.load_lines(f)?;
+        if self.is_detailed {
+            self.detail_lines(f)?;
+        } else {
+            self.brief_lines(f)?;
+        }
+        self.kept.iter().try_for_each(|it| line(f, "kept", it))
+    }
+}
+
+fn latency_text(name: &str, of: &LatencySummary) -> String {
+    let [p50, p99, p999, max] = [of.p50, of.p99, of.p999, of.max].map(duration);
+    match of.count {
+        0..100 => format!("{name} p50 {p50}, max {max} ({} samples)", of.count),
+        100..1000 => format!("{name} p50 {p50}, p99 {p99}, max {max}"),
+        _ => format!("{name} p50 {p50}, p99 {p99}, p99.9 {p999}, max {max}"),
+    }
+}
+
+impl ProduceReport {
+    /// Prints the result, and whether it can be trusted.
+    fn result_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        warning_lines(f, &self.invalid, &[])?;
+        self.rate.throughput_line(f)?;
+        // At full speed, a record's latency is mostly its wait in the producer's full buffer.
+        let mut latencies = vec![match self.settings.rate {
+            Some(_) => latency_text("record", &self.record_us),
+            None => latency_text("batch", &self.batch_us),
+        }];
+        if let Some(read) = &self.end_to_end {
+            latencies.push(latency_text("end to end", &read.end_to_end_us));
+        }
+        if let Some(transactions) = &self.transactions {
+            latencies.push(latency_text("commit", &transactions.commit_us));
+        }
+        list_lines(f, "latency", &latencies)?;
+        wrapped_lines(f, "limited by", &self.limited_by.text)?;
+        wrapped_lines(f, "try next", &self.limited_by.advice)?;
+        self.verified.iter().try_for_each(|it| it.verdict_line(f))?;
+        change_lines(f, &self.baseline)?;
+        let mut warnings = self.warnings.iter().filter(|it| !self.invalid.contains(it));
+        warnings.try_for_each(|text| line(f, "WARNING", text))
+    }
+
+    fn resource_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.mean_request.total_us > 0.0 {
+            wrapped_lines(f, "stages", &self.mean_request.to_string())?;
+        }
+        line(f, "CPU", self.cpu)?;
+        for node in &self.nodes {
+            line(f, &format!("node {}", node.node_id), node)?;
+        }
+        if self.is_external && self.nodes.is_empty() {
+            line(
+                f,
+                "nodes",
+                "cores, memory and stages are unknown without Ringlog's metrics",
+            )?;
+        }
+        for agent in &self.agents {
+            wrapped_lines(f, "agent", &agent.to_string())?;
+        }
+        Ok(())
+    }
+
+    /// Prints the few details that can change how the result is read.
+    fn brief_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        host_line(f, &self.host)?;
+        if self.host.build_profile.as_deref() == Some("debug") {
+            line(f, "bench build", "debug")?;
+        }
+        if let Some(read) = self.verified.as_ref().filter(|_| self.end_to_end.is_none()) {
+            let state = if read.is_cold { ", cold" } else { "" };
+            line(f, "read back", format_args!("{}{state}", read.rate))?;
+            let mut warnings = read
+                .warnings
+                .iter()
+                .filter(|it| !self.warnings.contains(it));
+            warnings.try_for_each(|text| wrapped_lines(f, "", text))?;
+        }
+        let fault = self.explanation.verdict.as_ref().filter(|it| it.is_fault);
+        if let Some(text) = fault.and_then(|it| it.lines().into_iter().next()) {
+            wrapped_lines(f, "slow requests", &text)?;
+        }
+        let findings = match self.host.tune_findings.len() {
+            0 => String::new(),
+            count => format!(", and the findings of `tune check` ({count})"),
+        };
+        line(
+            f,
+            "--details",
+            format_args!("adds all percentiles and the causes of p99.9{findings}"),
+        )
+    }
+
+    fn detail_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        line(f, "limits", &self.sizing)?;
         latency_head(f)?;
         latency_line(f, "batch", &self.batch_us)?;
         latency_line(f, "record", &self.record_us)?;
@@ -34,35 +136,22 @@ impl Display for ProduceReport {
             "batches",
             format_args!("{count}, with {average:.1} records on average"),
         )?;
-        if let Some(text) = self.compression_text() {
-            line(f, "compression", text)?;
-        }
-        line(f, "CPU", self.cpu)?;
-        for agent in &self.agents {
-            wrapped_lines(f, "agent", &agent.to_string())?;
-        }
         writeln!(f)?;
-        if let Some(counts) = &self.counts {
-            writeln!(f, "{counts}")?;
-        }
         stages::lines(f, &self.broker_stages)?;
         explanation_lines(f, &self.explanation, &self.broker_profiles)?;
         self.baseline_lines(f)?;
         host_lines(f, &self.host)?;
-        change_lines(f, &self.baseline)?;
         match &self.verified {
-            Some(verified) if self.end_to_end.is_some() => verified.verdict_line(f)?,
-            Some(verified) => write!(f, "\nverification\n{verified}")?,
-            None => {}
+            Some(read) if self.end_to_end.is_none() => write!(f, "\nverification\n{read}"),
+            _ => Ok(()),
         }
-        if let Some(kept) = &self.kept {
-            line(f, "kept", kept)?;
-        }
-        Ok(())
     }
-}
 
-impl ProduceReport {
+    pub(super) fn trials_text(&self) -> Option<String> {
+        let trials = Vec::from_iter(self.producer_trials.iter().map(ToString::to_string));
+        (!trials.is_empty()).then(|| trials.join(", "))
+    }
+
     fn load_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let settings = &self.settings;
         if let Some(workload) = &self.workload {
@@ -84,7 +173,7 @@ impl ProduceReport {
         if let Some(read) = &self.end_to_end {
             line(f, "consumers", read.consumers_text())?;
         }
-        line(f, "limits", &self.sizing)
+        Ok(())
     }
 
     pub(super) fn compression_text(&self) -> Option<String> {
@@ -148,7 +237,10 @@ impl ProduceReport {
     }
 
     fn rate_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        self.rate.fmt_lines(f)?;
+        self.rate.records_line(f)?;
+        if let Some(text) = self.trials_text() {
+            wrapped_lines(f, "trials", &text)?;
+        }
         if let Some(tenth) = self.slowest_tenth {
             line(f, "slowest tenth", tenth)?;
         }
@@ -168,7 +260,9 @@ impl ProduceReport {
         for text in self.disk_limit_texts() {
             line(f, "disk limit", text)?;
         }
-        line(f, "limited by", &self.limited_by.text)?;
+        if let Some(text) = self.compression_text() {
+            line(f, "compression", text)?;
+        }
         if let Some(disk) = self.disk {
             line(f, "disk bytes", disk)?;
         }

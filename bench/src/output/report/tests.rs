@@ -57,14 +57,20 @@ fn json_holds_the_figures_by_name_and_unit() {
 
 #[test]
 fn the_text_says_what_matters() {
-    let text = report().to_string();
+    assert!(!report().to_string().contains("latency (us)"));
+    let detailed = ProduceReport {
+        is_detailed: true,
+        ..report()
+    };
+    let text = detailed.to_string();
     for part in [
         "200,000/s (2,000,000 in 10.00 s)",
         "200.0 MB/s (per second: min 180, median 200, max 220)",
         "partitions, power-safe,",
         "broker 1.50 ms/MB",
         "1000 and 800 MB/s",
-        "max 220)\ndisk limit    250 MB/s of power-safe appends; this run reached 80 %",
+        "latency (us)",
+        "10.00 s)\ndisk limit    250 MB/s of power-safe appends; this run reached 80 %",
         "400 MB/s of power-safe overwrites; this run reached 50 %",
         "16 new files, flushed after every append",
     ] {

@@ -1,0 +1,171 @@
+use super::*;
+use crate::agents::AgentReport;
+use crate::measurement::nodes::NodeReport;
+use crate::measurement::stages::MeanRequest;
+use crate::output::report::RateReport;
+
+type Change = fn(&mut ProduceReport);
+
+/// Returns a run at 100 records/s on eight half-idle cores, whose batches take 120 us.
+fn report() -> ProduceReport {
+    let mut report = ProduceReport {
+        rate: RateReport::new(1000, 1000, 10.0, &[]),
+        shares_cores: true,
+        ..ProduceReport::default()
+    };
+    (report.sizing.cpu_count, report.batch_us.mean) = (8, 120.0);
+    (report.cpu.client_cores, report.cpu.broker_cores) = (1.9, Some(2.0));
+    report
+}
+
+#[test]
+fn a_polling_shard_does_not_count_as_busy() {
+    let watched = Watched {
+        elapsed: std::time::Duration::from_secs(2),
+        threads: vec![("shard-0".to_owned(), 2.0), ("shard-1".to_owned(), 1.0)],
+        ..Watched::default()
+    };
+    let busiest = Busiest::of(&watched, 1).without_polling(&watched, &[0.75, 0.0]);
+    assert_eq!(busiest.shard_share, Some(0.5));
+}
+
+fn assert_cases(cases: &[(Change, Side, &str)]) {
+    for (change, side, advice) in cases {
+        let mut report = report();
+        change(&mut report);
+        let found = Bottleneck::of(&report);
+        assert!(
+            found.side == *side && found.advice.contains(advice),
+            "{advice}: {found:?}"
+        );
+    }
+}
+
+#[test]
+fn the_saturated_side_is_named_with_its_remedy() {
+    assert_cases(&[
+        (|_| {}, Side::Responses, "--find-producers"),
+        (|it| it.rate.elapsed_s = 0.1, Side::Unknown, "--seconds"),
+        (|it| it.settings.rate = Some(100), Side::Rate, "sweep"),
+        (
+            |it| it.settings.rate = Some(200),
+            Side::Responses,
+            "raise --producers",
+        ),
+        (|it| it.share_of_appends = Some(0.9), Side::Disk, "disk"),
+        (|it| it.sizing.cpu_count = 4, Side::SharedCores, "-b"),
+        (|it| it.sizing.client_cpus = vec![6, 7], Side::Client, "-b"),
+        (
+            |it| (it.share_of_appends, it.share_of_overwrites) = (Some(1.3), Some(0.6)),
+            Side::Responses,
+            "--find-producers",
+        ),
+        (
+            |it| it.busiest_threads.shard_share = Some(0.99),
+            Side::Broker,
+            "--flame",
+        ),
+    ]);
+}
+
+#[test]
+fn more_producers_are_suggested_only_while_they_can_help() {
+    assert_cases(&[
+        (
+            |it| it.busiest_threads.producer_share = 0.99,
+            Side::Client,
+            "--find-producers",
+        ),
+        (
+            |it| (it.busiest_threads.producer_share, it.is_searched) = (0.99, true),
+            Side::Client,
+            "another machine",
+        ),
+        (
+            |it| (it.busiest_threads.producer_share, it.sizing.cpu_count) = (0.99, 4),
+            Side::Client,
+            "another machine",
+        ),
+    ]);
+}
+
+#[test]
+fn a_remote_broker_does_not_use_the_cores_of_the_load_machine() {
+    fn remote(report: &mut ProduceReport, cpu_count: usize) {
+        (report.is_external, report.shares_cores) = (true, false);
+        report.sizing.cpu_count = cpu_count;
+    }
+    let with_agent: Change = |it| {
+        remote(it, 8);
+        it.agents.push(AgentReport {
+            busy_cores: 1.9,
+            cpu_count: 2,
+            ..AgentReport::default()
+        });
+    };
+    let with_lost_node: Change = |it| {
+        it.nodes.push(NodeReport {
+            node_id: 2,
+            is_lost: true,
+            ..NodeReport::default()
+        });
+    };
+    assert_cases(&[
+        (|it| remote(it, 4), Side::Responses, "--find-producers"),
+        (|it| remote(it, 2), Side::Client, "--agents"),
+        (with_agent, Side::Client, "--agents"),
+        (with_lost_node, Side::Responses, "node 2"),
+    ]);
+}
+
+#[test]
+fn without_saturation_the_longest_wait_is_the_limit() {
+    for (stages, wait, text, advice) in [
+        ("flush=83 read_frame=17", "disk", "83 %", "disk"),
+        ("flush=30 write=30 replicate=40", "disk", "60 %", "disk"),
+        ("reply_queue=50 socket=30 flush=20", "disk", "20 %", "disk"),
+        ("replicate=70 flush=30", "followers", "70 %", "profile"),
+        ("read_frame=90 flush=10", "network", "90 %", "network"),
+        ("enqueue=60 flush=40", "shards", "60 %", "profile"),
+        ("admit=60 flush=40", "memory", "60 %", "memory"),
+        ("throttle=99 flush=1", "quota", "99 %", "quota"),
+        ("flush=30", "transport", "75 %", "network"),
+    ] {
+        let parts = stages.split(' ').map(|it| it.split_once('=').unwrap());
+        let mut report = report();
+        report.mean_request = MeanRequest::new(1, parts.map(|it| (it.0, it.1.parse().unwrap())));
+        let first = Bottleneck::of(&report).advice;
+        assert_eq!(
+            first.contains("--find-producers"),
+            !matches!(wait, "quota" | "memory")
+        );
+        report.is_searched = true;
+        let found = Bottleneck::of(&report);
+        assert_eq!((found.side, found.waits_for), (Side::Responses, Some(wait)));
+        assert!(
+            found.text.contains(text) && found.advice.contains(advice),
+            "{found:?}"
+        );
+        report.settings.acks = "0".to_owned();
+        assert_eq!(Bottleneck::of(&report).waits_for, None);
+    }
+}
+
+#[test]
+fn the_report_begins_with_the_result_and_its_limit_agrees_with_the_stages() {
+    let mut report = report();
+    let totals = [("flush", 100), ("append", 34), ("flush", 66)];
+    report.mean_request = MeanRequest::new(2, totals.into_iter());
+    report.limited_by = Bottleneck::of(&report);
+    let text = report.to_string();
+    let names = Vec::from_iter(text.lines().take(4).map(|it| it[..14].trim_end()));
+    assert_eq!(names, ["throughput", "latency", "limited by", "try next"]);
+    for part in [
+        "83 % of their time in flush\n",
+        "100 us",
+        "flush 83 %, append 17 %",
+    ] {
+        assert!(text.contains(part), "`{part}` is not in\n{text}");
+    }
+    assert!(text.lines().count() <= 20, "{text}");
+}
