@@ -62,6 +62,7 @@ fn main() -> ExitCode {
         Command::Sweep(args) => commands::sweep::run(&args),
         Command::Consume(args) => commands::consume::run(&args),
         Command::Latency(args) => commands::latency::run(&args),
+        Command::Replay(args) => commands::replay::run(&args),
         Command::Compare(args) => commands::compare::run(&args),
         Command::Client(args) => commands::compare::run_client(&args),
         Command::Groups(args) => commands::groups::run(&args),

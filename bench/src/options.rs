@@ -3,6 +3,7 @@
 pub(crate) mod ignored;
 pub(crate) mod input_file;
 pub(crate) mod quantity;
+pub(crate) mod replay;
 pub(crate) mod topic;
 pub(crate) mod workload;
 
@@ -54,6 +55,8 @@ pub(crate) enum Command {
     Consume(ConsumeArgs),
     /// Send one record at a time, and report acknowledgement and end-to-end latency
     Latency(LatencyArgs),
+    /// Find a broker's limit with prepared requests, which cost the client almost no CPU time
+    Replay(Box<replay::ReplayArgs>),
     /// Measure the group coordinator and the log cleaner of an external broker
     Groups(GroupsArgs),
     /// Run the same workloads on several brokers in alternation, and report their ratios

@@ -168,6 +168,22 @@ fn workloads_restart_their_broker_and_run_on_three_nodes() {
 }
 
 #[test]
+fn prepared_requests_reach_every_leader() {
+    let directory = directory();
+    let options = "--workloads replay-replicated --rounds 1 --seconds 0.1 --json --raw-seconds 0 \
+                   --options replay-replicated=--batch-size=1 --warmup-seconds 0 --dir runs \
+                   --max-bytes 900M -o shards=1";
+    let mut command = compare(directory.path(), options);
+    let ran = command.args(["--ringlog", BENCH]).output().unwrap();
+    assert!(ran.status.success(), "{}", stderr(&ran));
+    let result: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    let report = &result["workloads"][0]["reports"]["Ringlog"][0];
+    assert_eq!(report["leaders"], 3);
+    assert_eq!(report["replication_factor"], 3);
+    assert_eq!(result["summary"][2]["figure"], "machine_cpu_ms_per_mb");
+}
+
+#[test]
 fn a_broker_that_cannot_start_changes_nothing() {
     let directory = directory();
     let ran = two_brokers(directory.path(), "shards=many", "").output();

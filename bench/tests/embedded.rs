@@ -8,6 +8,8 @@ mod agents;
 mod load;
 #[path = "embedded/options.rs"]
 mod options;
+#[path = "embedded/replay.rs"]
+mod replay;
 #[path = "embedded/reports.rs"]
 mod reports;
 

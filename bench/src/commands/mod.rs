@@ -7,4 +7,5 @@ pub(crate) mod groups;
 pub(crate) mod latency;
 pub(crate) mod produce;
 mod queue_consume;
+pub(crate) mod replay;
 pub(crate) mod sweep;

@@ -82,6 +82,11 @@ fn measure(args: &CompareArgs) -> Result<Comparison> {
 
 /// Fails if the workload's client cannot run. This may download the Java client.
 fn check_client(args: &CompareArgs, workload: &Workload, interrupt: &Interrupt) -> Result<()> {
+    ensure!(
+        workload.load != Load::Replay
+            || (args.properties.is_empty() && args.broker_config.is_empty()),
+        "-X and --broker-config do not apply to prepared requests; omit them"
+    );
     if !workload.has_foreign_client() {
         return Ok(());
     }

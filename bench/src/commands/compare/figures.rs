@@ -59,6 +59,7 @@ pub(super) enum Figure {
     NodeCpuPercent,
     NodeResidentMb,
     ClientCpuMsPerMb,
+    MachineCpuMsPerMb,
     ShardLeadersMax,
     ShardLeadersMean,
 }
@@ -114,6 +115,7 @@ impl Figure {
             Figure::NodeCpuPercent => "CPU per node (% of a core)",
             Figure::NodeResidentMb => "Resident memory per node (MB)",
             Figure::ClientCpuMsPerMb => "Client CPU (ms/MB)",
+            Figure::MachineCpuMsPerMb => "Machine CPU (ms/MB)",
             Figure::ShardLeadersMax => "Leaders on the busiest shard",
             Figure::ShardLeadersMean => "Mean leaders per shard",
         }
@@ -143,6 +145,7 @@ impl Figure {
             self,
             Figure::CpuMsPerMb
                 | Figure::FetchCpuMsPerMb
+                | Figure::MachineCpuMsPerMb
                 | Figure::BatchP9999Ms
                 | Figure::SlowestTenthMbPerS
                 | Figure::AcceptedCpuUs
@@ -219,6 +222,7 @@ impl Figure {
             Figure::NodeCpuPercent => ("/node_cpu_percent", 1.0),
             Figure::NodeResidentMb => ("/node_resident_mb", 1.0),
             Figure::ClientCpuMsPerMb => ("/cpu/client_ms_per_mb", 1.0),
+            Figure::MachineCpuMsPerMb => ("/cpu/machine_ms_per_mb", 1.0),
             Figure::ShardLeadersMax => ("/shard_leaders_max", 1.0),
             Figure::ShardLeadersMean => ("/shard_leaders_mean", 1.0),
         };

@@ -57,8 +57,10 @@ impl Runner<'_> {
         if (workload.has_counts || workload.steady.is_some()) && self.broker.facts.is_started {
             command.arg("--broker-dir").arg(self.directory);
         }
-        // `bench latency` only warms up a cluster, and cannot keep its topic.
-        let is_replicated = self.broker.setup.node_count() > 1 && workload.load != Load::Latency;
+        // `bench latency` only warms up a cluster, and cannot keep its topic. `bench replay`
+        // checks the ISR itself.
+        let is_replicated = self.broker.setup.node_count() > 1
+            && !matches!(workload.load, Load::Latency | Load::Replay);
         command.args(is_replicated.then_some("--keep"));
         let compiler = CompilerMeter::start(self.broker.process_ids());
         let mut report = self.finish(Process::spawn(command, self.directory)?)?;
@@ -96,6 +98,7 @@ impl Runner<'_> {
         match subcommand {
             "client" => command.args(jars.flat_map(|it| ["--kafka-jars".as_ref(), it.as_os_str()])),
             "groups" => command.arg("--json"),
+            "replay" => command.args(["--json", "--no-profile"]),
             // A profile would cost only Ringlog.
             _ => command.args(["--json", "--no-profile", "--raw-seconds", "0"]),
         };

@@ -33,6 +33,7 @@ const STEADY_RAMP_SECONDS_MAX: f64 = 1.0;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Load {
     Produce,
+    Replay,
     Fetch,
     Queue,
     IdleWorkers,
@@ -144,6 +145,7 @@ impl Workload {
         let (class, options) = (self.class.name(), self.options);
         let (subcommand, length) = match self.load {
             Load::Produce | Load::Transactions => ("produce", timed),
+            Load::Replay => ("replay", timed),
             Load::Fetch => ("produce --verify hot", filled(FETCHED_RECORDS_PER_SECOND)),
             Load::Queue => ("produce --verify queue", filled(QUEUED_RECORDS_PER_SECOND)),
             Load::IdleWorkers => return Some(format!("groups workers {options}").trim().into()),
@@ -285,6 +287,8 @@ pub(super) fn warm_up(selected: &[Workload], seconds: f64) -> Vec<(Workload, f64
         // Many producers without flushes give the compiler the most transactions in the time.
         steps.extend([(TRANSACTIONS, 0.25), (MANY_TRANSACTIONS, 4.0)]);
     }
+    let replays = selected.iter().filter(|it| it.load == Load::Replay);
+    steps.extend(replays.map(|it| (*it, 0.25)));
     let step = |(mut workload, share): (Workload, f64)| {
         workload.ramp_share = 0.0;
         workload.figures = &[];

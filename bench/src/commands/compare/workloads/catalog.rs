@@ -264,6 +264,19 @@ const PAUSE: Workload = Workload {
     ..DEFAULTS
 };
 
+const REPLAY: Workload = Workload {
+    name: "replay",
+    title: "Prepared requests, 128 KiB batches",
+    load: Load::Replay,
+    figures: &[
+        Figure::MbPerS,
+        Figure::CpuMsPerMb,
+        Figure::MachineCpuMsPerMb,
+        Figure::BatchP99Ms,
+    ],
+    ..DEFAULTS
+};
+
 pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
     Workload {
         is_default: true,
@@ -321,6 +334,32 @@ pub(in crate::commands::compare) const WORKLOADS: &[Workload] = &[
         setup: Setup::EmptyCluster,
         options: REPLICATED.options,
         ..DEFAULTS
+    },
+    REPLAY,
+    Workload {
+        name: "replay-100b",
+        title: "Prepared requests, 100-byte records",
+        options: "--partitions 16 --record-size 100",
+        ..REPLAY
+    },
+    Workload {
+        name: "replay-16k",
+        title: "Prepared requests, 16 KiB batches, 100 partitions",
+        options: "--partitions 100 --batch-size 16384",
+        ..REPLAY
+    },
+    Workload {
+        name: "replay-single",
+        title: "Prepared requests, one record in each batch",
+        options: "--partitions 100 --batch-size 1 --connections 4",
+        ..REPLAY
+    },
+    Workload {
+        name: "replay-replicated",
+        title: "Prepared requests, three replicas",
+        setup: Setup::EmptyCluster,
+        options: "--partitions 18 --connections 1",
+        ..REPLAY
     },
     Workload {
         is_default: true,
