@@ -81,6 +81,34 @@ fn the_report_merges_every_record_of_every_agent() {
 }
 
 #[test]
+fn a_comparison_loads_started_and_running_brokers_from_the_agents() {
+    let directory = directory();
+    let (broker, [first, second]) = start(directory.path());
+    let compare = |workload: &str| {
+        let arguments = format!(
+            "compare --agents {},{} --secret-file secret --listen 127.0.0.2 --broker running={} \
+             -o shards=1 --rounds 1 --seconds 0.3 --warmup-seconds 0 --drain-seconds 0 \
+             --max-bytes 200M --workloads {workload}",
+            first.address,
+            second.address,
+            broker.info().address
+        );
+        let mut command = bench(directory.path(), &arguments);
+        command.args(["--ringlog", env!("CARGO_BIN_EXE_bench")]);
+        command
+    };
+    let result = report(&mut compare("kill-safe-20mb"));
+    for (name, host) in [("Ringlog", "127.0.0.2:"), ("running", "127.0.0.1:")] {
+        let run = &result["workloads"][0]["reports"][name][0];
+        assert_eq!(run["agents"].as_array().unwrap().len(), 2);
+        assert!(run["broker"].as_str().unwrap().starts_with(host));
+    }
+    let error = String::from_utf8(compare("fetch").output().unwrap().stderr).unwrap();
+    assert!(error.contains("cannot run on --agents"), "{error}");
+    broker.stop().unwrap();
+}
+
+#[test]
 fn a_driver_with_another_secret_is_rejected() {
     let directory = directory();
     let (broker, agents) = start(directory.path());

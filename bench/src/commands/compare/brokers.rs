@@ -1,6 +1,7 @@
 //! The brokers of a comparison: which ones the options name, and how they start.
 
 use std::fs;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -31,6 +32,8 @@ const RINGLOG_SETTINGS: [&str; 2] = [
 pub(super) struct Candidate {
     pub(super) facts: BrokerFacts,
     source: Source,
+    /// The address on which a started broker serves clients.
+    host: IpAddr,
 }
 
 enum Source {
@@ -82,8 +85,24 @@ fn ringlog_options(args: &CompareArgs) -> Vec<RinglogOption> {
     }
 }
 
+/// Returns the address of the started brokers, which is loopback unless `--listen` names another.
+pub(super) fn listen_address(args: &CompareArgs) -> Result<IpAddr> {
+    let starts_any = !args.no_ringlog || args.kafka.is_some() || args.kafka_jars.is_some();
+    ensure!(
+        args.agents.is_empty() || !starts_any || args.listen.is_some(),
+        "--agents must reach the started brokers; specify --listen with an address of this \
+         machine, or use only --broker with --no-ringlog"
+    );
+    ensure!(
+        starts_any || args.listen.is_none(),
+        "--listen applies only to started brokers; omit it"
+    );
+    Ok(args.listen.unwrap_or(Ipv4Addr::LOCALHOST.into()))
+}
+
 /// Finds the programs of all brokers, in the order of [`names`]. This may download Kafka.
 pub(super) fn candidates(args: &CompareArgs, interrupt: &Interrupt) -> Result<Vec<Candidate>> {
+    let host = listen_address(args)?;
     let mut sources = Vec::new();
     let steady = args.steady.and(Some(CHECK_SETTING));
     for option in ringlog_options(args) {
@@ -139,7 +158,11 @@ pub(super) fn candidates(args: &CompareArgs, interrupt: &Interrupt) -> Result<Ve
                 _ => args.warmup_seconds,
             },
         };
-        Candidate { facts, source }
+        Candidate {
+            facts,
+            source,
+            host,
+        }
     };
     let (names, _) = names(args)?;
     Ok(names.into_iter().zip(sources).map(candidate).collect())
@@ -238,7 +261,7 @@ impl Candidate {
             &Vec::from_iter(settings.split_whitespace()),
             &facts.settings,
         );
-        let nodes = Nodes::start(program, directory, setup, &settings, interrupt)?;
+        let nodes = Nodes::start(program, directory, self.host, setup, &settings, interrupt)?;
         let address = nodes.bootstrap_servers();
         if let Program::Ringlog(path) = program {
             facts.description = nodes.ringlog_version() + &origin(path);

@@ -83,6 +83,10 @@ fn measure(args: &CompareArgs) -> Result<Comparison> {
 /// Fails if the workload's client cannot run. This may download the Java client.
 fn check_client(args: &CompareArgs, workload: &Workload, interrupt: &Interrupt) -> Result<()> {
     ensure!(
+        args.agents.is_empty() || workload.runs_on_agents() || workload.load == Load::Idle,
+        "its clients cannot run on --agents"
+    );
+    ensure!(
         workload.load != Load::Replay
             || (args.properties.is_empty() && args.broker_config.is_empty()),
         "-X and --broker-config do not apply to prepared requests; omit them"

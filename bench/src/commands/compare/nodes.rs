@@ -1,6 +1,7 @@
 //! The processes of one started broker: a single node, or a cluster of combined nodes.
 
 use std::fs::{self, File};
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -60,10 +61,12 @@ impl Drop for Nodes {
 }
 
 impl Nodes {
-    /// Formats and starts the nodes in subdirectories of `directory`.
+    /// Formats and starts the nodes in subdirectories of `directory`. They serve clients on
+    /// `host`, and their other listeners stay on loopback.
     pub(super) fn start(
         program: &Program,
         directory: &Path,
+        host: IpAddr,
         setup: Setup,
         settings: &[String],
         interrupt: &Interrupt,
@@ -78,9 +81,10 @@ impl Nodes {
         };
         let has_quorum = started.is_kafka() || clients.len() > 1;
         for (index, address) in clients.iter().enumerate() {
+            let address = SocketAddr::new(host, address.parse::<SocketAddr>()?.port());
             let mut node = Node {
                 directory: directory.join(format!("node-{}", index + 1)),
-                address: address.clone(),
+                address: address.to_string(),
                 settings: vec![format!("log.dirs={DATA}")],
                 process: None,
             };

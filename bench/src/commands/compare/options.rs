@@ -1,5 +1,6 @@
 //! The command line of `bench compare`.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -14,10 +15,13 @@ const BROKERS: &str = "Brokers";
 const LOAD: &str = "Load";
 const OUTPUT: &str = "Output";
 const NAME_LENGTH_MAX: usize = 32;
-/// Keys that keep a started broker on loopback and its data in the run's directory.
+/// Keys that keep a started broker on its address and its data in the run's directory.
 const RESERVED_KEYS: [&str; 4] = ["listeners", "advertised.listeners", "log.dirs", "log.dir"];
 /// The options that only apply to a new measurement.
-const MEASURING: [&str; 26] = [
+const MEASURING: [&str; 29] = [
+    "agents",
+    "secret_file",
+    "listen",
     "steady",
     "counts",
     "broker_rtt_ms",
@@ -82,6 +86,10 @@ pub(crate) struct CompareArgs {
     /// Client properties file for a --broker, such as one for TLS and SASL (repeatable)
     #[arg(long, value_name = "NAME=FILE", value_parser = client_file, help_heading = BROKERS)]
     pub(super) broker_config: Vec<Named<String>>,
+    /// Address of this machine on which the started brokers serve --agents, without authentication
+    #[arg(long, value_name = "IP", value_parser = own_address, help_heading = BROKERS)]
+    #[arg(requires = "agents")]
+    pub(super) listen: Option<IpAddr>,
 
     /// List the workloads and exit
     #[arg(long, help_heading = LOAD)]
@@ -94,6 +102,14 @@ pub(crate) struct CompareArgs {
     /// (repeatable; a workload runs once for each)
     #[arg(long, value_name = "NAME=OPTIONS", value_parser = setting, help_heading = LOAD)]
     pub(super) options: Vec<String>,
+    /// Run the clients on these machines, separated by commas, which run `bench agent`; a missing
+    /// port is 9650
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', help_heading = LOAD)]
+    #[arg(requires = "secret_file", conflicts_with = "steady")]
+    pub(super) agents: Vec<String>,
+    /// File with the secret of the agents
+    #[arg(long, value_name = "FILE", requires = "agents", help_heading = LOAD)]
+    pub(super) secret_file: Option<PathBuf>,
     /// Round-trip time between the brokers of the `-delay` workloads [default: 20]
     #[arg(long, value_name = "TIME", value_parser = rtt_ms, help_heading = LOAD)]
     pub(super) broker_rtt_ms: Option<u64>,
@@ -250,6 +266,14 @@ fn running(text: &str) -> Result<Named<String>, String> {
         name: broker_name(name)?,
         value: address.trim().to_owned(),
     })
+}
+
+fn own_address(text: &str) -> Result<IpAddr, &'static str> {
+    let address = text
+        .parse::<IpAddr>()
+        .ok()
+        .filter(|it| !it.is_unspecified());
+    address.ok_or("expected one IP address of this machine, without a port")
 }
 
 fn process_id(text: &str) -> Result<Named<u32>, String> {

@@ -50,6 +50,12 @@ impl Runner<'_> {
             let process_ids = self.broker.process_ids().into_iter();
             command.args(process_ids.map(|id| format!("--broker-pid={id}")));
         }
+        if let Some(file) = &self.args.secret_file
+            && workload.runs_on_agents()
+        {
+            command.arg(format!("--agents={}", self.args.agents.join(",")));
+            command.arg("--secret-file").arg(file);
+        }
         if workload.has_disk_bytes() && self.broker.facts.is_started && self.can_count_disk_bytes {
             command.arg("--disk-bytes").arg(self.directory);
             command.arg(format!("--drain-seconds={}", self.args.drain_seconds));

@@ -129,6 +129,11 @@ pub(super) fn setup(comparison: &Comparison) -> Vec<(String, String)> {
         .workloads
         .iter()
         .flat_map(|it| it.reports.values());
+    let agents = reports
+        .clone()
+        .flatten()
+        .find_map(|it| it["agents"].as_array());
+    lines.extend(agents.map(|it| ("Load machines".to_owned(), it.len().to_string())));
     let others = BTreeSet::from_iter(reports.flatten().filter_map(|it| it["client"].as_str()));
     lines.extend(
         others

@@ -434,3 +434,23 @@ fn defaults_set_no_mode_and_have_the_first_table() {
         ["Slowest tenth (MB/s) 7.00", "Segments recycled (%) 8.00"]
     );
 }
+
+#[test]
+fn started_brokers_leave_loopback_only_on_request() {
+    let address = |line: &str| -> anyhow::Result<String> {
+        let args = parse(&line.replace("AGENTS", "--agents a --secret-file s"))?;
+        Ok(brokers::listen_address(&args)?.to_string())
+    };
+    assert_eq!(address("").unwrap(), "127.0.0.1");
+    assert_eq!(address("AGENTS --listen 127.0.0.2").unwrap(), "127.0.0.2");
+    address("AGENTS --no-ringlog --broker b=h:1").unwrap();
+    for bad in [
+        "AGENTS",
+        "AGENTS --no-ringlog --kafka",
+        "AGENTS --listen 0.0.0.0",
+        "AGENTS --listen ::1 --no-ringlog --broker b=h:1",
+        "--listen ::1",
+    ] {
+        address(bad).expect_err(bad);
+    }
+}

@@ -97,6 +97,16 @@ impl Workload {
         self.figures.contains(&Figure::MbPerS)
     }
 
+    /// Returns whether `--agents` can run all its clients. They lack the certificate of a started
+    /// broker, and do not fill a topic.
+    pub(super) fn runs_on_agents(&self) -> bool {
+        matches!(
+            self.load,
+            Load::Produce | Load::EndToEnd | Load::Transactions
+        ) && self.setup != Setup::Tls
+            && self.steady.is_none()
+    }
+
     pub(super) fn has_foreign_client(&self) -> bool {
         matches!(
             self.load,
