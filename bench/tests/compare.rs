@@ -184,6 +184,31 @@ fn prepared_requests_reach_every_leader() {
 }
 
 #[test]
+fn an_invalid_round_is_repeated_and_left_out_on_all_brokers() {
+    let directory = directory();
+    // --max-bytes ends every run early, and no producer reaches this rate.
+    let options = "--workloads fetch --rounds 1 --strict --attempts 2 --warm-memory 1M --json";
+    let mut command = two_brokers(directory.path(), "shards=1", options);
+    command.arg("--options=fetch=--partitions 1 --max-bytes 100k --rate 1G");
+    let ran = command.output().unwrap();
+    let progress = stderr(&ran);
+    assert!(ran.status.success(), "{progress}");
+    let runs = progress
+        .lines()
+        .filter_map(|it| it.strip_prefix("round 1/1: fetch on "));
+    assert_eq!(
+        Vec::from_iter(runs.map(|it| &it[..3])),
+        ["one", "two", "one", "two"]
+    );
+    let result: Value = serde_json::from_slice(&ran.stdout).unwrap();
+    assert!(result["summary"].as_array().unwrap().is_empty());
+    let exclusions = result["exclusions"].to_string();
+    for effect in ["a round was repeated", "round 1 is left out"] {
+        assert!(exclusions.contains(effect), "{exclusions}");
+    }
+}
+
+#[test]
 fn a_broker_that_cannot_start_changes_nothing() {
     let directory = directory();
     let ran = two_brokers(directory.path(), "shards=many", "").output();

@@ -41,7 +41,7 @@ pub(super) fn replace(document: &str, generated: &str) -> Result<String> {
 
 pub(super) fn render(comparison: &Comparison) -> String {
     let invalid = |text: &String| format!("\n**Invalid:** {}\n", escape(text));
-    let mut text = String::from_iter(comparison.invalid.iter().map(invalid));
+    let mut text = String::from_iter(comparison.included_flaws().map(invalid));
     text += &format!("\n{}\n\n", escape(&tables::legend(comparison, "bold ones")));
     for (title, figures) in tables::figures(comparison) {
         text += &format!("**{title}**\n\n{}\n", table(&figures));
@@ -52,7 +52,11 @@ pub(super) fn render(comparison: &Comparison) -> String {
     for warning in comparison.other_warnings() {
         text += &format!("- **Warning:** {}\n", escape(warning));
     }
-    format!("{text}\n{}\n", table(&tables::commands(comparison)))
+    text += &format!("\n{}\n", table(&tables::commands(comparison)));
+    for exclusion in &comparison.exclusions {
+        text += &format!("- **Excluded:** {}\n", escape(exclusion));
+    }
+    text
 }
 
 fn table(table: &Table) -> String {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `options`, `command` | the command line, and the files that it asks for |
 //! | `workloads`, `figures` | the named workloads and their figures |
-//! | `rounds` | the warm-up, the alternation, and the wait between runs |
+//! | `rounds`, `memory` | the warm-up, the alternation, and the steps between runs |
 //! | `runner`, `scenarios`, `admin` | one run; runs of several steps; their requests |
 //! | `validity` | which runs were too short, or met a cold JVM |
 //! | `brokers`, `nodes`, `kafka`, `process` | starting and stopping brokers and other processes |
@@ -20,6 +20,7 @@ mod command;
 mod figures;
 mod kafka;
 mod markdown;
+mod memory;
 mod nodes;
 mod options;
 mod page;

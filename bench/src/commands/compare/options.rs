@@ -18,7 +18,9 @@ const NAME_LENGTH_MAX: usize = 32;
 /// Keys that keep a started broker on its address and its data in the run's directory.
 const RESERVED_KEYS: [&str; 4] = ["listeners", "advertised.listeners", "log.dirs", "log.dir"];
 /// The options that only apply to a new measurement.
-const MEASURING: [&str; 29] = [
+const MEASURING: [&str; 31] = [
+    "attempts",
+    "warm_memory",
     "agents",
     "secret_file",
     "listen",
@@ -116,11 +118,19 @@ pub(crate) struct CompareArgs {
     /// Number of idle partitions in `replicated-light-idle` [default: 3000]
     #[arg(long, value_name = "N", value_parser = idle_partition_count, help_heading = LOAD)]
     pub(super) idle_partitions: Option<usize>,
-    /// Repeat a run for up to TIME while it is shorter than 3 s, has steal time or meets a busy JIT
-    /// compiler, and leave invalid runs out of the figures [default TIME: 300]
+    /// If a run is invalid, shorter than 3 s or meets a busy JIT compiler, repeat its round on all
+    /// brokers for up to TIME, and then leave the round out of the figures [default TIME: 300]
     #[arg(long, value_name = "TIME", value_parser = seconds, help_heading = LOAD)]
     #[arg(num_args = 0..=1, default_missing_value = "300")]
     pub(super) strict: Option<f64>,
+    /// With --strict, run a round at most this many times
+    #[arg(long, value_name = "N", default_value_t = 10, requires = "strict", help_heading = LOAD)]
+    #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=100))]
+    pub(super) attempts: usize,
+    /// Touch and free this much memory before each run, for virtual machines in which memory that
+    /// has been free for a while is slow
+    #[arg(long, value_name = "BYTES", value_parser = quantity::parse::<usize>, help_heading = LOAD)]
+    pub(super) warm_memory: Option<usize>,
     /// Run the full-speed workloads of `bench produce` with --steady, and add their tail latencies
     #[arg(long, value_name = "BYTES", num_args = 0..=1, help_heading = LOAD)]
     #[arg(value_parser = quantity::positive::<u64>)]
@@ -194,7 +204,7 @@ pub(crate) struct CompareArgs {
 }
 
 impl CompareArgs {
-    /// Returns until when a run that starts now may be repeated.
+    /// Returns until when a round that starts now may be repeated.
     pub(super) fn repeat_deadline(&self) -> Instant {
         Instant::now() + Duration::from_secs_f64(self.strict.unwrap_or(0.0))
     }

@@ -64,7 +64,11 @@ pub(super) fn html(comparison: &Comparison) -> Result<String> {
     let host = &comparison.host;
     let subtitle = format!("Measured on {} cores, {}", host.core_count, host.cpu_model);
     let mut page = Page::new(&title, &subtitle);
-    page.verdict(&comparison.invalid, &comparison.warnings);
+    let flaws = Vec::from_iter(comparison.included_flaws().cloned());
+    page.verdict(
+        &flaws,
+        &Vec::from_iter(comparison.other_warnings().cloned()),
+    );
     let rows = comparison.rows();
     for (group, figures) in GROUPS {
         let is_in_group = |row: &&Row| row.figure.is_some_and(|it| figures.contains(&it));
@@ -88,6 +92,12 @@ pub(super) fn html(comparison: &Comparison) -> Result<String> {
     page.facts(tables::setup(comparison));
     page.paragraph(METHOD);
     page.table(table(tables::commands(comparison)));
+    if !comparison.exclusions.is_empty() {
+        page.heading("Exclusions");
+    }
+    for exclusion in &comparison.exclusions {
+        page.paragraph(exclusion);
+    }
     page.to_html()
 }
 

@@ -43,6 +43,9 @@ pub(super) struct Comparison {
     pub(super) disk_overwrite_mb_per_s: BTreeMap<String, Vec<f64>>,
     pub(super) workloads: Vec<WorkloadResult>,
     pub(super) warnings: Vec<String>,
+    /// Why `--strict` repeated a round or left it out. `invalid` also has the latter.
+    #[serde(default)]
+    pub(super) exclusions: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -155,6 +158,13 @@ impl Comparison {
             comparison: self,
         };
         Ok(serde_json::to_string_pretty(&summarized)? + "\n")
+    }
+
+    /// Returns the flaws of the runs that the figures include.
+    pub(super) fn included_flaws(&self) -> impl Iterator<Item = &String> {
+        self.invalid
+            .iter()
+            .filter(|it| !self.exclusions.contains(it))
     }
 
     /// Returns the warnings that are not about invalid runs.

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::admin;
 use super::brokers::{self, Broker, Candidate};
+use super::memory;
 use super::options::CompareArgs;
 use super::process::{pause, total_cpu_time, wait_for};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
@@ -74,6 +75,10 @@ pub(super) fn measure(
     let facts = session.candidates.iter().map(|it| &it.facts);
     comparison.brokers = facts.map(published_facts).collect();
     comparison.warnings = [session.warnings, session.invalid.clone()].concat();
+    comparison.exclusions = session.repeated;
+    if args.strict.is_some() {
+        comparison.exclusions.extend_from_slice(&session.invalid);
+    }
     comparison.invalid = session.invalid;
     Ok(comparison)
 }
@@ -135,6 +140,8 @@ struct Session<'a> {
     can_count_disk_bytes: bool,
     warnings: Vec<String>,
     invalid: Vec<String>,
+    /// The flaws for which a round was repeated.
+    repeated: Vec<String>,
 }
 
 impl<'a> Session<'a> {
@@ -157,6 +164,7 @@ impl<'a> Session<'a> {
             lengths: BTreeMap::new(),
             brokers: Vec::new(),
             invalid: Vec::new(),
+            repeated: Vec::new(),
             warnings: workspace.durability_warning().into_iter().collect(),
             workspace,
             run_bytes_max,
@@ -314,71 +322,78 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Runs a workload once on each broker.
+    /// Runs a workload once on each broker. With `--strict`, a flaw in any run discards the runs of
+    /// all brokers, so that none gets more attempts than another.
     fn alternate(
         &mut self,
         workload: &Workload,
         round: usize,
         result: &mut WorkloadResult,
     ) -> Result<()> {
-        let columns = self.columns(workload.setup);
-        for column in order(columns.len(), round).map(|position| columns[position]) {
-            let name = self.candidates[column].facts.name.clone();
-            let run = format!("{} on {name}", workload.name);
-            let report = self.run_until_valid(column, workload);
-            let mut report = report.with_context(|| format!("cannot run {run}"))?;
-            let mut figures = Vec::new();
-            for figure in workload.figures {
-                let (label, value) = (figure.label(), figure.read(&report));
-                ensure!(
-                    value.is_some() || figure.is_optional(),
-                    "the report of {run} lacks the figure `{label}`"
+        let (columns, deadline) = (self.columns(workload.setup), self.args.repeat_deadline());
+        let (mut reports, mut flaws) = (BTreeMap::new(), Vec::new());
+        for attempt in 1..=self.args.attempts {
+            for column in order(columns.len(), round).map(|position| columns[position]) {
+                let name = self.candidates[column].facts.name.clone();
+                let run = format!("{} on {name}", workload.name);
+                let report = self.run_column(column, workload);
+                let report = report.with_context(|| format!("cannot run {run}"))?;
+                let figures = figures_text(workload, &run, &report)?;
+                note(format!(
+                    "round {}/{}: {run}{figures}",
+                    round + 1,
+                    self.args.rounds
+                ));
+                flaws.extend(
+                    validity::flaws(&report)
+                        .iter()
+                        .map(|it| format!("{run}: {it}")),
                 );
-                figures.extend(value.map(|value| format!("; {label} {}", rounded(value, value))));
+                reports.insert(name, report);
             }
-            let (number, count) = (round + 1, self.args.rounds);
-            note(format!("round {number}/{count}: {run}{}", figures.concat()));
+            if flaws.is_empty() || attempt == self.args.attempts || Instant::now() >= deadline {
+                break;
+            }
+            for flaw in flaws.drain(..) {
+                let text = with_effect(&flaw, "a round was repeated");
+                note(&text);
+                warnings::add(&mut self.repeated, text);
+            }
+        }
+        for (name, mut report) in reports {
             for doubt in doubts(&report) {
-                self.warn(format!("{run}: {doubt}"));
+                self.warn(format!("{} on {name}: {doubt}", workload.name));
             }
-            for flaw in validity::flaws(&report) {
-                let effect = self.args.strict.map_or("", |_| ", so that run is left out");
-                warnings::add(&mut self.invalid, format!("{run}: {flaw}{effect}"));
+            if !flaws.is_empty() {
                 report[IS_EXCLUDED] = json!(self.args.strict.is_some());
             }
             result.reports.entry(name).or_default().push(report);
         }
+        for mut flaw in flaws {
+            if self.args.strict.is_some() {
+                flaw = with_effect(&flaw, &format!("round {} is left out", round + 1));
+            }
+            warnings::add(&mut self.invalid, flaw);
+        }
         Ok(())
     }
 
-    /// Runs a workload. With `--strict`, repeats it while that can remove a flaw.
-    fn run_until_valid(&mut self, column: usize, workload: &Workload) -> Result<Value> {
-        let (deadline, wanted) = (self.args.repeat_deadline(), self.args.seconds);
-        let (key, is_new) = (
-            (workload.name, column),
-            workload.setup.is_new_for_each_run(),
-        );
-        loop {
-            let seconds = self.lengths.get(&key).copied().unwrap_or(wanted);
-            let index = self.broker_index(column, workload.setup)?;
-            let report = self.run(index, workload, seconds)?;
-            if is_new {
-                self.brokers.remove(index);
-            }
-            let longer = validity::short_seconds(&report)
-                .filter(|_| self.args.strict.is_some() && workload.has_fixed_amount())
-                .map(|measured| seconds * wanted / measured * LENGTH_MARGIN)
-                .filter(|longer| *longer <= wanted * LENGTH_FACTOR_MAX);
-            self.lengths.extend(longer.map(|longer| (key, longer)));
-            let can_improve = longer.is_some()
-                || (validity::is_cold(&report) && !is_new)
-                || validity::steal(&report).is_some();
-            if !can_improve || Instant::now() >= deadline {
-                return Ok(report);
-            }
-            let flaws = validity::flaws(&report).join(", and ");
-            note(format!("repeating {}: {flaws}", workload.name));
+    /// Runs a workload on a column's broker. With `--strict`, a run that had too few records gives
+    /// the next one more.
+    fn run_column(&mut self, column: usize, workload: &Workload) -> Result<Value> {
+        let (key, wanted) = ((workload.name, column), self.args.seconds);
+        let seconds = self.lengths.get(&key).copied().unwrap_or(wanted);
+        let index = self.broker_index(column, workload.setup)?;
+        let report = self.run(index, workload, seconds)?;
+        if workload.setup.is_new_for_each_run() {
+            self.brokers.remove(index);
         }
+        let longer = validity::short_seconds(&report)
+            .filter(|_| self.args.strict.is_some() && workload.has_fixed_amount())
+            .map(|measured| seconds * wanted / measured * LENGTH_MARGIN)
+            .filter(|longer| *longer <= wanted * LENGTH_FACTOR_MAX);
+        self.lengths.extend(longer.map(|longer| (key, longer)));
+        Ok(report)
     }
 
     /// Runs a workload on one broker, and returns its JSON report.
@@ -393,6 +408,12 @@ impl<'a> Session<'a> {
             relay.set_rtt_ms(workload.broker_rtt_ms.unwrap_or(0));
         }
         self.settle()?;
+        // A warm-up has no figures.
+        if let Some(size) = self.args.warm_memory
+            && !workload.figures.is_empty()
+        {
+            memory::warm(size)?;
+        }
         let mut runner = Runner {
             args: self.args,
             interrupt: self.interrupt,
@@ -441,6 +462,26 @@ impl<'a> Session<'a> {
         };
         Ok(self.brokers.iter().zip(before).map(share).collect())
     }
+}
+
+/// Replaces the advice after a flaw's semicolon with what `--strict` did about the flaw.
+fn with_effect(flaw: &str, effect: &str) -> String {
+    let cause = flaw.rsplit_once("; ").map_or(flaw, |(cause, _)| cause);
+    format!("{cause}, so {effect}")
+}
+
+/// Returns a run's figures for the progress line. Fails if a required one is missing.
+fn figures_text(workload: &Workload, run: &str, report: &Value) -> Result<String> {
+    let mut text = String::new();
+    for figure in workload.figures {
+        let (label, value) = (figure.label(), figure.read(report));
+        ensure!(
+            value.is_some() || figure.is_optional(),
+            "the report of {run} lacks the figure `{label}`"
+        );
+        text.extend(value.map(|value| format!("; {label} {}", rounded(value, value))));
+    }
+    Ok(text)
 }
 
 /// Returns the reasons to distrust the figures of a valid run.

@@ -194,8 +194,7 @@ pub(super) fn text(comparison: &Comparison) -> String {
     let warnings = comparison.other_warnings();
     let warnings = warnings.map(|text| ("WARNING".to_owned(), text.clone()));
     let invalid = comparison
-        .invalid
-        .iter()
+        .included_flaws()
         .map(|text| ("INVALID".to_owned(), text.clone()));
     let lines = invalid.chain(setup(comparison)).chain(warnings);
     let lines = lines.map(|(name, text)| escape_control(&format!("{name:<23} {text}")) + "\n");
@@ -203,7 +202,11 @@ pub(super) fn text(comparison: &Comparison) -> String {
     let tables = figures(comparison)
         .into_iter()
         .map(|(title, it)| format!("\n{title}\n{}", aligned(&it)));
-    format!("{}\n{legend}\n", String::from_iter(lines.chain(tables)))
+    let mut text = format!("{}\n{legend}\n", String::from_iter(lines.chain(tables)));
+    for exclusion in &comparison.exclusions {
+        text += &format!("EXCLUDED  {}\n", escape_control(exclusion));
+    }
+    text
 }
 
 fn aligned(table: &Table) -> String {

@@ -399,6 +399,25 @@ fn invalid_runs_come_first_in_every_output() {
 }
 
 #[test]
+fn exclusions_come_last_in_every_output() {
+    let mut comparison = sample("own");
+    comparison.exclusions = vec!["a flaw".to_owned()];
+    comparison.invalid = comparison.exclusions.clone();
+    comparison.warnings = comparison.exclusions.clone();
+    let page = page::html(&comparison).unwrap();
+    for output in [
+        tables::text(&comparison),
+        markdown::render(&comparison),
+        page,
+    ] {
+        assert!(
+            output.find("a flaw") > output.rfind("Throughput"),
+            "{output}"
+        );
+    }
+}
+
+#[test]
 fn a_setting_that_kafka_does_not_list_gets_a_warning() {
     let settings = ["num.io.threads=2", "io.threads=2"].map(str::to_owned);
     let warnings = kafka::ignored(&settings, "values:\n\tnum.io.threads = 2\n").concat();
