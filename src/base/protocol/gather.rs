@@ -121,12 +121,24 @@ impl Gather {
         Ok(pieces.collect())
     }
 
-    /// Sets the size prefix. None of the pieces is empty; in their order they are the frame.
-    pub(super) fn finish(mut self) -> Result<Vec<FramePiece>, String> {
+    /// [`Gather::finish`] of a frame without records.
+    pub(super) fn finish_contiguous(mut self) -> Result<Bytes, String> {
+        assert!(self.records.is_empty(), "the buffer is the whole frame");
+        self.set_size_prefix()?;
+        Ok(self.buffer.freeze())
+    }
+
+    fn set_size_prefix(&mut self) -> Result<(), String> {
         let size = self.buffer.len() - FRAME_PREFIX_SIZE + self.records_size;
         let prefix =
             i32::try_from(size).map_err(|_| format!("frame of {size} bytes is too large"))?;
         self.buffer[..FRAME_PREFIX_SIZE].copy_from_slice(&prefix.to_be_bytes());
+        Ok(())
+    }
+
+    /// Sets the size prefix. None of the pieces is empty; in their order they are the frame.
+    pub(super) fn finish(mut self) -> Result<Vec<FramePiece>, String> {
+        self.set_size_prefix()?;
         let buffer = self.buffer.freeze();
         if self.records.is_empty() {
             return Ok(vec![FramePiece::Bytes(buffer)]);

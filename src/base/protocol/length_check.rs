@@ -7,6 +7,7 @@ use kafka_protocol::protocol::Request;
 use super::api::{Api, ApiSpec};
 use super::layout::{Field, Kind, Struct};
 use super::lossy_text::{self, RepairedBody};
+use super::produce_body::ProduceBody;
 
 /// The longest string of a request or response, bytes (Kafka's `Short.MAX_VALUE`, also where the
 /// length is a varint).
@@ -208,16 +209,29 @@ impl CheckedBody {
         self.decode(layout)
     }
 
-    fn decode<T: kafka_protocol::protocol::Decodable>(
-        mut self,
-        layout: &Struct,
-    ) -> Result<T, MalformedFrame> {
+    /// Parses a Produce request (assertion), leaving its records in the body.
+    #[doc(hidden)]
+    pub fn parse_produce(mut self) -> Result<ProduceBody, MalformedFrame> {
+        assert_eq!(self.key, Api::Produce, "body parsed as another API");
+        self.repair_strings(self.key.row().request)?;
+        ProduceBody::parse(self.body, self.version, self.element_count)
+    }
+
+    fn repair_strings(&mut self, layout: &Struct) -> Result<(), MalformedFrame> {
         if self.repair_growth > 0 {
             let copy = RepairedBody::new(&self.body, self.repair_growth);
             let walked = walk(self.key.row(), layout, self.version, &self.body, Some(copy))?;
             let copy = walked.repaired.expect("the walk was given a copy");
             self.body = copy.finish(walked.position).into();
         }
+        Ok(())
+    }
+
+    fn decode<T: kafka_protocol::protocol::Decodable>(
+        mut self,
+        layout: &Struct,
+    ) -> Result<T, MalformedFrame> {
+        self.repair_strings(layout)?;
         let size = self.body.len();
         T::decode(&mut self.body, self.version).map_err(|error| MalformedFrame {
             field: self.key.name(),
@@ -258,11 +272,19 @@ impl<'a> Walk<'a> {
         }
     }
 
+    /// For a parser that reads a checked body field by field.
+    pub(super) fn over_body(bytes: &'a [u8], flexible: bool) -> Walk<'a> {
+        Walk {
+            flexible,
+            ..Walk::over_header(bytes)
+        }
+    }
+
     pub(super) fn position(&self) -> usize {
         self.position
     }
 
-    fn fail<T>(&self, field: &'static str, fault: Fault) -> Result<T, MalformedFrame> {
+    pub(super) fn fail<T>(&self, field: &'static str, fault: Fault) -> Result<T, MalformedFrame> {
         Err(MalformedFrame {
             field,
             position: self.position,
@@ -274,6 +296,7 @@ impl<'a> Walk<'a> {
         self.bytes.len() - self.position
     }
 
+    #[inline]
     pub(super) fn take(
         &mut self,
         field: &'static str,
@@ -294,7 +317,7 @@ impl<'a> Walk<'a> {
         Ok(taken)
     }
 
-    fn take_array<const N: usize>(
+    pub(super) fn take_array<const N: usize>(
         &mut self,
         field: &'static str,
     ) -> Result<[u8; N], MalformedFrame> {
@@ -306,6 +329,7 @@ impl<'a> Walk<'a> {
         self.take_array(field).map(i16::from_be_bytes)
     }
 
+    #[inline]
     pub(super) fn int32(&mut self, field: &'static str) -> Result<i32, MalformedFrame> {
         self.take_array(field).map(i32::from_be_bytes)
     }
@@ -328,7 +352,12 @@ impl<'a> Walk<'a> {
     }
 
     /// A length with `-1` as null: an `int16` or `int32` by `wide`, or a varint of one more.
-    fn length(&mut self, field: &'static str, wide: bool) -> Result<Option<usize>, MalformedFrame> {
+    #[inline]
+    pub(super) fn length(
+        &mut self,
+        field: &'static str,
+        wide: bool,
+    ) -> Result<Option<usize>, MalformedFrame> {
         if self.flexible {
             let length = self.varint(field)?;
             return Ok(length.checked_sub(1).map(|length| length as usize));
@@ -562,7 +591,7 @@ impl<'a> Walk<'a> {
         Ok(Some(start..start + length))
     }
 
-    /// A header's tagged section: none of its tags means anything to us.
+    /// Skips a tagged section that has no known tags.
     pub(super) fn skip_tagged_section(
         &mut self,
         field: &'static str,

@@ -4,7 +4,8 @@
 //! For a request, [`request_frame_size`] bounds the frame, [`Header::parse`] splits off the header,
 //! [`Api::check_request`] checks every length and computes the memory that decoding needs, and
 //! [`CheckedBody::decode_request`] decodes. [`Header::encode_response`] encodes the response;
-//! [`FetchResponseBody`] does so without copying records.
+//! [`FetchResponseBody`] does so without copying records. The broker reads Produce requests as a
+//! [`ProduceBody`], and responds with a [`ProduceResponseWriter`].
 //!
 //! [`ApiKey`] and the items that mention it cover only 20 APIs. Use [`Api`], which covers all.
 //!
@@ -40,7 +41,9 @@ pub mod layout;
 mod length_check;
 mod lossy_text;
 pub mod mirror;
+mod produce_body;
 mod produce_request;
+mod produce_response;
 mod released;
 mod remote_log;
 pub mod replication_stream;
@@ -78,7 +81,9 @@ pub use length_check::{
     decoded_size_limit,
 };
 pub use mirror::{MirrorPartitionView, MirrorSpec, MirrorView};
+pub use produce_body::{PartitionRecords, ProduceBody, ProduceTopic};
 pub use produce_request::{ProduceRequestParts, ProduceTopicParts, ProducedPartition};
+pub use produce_response::{AppendedPartition, ProduceResponseWriter};
 pub use released::{FetchResponseParts, FetchTopicParts, FetchedPartition};
 pub use remote_log::RemoteLog;
 pub use share_fetch_response::{RecordPieces, encode_share_fetch_response};

@@ -22,11 +22,11 @@ use crate::protocol::{
 };
 use crate::types::{KafkaErrorCode, TopicId};
 
-fn name() -> impl Strategy<Value = StrBytes> {
+pub(super) fn name() -> impl Strategy<Value = StrBytes> {
     prop_oneof!["[a-z.]{0,12}", "[a-z]{120,140}"].prop_map(StrBytes::from_string)
 }
 
-fn topic_id() -> impl Strategy<Value = TopicId> {
+pub(super) fn topic_id() -> impl Strategy<Value = TopicId> {
     any::<[u8; 16]>().prop_map(TopicId)
 }
 

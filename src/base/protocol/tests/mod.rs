@@ -8,6 +8,7 @@ mod gather;
 mod golden;
 mod hostile;
 mod lossy_text;
+mod produce;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Encodable, Request};
