@@ -64,6 +64,9 @@ pub(crate) use kernel::replicas::enlistment::Transaction;
 pub use kernel::replicas::leader_epochs::EpochEnd;
 pub(crate) use kernel::replicas::list_offsets::OffsetQuery;
 pub(crate) use kernel::replicas::moves::MoveProgress;
+pub(crate) use kernel::replicas::produce_entry::{
+    EntryState, ProduceBatch, ProduceEntries, ProduceEntry,
+};
 pub(crate) use kernel::replicas::replica::ProduceResult;
 pub use kernel::replication::BrokenReplication;
 pub(crate) use kernel::replication::push::access::FollowerAccess;

@@ -234,6 +234,32 @@ impl Leader {
         self.high_watermark
     }
 
+    /// Returns the log's progress as of the last [`Event::Progress`].
+    #[doc(hidden)]
+    pub fn progress(&self) -> Progress {
+        self.progress
+    }
+
+    /// Returns the ticket and end offset of each waiting batch that ends above `after` and at most
+    /// at `through`.
+    #[doc(hidden)]
+    #[inline]
+    pub fn waiting_between(
+        &self,
+        after: Offset,
+        through: Offset,
+    ) -> impl Iterator<Item = (Ticket, Offset)> {
+        let writes = self.waiting_for_write.between(after, through);
+        let commits = self.waiting_for_commit.between(after, through);
+        writes.chain(commits).map(|(it, end)| (it.ticket, end))
+    }
+
+    /// Returns the number of batches that wait for their acknowledgement.
+    #[doc(hidden)]
+    pub fn waiting_count(&self) -> usize {
+        self.waiting_for_write.len() + self.waiting_for_commit.len()
+    }
+
     /// Whether a request that reads may be served that was sent to the leader of
     /// `current_leader_epoch` (-1: the client does not say): `FENCED_LEADER_EPOCH`,
     /// `UNKNOWN_LEADER_EPOCH`, or what the partition answers while it does not lead.

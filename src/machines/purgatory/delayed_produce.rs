@@ -42,20 +42,18 @@ impl<T> DelayedProduce<T> {
     pub fn push(&mut self, required_offset: Offset, deadline: Monotonic, value: T) {
         // A new batch goes to the end; a retry of an earlier one somewhere before it.
         let last = self.waiters.back().map(|waiter| waiter.required_offset);
-        let index = match last {
-            Some(last) if last > required_offset => self
-                .waiters
-                .partition_point(|waiter| waiter.required_offset <= required_offset),
-            _ => self.waiters.len(),
+        let waiter = Waiter {
+            required_offset,
+            deadline,
+            value,
         };
-        self.waiters.insert(
-            index,
-            Waiter {
-                required_offset,
-                deadline,
-                value,
-            },
-        );
+        if last <= Some(required_offset) {
+            return self.waiters.push_back(waiter);
+        }
+        let index = self
+            .waiters
+            .partition_point(|it| it.required_offset <= required_offset);
+        self.waiters.insert(index, waiter);
     }
 
     /// The next waiter that is content with everything below `end_offset` being there.
@@ -72,6 +70,25 @@ impl<T> DelayedProduce<T> {
         self.waiters
             .front()
             .is_some_and(|it| it.required_offset <= end_offset)
+    }
+
+    /// Returns the waiters whose required offset is above `after` and at most `through`.
+    #[inline]
+    pub(crate) fn between(
+        &self,
+        after: Offset,
+        through: Offset,
+    ) -> impl Iterator<Item = (&T, Offset)> {
+        let first = if self.has_waiter_through(after) {
+            self.waiters
+                .partition_point(|it| it.required_offset <= after)
+        } else {
+            0
+        };
+        self.waiters
+            .range(first..)
+            .take_while(move |it| it.required_offset <= through)
+            .map(|it| (&it.value, it.required_offset))
     }
 
     /// The earliest deadline of all, found by looking at all.

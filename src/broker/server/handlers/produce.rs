@@ -25,6 +25,8 @@
 //! NOT_ENOUGH_REPLICAS. A partition that was not added gets INVALID_TXN_STATE, or
 //! TRANSACTION_ABORTABLE in v11.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -33,30 +35,27 @@ use futures_lite::future;
 use super::produce_transaction::{report, transaction_of};
 use super::topology::LeaderHints;
 use crate::batch::{
-    BatchError, Codec, Decompressor, ProduceLimits, ValidatedBatch, faulty_records, validate_within,
+    BatchError, BatchHeader, Codec, Decompressor, ProduceLimits, ValidatedBatch, faulty_records,
+    validate_within,
 };
 use crate::metadata::is_internal_topic;
 use crate::metrics::RequestStage;
 use crate::partition::{Isolation, OffsetSpec};
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
-    TopicProduceResponse,
 };
-use crate::protocol::messages::{ProduceRequest, ProduceResponse};
-use crate::protocol::{CheckedBody, StrBytes, from_uuid};
+use crate::protocol::{
+    AppendedPartition, CheckedBody, ProduceBody, ProduceResponseWriter, ProduceTopic, StrBytes,
+};
 use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
-use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
+use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed};
 use crate::server::quotas::throttle_time_ms;
-use crate::shard::{ListOffsetsItem, ProduceItem, ProduceResult, TopicView, Transaction};
-use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition, error_name};
-
-/// From this version on topics are named by id.
-const TOPIC_ID_VERSION_MIN: i16 = 13;
-
-/// The first version that names the current leader.
-const CURRENT_LEADER_VERSION_MIN: i16 = 10;
+use crate::shard::{
+    EntryState, ListOffsetsItem, ProduceBatch, ProduceEntries, ProduceEntry, ProduceResult,
+    TopicView, Transaction,
+};
+use crate::types::{KafkaErrorCode, Monotonic, PartitionIndex, TopicIdPartition, error_name};
 
 /// Bytes of records that are unpacked on the connection's core: some milliseconds.
 const UNPACKED_HERE_SIZE_MAX: usize = 4 << 20;
@@ -74,12 +73,21 @@ const RECORD_ERRORS_MAX: usize = 1000;
 const ACKS_NONE: i16 = 0;
 const ACKS_ALL: i16 = -1;
 
-/// What is known of one partition of the request after the first stage.
-enum Slot {
-    /// Answered already.
-    Refused(Refusal),
-    /// The next of the items that were sent to the owners.
-    Sent,
+/// What the response needs besides the entries.
+struct Response {
+    acks: i16,
+    topics: Vec<ProduceTopic>,
+    rejections: Rejections,
+}
+
+/// The details of the batches that the connection's shard has rejected, by entry index.
+#[derive(Default)]
+struct Rejections {
+    record_errors: BTreeMap<usize, Vec<BatchIndexAndErrorMessage>>,
+    /// In Kafka the leader rejects these batches, so their results have the log start offset.
+    by_leader: Vec<usize>,
+    /// A transactional batch was rejected before its validation.
+    has_transactional: bool,
 }
 
 /// Ends when the batches are on their way to the owners of their partitions: until then the
@@ -87,73 +95,97 @@ enum Slot {
 pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request_size = body.size();
     call.node.shard.produce_request_received(request_size);
-    let mut request: ProduceRequest = call.decode(body)?;
-    let count = request
-        .topic_data
-        .iter()
-        .map(|it| it.partition_data.len())
-        .sum();
-    let (mut items, mut slots) = (Vec::with_capacity(count), Vec::with_capacity(count));
-    let reactor = &call.node.reactor;
-    let mut began = reactor.recent();
-    for topic in &mut request.topic_data {
-        let by_id = call.header.api_version >= TOPIC_ID_VERSION_MIN;
-        let view = find_topic(&call, topic, by_id);
-        for partition in &mut topic.partition_data {
-            let checked = match &view {
-                Ok(view) => check(&call, view, partition, request.acks).await,
-                Err(error) => Err(Refusal::of_request(*error)),
+    let request = body.parse_produce();
+    call.lap(RequestStage::Decode);
+    let request = request.map_err(|error| malformed(&call.header, error))?;
+    let (mut entries, rejections) = validate_all(&call, &request).await;
+    let transaction = transaction_of(&call, &request, &entries, rejections.has_transactional);
+    let mut response = Response {
+        acks: request.acks,
+        topics: request.topics,
+        rejections,
+    };
+    match transaction {
+        Ok(transaction) => {
+            let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+            let entries = ProduceEntries {
+                entries,
+                frame: request.bytes,
+                request_size,
             };
-            let is_timed = slots.len() % UNTIMED_COUNT_MAX == UNTIMED_COUNT_MAX - 1
-                || !checked.as_ref().is_ok_and(|it| is_quick(&it.batch));
-            slots.push(match checked {
-                Ok(item) => {
-                    items.push(item);
-                    Slot::Sent
-                }
-                Err(refusal) => Slot::Refused(refusal),
-            });
+            Ok(send(call, entries, transaction, timeout, response))
+        }
+        Err((error, message)) => {
+            let result = ProduceResult::failed(error, Some(message.to_owned()));
+            for entry in &mut entries {
+                entry.state = EntryState::Complete(result.clone());
+            }
+            response.rejections = Rejections::default();
+            Ok(Box::pin(async move { response.encode(&call, &entries) }))
+        }
+    }
+}
+
+/// Returns an entry for each partition of the request, with a valid batch or an error.
+async fn validate_all(call: &Call, request: &ProduceBody) -> (Vec<ProduceEntry>, Rejections) {
+    let mut entries = Vec::with_capacity(request.partitions.len());
+    let mut rejections = Rejections::default();
+    let (reactor, frame) = (&call.node.reactor, &request.bytes);
+    let mut began = reactor.recent();
+    for topic in &request.topics {
+        let view = find_topic(call, topic);
+        let topic_id = view.as_ref().map_or(topic.topic_id, |it| it.topic_id);
+        for data in &request.partitions[topic.partitions.clone()] {
+            let (index, records) = (entries.len(), || data.records.clone());
+            let state = match check_partition(&view, data.index, request.acks) {
+                Ok(view) => match validate_here(call, view, frame, records()) {
+                    Ok(batch) => EntryState::Valid(batch),
+                    Err(error) => {
+                        // Boxed, to keep the future of every request small.
+                        let again = validate_again(call, view, frame.slice(records()), error);
+                        match Box::pin(again).await {
+                            Ok(batch) => EntryState::Valid(batch.into()),
+                            Err(faults) => rejections.add_invalid(index, faults),
+                        }
+                    }
+                },
+                Err(error) => rejections.add_unvalidated(&frame[records()], error),
+            };
+            let is_timed = index % UNTIMED_COUNT_MAX == UNTIMED_COUNT_MAX - 1
+                || !matches!(&state, EntryState::Valid(batch) if is_quick(&batch.header));
+            let partition = TopicIdPartition {
+                topic_id,
+                partition: data.index,
+            };
+            entries.push(ProduceEntry::new(partition, state));
             if is_timed && reactor.now().since(began) > VALIDATION_TIME_MAX {
                 reactor.yield_now().await;
                 began = reactor.now();
             }
         }
     }
-    match transaction_of(&call, &request, &items) {
-        Ok(transaction) => Ok(send(
-            call,
-            request,
-            slots,
-            (items, request_size),
-            transaction,
-        )),
-        Err((error, message)) => {
-            let outcome = ProduceResult::failed(error, Some(message.to_owned()));
-            let outcomes = vec![(outcome, Vec::new()); slots.len()];
-            let respond = async move { answer(&call, request, outcomes) };
-            Ok(Box::pin(respond))
-        }
-    }
+    (entries, rejections)
 }
 
-fn is_quick(batch: &ValidatedBatch) -> bool {
-    batch.size_in_bytes() <= UNTIMED_SIZE_MAX && batch.codec() == Codec::None
+fn is_quick(header: &BatchHeader) -> bool {
+    header.size_in_bytes() <= UNTIMED_SIZE_MAX && matches!(header.codec(), Ok(Codec::None))
 }
 
 /// Enqueues the batches to their owners, in the order of the connection's requests.
 fn send(
     call: Call,
-    request: ProduceRequest,
-    mut slots: Vec<Slot>,
-    items: (Vec<ProduceItem>, usize),
+    request: ProduceEntries,
     transaction: Option<Transaction>,
+    timeout: Duration,
+    response: Response,
 ) -> ReplyFuture {
-    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    call.set_subject(items.0.first().map(|it| it.partition), items.0.len());
+    let valid = request.entries.iter().filter(|it| it.batch().is_some());
+    let partitions = valid.map(|it| it.partition);
+    call.set_subject(partitions.clone().next(), partitions.clone().count());
     call.lap(RequestStage::Validate);
     let (shard, clock) = (&call.node.shard, call.clock.get());
     // Without a response there is no timeout, and only the request memory holds the client back.
-    let is_in_window = request.acks != ACKS_NONE;
+    let is_in_window = response.acks != ACKS_NONE;
     if is_in_window {
         let (now, time_max) = (
             call.node.reactor.recent(),
@@ -162,13 +194,12 @@ fn send(
         call.session
             .produce_window
             .borrow_mut()
-            .admit(now, items.1, time_max);
+            .admit(now, request.request_size, time_max);
     }
     let has_several_directories = call.node.config.log_dirs.len() > 1;
-    let partitions =
-        has_several_directories.then(|| items.0.iter().map(|it| it.partition).collect());
+    let partitions = has_several_directories.then(|| partitions.collect());
     let sent_at = clock.last_lap_at();
-    let produced = shard.produce_in(transaction, items, request.acks, timeout, clock);
+    let produced = shard.produce_in(transaction, request, response.acks, timeout, clock);
     Box::pin(async move {
         let produced = match partitions {
             None => produced.await,
@@ -176,26 +207,15 @@ fn send(
                 future::or(produced, Box::pin(watch_disks(&call, partitions, sent_at))).await
             }
         };
-        let produced = produced.ok_or(CloseReason::Stopping)?;
+        let mut produced = produced.ok_or(CloseReason::Stopping)?;
         if is_in_window {
-            let is_acknowledged = produced.outcomes.iter().any(|it| !it.error.is_error());
+            let is_acknowledged = produced.entries.iter().any(|it| it.success().is_some());
             let mut window = call.session.produce_window.borrow_mut();
             window.complete(call.node.reactor.recent(), is_acknowledged);
         }
         call.clock.set(produced.clock);
-        add_log_start_offsets(&call, &mut slots).await?;
-        let mut sent = produced.outcomes.into_iter().enumerate();
-        let outcomes = slots.into_iter().map(|slot| match slot {
-            Slot::Refused(refusal) => (refusal.outcome, refusal.record_errors),
-            Slot::Sent => {
-                let (index, mut outcome) = sent.next().expect("an outcome for each item");
-                if let Some(&error) = produced.transaction_errors.get(&index) {
-                    report(&mut outcome, error, call.header.api_version);
-                }
-                (outcome, Vec::new())
-            }
-        });
-        answer(&call, request, outcomes.collect())
+        add_log_start_offsets(&call, &response.rejections.by_leader, &mut produced.entries).await?;
+        response.encode(&call, &produced.entries)
     })
 }
 
@@ -215,16 +235,11 @@ async fn watch_disks<T>(call: &Call, partitions: Vec<TopicIdPartition>, sent_at:
     }
 }
 
-fn find_topic(
-    call: &Call,
-    topic: &TopicProduceData,
-    by_id: bool,
-) -> Result<TopicView, KafkaErrorCode> {
+fn find_topic(call: &Call, topic: &ProduceTopic) -> Result<TopicView, KafkaErrorCode> {
     let shard = &call.node.shard;
-    if by_id {
-        let topic_id = from_uuid(topic.topic_id);
+    if call.header.api_version >= ProduceBody::TOPIC_ID_VERSION_MIN {
         let view = shard
-            .topic(topic_id)
+            .topic(topic.topic_id)
             .ok_or(KafkaErrorCode::UNKNOWN_TOPIC_ID)?;
         let checked = shard.with_topic_name(view.topic_id, |name| check_writable(call, name));
         checked.unwrap_or(Err(KafkaErrorCode::UNKNOWN_TOPIC_ID))?;
@@ -260,73 +275,42 @@ fn check_writable(call: &Call, name: &str) -> Result<(), KafkaErrorCode> {
     }
 }
 
-async fn check(
-    call: &Call,
-    view: &TopicView,
-    partition: &mut PartitionProduceData,
+fn check_partition(
+    topic: &Result<TopicView, KafkaErrorCode>,
+    partition: PartitionIndex,
     acks: i16,
-) -> Result<ProduceItem, Refusal> {
+) -> Result<&TopicView, KafkaErrorCode> {
+    let view = topic.as_ref().map_err(|error| *error)?;
     if !(ACKS_ALL..=1).contains(&acks) {
-        return Err(Refusal::of_request(KafkaErrorCode::INVALID_REQUIRED_ACKS));
-    }
-    if !view.has_partition(partition.index) {
-        return Err(Refusal::of_request(
-            KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-        ));
-    }
-    let records = partition.records.take().unwrap_or_default();
-    let partition = TopicIdPartition {
-        topic_id: view.topic_id,
-        partition: partition.index,
-    };
-    let now = call.node.reactor.recent_wall_clock();
-    let limits = view.produce_limits(call.header.api_version, now);
-    let batch = validated(call, view, records, limits).await;
-    let batch = batch.map_err(|faults| Refusal {
-        leader_of: faults.0.is_of_leader().then_some(partition),
-        ..refuse(faults)
-    })?;
-    Ok(ProduceItem { partition, batch })
-}
-
-/// What a batch that is not stored is answered.
-struct Refusal {
-    outcome: ProduceResult,
-    record_errors: Vec<BatchIndexAndErrorMessage>,
-    /// The partition, where it is its leader who refuses: the answer has the log start offset.
-    leader_of: Option<TopicIdPartition>,
-}
-
-impl Refusal {
-    fn of_request(error: KafkaErrorCode) -> Refusal {
-        Refusal {
-            outcome: ProduceResult::failed(error, None),
-            record_errors: Vec::new(),
-            leader_of: None,
-        }
+        Err(KafkaErrorCode::INVALID_REQUIRED_ACKS)
+    } else if !view.has_partition(partition) {
+        Err(KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    } else {
+        Ok(view)
     }
 }
 
-/// What the leaders would have said beside their refusals, had the batches come to them.
-async fn add_log_start_offsets(call: &Call, slots: &mut [Slot]) -> Result<(), CloseReason> {
-    let refusals = slots.iter_mut().filter_map(|slot| match slot {
-        Slot::Refused(refusal) => Some((refusal.leader_of?, &mut refusal.outcome)),
-        Slot::Sent => None,
-    });
-    let (partitions, outcomes): (Vec<_>, Vec<_>) = refusals.unzip();
-    if partitions.is_empty() {
+/// Asks the leaders for the log start offsets of the rejected entries at `indexes`.
+async fn add_log_start_offsets(
+    call: &Call,
+    indexes: &[usize],
+    entries: &mut [ProduceEntry],
+) -> Result<(), CloseReason> {
+    if indexes.is_empty() {
         return Ok(());
     }
-    let asked = partitions.into_iter().map(|partition| ListOffsetsItem {
-        partition,
+    let asked = indexes.iter().map(|&index| ListOffsetsItem {
+        partition: entries[index].partition,
         current_leader_epoch: -1,
         spec: OffsetSpec::Earliest,
         isolation: Isolation::LogEnd,
     });
     let listed = call.node.shard.look_up_offsets(asked.collect()).await;
     let listed = listed.ok_or(CloseReason::Stopping)?;
-    for (outcome, listed) in outcomes.into_iter().zip(listed) {
-        outcome.log_start_offset = listed.offset;
+    for (&index, listed) in indexes.iter().zip(listed) {
+        let mut result = entries[index].result();
+        result.log_start_offset = listed.offset;
+        entries[index].state = EntryState::Complete(result);
     }
     Ok(())
 }
@@ -334,40 +318,49 @@ async fn add_log_start_offsets(call: &Call, slots: &mut [Slot]) -> Result<(), Cl
 /// Why a batch is not stored, and the records that are at fault.
 type Faults = (BatchError, Vec<BatchError>);
 
-/// The batch, validated here, or beside the shard's loop where that takes long: much is unpacked,
-/// or every record at fault is looked for.
-async fn validated(
+fn limits_of(call: &Call, view: &TopicView) -> ProduceLimits {
+    let now = call.node.reactor.recent_wall_clock();
+    view.produce_limits(call.header.api_version, now)
+}
+
+/// Validates a batch on the shard's event loop. An error needs [`validate_again`].
+fn validate_here(
+    call: &Call,
+    view: &TopicView,
+    frame: &Bytes,
+    records: Range<usize>,
+) -> Result<ProduceBatch, BatchError> {
+    let (shard, mut limits) = (&call.node.shard, limits_of(call, view));
+    limits.decompressed_size_max = limits.decompressed_size_max.min(UNPACKED_HERE_SIZE_MAX);
+    let size_max = || shard.decompressed_record_size_max(view.topic_id);
+    let sent = frame.slice(records.clone());
+    let batch = shard.with_decompressor(|it| validate_within(&sent, &limits, &size_max, it))?;
+    if batch.bytes().as_ptr() == sent.as_ptr() {
+        Ok(ProduceBatch::in_frame(*batch.header(), records))
+    } else {
+        Ok(batch.into())
+    }
+}
+
+/// Repeats a failed validation outside the event loop, if the batch was too large to decompress
+/// there or the response must list its invalid records.
+async fn validate_again(
     call: &Call,
     view: &TopicView,
     records: Bytes,
-    limits: ProduceLimits,
+    error: BatchError,
 ) -> Result<ValidatedBatch, Faults> {
-    let here = ProduceLimits {
-        decompressed_size_max: limits.decompressed_size_max.min(UNPACKED_HERE_SIZE_MAX),
-        ..limits
-    };
-    let shard = &call.node.shard;
-    let size_max = || shard.decompressed_record_size_max(view.topic_id);
-    let outcome = shard.with_decompressor(|decompressor| {
-        validate_within(&records, &here, &size_max, decompressor)
-    });
-    match outcome {
-        Ok(batch) => return Ok(batch),
-        Err(
-            BatchError::DecompressedTooLarge(_)
-            | BatchError::MissingKey(_)
-            | BatchError::Timestamp { .. },
-        ) => {}
-        Err(error) => return Err((error, Vec::new())),
+    match error {
+        BatchError::DecompressedTooLarge(_)
+        | BatchError::MissingKey(_)
+        | BatchError::Timestamp { .. } => {}
+        _ => return Err((error, Vec::new())),
     }
-    let size_max = size_max();
-    // Boxed, because this function's future is moved for every batch.
-    Box::pin(async move {
-        let _turn = call.node.unpacking.acquire(1).await;
-        let validating = move || validate(&records, &limits, size_max, &mut Decompressor::new());
-        call.node.reactor.beside(validating).await
-    })
-    .await
+    let limits = limits_of(call, view);
+    let size_max = call.node.shard.decompressed_record_size_max(view.topic_id);
+    let _turn = call.node.unpacking.acquire(1).await;
+    let validating = move || validate(&records, &limits, size_max, &mut Decompressor::new());
+    call.node.reactor.beside(validating).await
 }
 
 fn validate(
@@ -382,119 +375,123 @@ fn validate(
     })
 }
 
-/// As Kafka's `RecordValidationException`: an error of records names each of them, and one
-/// timestamp among them makes it INVALID_TIMESTAMP.
-#[cold]
-fn refuse((error, faults): Faults) -> Refusal {
-    let is_of_time = |fault: &BatchError| fault.kafka_code() == KafkaErrorCode::INVALID_TIMESTAMP;
-    let worst = faults
-        .iter()
-        .find(|fault| is_of_time(fault))
-        .unwrap_or(&error);
-    let record_errors = faults.iter().filter_map(|fault| {
-        let message = StrBytes::from_string(fault.to_string());
-        let named = BatchIndexAndErrorMessage::default()
-            .with_batch_index(fault.record_index()?)
-            .with_batch_index_error_message(Some(message));
-        Some(named)
-    });
-    Refusal {
-        outcome: ProduceResult::failed(worst.kafka_code(), Some(error.to_string())),
-        record_errors: record_errors.collect(),
-        leader_of: None,
+impl Rejections {
+    #[cold]
+    fn add_unvalidated(&mut self, records: &[u8], error: KafkaErrorCode) -> EntryState {
+        self.has_transactional |= BatchHeader::parse(records).is_ok_and(|it| it.is_transactional());
+        EntryState::Complete(ProduceResult::failed(error, None))
     }
-}
 
-fn answer(
-    call: &Call,
-    request: ProduceRequest,
-    outcomes: Vec<(ProduceResult, Vec<BatchIndexAndErrorMessage>)>,
-) -> Result<Answer, CloseReason> {
-    let mut first_error = None;
-    for (outcome, _) in &outcomes {
-        if outcome.error.is_error() {
-            let code = call.counted(outcome.error.code());
-            first_error.get_or_insert(code);
-        }
-    }
-    if request.acks == ACKS_NONE {
-        let describe = |code| format!("{} ({code})", error_name(code));
-        return match first_error {
-            Some(code) => Err(CloseReason::UnacknowledgedProduce(describe(code))),
-            None => Ok(Answer::default()),
-        };
-    }
-    let is_misrouted =
-        |(outcome, _): &(ProduceResult, _)| outcome.error == KafkaErrorCode::NOT_LEADER_OR_FOLLOWER;
-    let has_misrouted = outcomes.iter().any(is_misrouted);
-    let mut outcomes = outcomes.into_iter();
-    let topics = request.topic_data.into_iter().map(|topic| {
-        let partitions = topic.partition_data.iter().map(|partition| {
-            let (outcome, record_errors) = outcomes.next().expect("one for each partition");
-            partition_response(partition.index, outcome, record_errors)
+    /// As Kafka's `RecordValidationException`: an error of records names each of them, and one
+    /// timestamp among them makes it INVALID_TIMESTAMP.
+    #[cold]
+    fn add_invalid(&mut self, index: usize, (error, faults): Faults) -> EntryState {
+        let is_of_time =
+            |fault: &BatchError| fault.kafka_code() == KafkaErrorCode::INVALID_TIMESTAMP;
+        let worst = faults
+            .iter()
+            .find(|fault| is_of_time(fault))
+            .unwrap_or(&error);
+        let record_errors = faults.iter().filter_map(|fault| {
+            let message = StrBytes::from_string(fault.to_string());
+            let named = BatchIndexAndErrorMessage::default()
+                .with_batch_index(fault.record_index()?)
+                .with_batch_index_error_message(Some(message));
+            Some(named)
         });
-        TopicProduceResponse::default()
-            .with_partition_responses(partitions.collect())
-            .with_name(topic.name)
-            .with_topic_id(topic.topic_id)
-    });
-    let mut response = ProduceResponse::default()
-        .with_responses(topics.collect())
-        .with_throttle_time_ms(throttle_time_ms(call.quota.throttle_time));
-    if has_misrouted && call.header.api_version >= CURRENT_LEADER_VERSION_MIN {
-        name_leaders(call, &mut response);
+        self.record_errors.insert(index, record_errors.collect());
+        self.by_leader.extend(error.is_of_leader().then_some(index));
+        let result = ProduceResult::failed(worst.kafka_code(), Some(error.to_string()));
+        EntryState::Complete(result)
     }
-    call.encode(&response)
 }
 
-/// Names the leader of each partition that another broker leads.
-#[cold]
-fn name_leaders(call: &Call, response: &mut ProduceResponse) {
-    let shard = &call.node.shard;
-    let mut hints = LeaderHints::default();
-    for topic in &mut response.responses {
-        let topic_id = match shard.topic_by_name(&topic.name) {
-            Some(view) => view.topic_id,
-            None => from_uuid(topic.topic_id),
-        };
-        for partition in &mut topic.partition_responses {
-            let of = TopicIdPartition {
-                topic_id,
-                partition: partition.index,
-            };
-            let is_elsewhere = |(leader, _)| leader != call.node.config.node_id;
-            if partition.error_code == KafkaErrorCode::NOT_LEADER_OR_FOLLOWER.code()
-                && shard.leader_of(of).is_some_and(is_elsewhere)
-                && let Some((leader, epoch)) = hints.leader_of(call, of)
-            {
-                partition.current_leader = LeaderIdAndEpoch::default()
-                    .with_leader_id(leader)
-                    .with_leader_epoch(epoch);
-            }
+impl Response {
+    fn encode(self, call: &Call, entries: &[ProduceEntry]) -> Result<Answer, CloseReason> {
+        if self.acks == ACKS_NONE {
+            return close_on_error(call, entries);
         }
+        let (mut record_errors, mut hints) =
+            (self.rejections.record_errors, LeaderHints::default());
+        let mut entries = entries.iter().enumerate();
+        let writer = ProduceResponseWriter::new(&call.header, &self.topics, |writer| {
+            let (index, entry) = entries.next().expect("each partition has an entry");
+            let Some(result) = entry.success() else {
+                let mut failed = failed_partition(call, entry, &mut hints);
+                failed.record_errors = record_errors.remove(&index).unwrap_or_default();
+                return writer.put_failed(&failed);
+            };
+            writer.put_appended(AppendedPartition {
+                index: entry.partition.partition,
+                base_offset: result.base_offset,
+                log_append_time: result.log_append_time,
+                log_start_offset: result.log_start_offset,
+            });
+            Ok(())
+        })?;
+        let endpoints = Vec::from_iter(hints.endpoints(call).into_iter().map(|broker| {
+            NodeEndpoint::default()
+                .with_node_id(broker.id)
+                .with_host(broker.host)
+                .with_port(broker.port)
+                .with_rack(broker.rack)
+        }));
+        let frame = writer.finish(throttle_time_ms(call.quota.throttle_time), &endpoints)?;
+        Ok(frame.into())
     }
-    let endpoints = hints.endpoints(call).into_iter().map(|broker| {
-        NodeEndpoint::default()
-            .with_node_id(broker.id)
-            .with_host(broker.host)
-            .with_port(broker.port)
-            .with_rack(broker.rack)
-    });
-    response.node_endpoints = endpoints.collect();
 }
 
-fn partition_response(
-    index: i32,
-    outcome: ProduceResult,
-    record_errors: Vec<BatchIndexAndErrorMessage>,
+/// Ends a request with `acks=0`.
+fn close_on_error(call: &Call, entries: &[ProduceEntry]) -> Result<Answer, CloseReason> {
+    let mut first_error = None;
+    for entry in entries.iter().filter(|it| it.success().is_none()) {
+        first_error.get_or_insert(count_failure(call, entry).error.code());
+    }
+    let describe = |code| format!("{} ({code})", error_name(code));
+    match first_error {
+        Some(code) => Err(CloseReason::UnacknowledgedProduce(describe(code))),
+        None => Ok(Answer::default()),
+    }
+}
+
+/// Counts the error of a failed entry, and returns its result for the request's version.
+fn count_failure(call: &Call, entry: &ProduceEntry) -> ProduceResult {
+    let mut result = entry.result();
+    if let EntryState::NotEnlisted(error) = entry.state {
+        report(&mut result, error, call.header.api_version);
+    }
+    call.count_error(result.error);
+    result
+}
+
+/// Returns the response for a failed entry. It names the leader if that is another broker.
+#[cold]
+fn failed_partition(
+    call: &Call,
+    entry: &ProduceEntry,
+    hints: &mut LeaderHints,
 ) -> PartitionProduceResponse {
-    let message = outcome.error_message.map(StrBytes::from_string);
-    PartitionProduceResponse::default()
-        .with_index(index)
-        .with_error_code(outcome.error.code())
-        .with_base_offset(outcome.base_offset)
-        .with_log_append_time_ms(outcome.log_append_time)
-        .with_log_start_offset(outcome.log_start_offset)
-        .with_record_errors(record_errors)
-        .with_error_message(message)
+    let (result, partition) = (count_failure(call, entry), entry.partition);
+    let mut response = PartitionProduceResponse::default()
+        .with_index(partition.partition)
+        .with_error_code(result.error.code())
+        .with_base_offset(result.base_offset)
+        .with_log_append_time_ms(result.log_append_time)
+        .with_log_start_offset(result.log_start_offset)
+        .with_error_message(result.error_message.map(StrBytes::from_string));
+    let is_elsewhere = |(leader, _)| leader != call.node.config.node_id;
+    if result.error == KafkaErrorCode::NOT_LEADER_OR_FOLLOWER
+        && call.header.api_version >= ProduceResponseWriter::CURRENT_LEADER_VERSION_MIN
+        && call
+            .node
+            .shard
+            .leader_of(partition)
+            .is_some_and(is_elsewhere)
+        && let Some((leader, epoch)) = hints.leader_of(call, partition)
+    {
+        response.current_leader = LeaderIdAndEpoch::default()
+            .with_leader_id(leader)
+            .with_leader_epoch(epoch);
+    }
+    response
 }

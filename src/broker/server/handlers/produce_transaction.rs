@@ -1,28 +1,29 @@
 //! The transactional part of the Produce handler: authorization and error codes.
 
-use crate::batch::BatchHeader;
-use crate::protocol::messages::ProduceRequest;
+use crate::protocol::ProduceBody;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
-use crate::shard::{ProduceItem, ProduceResult, Transaction};
+use crate::shard::{ProduceEntry, ProduceResult, Transaction};
 use crate::types::{KafkaErrorCode, error_name};
 
 const ABORTABLE_VERSION_MIN: i16 = 11;
 const IMPLICIT_ADD_VERSION_MIN: i16 = 12;
 
 /// Returns the transaction of a request that has transactional batches. An error applies to every
-/// partition of the request.
+/// partition of the request. As in Kafka, a missing permission for the transactional ID takes
+/// precedence if the request `has_rejected_batch` of a transaction for its topic or partition.
 pub(super) fn transaction_of(
     call: &Call,
-    request: &ProduceRequest,
-    items: &[ProduceItem],
+    request: &ProduceBody,
+    entries: &[ProduceEntry],
+    has_rejected_batch: bool,
 ) -> Result<Option<Transaction>, (KafkaErrorCode, &'static str)> {
-    let headers = items.iter().map(|item| item.batch.header());
+    let headers = entries.iter().filter_map(|it| Some(&it.batch()?.header));
     let mut producers = headers
         .filter(|header| header.is_transactional())
         .map(|header| (header.producer_id, header.producer_epoch));
     let first = producers.next();
-    if first.is_none() && !has_refused_transactional_batch(request) {
+    if first.is_none() && !has_rejected_batch {
         return Ok(None);
     }
     let is_allowed =
@@ -42,17 +43,9 @@ pub(super) fn transaction_of(
         ));
     }
     Ok(Some(Transaction {
-        transactional_id: id.0.clone(),
+        transactional_id: id.clone(),
         verify_only: call.header.api_version < IMPLICIT_ADD_VERSION_MIN,
     }))
-}
-
-/// Batches that were refused for their topic are still in the request. As in Kafka, a missing
-/// permission for the transactional ID takes precedence.
-fn has_refused_transactional_batch(request: &ProduceRequest) -> bool {
-    let partitions = request.topic_data.iter().flat_map(|it| &it.partition_data);
-    let mut refused = partitions.filter_map(|partition| partition.records.as_ref());
-    refused.any(|records| BatchHeader::parse(records).is_ok_and(|it| it.is_transactional()))
 }
 
 /// Sets the error code and message of a batch that was not admitted to its transaction.

@@ -213,7 +213,7 @@ impl<M: StateMachine> Host<M> {
                 continue;
             };
             let append = Append {
-                batch,
+                batch: (&batch).into(),
                 origin: Origin::Coordinator,
                 completion: self.clone(),
                 slot: number,

@@ -7,6 +7,7 @@ use super::core::Shard;
 use super::items::{DeleteRecordsItem, EpochEndItem, ListOffsetsItem, OffsetResult, ProduceItem};
 use super::replicas::delete_records::DEFAULT_TIMEOUT;
 use super::replicas::leader_epochs::EpochEnd;
+use super::replicas::produce_entry::ProduceEntries;
 use crate::controller::{
     AlterConfigs, AlterResult, CreatePartitions, CreatePartitionsResult, CreateTopicResult,
     CreateTopics, DeleteTopicResult, DeleteTopics,
@@ -31,11 +32,15 @@ impl Shard {
         timeout: Duration,
         clock: StageClock,
     ) -> impl Future<Output = Option<(Vec<ProduceOutcome>, StageClock)>> + use<> {
-        let produced = self.produce_in(None, (items, request_size), acks, timeout, clock);
+        let entries = ProduceEntries::of_items(items, request_size);
+        let produced = self.produce_in(None, entries, acks, timeout, clock);
         async move {
-            produced
-                .await
-                .map(|it| (convert_all(it.outcomes), it.clock))
+            let produced = produced.await?;
+            let outcomes = produced
+                .entries
+                .iter()
+                .map(|it| ProduceOutcome::from(it.result()));
+            Some((outcomes.collect(), produced.clock))
         }
     }
 

@@ -33,6 +33,7 @@ use crate::shard::kernel::hanging_disk::HANGS_AFTER;
 use crate::shard::kernel::items::ProduceItem;
 use crate::shard::kernel::links::{LinkCall, Links};
 use crate::shard::kernel::metadata::state::TopicView;
+use crate::shard::kernel::replicas::produce_entry::ProduceEntries;
 use crate::share_partition::DeadRange;
 use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, PartitionIndex, TopicIdPartition};
 
@@ -408,11 +409,12 @@ async fn produce(
     let (core, partition) = (&shard.core, call.partition);
     match shard.leader_of(partition) {
         Some((node, _)) if node == core.config.node_id => {
-            let items = (vec![ProduceItem { partition, batch }], call.records.len());
+            let items = vec![ProduceItem { partition, batch }];
+            let entries = ProduceEntries::of_items(items, call.records.len());
             let clock = StageClock::start(PRODUCE_KEY, core.reactor.now());
-            let produced = shard.produce_in(None, items, ACKS_ALL, WRITE_TIMEOUT, clock);
-            let outcomes = produced.await.ok_or(WriteError::Stopping)?.outcomes;
-            Ok(outcomes[0].error.code())
+            let produced = shard.produce_in(None, entries, ACKS_ALL, WRITE_TIMEOUT, clock);
+            let entries = produced.await.ok_or(WriteError::Stopping)?.entries;
+            Ok(entries[0].result().error.code())
         }
         Some((node @ 0.., _)) if core.is_cluster() => {
             let code = Shares::of(core)

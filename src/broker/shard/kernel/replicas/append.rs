@@ -3,15 +3,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::replica::{ProduceResult, Replica};
-use crate::batch::ValidatedBatch;
-use crate::log::Log;
+use crate::batch::{BatchHeader, HEAD_SIZE, ValidatedBatch};
+use crate::log::{AppendPlan, BatchToAppend, Log};
 use crate::log_state::TransactionStatus;
 use crate::metrics::ShardCounter;
 use crate::partition::Acks;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::hanging_disk::HANGS_AFTER;
-use crate::types::{KafkaErrorCode, Monotonic, NodeId};
+use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 
 /// Says that nothing was stored, which REQUEST_TIMED_OUT does not: after a timeout, librdkafka
 /// treats an out-of-order error for the next batch as fatal.
@@ -109,9 +111,49 @@ pub(in crate::shard) trait Completion {
     fn complete(&self, core: &Core, slot: usize, outcome: ProduceResult);
 }
 
+/// A validated batch, borrowed from the buffer that contains it.
+#[derive(Clone, Copy)]
+pub(in crate::shard) struct BatchRef<'a> {
+    pub(super) header: &'a BatchHeader,
+    /// The whole batch, which is a part of `buffer`.
+    pub(super) bytes: &'a [u8],
+    pub(super) buffer: &'a Bytes,
+}
+
+impl<'a> From<&'a ValidatedBatch> for BatchRef<'a> {
+    fn from(batch: &'a ValidatedBatch) -> BatchRef<'a> {
+        BatchRef {
+            header: batch.header(),
+            bytes: batch.bytes(),
+            buffer: batch.bytes(),
+        }
+    }
+}
+
+impl BatchRef<'_> {
+    pub(super) fn plan(self) -> AppendPlan {
+        AppendPlan {
+            size: self.bytes.len(),
+            last_offset_delta: self.header.last_offset_delta,
+            max_timestamp: self.header.max_timestamp,
+        }
+    }
+
+    pub(super) fn to_append(self, base_offset: Offset, epoch: LeaderEpoch) -> BatchToAppend {
+        assert_eq!(self.bytes.len(), self.header.size_in_bytes());
+        BatchToAppend {
+            head: self.header.head(base_offset, epoch),
+            body: self.buffer.slice_ref(&self.bytes[HEAD_SIZE..]),
+            base_offset,
+            last_offset: base_offset + i64::from(self.header.last_offset_delta),
+            max_timestamp: self.header.max_timestamp,
+        }
+    }
+}
+
 /// A batch to append, and who waits for it.
-pub(in crate::shard) struct Append {
-    pub(in crate::shard) batch: ValidatedBatch,
+pub(in crate::shard) struct Append<'a> {
+    pub(in crate::shard) batch: BatchRef<'a>,
     pub(in crate::shard) origin: Origin,
     pub(in crate::shard) completion: Rc<dyn Completion>,
     /// Tells the batches of one completion apart.
@@ -124,7 +166,7 @@ impl Core {
     pub(in crate::shard) fn append(
         &self,
         replica: &Replica,
-        append: Append,
+        append: Append<'_>,
     ) -> Result<(), Rejection> {
         // Not even a roll may touch a follower's log, which may be in the middle of a truncation.
         if !replica.is_leader() {
@@ -138,8 +180,8 @@ impl Core {
     }
 
     /// Returns why a batch cannot be appended now, if it cannot.
-    fn refusal(&self, replica: &Replica, append: &Append) -> Option<Rejection> {
-        let (log, batch) = (replica.log(), &append.batch);
+    fn refusal(&self, replica: &Replica, append: &Append<'_>) -> Option<Rejection> {
+        let (log, header) = (replica.log(), append.batch.header);
         // `markers` decides which of them a reserved log takes.
         let is_marker = matches!(append.origin, Origin::Marker { .. });
         // The leader rejects batches for a log that is closed or has failed.
@@ -149,7 +191,7 @@ impl Core {
             Some(rejection)
         } else if replica.is_draining.get() && append.origin.is_client() {
             Some(DRAINING)
-        } else if !has_room(log, batch) && log.takes_batches() {
+        } else if !has_room(log, header) && log.takes_batches() {
             Some(DISK_FULL)
         } else if self.has_too_much_unwritten(replica) {
             self.metrics.count_one(ShardCounter::ProducesExpired);
@@ -163,11 +205,11 @@ impl Core {
         let (known, refused) = (&log.state().producers, &replica.state.refused_producers);
         // A batch that skips its predecessor is not the producer's first.
         let is_first_rejected = rejection.is_some_and(|it| it != NEW_LEADER);
-        let has_gap = refused.has_gap(batch.producer(), known, is_first_rejected);
+        let has_gap = refused.has_gap(header.producer(), known, is_first_rejected);
         rejection.or(has_gap.then_some(AFTER_REJECTED))
     }
 
-    fn cluster_refusal(&self, replica: &Replica, append: &Append) -> Option<Rejection> {
+    fn cluster_refusal(&self, replica: &Replica, append: &Append<'_>) -> Option<Rejection> {
         let led_since = replica.state.role.led_since()?;
         let needs_isr = match append.origin {
             Origin::Client { acks, .. } => acks == Acks::All,
@@ -176,7 +218,7 @@ impl Core {
         if needs_isr && replica.leader().is_under_min_isr() {
             return Some(UNDER_MIN_ISR);
         }
-        let producer = append.batch.producer()?;
+        let producer = append.batch.header.producer()?;
         let may_skip_a_batch = append.origin.is_client()
             && producer.base_sequence != 0
             && replica.log().state().producers.get(producer.id).is_none()
@@ -206,8 +248,7 @@ impl Core {
 
 /// A marker that ends an open transaction may use the disk's reserve, or `read_committed` consumers
 /// would stall until space is freed. A full disk opens no transactions, so these markers are few.
-fn has_room(log: &Log, batch: &ValidatedBatch) -> bool {
-    let header = batch.header();
+fn has_room(log: &Log, header: &BatchHeader) -> bool {
     let is_open = || TransactionStatus::of(&log.state().producers, header.producer_id).is_open;
-    (header.is_control() && is_open()) || log.admit(batch.size_in_bytes())
+    (header.is_control() && is_open()) || log.admit(header.size_in_bytes())
 }

@@ -18,9 +18,10 @@ impl Core {
     /// Rejects further batches of clients, and waits for the batches that are already appended.
     pub(super) async fn drain(&self, replicas: &[Rc<Replica>]) {
         replicas.iter().for_each(|it| it.is_draining.set(true));
-        let (ticket, deadline) = (self.ticket(), self.reactor.now() + DRAIN_TIME_MAX);
-        for replica in replicas {
-            let has_waiters = || replica.waiting.borrow().range(..ticket).next().is_some();
+        let deadline = self.reactor.now() + DRAIN_TIME_MAX;
+        let ends = Vec::from_iter(replicas.iter().map(|it| it.log().state().log_end_offset));
+        for (replica, end) in replicas.iter().zip(ends) {
+            let has_waiters = || replica.leader().waiting_between(0, end).next().is_some();
             while has_waiters() && self.reactor.now() < deadline {
                 self.reactor.sleep(CHECK_INTERVAL).await;
             }

@@ -73,22 +73,23 @@ struct Handover {
 impl Replica {
     /// Moves the waiting `acks=all` requests to a task. Call just before the leader resigns.
     pub(in crate::shard) fn hand_over(&self, core: &Rc<Core>) {
-        let (mut leader, mut waiting) = (self.state.leader.borrow_mut(), self.waiting.borrow_mut());
-        if waiting.is_empty() {
+        let mut leader = self.state.leader.borrow_mut();
+        let mut recipients = self.recipients.borrow_mut();
+        if recipients.count() == 0 {
             return;
         }
-        let is_produce = |ticket| waiting[&ticket].0.waits_for_followers();
+        let is_produce = |ticket| recipients.get(ticket).completion.waits_for_followers();
         let batches = leader.take_uncommitted(&self.log().state(), is_produce);
         let waiters = batches.into_iter().map(|mut batch| {
-            let (completion, slot) = waiting.remove(&batch.ticket).expect("it was waiting");
+            let recipient = recipients.remove(batch.ticket);
             if self.has_history() {
                 // Only the leader knows where the remote log starts.
                 batch.outcome.log_start_offset = -1;
             }
             Waiter {
                 batch,
-                completion,
-                slot,
+                completion: recipient.completion,
+                slot: recipient.slot,
             }
         });
         let handover = Handover {

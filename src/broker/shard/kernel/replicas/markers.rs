@@ -98,8 +98,9 @@ fn append(
     if !is_needed? {
         return Ok(false);
     }
+    let batch = marker.batch(core.reactor.wall_clock());
     let append = Append {
-        batch: marker.batch(core.reactor.wall_clock()),
+        batch: (&batch).into(),
         origin: Origin::Marker { deadline },
         completion: call.clone(),
         slot: 0,

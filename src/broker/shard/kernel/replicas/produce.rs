@@ -7,8 +7,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::append::{Append, Completion, Origin};
+use bytes::Bytes;
+
+use super::append::{Append, BatchRef, Completion, Origin};
 use super::enlistment::Transaction;
+use super::produce_entry::{EntryState, ProduceEntries, ProduceEntry};
 use super::replica::{ProduceResult, Replica};
 use super::transactional_batch::TransactionalBatch;
 use crate::log::COPIED_BODY_SIZE_MAX;
@@ -16,7 +19,6 @@ use crate::metrics::{RequestStage, StageClock};
 use crate::partition::{Acks, Event};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::shard::kernel::items::ProduceItem;
 use crate::types::{KafkaErrorCode, Monotonic, NodeId, ShardId};
 
 /// A request waits at least so long for its leader's own disk, whatever its timeout: Kafka's
@@ -26,14 +28,38 @@ pub(super) const OWN_DISK_TIME_MIN: Duration = Duration::from_secs(1);
 /// A batch that is a smaller part of its request is copied.
 const SLICES_OF_REQUEST_MAX: usize = 128;
 
+/// The state of more partitions would displace that of the first from the CPU's caches.
+const PREFETCHED_COUNT_MAX: usize = 32;
+
+/// What an owner gets of a request.
+struct Part {
+    entries: Vec<ProduceEntry>,
+    frame: Bytes,
+    transaction: Option<Arc<Transaction>>,
+    acks: i16,
+    timeout: Duration,
+    clock: StageClock,
+}
+
 /// The result of appending several batches.
 pub(crate) struct Produced {
-    /// One for each batch, in order.
-    pub(crate) outcomes: Vec<ProduceResult>,
-    /// Why batches were not admitted to their transactions, by index. The code in the response
-    /// depends on the request's version.
-    pub(crate) transaction_errors: BTreeMap<usize, KafkaErrorCode>,
+    /// In their original order. Each has its result.
+    pub(crate) entries: Vec<ProduceEntry>,
     pub(crate) clock: StageClock,
+}
+
+impl Produced {
+    fn merge(&mut self, part: Produced) {
+        // The stages of the owner that replied last are the request's.
+        if part.clock.last_lap_at() >= self.clock.last_lap_at() {
+            self.clock = part.clock;
+        }
+        for result in part.entries {
+            let entry = &mut self.entries[result.request_index as usize];
+            assert_eq!(entry.partition, result.partition);
+            entry.complete(result.state);
+        }
+    }
 }
 
 /// The part of a Produce request that one shard owns, until all of it is answered.
@@ -49,18 +75,19 @@ pub(super) struct ProduceCall {
     is_replicating: Cell<bool>,
     follower: Cell<Option<NodeId>>,
     log_dir: Cell<Option<u16>>,
-    outcomes: RefCell<Vec<Option<ProduceResult>>>,
-    transaction_errors: RefCell<BTreeMap<usize, KafkaErrorCode>>,
-    clock: Cell<StageClock>,
+    entries: RefCell<Vec<ProduceEntry>>,
+    clock: RefCell<StageClock>,
 }
 
 impl ProduceCall {
     fn new(
         to: ReplyTo<Produced>,
-        count: usize,
+        entries: Vec<ProduceEntry>,
         clock: StageClock,
         waits_for_followers: bool,
     ) -> ProduceCall {
+        let count = entries.iter().filter_map(ProduceEntry::batch).count();
+        assert!(count > 0, "an owner is asked only for what it owns");
         ProduceCall {
             to: RefCell::new(Some(to)),
             sent_at: clock.last_lap_at(),
@@ -71,15 +98,47 @@ impl ProduceCall {
             is_replicating: Cell::new(false),
             follower: Cell::new(None),
             log_dir: Cell::new(None),
-            outcomes: RefCell::new(vec![None; count]),
-            transaction_errors: RefCell::default(),
-            clock: Cell::new(clock),
+            entries: RefCell::new(entries),
+            clock: RefCell::new(clock),
+        }
+    }
+
+    /// Returns the partition's replica for a slot with a batch. Fails the batch if there is none.
+    fn find_replica(
+        &self,
+        core: &Core,
+        slot: usize,
+        acks: Result<Acks, KafkaErrorCode>,
+    ) -> Option<Rc<Replica>> {
+        let mut entries = self.entries.borrow_mut();
+        // The entries are gone if the last batch has completed.
+        let entry = entries.get_mut(slot).filter(|it| it.batch().is_some())?;
+        match acks.and_then(|_| core.serving(&entry.partition)) {
+            Ok(replica) => Some(replica),
+            Err(error) => {
+                entry.take_batch();
+                drop(entries);
+                self.complete(core, slot, ProduceResult::failed(error, None));
+                None
+            }
         }
     }
 
     /// Appends one of the call's batches, or completes it with the reason why it cannot.
-    pub(super) fn append(&self, core: &Core, replica: &Replica, append: Append) {
-        let slot = append.slot;
+    pub(super) fn append(
+        self: &Rc<Self>,
+        core: &Core,
+        replica: &Replica,
+        batch: BatchRef<'_>,
+        origin: Origin,
+        slot: usize,
+    ) {
+        let append = Append {
+            batch,
+            origin,
+            completion: self.clone(),
+            slot,
+        };
         if let Err((error, message)) = core.append(replica, append) {
             self.complete(
                 core,
@@ -91,17 +150,38 @@ impl ProduceCall {
 
     /// Completes a batch that was not admitted to its transaction.
     pub(super) fn reject(&self, core: &Core, slot: usize, error: KafkaErrorCode) {
-        self.transaction_errors.borrow_mut().insert(slot, error);
-        let outcome = ProduceResult::failed(error, None);
-        self.complete(core, slot, outcome);
+        self.set_result(core, slot, EntryState::NotEnlisted(error));
+    }
+
+    fn set_result(&self, core: &Core, slot: usize, state: EntryState) {
+        self.entries.borrow_mut()[slot].complete(state);
+        self.unanswered.set(self.unanswered.get() - 1);
+        if self.unanswered.get() == 0 {
+            self.reply(core);
+        }
+    }
+
+    fn reply(&self, core: &Core) {
+        if self.is_replicating.get() {
+            self.lap(core, RequestStage::Replicate);
+        } else if self.unwritten.get() > 0 {
+            // A batch has failed or timed out before its write completed.
+            self.lap(core, RequestStage::Write);
+        } else {
+            self.lap(core, RequestStage::Flush);
+        }
+        let (entries, mut clock) = (self.entries.take(), *self.clock.borrow());
+        clock.set_owner(core.reactor.shard(), self.follower.get());
+        clock.set_log_dir(self.log_dir.get());
+        let to = self.to.take().expect("a call has one reply");
+        core.answer(to, Produced { entries, clock });
     }
 
     fn lap(&self, core: &Core, stage: RequestStage) {
-        let mut clock = self.clock.get();
+        let mut clock = self.clock.borrow_mut();
         let span = clock.last_lap_at()..core.reactor.now();
         clock.end_stage(&core.metrics, stage, span.end);
         core.recorder.stage_ended(span);
-        self.clock.set(clock);
     }
 }
 
@@ -117,14 +197,14 @@ impl Completion for ProduceCall {
 
     fn written(&self, core: &Core, is_durable: bool) {
         self.unwritten.set(self.unwritten.get() - 1);
-        if self.unwritten.get() > 0 || self.unanswered.get() == 0 {
+        if self.unwritten.get() > 0 {
             return;
         }
         if is_durable {
             // A journal's commit counts as `flush`.
-            let mut clock = self.clock.get();
-            clock.end_stage(&core.metrics, RequestStage::Write, clock.last_lap_at());
-            self.clock.set(clock);
+            let mut clock = self.clock.borrow_mut();
+            let appended_at = clock.last_lap_at();
+            clock.end_stage(&core.metrics, RequestStage::Write, appended_at);
         } else {
             self.lap(core, RequestStage::Write);
         }
@@ -136,7 +216,7 @@ impl Completion for ProduceCall {
 
     fn flushed(&self, core: &Core) {
         self.unflushed.set(self.unflushed.get() - 1);
-        if self.unflushed.get() == 0 && self.unanswered.get() > 0 {
+        if self.unflushed.get() == 0 {
             self.lap(core, RequestStage::Flush);
             self.is_replicating.set(true);
         }
@@ -151,100 +231,92 @@ impl Completion for ProduceCall {
     }
 
     fn complete(&self, core: &Core, slot: usize, outcome: ProduceResult) {
-        let before = self.outcomes.borrow_mut()[slot].replace(outcome);
-        assert!(before.is_none(), "a partition is answered once");
-        self.unanswered.set(self.unanswered.get() - 1);
-        if self.unanswered.get() > 0 {
-            return;
-        }
-        if self.is_replicating.get() {
-            self.lap(core, RequestStage::Replicate);
-        } else if self.unwritten.get() > 0 {
-            // The request has failed or timed out before its write completed.
-            self.lap(core, RequestStage::Write);
-        } else {
-            self.lap(core, RequestStage::Flush);
-        }
-        let mut clock = self.clock.get();
-        clock.set_owner(core.reactor.shard(), self.follower.get());
-        clock.set_log_dir(self.log_dir.get());
-        let outcomes = std::mem::take(&mut *self.outcomes.borrow_mut());
-        let outcomes = outcomes
-            .into_iter()
-            .map(|outcome| outcome.expect("all are answered"));
-        let to = self.to.borrow_mut().take().expect("answered once");
-        let produced = Produced {
-            outcomes: outcomes.collect(),
-            transaction_errors: self.transaction_errors.take(),
-            clock,
-        };
-        core.answer(to, produced);
+        self.set_result(core, slot, EntryState::Complete(outcome));
     }
 }
 
 impl Shard {
-    /// Appends batches, which are slices of a request of `request_size` bytes. They are sent to
-    /// their owners, in order, before this returns. Yields `None` if the broker stops. Without a
-    /// transaction, a transactional batch fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED.
+    /// Appends the batches of a request. They are sent to their owners, in order, before this
+    /// returns. Yields `None` if the broker stops. Without a transaction, a transactional batch
+    /// fails with TRANSACTIONAL_ID_AUTHORIZATION_FAILED.
     pub(crate) fn produce_in(
         &self,
         transaction: Option<Transaction>,
-        (items, request_size): (Vec<ProduceItem>, usize),
+        request: ProduceEntries,
         acks: i16,
         timeout: Duration,
         clock: StageClock,
     ) -> impl Future<Output = Option<Produced>> + use<> {
-        let (count, transaction) = (items.len(), transaction.map(Arc::new));
-        let part_min = self.part_min(size_of(&items), request_size);
-        let mut by_owner: BTreeMap<ShardId, (Vec<usize>, Vec<ProduceItem>)> = BTreeMap::new();
-        let capacity = count.min(2 * count.div_ceil(self.core.reactor.shard_count()));
-        let new_part = || (Vec::with_capacity(capacity), Vec::with_capacity(capacity));
-        for (index, item) in items.into_iter().enumerate() {
-            let (indexes, items) = by_owner
-                .entry(self.core.route_append(item.partition))
-                .or_insert_with(new_part);
-            indexes.push(index);
-            items.push(item);
-        }
-        let mut asked = Vec::with_capacity(by_owner.len());
-        for (owner, (indexes, mut items)) in by_owner {
-            let is_little = size_of(&items) < part_min;
-            let batches = items.iter_mut().map(|item| &mut item.batch);
-            // The log copies small batches itself.
-            for batch in batches.filter(|it| it.size_in_bytes() > COPIED_BODY_SIZE_MAX) {
-                // Its owner may yet refuse the others.
-                if is_little || batch.size_in_bytes() < request_size / SLICES_OF_REQUEST_MAX {
-                    batch.detach();
-                }
-            }
-            let batches = (items, transaction.clone());
-            let reply = self.core.ask(owner, move |core, to| {
-                start(core, to, batches, (acks, timeout), clock)
-            });
-            asked.push((indexes, reply));
+        let (mut entries, transaction) = (request.entries, transaction.map(Arc::new));
+        let (frame, request_size) = (request.frame, request.request_size);
+        let part_min = self.part_min(size_of(&entries), request_size);
+        let send = |owner: ShardId, mut entries: Vec<ProduceEntry>, frame: Bytes| {
+            // The owner may yet reject the other batches of its part.
+            let slice_size_min = if size_of(&entries) < part_min {
+                usize::MAX
+            } else {
+                request_size / SLICES_OF_REQUEST_MAX
+            };
+            detach_below(slice_size_min, &mut entries, &frame);
+            let transaction = transaction.clone();
+            let part = Part {
+                entries,
+                frame,
+                transaction,
+                acks,
+                timeout,
+                clock,
+            };
+            self.core.ask(owner, move |core, to| start(core, to, part))
+        };
+        let (mut sole_reply, mut replies) = (None, Vec::new());
+        if let Some(owner) = self.sole_owner(&entries) {
+            sole_reply = Some(send(owner, std::mem::take(&mut entries), frame));
+        } else {
+            let mut parts = self.split_by_owner(&mut entries);
+            // This shard appends last, so that the others work at the same time.
+            let local = parts.remove_entry(&self.core.reactor.shard());
+            let parts = parts.into_iter().chain(local);
+            replies = Vec::from_iter(parts.map(|(owner, part)| send(owner, part, frame.clone())));
         }
         async move {
-            let mut outcomes: Vec<Option<ProduceResult>> = vec![None; count];
-            let (mut last, mut transaction_errors) = (clock, BTreeMap::new());
-            for (indexes, reply) in asked {
-                let produced = reply.await?;
-                // The stages of the owner that answered last are the request's.
-                if produced.clock.last_lap_at() >= last.last_lap_at() {
-                    last = produced.clock;
-                }
-                for (slot, error) in produced.transaction_errors {
-                    transaction_errors.insert(indexes[slot], error);
-                }
-                for (index, outcome) in indexes.into_iter().zip(produced.outcomes) {
-                    outcomes[index] = Some(outcome);
-                }
+            if let Some(reply) = sole_reply {
+                return reply.await;
             }
-            Some(Produced {
-                outcomes: outcomes.into_iter().collect::<Option<_>>()?,
-                transaction_errors,
-                clock: last,
-            })
+            let mut all = Produced { entries, clock };
+            for reply in replies {
+                all.merge(reply.await?);
+            }
+            Some(all)
         }
+    }
+
+    /// Returns the route of the batches, if they have exactly one.
+    fn sole_owner(&self, entries: &[ProduceEntry]) -> Option<ShardId> {
+        let valid = entries.iter().filter(|it| it.batch().is_some());
+        let mut routes = valid.map(|it| self.core.route_append(it.partition));
+        let first = routes.next()?;
+        routes.all(|it| it == first).then_some(first)
+    }
+
+    /// Moves the batches into a vector for each route, in their order.
+    fn split_by_owner(&self, entries: &mut [ProduceEntry]) -> BTreeMap<ShardId, Vec<ProduceEntry>> {
+        let count = entries.len();
+        let capacity = count.min(2 * count.div_ceil(self.core.reactor.shard_count()));
+        let mut parts = BTreeMap::new();
+        for (request_index, entry) in (0..).zip(entries) {
+            if entry.batch().is_some() {
+                let part = parts
+                    .entry(self.core.route_append(entry.partition))
+                    .or_insert_with(|| Vec::with_capacity(capacity));
+                part.push(ProduceEntry {
+                    partition: entry.partition,
+                    request_index,
+                    state: EntryState::Valid(entry.take_batch()),
+                });
+            }
+        }
+        parts
     }
 
     /// An owner that gets fewer bytes of a request than this gets copies: a slice keeps the whole
@@ -258,59 +330,64 @@ impl Shard {
     }
 }
 
-fn size_of(items: &[ProduceItem]) -> usize {
-    items.iter().map(|item| item.batch.size_in_bytes()).sum()
+fn size_of(entries: &[ProduceEntry]) -> usize {
+    let batches = entries.iter().filter_map(ProduceEntry::batch);
+    batches.map(|it| it.header.size_in_bytes()).sum()
 }
 
-/// Appends the items that this shard owns.
-pub(in crate::shard) fn start(
-    core: &Rc<Core>,
-    to: ReplyTo<Produced>,
-    (items, transaction): (Vec<ProduceItem>, Option<Arc<Transaction>>),
-    (acks, timeout): (i16, Duration),
-    clock: StageClock,
-) {
-    assert!(!items.is_empty(), "an owner is asked only for what it owns");
-    let waits_for_followers = core.is_cluster() && Acks::decode(acks) == Ok(Acks::All);
+/// Copies the batches below `size` out of the frame, except those that the log copies itself.
+fn detach_below(size: usize, entries: &mut [ProduceEntry], frame: &Bytes) {
+    for entry in entries {
+        if let EntryState::Valid(batch) = &mut entry.state
+            && (COPIED_BODY_SIZE_MAX + 1..size).contains(&batch.header.size_in_bytes())
+        {
+            batch.detach(frame);
+        }
+    }
+}
+
+/// Appends the batches that this shard owns.
+fn start(core: &Rc<Core>, to: ReplyTo<Produced>, part: Part) {
+    let (count, acks) = (part.entries.len(), Acks::decode(part.acks));
+    let waits_for_followers = core.is_cluster() && acks == Ok(Acks::All);
     let call = Rc::new(ProduceCall::new(
         to,
-        items.len(),
-        clock,
+        part.entries,
+        part.clock,
         waits_for_followers,
     ));
     call.lap(core, RequestStage::Enqueue);
-    let deadline = core.reactor.recent() + timeout.max(OWN_DISK_TIME_MIN);
-    core.replicas.prefetch(items.iter().map(|it| &it.partition));
-    for (slot, item) in items.into_iter().enumerate() {
-        let (replica, acks) = match (core.serving(&item.partition), Acks::decode(acks)) {
-            (Ok(replica), Ok(acks)) => (replica, acks),
-            (Err(error), Ok(_)) | (_, Err(error)) => {
-                call.complete(core, slot, ProduceResult::failed(error, None));
+    let deadline = core.reactor.recent() + part.timeout.max(OWN_DISK_TIME_MIN);
+    let mut replicas: [Option<Rc<Replica>>; PREFETCHED_COUNT_MAX] = [const { None }; _];
+    for first in (0..count).step_by(PREFETCHED_COUNT_MAX) {
+        let replicas = &mut replicas[..PREFETCHED_COUNT_MAX.min(count - first)];
+        for (slot, replica) in (first..).zip(replicas.iter_mut()) {
+            *replica = call.find_replica(core, slot, acks);
+        }
+        Replica::prefetch_all(replicas.iter().flatten());
+        for (slot, replica) in (first..).zip(replicas) {
+            let (Some(replica), Ok(acks)) = (replica.take(), acks) else {
                 continue;
-            }
-        };
-        let append = Append {
-            batch: item.batch,
-            origin: Origin::Client { acks, deadline },
-            completion: call.clone(),
-            slot,
-        };
-        if !append.batch.header().is_transactional() {
-            call.append(core, &replica, append);
-        } else if let Some(transaction) = &transaction {
-            let batch = TransactionalBatch {
-                transaction: Arc::clone(transaction),
-                replica: Rc::clone(&replica),
-                call: Rc::clone(&call),
-                append,
             };
-            core.write_in_transaction(&replica, Box::new(batch));
-        } else {
-            call.reject(
-                core,
-                slot,
-                KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-            );
+            let batch = call.entries.borrow_mut()[slot].take_batch();
+            let origin = Origin::Client { acks, deadline };
+            if !batch.header.is_transactional() {
+                call.append(core, &replica, batch.within(&part.frame), origin, slot);
+            } else if let Some(transaction) = &part.transaction {
+                let batch = TransactionalBatch {
+                    transaction: Arc::clone(transaction),
+                    replica: Rc::clone(&replica),
+                    call: Rc::clone(&call),
+                    slot,
+                    origin,
+                    batch,
+                    frame: part.frame.clone(),
+                };
+                core.write_in_transaction(&replica, Box::new(batch));
+            } else {
+                let error = KafkaErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
+                call.reject(core, slot, error);
+            }
         }
     }
     if call.unanswered.get() > 0 {

@@ -4,18 +4,18 @@ pub(in crate::shard) mod detach;
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-use super::append::{Append, Completion, Origin};
+use super::append::{Append, BatchRef, Completion, Origin};
 use super::enlistment::Gate;
 use super::follower_write::FollowerWrite;
 use super::refused_producers::RefusedProducers;
 use super::role::Role;
-use crate::batch::{Producer, TimestampType, ValidatedBatch};
+use super::tickets::Tickets;
+use crate::batch::{BatchHeader, Producer, TimestampType};
 use crate::config::{AckClass, TopicSettings};
 use crate::io::Notify;
-use crate::log::{AppendPlan, BatchToAppend, Log, LogError, LogProgress};
+use crate::log::{Log, LogError, LogProgress};
 use crate::log_state::{LogState, ProducerBatch};
 use crate::metadata::PartitionImage;
 use crate::metrics::{ShardCounter, TrafficCounter};
@@ -36,8 +36,26 @@ use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition, 
 
 pub(crate) use crate::partition::ProduceResult;
 
-/// A completion, and the slot of its batch.
-type Waiter = (Rc<dyn Completion>, usize);
+/// The recipient of a waiting batch's result.
+pub(super) struct Recipient {
+    pub(super) completion: Rc<dyn Completion>,
+    pub(super) slot: usize,
+    /// The next event to report before the result. A duplicate has none.
+    awaited: Cell<Option<DiskEvent>>,
+}
+
+impl Recipient {
+    fn appended(&self) {
+        self.awaited.set(Some(DiskEvent::Write));
+        self.completion.appended();
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DiskEvent {
+    Write,
+    Flush,
+}
 
 /// What a replica knows besides its log. A move sends it to another shard as it is.
 pub(in crate::shard) struct ReplicaState {
@@ -73,12 +91,8 @@ pub(in crate::shard) struct Replica {
     pub(in crate::shard) follower_watches: Watches,
     /// Notified in a cluster when the role, the high watermark or a follower's log changes.
     pub(in crate::shard) changed: Notify,
-    /// Who is told of which ticket's outcome.
-    pub(super) waiting: RefCell<BTreeMap<Ticket, Waiter>>,
-    /// Appended and not yet written: where the batch ends, and whose it is.
-    unwritten: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
-    /// Only in a cluster: the same for batches that are written and not yet flushed.
-    unflushed: RefCell<VecDeque<(Offset, Rc<dyn Completion>)>>,
+    /// **Invariant:** between steps, it has exactly the tickets that wait in the leader.
+    pub(super) recipients: RefCell<Tickets<Recipient>>,
     pub(super) transaction_gate: RefCell<Gate>,
     /// The follower whose fetch the leader is counting at this moment.
     pub(super) fetching_follower: Cell<Option<NodeId>>,
@@ -133,9 +147,7 @@ impl Replica {
             consumer_watches: Watches::default(),
             follower_watches: Watches::default(),
             changed: Notify::new(),
-            waiting: RefCell::new(BTreeMap::new()),
-            unwritten: RefCell::new(VecDeque::new()),
-            unflushed: RefCell::new(VecDeque::new()),
+            recipients: RefCell::default(),
             transaction_gate: RefCell::default(),
             fetching_follower: Cell::new(None),
             is_noted: Cell::new(false),
@@ -188,7 +200,7 @@ impl Replica {
         prefetch(Rc::as_ptr(&self.traffic));
         self.changed.prefetch();
         if self.is_leader() {
-            prefetch(self.unwritten.borrow().as_slices().0.as_ptr());
+            self.recipients.borrow().prefetch();
             prefetch(self.leader().followers().as_ptr());
         }
     }
@@ -229,7 +241,7 @@ impl Replica {
     }
 
     /// Appends a batch and remembers who waits for it.
-    pub(super) fn append(&self, core: &Core, append: Append) {
+    pub(super) fn append(&self, core: &Core, append: Append<'_>) {
         let Append {
             batch,
             origin,
@@ -241,7 +253,7 @@ impl Replica {
             Origin::Coordinator => (Acks::All, Monotonic::MAX),
             Origin::Marker { deadline } => (Acks::All, deadline),
         };
-        let mut summary = summary(&batch);
+        let mut summary = summary(batch.header);
         // The broker's own batches have no sequence. The log updates their producer's state.
         summary.producer = summary.producer.filter(|_| origin.is_client());
         if core.broken.promise.is_some()
@@ -254,16 +266,19 @@ impl Replica {
             self.log_ended(core);
         }
         self.log
-            .prepare_append(&AppendPlan::of(&batch), core.reactor.recent_wall_clock());
-        let ticket = core.ticket();
-        self.waiting.borrow_mut().insert(ticket, (completion, slot));
+            .prepare_append(&batch.plan(), core.reactor.recent_wall_clock());
+        let ticket = self.recipients.borrow_mut().insert(Recipient {
+            completion,
+            slot,
+            awaited: Cell::new(None),
+        });
         let event = Event::Produce {
             ticket,
             batch: summary,
             acks,
             deadline,
         };
-        self.step_with(core, event, Some((ticket, &batch)));
+        self.step_with(core, event, Some((ticket, batch)));
         // A follower that fetches gets only written records.
         if acks == Acks::Leader || self.outgoing_lanes.count() < self.leader().followers().len() {
             self.log.hurry_write();
@@ -291,8 +306,7 @@ impl Replica {
         let event = match progress.failed {
             None => {
                 let written_before = self.leader().read_bound(Isolation::LogEnd);
-                self.tell_written(core, &progress);
-                self.tell_flushed(core, &progress);
+                self.report_disk_events(core, ends(&progress));
                 self.step(core, Event::Progress(ends(&progress)));
                 if progress.written_end > written_before {
                     // Followers copy the records while the leader flushes them.
@@ -303,38 +317,41 @@ impl Replica {
             Some(LogError::Full { .. }) => Event::LogFull,
             Some(_) => Event::LogFailed,
         };
-        self.forget_pending_writes();
         self.step(core, event);
         core.wake_watchers(self);
     }
 
-    pub(super) fn forget_pending_writes(&self) {
-        self.unwritten.borrow_mut().clear();
-        self.unflushed.borrow_mut().clear();
-    }
-
-    fn tell_flushed(&self, core: &Core, progress: &LogProgress) {
-        let flushed_end = match self.state.role.policy.get().ack_class {
-            AckClass::PowerSafe => progress.durable_end,
-            AckClass::KillSafe => progress.written_end,
-        };
-        let mut unflushed = self.unflushed.borrow_mut();
-        while let Some((_, call)) = unflushed.pop_front_if(|(end, _)| *end <= flushed_end) {
-            call.waited_for_disk(self.state.log_dir);
-            call.flushed(core);
+    /// Reports the writes and flushes that the leader has not seen yet, for the stage timings.
+    fn report_disk_events(&self, core: &Core, progress: Progress) {
+        let (leader, recipients) = (self.leader(), self.recipients.borrow());
+        let before = leader.progress();
+        for (ticket, end) in leader.waiting_between(before.written_end, progress.written_end) {
+            let Recipient {
+                completion,
+                awaited,
+                ..
+            } = recipients.get(ticket);
+            if awaited.get() == Some(DiskEvent::Write) {
+                awaited.set(completion.waits_for_followers().then_some(DiskEvent::Flush));
+                completion.written(core, end <= progress.durable_end);
+            }
         }
-    }
-
-    fn tell_written(&self, core: &Core, progress: &LogProgress) {
-        let mut unwritten = self.unwritten.borrow_mut();
-        while unwritten
-            .front()
-            .is_some_and(|(end, _)| *end <= progress.written_end)
-        {
-            let (end, call) = unwritten.pop_front().expect("there is a front");
-            call.written(core, end <= progress.durable_end);
-            if call.waits_for_followers() {
-                self.unflushed.borrow_mut().push_back((end, call));
+        if !core.is_cluster() {
+            return;
+        }
+        let (after, through) = match self.state.role.policy.get().ack_class {
+            AckClass::PowerSafe => (before.durable_end, progress.durable_end),
+            AckClass::KillSafe => (before.written_end, progress.written_end),
+        };
+        for (ticket, _) in leader.waiting_between(after, through) {
+            let Recipient {
+                completion,
+                awaited,
+                ..
+            } = recipients.get(ticket);
+            if awaited.take() == Some(DiskEvent::Flush) {
+                completion.waited_for_disk(self.state.log_dir);
+                completion.flushed(core);
             }
         }
     }
@@ -363,7 +380,7 @@ impl Replica {
         self.check_invariants(core);
     }
 
-    fn step_with(&self, core: &Core, event: Event, batch: Option<(Ticket, &ValidatedBatch)>) {
+    fn step_with(&self, core: &Core, event: Event, batch: Option<(Ticket, BatchRef<'_>)>) {
         let mut effects = core.replicas.effects.take();
         {
             let mut state = self.log.state();
@@ -386,6 +403,7 @@ impl Replica {
     #[inline]
     pub(super) fn check_invariants(&self, core: &Core) {
         if core.reactor.is_simulated() && !self.state.role.is_busy() {
+            assert_eq!(self.waiting_count(), self.leader().waiting_count());
             let log = self.log.state();
             match self.state.role.follower() {
                 Some(follower) => follower.check_invariants(&log),
@@ -394,12 +412,7 @@ impl Replica {
         }
     }
 
-    fn carry_out(
-        &self,
-        core: &Core,
-        effect: LeaderEffect,
-        batch: Option<(Ticket, &ValidatedBatch)>,
-    ) {
+    fn carry_out(&self, core: &Core, effect: LeaderEffect, batch: Option<(Ticket, BatchRef<'_>)>) {
         match effect {
             // The log writes the checkpoint of its epochs by itself.
             LeaderEffect::EpochStarted { .. } => {}
@@ -417,20 +430,15 @@ impl Replica {
                 core.reactor.charge_batches(1);
                 core.metrics.count_one(ShardCounter::ProducedBatches);
                 core.metrics
-                    .count(ShardCounter::ProducedBytes, batch.size_in_bytes() as u64);
-                let record_count = batch.offset_count().unsigned_abs();
+                    .count(ShardCounter::ProducedBytes, batch.bytes.len() as u64);
+                let record_count = last_offset.abs_diff(base_offset) + 1;
                 core.metrics
                     .count(ShardCounter::ProducedRecords, record_count);
-                self.traffic.add_in(batch.size_in_bytes(), record_count);
-                if let Some((call, _)) = self.waiting.borrow().get(&ticket) {
-                    call.appended();
-                    let unwritten = (last_offset + 1, Rc::clone(call));
-                    self.unwritten.borrow_mut().push_back(unwritten);
-                }
+                self.traffic.add_in(batch.bytes.len(), record_count);
+                self.recipients.borrow().get(ticket).appended();
                 // First, so that the followers work while this shard writes.
                 self.outgoing_lanes.wake();
-                self.log
-                    .append(BatchToAppend::of(batch, base_offset, leader_epoch));
+                self.log.append(batch.to_append(base_offset, leader_epoch));
             }
             LeaderEffect::Complete {
                 ticket,
@@ -442,8 +450,8 @@ impl Replica {
                 if self.has_history() && outcome.log_start_offset > 0 {
                     outcome.log_start_offset = self.readable_start().unwrap_or(-1);
                 }
-                let waiting = self.waiting.borrow_mut().remove(&ticket);
-                let (call, slot) = waiting.expect("each ticket is answered once");
+                let recipient = self.recipients.borrow_mut().remove(ticket);
+                let (call, slot) = (recipient.completion, recipient.slot);
                 if outcome.error == KafkaErrorCode::REQUEST_TIMED_OUT {
                     core.metrics.count_one(ShardCounter::ProducesExpired);
                 }
@@ -481,7 +489,7 @@ impl Replica {
 
     /// Batches that wait for the high watermark.
     pub(in crate::shard) fn waiting_count(&self) -> usize {
-        self.waiting.borrow().len()
+        self.recipients.borrow().count()
     }
 
     /// Gives the machine its timer if it is due.
@@ -591,9 +599,8 @@ pub(super) fn ends(progress: &LogProgress) -> Progress {
     }
 }
 
-fn summary(batch: &ValidatedBatch) -> BatchSummary {
-    let header = batch.header();
-    let producer = batch.producer().map(|producer: Producer| ProducerBatch {
+fn summary(header: &BatchHeader) -> BatchSummary {
+    let producer = header.producer().map(|producer: Producer| ProducerBatch {
         producer_id: producer.id,
         producer_epoch: producer.epoch,
         base_sequence: producer.base_sequence,
@@ -604,7 +611,7 @@ fn summary(batch: &ValidatedBatch) -> BatchSummary {
     BatchSummary {
         last_offset_delta: header.last_offset_delta,
         producer,
-        max_timestamp: batch.max_timestamp(),
-        log_append_time: is_append_time.then_some(batch.max_timestamp()),
+        max_timestamp: header.max_timestamp,
+        log_append_time: is_append_time.then_some(header.max_timestamp),
     }
 }

@@ -271,7 +271,6 @@ impl Replica {
             core.features
                 .tell(|it| it.leadership_lost(core, &self.partition()));
             self.step(core, Event::Resign);
-            self.forget_pending_writes();
             let follower = Follower::new(self.high_watermark());
             self.state.role.follower.set(Some(follower));
             self.state.role.led_since.set(None);

@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::replica::Replica;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{Monotonic, TopicIdPartition};
+use crate::types::{Monotonic, Offset, TopicIdPartition};
 
 /// While requests wait for memory, a disk counts as hung after this time without progress.
 const HANGS_UNDER_PRESSURE_AFTER: Duration = Duration::from_secs(1);
@@ -50,12 +50,12 @@ fn start(core: &Rc<Core>, to: ReplyTo<Vec<bool>>, batches: Vec<SentBatch>) {
 }
 
 fn declare_if_hung(replica: &Replica, sent_at: Monotonic) -> bool {
-    let (log, waiting) = (replica.log(), replica.waiting.borrow());
+    let (log, leader, recipients) = (replica.log(), replica.leader(), replica.recipients.borrow());
     // A request whose batch was rejected here waits for something else, and keeps its memory.
     let is_hung = log.is_directory_stuck(HANGS_UNDER_PRESSURE_AFTER)
-        && waiting
-            .values()
-            .any(|(it, _)| it.sent_at() == Some(sent_at));
+        && leader
+            .waiting_between(0, Offset::MAX)
+            .any(|(ticket, _)| recipients.get(ticket).completion.sent_at() == Some(sent_at));
     if is_hung {
         log.declare_directory_stuck();
     }

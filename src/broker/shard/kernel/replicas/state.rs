@@ -16,9 +16,6 @@ use crate::partition::LeaderEffect;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
 
-/// The state of more partitions would displace that of the first from the CPU's caches.
-const PREFETCHED_COUNT_MAX: usize = 32;
-
 /// The offline partitions of all shards, because any shard responds to Metadata requests.
 pub(in crate::shard) type OfflinePartitions = Arc<RwLock<BTreeSet<TopicIdPartition>>>;
 
@@ -36,7 +33,6 @@ pub(in crate::shard) struct Replicas {
     pub(super) handovers: Handovers,
     /// Empty between steps, which reuse its memory.
     pub(super) effects: Cell<Vec<LeaderEffect>>,
-    next_ticket: Cell<u64>,
     /// No open partition has a timer before this.
     earliest_timer: Cell<Option<Monotonic>>,
     /// Notified when a timer is set.
@@ -69,16 +65,6 @@ impl Replicas {
             offline_on_node,
             ..Replicas::default()
         }
-    }
-
-    /// Prepares the CPU's caches for appends.
-    pub(super) fn prefetch<'a>(&self, partitions: impl Iterator<Item = &'a TopicIdPartition>) {
-        let open = self.open.borrow();
-        let mut found = [None; PREFETCHED_COUNT_MAX];
-        for (slot, partition) in found.iter_mut().zip(partitions) {
-            *slot = open.get(partition);
-        }
-        Replica::prefetch_all(found.iter().flatten().copied());
     }
 
     /// The open partitions, in order.
@@ -206,12 +192,6 @@ impl Core {
                 KafkaErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             }
         })
-    }
-
-    pub(super) fn ticket(&self) -> u64 {
-        let ticket = self.replicas.next_ticket.get();
-        self.replicas.next_ticket.set(ticket + 1);
-        ticket
     }
 
     /// Called from the log's own task: the machine steps in the shard's.

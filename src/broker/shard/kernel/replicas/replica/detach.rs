@@ -53,9 +53,7 @@ impl Replica {
 
     /// Returns whether every batch that reached this leader is written and has its response.
     pub(in crate::shard) fn has_finished_appends(&self) -> bool {
-        self.waiting.borrow().is_empty()
-            && self.unwritten.borrow().is_empty()
-            && self.unflushed.borrow().is_empty()
+        self.waiting_count() == 0
             && self.transaction_gate.borrow().is_empty()
             && self.log.is_settled()
     }
