@@ -16,6 +16,7 @@ pub(crate) fn cases() -> Vec<Case> {
         case!(1, a_write_whose_future_is_dropped_lands),
         case!(1, a_buffer_comes_back_from_its_write),
         case!(1, buffers_are_zeroed),
+        case!(1, received_bytes_are_written_from_any_address),
         case!(1, zeros_are_written_over_any_range),
         case!(1, a_second_open_sees_what_was_written),
         case!(1, a_file_opened_for_reading_refuses_writes),
@@ -66,6 +67,41 @@ async fn reads_at_every_alignment_are_short_only_at_the_end(reactor: Reactor, co
             let expected = all.get(start..end).unwrap_or_default();
             assert_eq!(read.unwrap(), expected, "{wanted} bytes at {position}");
         }
+    }
+}
+
+async fn received_bytes_are_written_from_any_address(reactor: Reactor, context: Context) {
+    let disk = context.disk(&reactor).await;
+    let file = context.file(&disk, "file").await;
+    for (size, error) in [
+        (65_536, 0),
+        (65_535, 0),
+        (50_001, 0),
+        (65_536, 1),
+        (50_001, 512),
+    ] {
+        let mut buffer = disk.unfilled_buffer(usize::next_multiple_of(3 * size, WRITE_UNIT));
+        let expected = pattern(size + error, 3 * size);
+        for piece in expected.chunks(size) {
+            let mut memory = reactor.receive_buffer(size, (buffer.filled() + error) as u64);
+            memory.extend(piece);
+            let bytes = memory.freeze(size, &mut Default::default());
+            buffer.extend_shared(&bytes, 0..20_000);
+            buffer.extend_shared(&bytes, 20_000..size);
+        }
+        let write = file.write_at(buffer.finish(), 0, IoClass::Commit);
+        // The write keeps its memory from being reused.
+        reactor.receive_buffer(size, 0).extend(&vec![9; size]);
+        let written_size = write.await.unwrap().size();
+        let read = file
+            .read_at(0, written_size, IoClass::Commit)
+            .await
+            .unwrap();
+        let (stored, padding) = read.split_at(3 * size);
+        assert!(
+            stored == expected && padding.iter().all(|it| *it == 0),
+            "{size}, {error}"
+        );
     }
 }
 

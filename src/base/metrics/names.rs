@@ -112,6 +112,8 @@ metrics! {
         ProducePauses, "produce_pauses", Count,
             "Times that a connection's waiting Produce requests filled its window.";
         PushFallbacks, "push_fallbacks", Count, "Times that a pushed follower returned to Fetch.";
+        DiskZeroCopyBytes, "disk_zero_copy_bytes", Bytes,
+            "Bytes that were written from the memory in which they had been received.";
         PushForwardedAppends, "push_forwarded_appends", Count,
             "Pushed appends that arrived on another shard than their partition's.";
         PushStreamMoves, "push_stream_moves", Count,
@@ -240,6 +242,10 @@ metrics! {
         ReactorOperations, "reactor_operations", Count,
             "File operations and worker thread calls in flight.";
         ReactorTimers, "reactor_timers", Count, "Pending reactor timers.";
+        WriteWindowBytes, "write_window_bytes", Bytes,
+            "The bytes that the shard may have outstanding, in all log directories.";
+        JournalRoute, "journal_route", Count,
+            "The power-safe batches that a journal takes: 0 small, 1 medium, 2 large, 3 all.";
         IoDriverEpoll, "io_driver_epoll", Count, "1 if the shard runs on epoll, and 0 on io_uring.";
         BackgroundWaiting, "background_waiting", Count,
             "Background operations waiting for the disk.";

@@ -82,6 +82,8 @@ pub struct CheckedBody {
     key: Api,
     version: i16,
     body: Bytes,
+    /// See [`CheckedBody::with_batches`].
+    batches: Vec<Bytes>,
     decoded_size: usize,
     element_count: usize,
     /// As in [`Walk`].
@@ -117,6 +119,7 @@ fn checked(
         key: row.key,
         version,
         body,
+        batches: Vec::new(),
         decoded_size,
         element_count,
         repair_growth,
@@ -181,7 +184,20 @@ impl CheckedBody {
 
     /// Size of the body, bytes.
     pub fn size(&self) -> usize {
-        self.body.len()
+        self.body.len() + self.batches.iter().map(Bytes::len).sum::<usize>()
+    }
+
+    /// Adds the records of a Produce request's first partitions, which are empty in the body.
+    #[doc(hidden)]
+    pub fn with_batches(self, batches: Vec<Bytes>) -> CheckedBody {
+        assert!(batches.is_empty() || self.key == Api::Produce);
+        CheckedBody { batches, ..self }
+    }
+
+    /// Takes what [`CheckedBody::with_batches`] has added.
+    #[doc(hidden)]
+    pub fn take_batches(&mut self) -> Vec<Bytes> {
+        std::mem::take(&mut self.batches)
     }
 
     /// Decodes a request. Strings and records are slices of the body, or of a repaired copy if a
@@ -278,6 +294,10 @@ impl<'a> Walk<'a> {
             flexible,
             ..Walk::over_header(bytes)
         }
+    }
+
+    pub(super) fn set_flexible(&mut self, is_flexible: bool) {
+        self.flexible = is_flexible;
     }
 
     pub(super) fn position(&self) -> usize {

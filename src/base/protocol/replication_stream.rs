@@ -199,6 +199,15 @@ pub fn decode(buffer: &mut BytesMut) -> Result<Decoded, MalformedMessage> {
     Ok(decoded)
 }
 
+/// Returns the lane, the offsets and the received records of the append that `buffer` begins with.
+pub fn begun_append(buffer: &[u8]) -> Option<(LaneId, PushedOffsets, &[u8])> {
+    let mut rest = buffer.strip_prefix(&[APPEND])?;
+    match decode_lane_header(APPEND, &mut rest).ok()?.0 {
+        Decoded::Lane(lane, LaneMessage::Append(offsets, _)) => Some((lane, offsets, rest)),
+        _ => None,
+    }
+}
+
 /// Returns a message without its records, and their size.
 fn decode_header(kind: u8, from: &mut &[u8]) -> Result<(Decoded, usize), TryGetError> {
     let control = match kind {

@@ -22,7 +22,6 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_lite::future;
 
 use super::affinity::Affinity;
@@ -32,7 +31,7 @@ use super::connection_memory::{ConnectionMemory, RequestCharge};
 use super::connections::{ConnectionCounts, REAP_INTERVAL};
 use super::dispatch::{self, Arrival, CloseReason, Dispatched, ReplyFuture, SharedClock, lap};
 use super::follower_memory::FOLLOWER_HEAD_SIZE;
-use super::frame_buffer::FrameBuffer;
+use super::frame_buffer::{Destination, Frame, FrameBuffer};
 use super::node::Node;
 use super::replication_stream;
 use super::request_memory::{Part, RequestMemory, RequestPermit};
@@ -456,7 +455,7 @@ async fn read_requests(
             return Ok(None);
         };
         let unanswered = state.unanswered.get();
-        state.affinity.request_read(frame.len(), unanswered);
+        state.affinity.request_read(frame.size(), unanswered);
         let charge = RequestCharge::new(&state.memory, memory);
         let gone = frames.ended(reader);
         let client = (&state.session, &state.client);
@@ -501,7 +500,7 @@ async fn read_requests(
 
 /// A request as it came.
 struct Received {
-    frame: Bytes,
+    frame: Frame,
     memory: RequestPermit,
     arrival: Arrival,
 }
@@ -545,7 +544,7 @@ async fn read_request(
     state.expect_arrival(admitted, size);
     state.arriving_in.set(memory.part);
     let went_on = |come| state.has_come(admitted, come, size);
-    let frame = frames.frame(reader, size, went_on).await;
+    let frame = read_frame(node, &state.session, frames, reader, size, went_on).await;
     let frame = frame.map_err(CloseReason::Io)?;
     state.stalled_at.set(None);
     state.arrival_deadline.set(None);
@@ -569,6 +568,28 @@ async fn read_request(
             complete,
         },
     }))
+}
+
+async fn read_frame(
+    node: &Node,
+    session: &Session,
+    frames: &mut FrameBuffer,
+    reader: &mut Reader,
+    size: usize,
+    went_on: impl Fn(usize),
+) -> std::io::Result<Frame> {
+    if frames.may_be_large_produce(size)
+        && session.frame_size_max().is_none()
+        && let Some(positions) = node.shard.positions()
+    {
+        let to = Destination {
+            reactor: &node.reactor,
+            positions,
+            topic_id_of: &|name| Some(node.shard.topic_by_name(name)?.topic_id),
+        };
+        return Box::pin(frames.large_frame(reader, size, &went_on, to)).await;
+    }
+    frames.frame(reader, size, went_on).await.map(Frame::whole)
 }
 
 /// Checks a frame's size against the limit of the session's phase.

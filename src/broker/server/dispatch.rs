@@ -7,7 +7,6 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_lite::future;
 
 use super::answer::Answer;
@@ -15,6 +14,7 @@ use super::authentication;
 use super::connection_memory::RequestCharge;
 use super::controller_listener::CONTROLLER_APIS;
 use super::creators::{Attribute, Creation};
+use super::frame_buffer::Frame;
 use super::handlers;
 use super::node::Node;
 use super::quotas::Meter;
@@ -204,20 +204,20 @@ pub(super) async fn dispatch(
     node: &Rc<Node>,
     (session, client): (&Rc<Session>, &Client),
     charge: &Rc<RequestCharge>,
-    frame: Bytes,
+    frame: Frame,
     arrival: Arrival,
     gone: impl Future<Output = std::io::Error>,
 ) -> Result<Dispatched, CloseReason> {
     if session.phase.get() == Phase::RawExchange {
         admit(node, session, Api::SaslAuthenticate, arrival)?;
         return Ok(Dispatched {
-            reply: authentication::raw_step(node, session, &frame),
+            reply: authentication::raw_step(node, session, &frame.bytes),
             on_disconnect: OnDisconnect::Finish,
             clock: start_clock(node, Api::SaslAuthenticate, arrival),
             ordering: OrderingClass::OnReply,
         });
     }
-    let parsed = Header::parse(frame)?;
+    let parsed = Header::parse(frame.bytes)?;
     let (api, version) = parsed.api_and_version();
     admit(node, session, api, arrival)?;
     match parsed {
@@ -239,7 +239,8 @@ pub(super) async fn dispatch(
             let body = header
                 .api_key
                 .check_request(header.api_version, replace_null_metrics(&header, body))
-                .map_err(|error| malformed(&header, error))?;
+                .map_err(|error| malformed(&header, error))?
+                .with_batches(frame.batches);
             admit_answer(node, session, &header, &body, charge, gone).await?;
             pace(node, api, body.element_count()).await;
             let call = Call {

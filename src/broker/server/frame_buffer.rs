@@ -5,10 +5,14 @@
 //!   buffer that was made for [`READ_SIZE`] would cost the tail cache eight times what it is
 //!   charged; so it is copied.
 
+mod large;
+
 use bytes::{Bytes, BytesMut};
 
+pub(super) use self::large::Destination;
 use crate::io::Reader;
-use crate::protocol::FRAME_PREFIX_SIZE;
+use crate::log::PREDICTED_SIZE_MIN;
+use crate::protocol::{Api, FRAME_PREFIX_SIZE};
 
 /// What is read at once at most as long as frames are small; several small requests then cost one
 /// read.
@@ -18,6 +22,26 @@ const READ_SIZE: usize = 64 << 10;
 /// next request lands behind them, and what the log keeps of them pins nothing else. It keeps
 /// nothing of smaller ones: the tail copies such batches.
 const SHARED_FRAME_SIZE_MAX: usize = 4 << 10;
+
+/// A request without its size prefix.
+pub(super) struct Frame {
+    pub(super) bytes: Bytes,
+    /// The records of a Produce request's first partitions, which are empty in `bytes`.
+    pub(super) batches: Vec<Bytes>,
+}
+
+impl Frame {
+    pub(super) fn whole(bytes: Bytes) -> Frame {
+        Frame {
+            bytes,
+            batches: Vec::new(),
+        }
+    }
+
+    pub(super) fn size(&self) -> usize {
+        self.bytes.len() + self.batches.iter().map(Bytes::len).sum::<usize>()
+    }
+}
 
 /// The bytes of one connection that were read and not yet handed out.
 #[derive(Default)]
@@ -100,6 +124,12 @@ impl FrameBuffer {
     /// The same frame as [`FrameBuffer::frame`] would give, if all of it has been read.
     pub(super) fn whole(&self, size: usize) -> Option<&[u8]> {
         self.buffer.get(FRAME_PREFIX_SIZE..FRAME_PREFIX_SIZE + size)
+    }
+
+    /// Returns whether the frame of `size` bytes suits [`FrameBuffer::large_frame`].
+    pub(super) fn may_be_large_produce(&self, size: usize) -> bool {
+        let key = self.buffer.get(FRAME_PREFIX_SIZE..FRAME_PREFIX_SIZE + 2);
+        size >= PREDICTED_SIZE_MIN && key.is_none_or(|it| it == Api::Produce.code().to_be_bytes())
     }
 
     /// The frame of `size` bytes behind the prefix that [`FrameBuffer::prefix`] returned. Tells

@@ -126,15 +126,6 @@ impl BrokerPlan {
         }
     }
 
-    /// For simulations only: keeps the journal on one route.
-    #[doc(hidden)]
-    pub fn with_pinned_route(self, route: Option<crate::log::Route>) -> BrokerPlan {
-        BrokerPlan {
-            shards: self.shards.with_pinned_route(route),
-            ..self
-        }
-    }
-
     /// For simulations only: breaks a rule of compaction.
     #[doc(hidden)]
     pub fn with_broken_cleaning(self, broken: Option<BrokenCleaning>) -> BrokerPlan {

@@ -1,10 +1,16 @@
 //! Memory that can be handed to the disk.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
-use super::uring;
+use bytes::Bytes;
 
-/// An aligned buffer for one write. Its size is a multiple of [`WRITE_UNIT`](super::WRITE_UNIT).
+use super::{WRITE_UNIT, uring};
+
+/// A copy of fewer bytes costs less than another segment of the disk's request.
+const SHARED_SIZE_MIN: usize = 16 << 10;
+
+/// An aligned buffer for one write. Its size is a multiple of [`WRITE_UNIT`].
 /// One that was not [filled](BufferFiller) starts as zeros (fresh DMA memory is not zeroed by
 /// itself).
 ///
@@ -19,10 +25,37 @@ pub(in crate::io) enum BufferSide {
     Sim(Cow<'static, [u8]>),
 }
 
+impl BufferSide {
+    fn size(&self) -> usize {
+        match self {
+            BufferSide::Uring(memory) => memory.size(),
+            BufferSide::Sim(memory) => memory.len(),
+        }
+    }
+}
+
 impl WriteBuffer {
     /// Size in bytes.
     pub fn size(&self) -> usize {
-        self.as_slice().len()
+        self.side.size()
+    }
+
+    /// Returns the bytes that [`BufferFiller::extend_shared`] has not copied.
+    pub(in crate::io) fn shared_size(&self) -> usize {
+        match &self.side {
+            BufferSide::Uring(memory) => memory.shared_size(),
+            BufferSide::Sim(_) => 0,
+        }
+    }
+
+    /// Returns the last unit, which must have been only partly filled.
+    #[doc(hidden)]
+    pub fn last_unit(&self) -> &[u8] {
+        let from = self.size() - WRITE_UNIT;
+        match &self.side {
+            BufferSide::Uring(memory) => memory.suffix(from),
+            BufferSide::Sim(memory) => &memory[from..],
+        }
     }
 
     pub fn as_slice(&self) -> &[u8] {
@@ -65,10 +98,7 @@ impl BufferFiller {
 
     /// Size of the whole buffer in bytes.
     pub fn size(&self) -> usize {
-        match &self.side {
-            BufferSide::Uring(memory) => memory.size(),
-            BufferSide::Sim(memory) => memory.len(),
-        }
+        self.side.size()
     }
 
     /// Bytes that were put in.
@@ -90,6 +120,24 @@ impl BufferFiller {
         self.filled = end;
     }
 
+    /// Appends a range of `bytes`. If it has the same place within a unit as in the buffer, its
+    /// whole units are written from where they are. Such a buffer cannot be read or filled again.
+    #[doc(hidden)]
+    pub fn extend_shared(&mut self, bytes: &Bytes, mut range: Range<usize>) {
+        let at = self.filled.next_multiple_of(WRITE_UNIT);
+        let from = range.start + (at - self.filled);
+        let size = range.end.saturating_sub(from) / WRITE_UNIT * WRITE_UNIT;
+        if size >= SHARED_SIZE_MIN
+            && (bytes.as_ptr().addr() + from).is_multiple_of(WRITE_UNIT)
+            && let BufferSide::Uring(memory) = &mut self.side
+        {
+            memory.put(self.filled, &bytes[range.start..from]);
+            memory.share(at, bytes.slice(from..from + size));
+            (self.filled, range.start) = (at + size, from + size);
+        }
+        self.extend(&bytes[range]);
+    }
+
     /// The buffer, zeros behind what was put in.
     pub fn finish(mut self) -> WriteBuffer {
         let filled = self.filled;
@@ -101,14 +149,14 @@ impl BufferFiller {
     }
 }
 
-const _: () = assert!(super::WRITE_UNIT.is_power_of_two());
+const _: () = assert!(WRITE_UNIT.is_power_of_two());
 
 impl WriteBuffer {
     pub(in crate::io) fn check_size(size: usize) {
         assert!(
-            size > 0 && size.is_multiple_of(super::WRITE_UNIT),
+            size > 0 && size.is_multiple_of(WRITE_UNIT),
             "a write buffer of {size} bytes is not a multiple of {}",
-            super::WRITE_UNIT
+            WRITE_UNIT
         );
     }
 }

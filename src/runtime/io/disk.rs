@@ -512,7 +512,7 @@ impl File {
         let size = buffer.size();
         self.disk.reactor.spawn(async move {
             let _permit = file.disk.budget(class, size).await;
-            file.count_write(position, size as u64);
+            file.count_write(position, &buffer);
             let writing = file.write_now(buffer, position, false);
             let measured = (class, size, Distribution::DiskWriteTime);
             file.disk.measure(measured, writing).await
@@ -530,15 +530,16 @@ impl File {
     ) -> Result<()> {
         let (disk, size) = (&self.disk, buffer.size() as u64);
         assert!(position.is_multiple_of(WRITE_UNIT as u64) && position + size <= self.size());
-        self.count_write(position, size);
+        self.count_write(position, &buffer);
         // Passed by value, each future would be stored twice in the next.
         let writing = pin!(async { self.write_now(buffer, position, true).await.map(drop) });
         disk.measure_flush(pin!(disk.devices.sync_with(urgency, writing)))
             .await
     }
 
-    fn count_write(&self, position: u64, size: u64) {
-        let metrics = &self.disk.metrics;
+    fn count_write(&self, position: u64, buffer: &WriteBuffer) {
+        let (metrics, size) = (&self.disk.metrics, buffer.size() as u64);
+        metrics.count(ShardCounter::DiskZeroCopyBytes, buffer.shared_size() as u64);
         metrics.count_one(ShardCounter::DiskWrites);
         metrics.count(ShardCounter::DiskWrittenBytes, size);
         if position + size > self.size() {

@@ -50,7 +50,7 @@ pub(crate) use exchange::exchange;
 pub use line_writer::LineWriter;
 pub use mesh::{Mesh, MeshBuilder};
 pub use net::{Accepted, Closer, Listener, Reader, SentBytes, SocketBuffers, Stream, Writer};
-pub use net::{DetachedConnection, SendCall};
+pub use net::{DetachedConnection, ReceiveBuffer, SendCall};
 pub use options::{Descriptors, Mailbox, ReactorOptions, StopSignal};
 pub use reactor::{Reactor, ReactorLoad};
 pub use shared_notify::SharedNotify;

@@ -1,6 +1,7 @@
 //! Connections.
 
 mod detached;
+mod receive_buffer;
 
 use std::cell::Cell;
 use std::io::{Error, ErrorKind, Result};
@@ -10,6 +11,8 @@ use std::rc::Rc;
 use bytes::{Bytes, BytesMut};
 
 pub use self::detached::DetachedConnection;
+pub(in crate::io) use self::receive_buffer::ReadTarget;
+pub use self::receive_buffer::ReceiveBuffer;
 use super::tls::{Established, TlsCloser, TlsReader, TlsWriter};
 use super::{FileSlice, sim, uring};
 

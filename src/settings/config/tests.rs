@@ -124,6 +124,8 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "shard.background.io.max.bytes",
     "shard.flush.step.bytes",
     "shard.write.dsync.enable",
+    "shard.write.zero.copy.enable",
+    "shard.journal.route",
     "shard.journal.bytes",
     "shard.journal.cached.enable",
     "shard.balance.enable",

@@ -181,6 +181,9 @@ fn draw_scenario(
         ],
         None => cleaner,
     };
+    if let Some(route) = regular.and_then(|it| it.route) {
+        settings.push(format!("shard.journal.route={route:?}").to_lowercase());
+    }
     if let Some(random) = &mut tiering {
         settings.extend(Scenario::draw_tiering_settings(random));
     }
@@ -475,7 +478,6 @@ impl Driver {
         let plan = plan.instrumented(self.broken, self.ledger.landmarks.clone());
         let plan = plan.with_broken_cleaning(self.broken_cleaning);
         let plan = plan.with_random_moves(self.shard_moves.0.clone());
-        let plan = plan.with_pinned_route(self.ledger.scenario.regular.and_then(|it| it.route));
         let mut plan = plan.with_broken_journal(self.broken_journal);
         if let Some(store) = self.store() {
             plan = plan.with_store(store.connect(self.ledger.scenario.config.node_id));

@@ -1,6 +1,6 @@
 //! One log directory (an entry of `log.dirs`), as one shard sees it.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -24,6 +24,7 @@ use super::write::committer::Committer;
 use super::write::flush_file::{
     FLUSH_FILE_AGE_MAX, first_device_flush, flush_file, make_device_flush,
 };
+use super::write::positions::Positions;
 use super::write::unwritten::{OwnUnwritten, UnwrittenBytes};
 use super::write::write_window::{SmallWrites, WindowShare, WriteWindow};
 use super::write::writer;
@@ -132,6 +133,7 @@ struct DirectoryInner {
     dirty: RefCell<Vec<Weak<LogInner>>>,
     dirty_changed: Notify,
     write_window: WriteWindow,
+    positions: OnceCell<Positions>,
     unwritten: OwnUnwritten,
     space: ShardSpace,
     delete_delay: Cell<Duration>,
@@ -206,6 +208,7 @@ impl LogDirectory {
                     options.write_window_max,
                     options.small_writes.clone(),
                 ),
+                positions: OnceCell::new(),
                 unwritten: OwnUnwritten::new(reactor.clone(), options.unwritten.clone()),
                 space: ShardSpace::new(budget),
                 delete_delay: Cell::new(options.delete_delay),
@@ -666,6 +669,16 @@ impl LogDirectory {
         if self.inner.write_window.release(share, now, round_trip) {
             self.inner.dirty_changed.notify_all();
         }
+    }
+
+    /// Lets large batches be written from the memory that `positions` has chosen for them.
+    #[doc(hidden)]
+    pub fn share_positions(&self, positions: &Positions) {
+        self.inner.positions.get_or_init(|| positions.clone());
+    }
+
+    pub(super) fn positions(&self) -> Option<&Positions> {
+        self.inner.positions.get()
     }
 
     /// A buffer to fill and write.

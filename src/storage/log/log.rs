@@ -412,6 +412,11 @@ impl LogInner {
         );
         active.size.set(position + size);
         active.end_offset.set(batch.last_offset + 1);
+        if core.tail.is_predicted(batch.size())
+            && let Some(positions) = self.directory.positions().filter(|_| !self.is_future)
+        {
+            positions.appended(self.key(), &batch.body, position + size);
+        }
         core.tail.push(batch, active, position);
         core.appended_bytes += size;
         self.directory.unwritten().update(&mut core);

@@ -16,3 +16,4 @@ pub(crate) mod log_dir_moves;
 pub(crate) mod procedures;
 pub(crate) mod recycled;
 pub(crate) mod retention;
+pub(crate) mod write_path;

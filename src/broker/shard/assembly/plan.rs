@@ -78,8 +78,8 @@ impl ShardPlan {
             copies: NodeCopies::default(),
             tail_cache: NodeTailCache::new(config.tail_cache_budget(shard_count), shard_count),
             budgets: NodeBudgets::new(&config, shard_count),
+            journals: Journals::new(&config),
             config,
-            journals: Journals::default(),
             producer_usage: ProducerUsage::default(),
             mesh: MeshBuilder::new(shard_count),
             broken: Broken::default(),
@@ -107,12 +107,6 @@ impl ShardPlan {
     /// For simulations only: breaks a rule of the journal.
     pub(crate) fn with_broken_journal(mut self, broken: Option<BrokenJournal>) -> ShardPlan {
         self.journals.broken = broken;
-        self
-    }
-
-    /// For simulations only: keeps the journal on one route.
-    pub(crate) fn with_pinned_route(mut self, route: Option<crate::log::Route>) -> ShardPlan {
-        self.journals.pinned_route = route;
         self
     }
 

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::core::Core;
+use super::core::{Core, Shard};
 use super::metadata::descriptors::sealed_files_total;
 use crate::config::{BrokerConfig, SharedBudget};
-use crate::log::LogDirectory;
+use crate::log::{LogDirectory, Positions};
 use crate::types::{Lease, Monotonic};
 
 /// A node asks its shards to release a resource at most once in this time.
@@ -35,6 +35,8 @@ pub(in crate::shard) struct NodeBudgets {
     files: OnceLock<Vec<SharedBudget>>,
     files_reclaim: ReclaimTimer,
     rings: SharedBudget,
+    /// `None` if every batch is copied for its write.
+    pub(in crate::shard) positions: Option<Positions>,
 }
 
 /// The earliest time of the next request to release a resource.
@@ -57,6 +59,10 @@ impl NodeBudgets {
             files: OnceLock::new(),
             files_reclaim: ReclaimTimer::default(),
             rings: config.ring_budget(shard_count),
+            positions: config
+                .settings
+                .boolean("shard.write.zero.copy.enable")
+                .then(Positions::default),
         })
     }
 
@@ -77,10 +83,19 @@ fn divide_files(total: usize, shard_count: usize, directory_count: usize) -> Vec
     (0..directory_count).map(of_directory).collect()
 }
 
+impl Shard {
+    pub(crate) fn positions(&self) -> Option<&Positions> {
+        self.core.budgets.positions.as_ref()
+    }
+}
+
 impl Core {
     /// Connects the directory with this index in `log.dirs` to the node's pools.
     pub(super) fn share_budgets(self: &Rc<Core>, index: usize, directory: &LogDirectory) {
         directory.share_rings(self.budgets.rings.lease(1));
+        if let Some(positions) = &self.budgets.positions {
+            directory.share_positions(positions);
+        }
         let files = self.budgets.files.get_or_init(|| {
             sealed_files_total(&self.reactor).map_or(Vec::new(), |total| {
                 divide_files(

@@ -52,6 +52,7 @@ impl Core {
         self.fetches.set_gauges(metrics);
         self.replication.set_gauges(self.reactor.shard(), metrics);
 
+        self.set_write_gauges();
         self.set_stable_offset_gauges();
         self.features.tell(|it| it.set_gauges(self));
         super::replicas::cleaner::set_gauges(self);
@@ -81,6 +82,17 @@ impl Core {
             metrics.raise(ShardCounter::ShardPollingTime, polling_time);
             metrics.raise(ShardCounter::ShardWakeups, usage.wakeups);
         }
+    }
+
+    fn set_write_gauges(&self) {
+        let (mut window_size, mut route) = (0, 0);
+        for (_, directory) in self.opened_directories() {
+            window_size += directory.write_window_size();
+            route = route.max(directory.route() as i64);
+        }
+        self.metrics
+            .set_gauge(ShardGauge::WriteWindowBytes, gauge(window_size));
+        self.metrics.set_gauge(ShardGauge::JournalRoute, route);
     }
 
     fn set_stable_offset_gauges(&self) {

@@ -2,7 +2,7 @@
 
 use std::io::{Error, ErrorKind, Result};
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use rustls::CommonState;
 use rustls::client::UnbufferedClientConnection;
 use rustls::server::UnbufferedServerConnection;
@@ -46,8 +46,8 @@ pub(super) struct Outgoing {
 
 /// What to do with the connection once it has processed all records.
 pub(super) enum Action<'a> {
-    /// Appends decrypted bytes to the buffer until it has the given length.
-    Receive(&'a mut BytesMut, usize),
+    /// Appends decrypted bytes to the buffer and subtracts them from the limit.
+    Receive(&'a mut dyn BufMut, &'a mut usize),
     Encrypt(&'a [u8]),
     Close,
     None,
@@ -185,8 +185,9 @@ impl Sinks<'_, '_> {
 
     fn deliver(&mut self, mut payload: &[u8]) {
         if let Action::Receive(into, size_max) = &mut *self.action {
-            let (fitting, rest) = payload.split_at(payload.len().min(*size_max - into.len()));
-            into.extend_from_slice(fitting);
+            let (fitting, rest) = payload.split_at(payload.len().min(**size_max));
+            into.put_slice(fitting);
+            **size_max -= fitting.len();
             payload = rest;
         }
         self.plaintext.extend_from_slice(payload);

@@ -8,7 +8,7 @@ use std::rc::{Rc, Weak};
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::session::{Action, Session};
-use crate::io::net::{ReaderSide, WriterSide};
+use crate::io::net::{ReadTarget, ReaderSide, WriterSide};
 
 /// The maximum plaintext in one record.
 const RECORD_SIZE: usize = 16 << 10;
@@ -39,16 +39,15 @@ impl TlsReader {
     pub(in crate::io) async fn read(
         &self,
         socket: &mut ReaderSide,
-        into: &mut BytesMut,
+        into: &mut impl ReadTarget,
         size_max: usize,
     ) -> Result<usize> {
-        let start = into.len();
         loop {
             {
                 let mut session = self.session.borrow_mut();
                 if !session.plaintext.is_empty() {
                     let size = make_space(into, size_max, session.plaintext.len());
-                    into.extend_from_slice(&session.plaintext[..size]);
+                    into.put_slice(&session.plaintext[..size]);
                     session.plaintext.advance(size);
                     if session.plaintext.is_empty() {
                         session.plaintext = BytesMut::new();
@@ -60,7 +59,7 @@ impl TlsReader {
                     return Ok(0);
                 }
             }
-            let wanted = match into.capacity() - into.len() {
+            let wanted = match into.spare_size() {
                 space if space >= SPACE_MIN => space.min(size_max),
                 _ => READ_SIZE.min(size_max),
             };
@@ -70,11 +69,12 @@ impl TlsReader {
                 return Ok(0);
             }
             let mut session = self.session.borrow_mut();
-            let limit = start + make_space(into, size_max, session.incoming.len());
+            let limit = make_space(into, size_max, session.incoming.len());
+            let mut left = limit;
             // An error is kept and returned after the bytes that preceded it.
-            let _ = session.advance(Action::Receive(into, limit));
-            if into.len() > start {
-                return Ok(into.len() - start);
+            let _ = session.advance(Action::Receive(&mut *into, &mut left));
+            if left < limit {
+                return Ok(limit - left);
             }
         }
     }
@@ -105,12 +105,12 @@ impl TlsReader {
 
 /// Returns how many of `available` bytes may be appended to `into` without reallocating it. Grows
 /// `into` first if it is almost full.
-fn make_space(into: &mut BytesMut, size_max: usize, available: usize) -> usize {
+fn make_space(into: &mut impl ReadTarget, size_max: usize, available: usize) -> usize {
     let wanted = size_max.min(available);
-    if into.capacity() - into.len() < wanted.min(SPACE_MIN) {
-        into.reserve(wanted);
+    if into.spare_size() < wanted.min(SPACE_MIN) {
+        into.make_space(wanted);
     }
-    wanted.min(into.capacity() - into.len())
+    wanted.min(into.spare_size())
 }
 
 /// The TLS state of a writing half.

@@ -7,11 +7,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use io_uring::opcode;
-use io_uring::squeue::Flags;
+use io_uring::squeue::{Entry, Flags};
 use io_uring::types::{Fd, FsyncFlags};
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
-use nix::libc::{EAGAIN, EOPNOTSUPP, RWF_DSYNC, RWF_NOWAIT};
+use nix::libc::{EAGAIN, EOPNOTSUPP, RWF_DSYNC, RWF_NOWAIT, iovec};
 use nix::sys::statfs::{EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, fstatfs};
 
 use super::disk_threads::DiskCall;
@@ -38,6 +38,61 @@ pub(super) enum Transfer {
     Write,
     /// With `RWF_DSYNC`.
     DurableWrite,
+}
+
+/// The memory of one transfer, which it keeps alive.
+pub(super) struct Span {
+    _memory: Rc<DmaMemory>,
+    own: iovec,
+    /// These replace `own` if a write shares other memory.
+    scattered: Option<Vec<iovec>>,
+}
+
+impl Span {
+    fn of(memory: &Rc<DmaMemory>, from: usize) -> Span {
+        assert!(from < memory.size());
+        Span {
+            _memory: Rc::clone(memory),
+            own: iovec {
+                iov_base: memory.address.as_ptr().wrapping_add(from).cast(),
+                iov_len: (memory.size() - from).min(TRANSFER_SIZE_MAX),
+            },
+            scattered: memory.vectors(from),
+        }
+    }
+
+    pub(super) fn vectors(&self) -> &[iovec] {
+        self.scattered
+            .as_deref()
+            .unwrap_or(std::slice::from_ref(&self.own))
+    }
+
+    /// Returns the operation, which stays valid if the span moves.
+    fn entry(&self, kind: Transfer, target: Fd, position: u64, route: Route) -> Entry {
+        let mut flags = if route == Route::Shard { RWF_NOWAIT } else { 0 };
+        if kind == Transfer::DurableWrite {
+            flags |= RWF_DSYNC;
+        }
+        let (address, size) = (self.own.iov_base.cast::<u8>(), self.own.iov_len as u32);
+        let entry = match (kind, &self.scattered) {
+            (Transfer::Read, _) => opcode::Read::new(target, address, size)
+                .offset(position)
+                .rw_flags(flags)
+                .build(),
+            (_, None) => opcode::Write::new(target, address, size)
+                .offset(position)
+                .rw_flags(flags)
+                .build(),
+            (_, Some(all)) => opcode::Writev::new(target, all.as_ptr(), all.len() as u32)
+                .offset(position)
+                .rw_flags(flags)
+                .build(),
+        };
+        match route {
+            Route::Worker => entry.flags(Flags::ASYNC),
+            Route::Any | Route::Shard => entry,
+        }
+    }
 }
 
 /// Sets O_DIRECT where the file system supports it. May block.
@@ -77,45 +132,23 @@ impl Handle {
         memory: &Rc<DmaMemory>,
         from: usize,
     ) -> Result<usize> {
-        assert!(from < memory.size());
+        assert!(kind != Transfer::Read || memory.shared_size() == 0);
         let _in_flight = self.in_flight();
         let (target, position) = (Fd(file.as_raw_fd()), position + from as u64);
-        let address = memory.address.as_ptr().wrapping_add(from);
-        let size = (memory.size() - from).min(TRANSFER_SIZE_MAX) as u32;
         if self.uses_epoll() {
-            let call = DiskCall::Transfer {
-                kind,
-                position,
-                from,
-                size: size as usize,
-            };
-            let submit = || self.on_disk_thread(call, file, Some(memory));
+            let call = DiskCall::Transfer { kind, position };
+            let submit = || self.on_disk_thread(call, file, Some(Span::of(memory, from)));
             // On a thread, any error of a durable write may come from its flush.
             if kind == Transfer::DurableWrite {
                 return submit().await;
             }
             return until_taken(self, submit).await;
         }
-        let entry = |route: Route| {
-            let flags = if route == Route::Shard { RWF_NOWAIT } else { 0 };
-            let write = || opcode::Write::new(target, address, size).offset(position);
-            let entry = match kind {
-                Transfer::Read => opcode::Read::new(target, address, size)
-                    .offset(position)
-                    .rw_flags(flags)
-                    .build(),
-                Transfer::Write => write().rw_flags(flags).build(),
-                Transfer::DurableWrite => write().rw_flags(flags | RWF_DSYNC).build(),
-            };
-            match route {
-                Route::Worker => entry.flags(Flags::ASYNC),
-                Route::Any | Route::Shard => entry,
-            }
-        };
         let start = |route, permit: Option<Permit>| {
-            let resources = (Rc::clone(file), Rc::clone(memory), permit);
+            let span = Span::of(memory, from);
+            let entry = span.entry(kind, target, position, route);
             // SAFETY: the operation shares the file and the memory, and stays inside the latter.
-            unsafe { self.ring().start(entry(route), resources) }
+            unsafe { self.ring().start(entry, (Rc::clone(file), span, permit)) }
         };
         let submit = || async {
             let Some(share) = self.worker_share() else {

@@ -15,9 +15,8 @@ use std::sync::LazyLock;
 use nix::libc;
 use nix::sys::signal::SigSet;
 
-use super::direct::Transfer;
+use super::direct::{Span, Transfer};
 use super::handle::Handle;
-use super::memory::DmaMemory;
 use super::sandbox::is_gvisor;
 use super::threads::Threads;
 use crate::io::{Semaphore, Task};
@@ -40,19 +39,16 @@ pub(super) struct DiskThreads {
 
 #[derive(Clone, Copy)]
 pub(super) enum DiskCall {
-    /// Of `size` bytes of the call's memory, from its byte `from` on.
-    Transfer {
-        kind: Transfer,
-        position: u64,
-        from: usize,
-        size: usize,
-    },
+    Transfer { kind: Transfer, position: u64 },
     SyncData,
-    Allocate {
-        position: u64,
-        size: u64,
-    },
+    Allocate { position: u64, size: u64 },
 }
+
+/// The addresses of a [`Span`], for a thread.
+struct Vectors(Vec<libc::iovec>);
+
+// SAFETY: they are only passed to the kernel, while the shard keeps the span.
+unsafe impl Send for Vectors {}
 
 impl DiskThreads {
     /// Divides `count` threads among the log directories. The first result serves all other files,
@@ -80,26 +76,27 @@ impl Handle {
         &self,
         call: DiskCall,
         file: &Rc<File>,
-        memory: Option<&Rc<DmaMemory>>,
+        memory: Option<Span>,
     ) -> Task<Result<usize>> {
-        if let DiskCall::Transfer { from, size, .. } = call {
-            assert!(memory.is_some_and(|it| from + size <= it.size()));
-        }
         let pool = Rc::clone(self.disk_threads().expect("the shard runs on epoll"));
         let fd = file.as_raw_fd();
-        let address = memory.map_or(0, |it| it.address.as_ptr().expose_provenance());
+        let vectors = Vectors(
+            memory
+                .as_ref()
+                .map_or(Vec::new(), |it| it.vectors().to_vec()),
+        );
         // They leak if the task is dropped, because the thread may still use them.
-        let resources = ManuallyDrop::new((Rc::clone(file), memory.cloned(), self.in_flight()));
+        let resources = ManuallyDrop::new((Rc::clone(file), memory, self.in_flight()));
         let (task, body) = Task::of(async move {
-            let _permit = if call.is_urgent() {
+            let _permit = if call.is_urgent(&vectors) {
                 None
             } else {
                 Some(pool.bulk.acquire(1).await)
             };
-            // SAFETY: `resources` keeps the file and the memory, and the range was checked.
+            // SAFETY: `resources` keeps the file and the memory.
             let result = pool
                 .threads
-                .run(move || unsafe { call.run(fd, address) })
+                .run(move || unsafe { call.run(fd, vectors) })
                 .await;
             drop(ManuallyDrop::into_inner(resources));
             result
@@ -110,9 +107,10 @@ impl Handle {
 }
 
 impl DiskCall {
-    fn is_urgent(self) -> bool {
+    fn is_urgent(self, vectors: &Vectors) -> bool {
         match self {
-            DiskCall::Transfer { kind, size, .. } => {
+            DiskCall::Transfer { kind, .. } => {
+                let size: usize = vectors.0.iter().map(|it| it.iov_len).sum();
                 kind != Transfer::Read && size <= URGENT_SIZE_MAX
             }
             DiskCall::SyncData => true,
@@ -121,21 +119,12 @@ impl DiskCall {
     }
 
     /// # Safety
-    /// `fd` must stay open, and the memory of a transfer must start at `address` and stay valid.
-    unsafe fn run(self, fd: RawFd, address: usize) -> Result<usize> {
+    /// `fd` must stay open, and the memory of a transfer must stay valid.
+    unsafe fn run(self, fd: RawFd, vectors: Vectors) -> Result<usize> {
         match self {
-            DiskCall::Transfer {
-                kind,
-                position,
-                from,
-                size,
-            } => {
-                let bytes = libc::iovec {
-                    iov_base: std::ptr::with_exposed_provenance_mut(address + from),
-                    iov_len: size,
-                };
+            DiskCall::Transfer { kind, position } => {
                 // SAFETY: the caller guarantees it.
-                unsafe { transfer(kind, fd, bytes, position as libc::off_t) }
+                unsafe { transfer(kind, fd, &vectors.0, position as libc::off_t) }
             }
             DiskCall::SyncData => sync_data(fd),
             DiskCall::Allocate { position, size } => {
@@ -153,18 +142,19 @@ impl DiskCall {
 unsafe fn transfer(
     kind: Transfer,
     fd: RawFd,
-    bytes: libc::iovec,
+    bytes: &[libc::iovec],
     at: libc::off_t,
 ) -> Result<usize> {
     static HAS_DSYNC: LazyLock<bool> = LazyLock::new(probe_dsync);
+    let (first, count) = (bytes.as_ptr(), bytes.len() as libc::c_int);
     // SAFETY: the caller guarantees it.
     unsafe {
         match kind {
-            Transfer::Read => checked(libc::pread(fd, bytes.iov_base, bytes.iov_len, at)),
-            Transfer::Write => checked(libc::pwrite(fd, bytes.iov_base, bytes.iov_len, at)),
+            Transfer::Read => checked(libc::preadv(fd, first, count, at)),
+            Transfer::Write => checked(libc::pwritev(fd, first, count, at)),
             Transfer::DurableWrite if *HAS_DSYNC => {
                 block_signals()?;
-                checked(libc::pwritev2(fd, &bytes, 1, at, libc::RWF_DSYNC))
+                checked(libc::pwritev2(fd, first, count, at, libc::RWF_DSYNC))
             }
             Transfer::DurableWrite => {
                 let size = transfer(Transfer::Write, fd, bytes, at)?;

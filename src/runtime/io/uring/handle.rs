@@ -9,6 +9,7 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::libc;
@@ -17,6 +18,7 @@ use nix::sys::utsname::uname;
 use super::disk_threads::DiskThreads;
 use super::driver::Driver;
 use super::memory::{DmaMemory, Pool};
+use super::receive_pool::ReceivePool;
 use super::ring::Ring;
 use super::tasks::Tasks;
 use super::threads::Threads;
@@ -76,6 +78,7 @@ struct HandleInner {
     /// The result of [`DiskThreads::divide`]. Empty on io_uring.
     disk_threads: Vec<Rc<DiskThreads>>,
     pool: Rc<Pool>,
+    receive_pool: Arc<Mutex<ReceivePool>>,
     /// What all connections receive into when their own buffers have no space.
     scratch: RefCell<Vec<u8>>,
     background: Semaphore,
@@ -131,6 +134,7 @@ impl Handle {
                 threads,
                 disk_threads,
                 pool: Rc::default(),
+                receive_pool: Arc::default(),
                 scratch: RefCell::default(),
                 background: Semaphore::new(options.background_bytes_in_flight_max),
                 tasks,
@@ -258,6 +262,10 @@ impl Handle {
 
     pub(super) fn ring(&self) -> &Ring {
         &self.driver().ring
+    }
+
+    pub(super) fn receive_pool(&self) -> &Arc<Mutex<ReceivePool>> {
+        &self.inner.receive_pool
     }
 
     pub(super) fn scratch(&self) -> &RefCell<Vec<u8>> {

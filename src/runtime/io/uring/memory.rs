@@ -6,15 +6,17 @@ use std::num::NonZeroUsize;
 use std::ptr::NonNull;
 use std::rc::Rc;
 
-#[cfg(target_env = "gnu")]
+use bytes::Bytes;
 use nix::libc;
 use nix::sys::mman::{MapFlags, MmapAdvise, ProtFlags, madvise, mmap_anonymous, munmap};
 
 use crate::io::WRITE_UNIT;
 
+pub(super) const HUGE_PAGE_SIZE: usize = 2 << 20;
+
 /// The pool has 16 MiB: areas of one huge page each, divided into 64 blocks.
 const AREA_COUNT: usize = 8;
-const AREA_SIZE: usize = 2 << 20;
+const AREA_SIZE: usize = HUGE_PAGE_SIZE;
 const BLOCK_SIZE: usize = AREA_SIZE / u64::BITS as usize;
 
 /// With space to align the areas.
@@ -76,7 +78,7 @@ impl Pool {
         if !(BLOCK_SIZE..=AREA_SIZE).contains(&size) {
             return None;
         }
-        let mapping = (*self.mapping.get_or_init(map_huge_pages))?;
+        let mapping = (*self.mapping.get_or_init(|| map_huge_pages(MAPPING_SIZE)))?;
         let spare_count = (AREA_SIZE - size) / BLOCK_SIZE;
         let blocks_at = |first: usize| u64::MAX >> spare_count << first;
         let (area, first) = self.used.iter().enumerate().find_map(|(area, used)| {
@@ -92,17 +94,18 @@ impl Pool {
             address: unsafe { mapping.add(position) },
             size,
             lease: Some(Lease { pool, area, blocks }),
+            shared: Vec::new(),
         })
     }
 }
 
-fn map_huge_pages() -> Option<NonNull<u8>> {
+pub(super) fn map_huge_pages(size: NonZeroUsize) -> Option<NonNull<u8>> {
     let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
     // SAFETY: the kernel chooses the address, and the advice changes no contents.
     unsafe {
-        let address = mmap_anonymous(None, MAPPING_SIZE, access, MapFlags::MAP_PRIVATE).ok()?;
+        let address = mmap_anonymous(None, size, access, MapFlags::MAP_PRIVATE).ok()?;
         // It fails on a kernel without transparent huge pages.
-        let _ = madvise(address, MAPPING_SIZE.get(), MmapAdvise::MADV_HUGEPAGE);
+        let _ = madvise(address, size.get(), MmapAdvise::MADV_HUGEPAGE);
         Some(address.cast())
     }
 }
@@ -123,6 +126,8 @@ pub struct DmaMemory {
     size: usize,
     /// `None` if the memory is the allocator's.
     lease: Option<Lease>,
+    /// Positions at which a write takes other memory instead, in ascending order.
+    shared: Vec<(usize, Bytes)>,
 }
 
 fn layout(size: usize) -> Layout {
@@ -149,6 +154,7 @@ impl DmaMemory {
             address: address.unwrap_or_else(|| handle_alloc_error(layout(size))),
             size,
             lease: None,
+            shared: Vec::new(),
         }
     }
 
@@ -158,13 +164,63 @@ impl DmaMemory {
 
     /// Sets the bytes from `at` on.
     pub(in crate::io) fn put(&mut self, at: usize, bytes: &[u8]) {
-        assert!(at <= self.size() && bytes.len() <= self.size() - at);
+        assert!((self.shared_end()..=self.size).contains(&at) && bytes.len() <= self.size() - at);
         // SAFETY: the range is inside the buffer, which nobody else can see. No reference to bytes
         // that are not set is made.
         unsafe {
             let target = self.address.as_ptr().add(at);
             target.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());
         }
+    }
+
+    /// Makes a write take `units` at the position `at`.
+    pub(in crate::io) fn share(&mut self, at: usize, units: Bytes) {
+        // ext4 may silently buffer a misaligned write (rule 5).
+        assert!((at | units.len() | units.as_ptr().addr()).is_multiple_of(WRITE_UNIT));
+        assert!(self.shared_end() <= at && at + units.len() <= self.size);
+        self.shared.push((at, units));
+    }
+
+    fn shared_end(&self) -> usize {
+        self.shared.last().map_or(0, |(at, units)| at + units.len())
+    }
+
+    pub(in crate::io) fn shared_size(&self) -> usize {
+        self.shared.iter().map(|it| it.1.len()).sum()
+    }
+
+    /// Returns the memory of a write from the position `from` on, unless it is all in the buffer.
+    pub(super) fn vectors(&self, from: usize) -> Option<Vec<libc::iovec>> {
+        if self.shared_end() <= from {
+            return None;
+        }
+        let mut vectors = Vec::with_capacity(2 * self.shared.len() + 1);
+        let mut push = |address: *const u8, start: usize, end: usize| {
+            if end > start.max(from) {
+                vectors.push(libc::iovec {
+                    iov_base: address
+                        .wrapping_add(from.saturating_sub(start))
+                        .cast_mut()
+                        .cast(),
+                    iov_len: end - start.max(from),
+                });
+            }
+        };
+        let (own, mut end) = (self.address.as_ptr().cast_const(), 0);
+        for (at, units) in &self.shared {
+            push(own.wrapping_add(end), end, *at);
+            end = at + units.len();
+            push(units.as_ptr(), *at, end);
+        }
+        push(own.wrapping_add(end), end, self.size);
+        Some(vectors)
+    }
+
+    /// Returns the bytes from `from` on, which have been set.
+    pub(in crate::io) fn suffix(&self, from: usize) -> &[u8] {
+        assert!((self.shared_end()..=self.size).contains(&from));
+        // SAFETY: the range is inside the buffer.
+        unsafe { std::slice::from_raw_parts(self.address.as_ptr().add(from), self.size - from) }
     }
 
     /// Zeros everything from `at` on.
@@ -183,12 +239,13 @@ impl DmaMemory {
 
     /// Returns the first `size` bytes, which have been set.
     pub(super) fn prefix(&self, size: usize) -> &[u8] {
-        assert!(size <= self.size);
+        assert!(size <= self.size && self.shared.is_empty());
         // SAFETY: the range is inside the buffer.
         unsafe { std::slice::from_raw_parts(self.address.as_ptr(), size) }
     }
 
     pub(in crate::io) fn as_mut_slice(&mut self) -> &mut [u8] {
+        assert!(self.shared.is_empty());
         // SAFETY: this is the whole buffer, which is borrowed exclusively.
         unsafe { std::slice::from_raw_parts_mut(self.address.as_ptr(), self.size) }
     }
@@ -197,6 +254,30 @@ impl DmaMemory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_short_write_continues_at_any_unit_of_own_or_shared_memory() {
+        let other = Bytes::from(vec![0; 3 * WRITE_UNIT]);
+        let start = other.as_ptr().align_offset(WRITE_UNIT);
+        let other = other.slice(start..start + 2 * WRITE_UNIT);
+        let mut memory = DmaMemory::on_heap(8 * WRITE_UNIT);
+        let own = memory.address.addr().get();
+        let mut expected = Vec::from_iter((0..8).map(|unit| own + unit * WRITE_UNIT));
+        for unit in [0, 3, 5] {
+            memory.share(unit * WRITE_UNIT, other.clone());
+            expected[unit] = other.as_ptr().addr();
+            expected[unit + 1] = expected[unit] + WRITE_UNIT;
+        }
+        for unit in 0..7 {
+            let vectors = memory.vectors(unit * WRITE_UNIT).unwrap();
+            let ranges = vectors
+                .iter()
+                .map(|it| it.iov_base.addr()..it.iov_base.addr() + it.iov_len);
+            let units = Vec::from_iter(ranges.flat_map(|it| it.step_by(WRITE_UNIT)));
+            assert_eq!(units, expected[unit..]);
+        }
+        assert!(memory.vectors(7 * WRITE_UNIT).is_none());
+    }
 
     #[test]
     fn buffers_are_aligned_never_overlap_and_return_to_the_pool() {

@@ -12,6 +12,7 @@
 //! | `driver_options`, `sandbox` | the choice of the driver; gVisor, the boot ID and pinning |
 //! | `poller`, `disk_threads`, `plain_executor` | sockets, files and tasks without io_uring |
 //! | `memory`, `huge_code` | aligned memory for direct I/O; huge pages for the code |
+//! | `receive_pool` | huge pages for large requests |
 //! | `locked_memory` | ring sizes and registered buffers under RLIMIT_MEMLOCK |
 //! | `thread_limit`, `workers` | threads and kernel workers under the thread limit |
 //! | `worker_share` | each log directory's part of the kernel workers |
@@ -78,6 +79,7 @@ mod poller;
 mod polling;
 mod preflight;
 mod primer;
+mod receive_pool;
 mod ring;
 mod sandbox;
 mod scheduler_clock;
@@ -120,6 +122,7 @@ pub(super) use page_cache::DetachedCachedFile;
 pub(crate) use page_cache::{UringCachedFile, UringSlice};
 pub use preflight::{PreflightError, available_cpus, preflight, preflight_client};
 pub use preflight::{allowed_cpus, check_io_uring, open_file_limit, pinnable_cpus};
+pub(in crate::io) use receive_pool::PooledMemory;
 pub use sandbox::{BOOT_ID_PATH, UNKNOWN_BOOT_ID, boot_id, check_pinning, is_gvisor};
 pub(crate) use scheduler_clock::SchedulerClock;
 pub use start::start_with_driver;

@@ -12,7 +12,7 @@ use std::net::{Shutdown, SocketAddr};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use nix::libc;
 use nix::poll::PollFlags;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -23,6 +23,7 @@ use super::ring::{Operation, Registration};
 use super::socket_times;
 use super::watchdog::Watched;
 use crate::io::SentBytes;
+use crate::io::net::ReadTarget;
 use crate::types::Monotonic;
 
 /// A buffer with less free space than this, and than was asked for, is filled through the shard's
@@ -186,9 +187,11 @@ impl UringStream {
 
 impl Connection {
     /// Appends what is there without waiting; `None` when nothing is.
-    fn receive(&self, into: &mut BytesMut, size_max: usize) -> Result<Option<Received>> {
-        if into.capacity() - into.len() >= size_max.min(DIRECT_READ_SIZE_MIN) {
-            let received = self.receive_into(into.spare_capacity_mut(), size_max)?;
+    fn receive(&self, into: &mut impl ReadTarget, size_max: usize) -> Result<Option<Received>> {
+        if into.spare_size() >= size_max.min(DIRECT_READ_SIZE_MIN) {
+            // SAFETY: only the kernel writes to it.
+            let spare = unsafe { into.chunk_mut().as_uninit_slice_mut() };
+            let received = self.receive_into(spare, size_max)?;
             self.was_bulk
                 .update(|was| was || size_max >= DIRECT_READ_SIZE_MIN);
             // SAFETY: the kernel has filled that many bytes of the free space.
@@ -305,7 +308,7 @@ struct Received {
 impl UringReader {
     pub(in crate::io) async fn read(
         &mut self,
-        into: &mut BytesMut,
+        into: &mut impl ReadTarget,
         size_max: usize,
     ) -> Result<usize> {
         if self.read_in_turn >= BYTES_READ_PER_TURN_MAX {

@@ -46,6 +46,23 @@ pub(super) const KEYS: &[Key] = &[
             "Whether a write may include its flush (`RWF_DSYNC`), which saves CPU time. Its errors \
              count as failed flushes, so set false on a thin volume that can run out of space.",
         ),
+    Key::broker("shard.write.zero.copy.enable", Kind::Boolean)
+        .own()
+        .default("true")
+        .doc(
+            "Whether large batches are received into huge pages, and written from there without \
+             a copy. Try false if the disk splits each write into several requests.",
+        ),
+    Key::broker("shard.journal.route", Kind::String)
+        .own()
+        .default("auto")
+        .valid(Valid::OneOf(&["auto", "small", "medium", "large", "all"]))
+        .doc(
+            "The power-safe batches that are acknowledged from the journal, and so written twice: \
+             those below 8 KiB (`small`), below 64 KiB (`medium`) or of any size (`large`). With \
+             `all`, a partition's backlog does not bypass the journal either. `auto` follows the \
+             load and the disk's latency. The route changes no guarantee.",
+        ),
     Key::broker("shard.journal.bytes", Kind::Long)
         .own()
         .default("33554432")

@@ -7,6 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
+use super::Route;
+use crate::config::BrokerConfig;
 use crate::log_state::journal_link::{FrameSet, JournalId, RetiredJournal};
 use crate::types::TopicIdPartition;
 
@@ -36,8 +38,8 @@ pub enum BrokenJournal {
 pub struct Journals {
     shared: Arc<Mutex<Shared>>,
     pub broken: Option<BrokenJournal>,
-    /// For simulations only: the route under any load.
-    pub pinned_route: Option<super::Route>,
+    /// The route under any load.
+    pub pinned_route: Option<Route>,
 }
 
 #[derive(Default)]
@@ -103,6 +105,20 @@ impl Backlog {
 }
 
 impl Journals {
+    pub fn new(config: &BrokerConfig) -> Journals {
+        let pinned_route = match config.settings.text("shard.journal.route") {
+            "small" => Some(Route::Small),
+            "medium" => Some(Route::Medium),
+            "large" => Some(Route::Large),
+            "all" => Some(Route::All),
+            _ => None,
+        };
+        Journals {
+            pinned_route,
+            ..Journals::default()
+        }
+    }
+
     pub(super) fn locked(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::backlog::{BrokenJournal, Journals};
 use super::rings::Journal;
-use super::routing::{DiskRoute, Router};
+use super::routing::{DiskRoute, Route, Router};
 use crate::io::{FileSystem, Semaphore};
 use crate::log::recovery::checkpoint;
 use crate::log::{LogDirectory, LogError};
@@ -83,6 +83,11 @@ impl LogDirectory {
     #[doc(hidden)]
     pub fn share_route(&self, route: DiskRoute) {
         self.journal_state().router.disk.replace(route);
+    }
+
+    #[doc(hidden)]
+    pub fn route(&self) -> Route {
+        self.journal_state().router.route.get()
     }
 
     /// Limits the ring size to what `lease` grants when the journal starts.

@@ -115,7 +115,7 @@ impl Shared {
 #[derive(Default)]
 pub(super) struct Router {
     pub(super) disk: RefCell<DiskRoute>,
-    route: Cell<Route>,
+    pub(super) route: Cell<Route>,
     unreported: RefCell<Traffic>,
     reported_at: Cell<Monotonic>,
     /// The size of the direct ring, or 0 without a journal.

@@ -9,6 +9,7 @@ pub(super) mod completion;
 pub(super) mod disk_budget;
 pub(super) mod flush_file;
 pub(super) mod hardening;
+pub(super) mod positions;
 pub(super) mod readers;
 pub(super) mod roll;
 pub(super) mod tail;

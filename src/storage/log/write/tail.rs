@@ -7,6 +7,7 @@ use std::rc::Rc;
 use bytes::{Bytes, BytesMut};
 
 use super::append_types::BatchToAppend;
+use super::positions::PREDICTED_SIZE_MIN;
 use super::readers::Readers;
 use crate::batch::HEAD_SIZE;
 use crate::io::BufferFiller;
@@ -52,24 +53,23 @@ impl CachedBatch {
         self.size() + BATCH_OVERHEAD
     }
 
-    /// Copies up to `size_max` bytes from `from` on into `target`; gives how many.
-    pub(in crate::log) fn copy_from(
+    /// Adds up to `size_max` bytes from `from` on to `target`, and returns how many.
+    pub(in crate::log) fn add_to(
         &self,
-        from: usize,
         target: &mut BufferFiller,
+        from: usize,
         size_max: usize,
+        may_share: bool,
     ) -> usize {
-        let mut copied = 0;
-        let skipped_in_body = from.saturating_sub(self.head.len());
-        for part in [
-            self.head.get(from..).unwrap_or_default(),
-            self.body.get(skipped_in_body..).unwrap_or_default(),
-        ] {
-            let size = part.len().min(size_max - copied);
-            target.extend(&part[..size]);
-            copied += size;
+        let (to, head_size) = (self.size().min(from + size_max), self.head.len());
+        target.extend(&self.head[from.min(head_size)..to.min(head_size)]);
+        let in_body = from.saturating_sub(head_size)..to.saturating_sub(head_size);
+        if may_share && !in_body.is_empty() {
+            target.extend_shared(&self.body, in_body);
+        } else {
+            target.extend(&self.body[in_body]);
         }
-        copied
+        to - from
     }
 }
 
@@ -84,6 +84,8 @@ pub(in crate::log) struct Tail {
     forgotten_count: usize,
     first_number: u64,
     chunk: BytesMut,
+    /// For this many more batches, a large one is expected to follow.
+    predicted_count: u8,
     pub(super) readers: Readers,
 }
 
@@ -120,6 +122,16 @@ impl Tail {
             segment,
             position,
         });
+    }
+
+    /// Returns whether the log's predicted position should follow its next batch, of `size` bytes.
+    pub(in crate::log) fn is_predicted(&mut self, size: usize) -> bool {
+        self.predicted_count = if size >= PREDICTED_SIZE_MIN {
+            u8::MAX
+        } else {
+            self.predicted_count.saturating_sub(1)
+        };
+        self.predicted_count > 0
     }
 
     /// Prefetches where the next [`Tail::push`] will probably write.

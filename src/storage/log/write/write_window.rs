@@ -16,6 +16,7 @@ use super::base_latency::{Awaited, BaseLatency, Periods};
 use super::disk_budget::DiskBudget;
 use super::writer::WRITE_SIZE_MAX;
 use crate::config::FULL_BUDGET_SHARDS_MAX;
+use crate::log::LogDirectory;
 use crate::log::log::LogInner;
 use crate::log::segment::align_down;
 use crate::types::Monotonic;
@@ -301,6 +302,13 @@ impl WriteWindow {
             }
         }
         next
+    }
+}
+
+impl LogDirectory {
+    #[doc(hidden)]
+    pub fn write_window_size(&self) -> usize {
+        self.write_window().limit()
     }
 }
 

@@ -277,12 +277,12 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
         assert_eq!(core.partial_unit.len(), head_size, "the begun unit is kept");
         buffer.extend(&core.partial_unit);
     }
-    fill(&mut core, &mut buffer, logical_size);
+    let may_share = log.directory.positions().is_some();
+    fill(&mut core, &mut buffer, logical_size, may_share);
     let buffer = buffer.finish();
-    let partial_start = align_down(end).max(position) - position;
     core.partial_unit.clear();
     if !end.is_multiple_of(WRITE_UNIT as u64) {
-        let partial = &buffer.as_slice()[partial_start as usize..logical_size];
+        let partial = &buffer.last_unit()[..logical_size % WRITE_UNIT];
         core.partial_unit.extend_from_slice(partial);
     }
     segment.submitted_position.set(end);
@@ -400,7 +400,7 @@ fn refill(log: &LogInner, segment: &Rc<Segment>, head: &[u8], range: &Range<u64>
         let batch = batch.expect("unwritten batches are in the tail");
         if Rc::ptr_eq(&batch.segment, segment) && batch.end_position() > at {
             let (from, missing) = (at - batch.position, range.end - at);
-            at += batch.copy_from(from as usize, &mut buffer, missing as usize) as u64;
+            at += batch.add_to(&mut buffer, from as usize, missing as usize, false) as u64;
         }
         number += 1;
     }
@@ -421,17 +421,16 @@ fn note_write_size(log: &LogInner, size: u64) {
     log.small_writes.set(small_writes);
 }
 
-/// Copies the next bytes of the tail into `target`, until that has `size` bytes, and moves the
+/// Adds the next bytes of the tail to `target`, until that has `size` bytes, and moves the
 /// submit position behind them.
-fn fill(core: &mut Core, target: &mut BufferFiller, size: usize) {
+fn fill(core: &mut Core, target: &mut BufferFiller, size: usize, may_share: bool) {
     while target.filled() < size {
         let batch = core
             .tail
             .get(core.submit_number)
             .expect("what is not submitted is in the tail");
         let missing = size - target.filled();
-        let copied = batch.copy_from(core.submit_inside, target, missing);
-        core.submit_inside += copied;
+        core.submit_inside += batch.add_to(target, core.submit_inside, missing, may_share);
         if core.submit_inside == batch.size() {
             core.submit_number += 1;
             core.submit_inside = 0;

@@ -20,6 +20,7 @@
 pub(in crate::shard) mod access;
 pub(in crate::shard) mod follower;
 mod heartbeats;
+mod inbox;
 pub(in crate::shard) mod receiver;
 pub(in crate::shard) mod sender;
 mod socket;

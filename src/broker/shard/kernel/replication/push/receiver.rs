@@ -10,7 +10,6 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use futures_lite::future;
 
 use self::address::{StreamAddress, StreamId};
@@ -19,6 +18,7 @@ use self::moves::DetachedStream;
 use super::access::FollowerAccess;
 use super::follower;
 use super::heartbeats::{Heartbeats, heartbeat_ms, probe_ms};
+use super::inbox::Inbox;
 use super::socket::{End, Socket, StreamError};
 use super::window::{FLOOR_DIVISOR, Lease, WindowLimits};
 use crate::io::{Closer, Notify, OneshotSender, Reader, Writer, oneshot};
@@ -152,7 +152,7 @@ impl Shard {
             },
             heartbeats: Heartbeats::of_follower(core, granted.grant),
             outbox: Outbox::default(),
-            unread: BytesMut::new(),
+            unread: Inbox::default(),
         };
         let (sender, ended) = oneshot();
         receivers.accepted.borrow_mut().insert(id, sender);
@@ -331,6 +331,15 @@ impl End for Incoming<'_> {
 
     fn has_lanes(&self) -> bool {
         !self.receiver.stream.owners.borrow().is_empty()
+    }
+
+    fn partition_of(&self, lane: LaneId) -> Option<TopicIdPartition> {
+        self.receiver
+            .stream
+            .owners
+            .borrow()
+            .get(&lane)
+            .map(|it| it.0)
     }
 
     fn close_lanes(&self) -> Result<(), StreamError> {

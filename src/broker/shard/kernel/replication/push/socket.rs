@@ -4,24 +4,20 @@ use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_lite::future::or;
 
 use super::heartbeats::{Heartbeats, Silence};
+use super::inbox::{BUFFER_SIZE, Inbox};
 use crate::io::{Closer, Notify, Reader, Writer};
 use crate::metrics::ShardCounter;
 use crate::partition::LaneViolation;
 use crate::protocol::replication_stream::{
-    Control, Decoded, HEADER_SIZE_MAX, LaneId, LaneMessage, MalformedMessage, Outbox, decode,
+    Control, Decoded, HEADER_SIZE_MAX, LaneId, LaneMessage, MalformedMessage, Outbox,
 };
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Core;
-use crate::types::KafkaErrorCode;
-
-/// Small messages share a buffer of this size.
-const BUFFER_SIZE: usize = 64 << 10;
-/// A buffer with less free space is replaced, and a message that lacks more gets one of its own.
-const SPARE_SIZE_MIN: usize = 16 << 10;
+use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 pub(super) type Halves = (Reader, Writer, Closer);
 
@@ -74,6 +70,11 @@ pub(super) trait End {
     fn tick(&self) -> Result<(), StreamError>;
 
     fn has_lanes(&self) -> bool;
+
+    /// On the follower: returns the partition of an open lane.
+    fn partition_of(&self, _lane: LaneId) -> Option<TopicIdPartition> {
+        None
+    }
 
     /// On the leader: returns whether the stream may become quiet.
     fn is_settled(&self) -> bool {
@@ -133,7 +134,7 @@ impl Socket {
         &self,
         core: &Core,
         (reader, writer, _): &mut Halves,
-        unread: &mut BytesMut,
+        unread: &mut Inbox,
         end: &dyn End,
     ) -> StreamError {
         let transfer = or(
@@ -148,7 +149,7 @@ impl Socket {
         &self,
         core: &Core,
         reader: &mut Reader,
-        buffer: &mut BytesMut,
+        buffer: &mut Inbox,
         end: &dyn End,
     ) -> Result<Infallible, StreamError> {
         let (mut messages, mut missing) = (Vec::new(), 1);
@@ -156,8 +157,11 @@ impl Socket {
             if !buffer.is_empty() {
                 missing = self.deliver(core, buffer, &mut messages, end)?;
             }
-            let size_max = make_room(buffer, missing);
-            let size = reader.read(buffer, size_max).await?;
+            let buffer_for = |lane, size| {
+                let (positions, of) = (core.budgets.positions.as_ref()?, end.partition_of(lane)?);
+                Some(positions.buffer(&core.reactor, of, size, HEADER_SIZE_MAX))
+            };
+            let size = buffer.read(reader, missing, buffer_for).await?;
             if size == 0 {
                 return Err(StreamError::Io(std::io::ErrorKind::UnexpectedEof.into()));
             }
@@ -172,13 +176,13 @@ impl Socket {
     fn deliver(
         &self,
         core: &Core,
-        buffer: &mut BytesMut,
+        buffer: &mut Inbox,
         messages: &mut Vec<(LaneId, LaneMessage)>,
         end: &dyn End,
     ) -> Result<usize, StreamError> {
         let (mut has_heartbeat, mut ends_with_probe) = (false, false);
         let missing = loop {
-            match decode(buffer)? {
+            match buffer.decode()? {
                 Decoded::Control(Control::Heartbeat) => has_heartbeat = true,
                 Decoded::Control(message) => {
                     ends_with_probe = message == Control::Probe && buffer.is_empty();
@@ -270,18 +274,3 @@ impl Socket {
     }
 }
 
-/// Prepares a read for a message that lacks `missing` bytes, and returns the read's size limit.
-/// A large message's buffer also takes the next header, so that bulk data is not copied.
-fn make_room(buffer: &mut BytesMut, missing: usize) -> usize {
-    let (needed, wanted) = match missing {
-        SPARE_SIZE_MIN.. => (missing, missing + HEADER_SIZE_MAX),
-        _ if buffer.is_empty() => (SPARE_SIZE_MIN, BUFFER_SIZE),
-        _ => (missing, BUFFER_SIZE),
-    };
-    if !buffer.try_reclaim(needed) {
-        let mut larger = BytesMut::with_capacity(buffer.len() + wanted);
-        larger.extend_from_slice(buffer);
-        *buffer = larger;
-    }
-    wanted.min(buffer.capacity() - buffer.len())
-}

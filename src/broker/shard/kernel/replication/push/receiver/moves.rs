@@ -8,7 +8,6 @@ use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use futures_lite::future;
 
 use super::{Incoming, Receiver, Stream};
@@ -18,6 +17,7 @@ use crate::protocol::replication_stream::Outbox;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::push::follower;
 use crate::shard::kernel::replication::push::heartbeats::Heartbeats;
+use crate::shard::kernel::replication::push::inbox::Inbox;
 use crate::shard::kernel::replication::push::socket::{Halves, Socket, StreamError};
 use crate::types::ShardId;
 
@@ -30,7 +30,7 @@ pub(super) struct DetachedStream {
     pub(super) heartbeats: Heartbeats,
     pub(super) outbox: Outbox,
     /// Received bytes that are not decoded yet.
-    pub(super) unread: BytesMut,
+    pub(super) unread: Inbox,
 }
 
 impl DetachedStream {

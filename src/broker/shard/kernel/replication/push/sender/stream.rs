@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use futures_lite::future;
 
 use super::{Sender, Source};
@@ -20,6 +19,7 @@ use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::BrokenReplication;
 use crate::shard::kernel::replication::brokers::{Broker, unfenced};
 use crate::shard::kernel::replication::push::heartbeats::{Heartbeats, heartbeat_ms, probe_ms};
+use crate::shard::kernel::replication::push::inbox::Inbox;
 use crate::shard::kernel::replication::push::socket::{End, Halves, StreamError};
 use crate::shard::kernel::replication::push::window::Demand;
 use crate::types::KafkaErrorCode;
@@ -98,7 +98,7 @@ impl Outgoing {
         // The follower sends nothing until it has heard from the leader.
         socket.send_control(Control::Heartbeat);
         let reason = socket
-            .run(core, &mut halves, &mut BytesMut::new(), self)
+            .run(core, &mut halves, &mut Inbox::default(), self)
             .await;
         halves.2.close();
         reason
