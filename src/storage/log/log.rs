@@ -21,8 +21,8 @@ use super::write::write_window::WindowShare;
 use super::write::writer::WriteInFlight;
 use super::write::zero_ahead::Rate;
 use super::{
-    AppendPlan, BatchToAppend, BrokenRule, LogConfig, LogDirectory, LogError, LogProgress,
-    OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset, VerifyPace,
+    AppendPlan, BatchToAppend, BorrowedBatch, BrokenRule, LogConfig, LogDirectory, LogError,
+    LogProgress, OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset, VerifyPace,
 };
 use crate::io::{Notify, Permit, Reactor, Semaphore, WRITE_UNIT};
 use crate::log_state::{LogState, ProducerReset};
@@ -394,7 +394,7 @@ impl LogInner {
     }
 
     /// Adds a batch to the active segment, which has room for it and its offsets.
-    pub(super) fn push(self: &Rc<LogInner>, batch: BatchToAppend) {
+    pub(super) fn push(self: &Rc<LogInner>, batch: &BorrowedBatch<'_>) {
         assert!(
             batch.last_offset >= batch.base_offset,
             "a batch has records"
@@ -415,7 +415,7 @@ impl LogInner {
         if core.tail.is_predicted(batch.size())
             && let Some(positions) = self.directory.positions().filter(|_| !self.is_future)
         {
-            positions.appended(self.key(), &batch.body, position + size);
+            positions.appended(self.key(), batch.body, position + size);
         }
         core.tail.push(batch, active, position);
         core.appended_bytes += size;
@@ -518,6 +518,12 @@ impl Log {
     /// or closed log it does nothing: that was told. A transactional batch or a marker also updates
     /// [`Log::state`], which therefore must not be borrowed.
     pub fn append(&self, batch: BatchToAppend) {
+        self.append_borrowed(&batch.borrowed());
+    }
+
+    /// Like [`Log::append`].
+    #[doc(hidden)]
+    pub fn append_borrowed(&self, batch: &BorrowedBatch<'_>) {
         if self.inner.check_open().is_err() {
             return;
         }
@@ -533,7 +539,7 @@ impl Log {
             "a batch continues the log {}",
             inner.partition
         );
-        super::write::transactional::appending(inner, &batch);
+        super::write::transactional::appending(inner, batch);
         inner.push(batch);
     }
 

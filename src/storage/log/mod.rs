@@ -98,7 +98,7 @@ pub use space::space_budget::{SpaceBudget, SpaceClaims, SpaceLevel, default_rese
 pub use space::space_monitor::RESERVE_FILE;
 pub use stop::is_deleted_name;
 pub use stop::{DELETED_SUFFIX, LEADER_EPOCH_CHECKPOINT};
-pub use write::append_types::{AppendPlan, BatchToAppend, LogProgress, OnProgress};
+pub use write::append_types::{AppendPlan, BatchToAppend, BorrowedBatch, LogProgress, OnProgress};
 pub use write::disk_budget::DiskBudget;
 pub use write::positions::{PREDICTED_SIZE_MIN, Positions};
 pub use write::tail::COPIED_BODY_SIZE_MAX;

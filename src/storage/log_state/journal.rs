@@ -174,7 +174,7 @@ pub(crate) fn frame_header(
     let from_head = head.len().min(CRC_START);
     covered[FIELDS_SIZE..][..from_head].copy_from_slice(&head[..from_head]);
     covered[FIELDS_SIZE + from_head..].copy_from_slice(&body[..CRC_START - from_head]);
-    let crc = crc32c::crc32c(&covered);
+    let crc = crate::batch::checksum(&covered);
     covered[FIELDS_SIZE..][..4].copy_from_slice(&crc.to_be_bytes());
     array_at(&covered, 0)
 }

@@ -33,7 +33,11 @@ fn large_batches_survive_a_kill_with_and_without_a_copy() {
             &mut wire,
             "t",
             1,
-            &[POWER_SAFE, ("segment.bytes", "1048576")],
+            &[
+                POWER_SAFE,
+                ("segment.bytes", "1048576"),
+                ("retention.ms", "-1"),
+            ],
         );
         let sent = Vec::from_iter((0..24).map(value));
         for value in &sent {
@@ -57,12 +61,6 @@ fn large_batches_survive_a_kill_with_and_without_a_copy() {
 fn a_follower_writes_pushed_batches_without_a_copy() {
     let settings = [&NO_TIMEOUTS[..], &["shard.journal.route=small"]].concat();
     let mut cluster = TestCluster::start(3, &settings);
-    cluster.configure(
-        2,
-        &format!("metrics.listener={}", cluster.metrics_address(2)),
-    );
-    cluster.restart(2);
-    cluster.wait_for_brokers(1, &[1, 2, 3]);
     let topic = cluster.create_topic("t", &[&[1, 2]], &[POWER_SAFE, MIN_ISR_2]);
     cluster.wait_for_isr(&topic, 0, &[1, 2]);
     let mut sent = Vec::new();

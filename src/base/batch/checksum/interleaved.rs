@@ -8,8 +8,8 @@ use std::arch::x86_64::{
     _mm_clmulepi64_si128, _mm_crc32_u8, _mm_crc32_u64, _mm_cvtsi64_si128, _mm_cvtsi128_si64,
 };
 
-/// Below this size, lanes gain little.
-const SIZE_MIN: usize = 128;
+/// Each lane needs a word.
+const SIZE_MIN: usize = 3 * WORD_SIZE;
 
 /// Above this size, the higher throughput of `crc-fast` begins to outweigh its fixed cost.
 const SIZE_MAX: usize = 2048;

@@ -22,7 +22,7 @@ use crate::log::recovery::mixed::can_tear_into_gap;
 use crate::log::segment::extension;
 use crate::log::write::roll::{self, RELATIVE_OFFSET_MAX};
 use crate::log::write::transactional;
-use crate::log::{AppendPlan, BatchToAppend, Log, LogError, replay_with_aborts};
+use crate::log::{AppendPlan, BorrowedBatch, Log, LogError, replay_with_aborts};
 use crate::log_state::ProducerReset;
 use crate::types::{LeaderEpoch, Offset, Timestamp};
 
@@ -327,14 +327,15 @@ pub(in crate::log) fn append_batches(
         if batch.is_transactional() {
             transactional::applied(log, aborted);
         }
-        let placed = BatchToAppend {
+        let placed = BorrowedBatch {
             head: batch.head(batch.base_offset, batch.partition_leader_epoch),
-            body: owner.slice_ref(&batch.bytes()[HEAD_SIZE..]),
+            body: &batch.bytes()[HEAD_SIZE..],
+            buffer: owner,
             base_offset: batch.base_offset,
             last_offset: batch.last_offset(),
             max_timestamp: batch.max_timestamp,
         };
-        log.push(placed);
+        log.push(&placed);
     };
     for batch in BatchIter::new(records, CrcCheck::Skip) {
         loop {

@@ -31,6 +31,34 @@ impl BatchToAppend {
     pub fn size(&self) -> usize {
         HEAD_SIZE + self.body.len()
     }
+
+    pub(in crate::log) fn borrowed(&self) -> BorrowedBatch<'_> {
+        BorrowedBatch {
+            head: self.head,
+            body: &self.body,
+            buffer: &self.body,
+            base_offset: self.base_offset,
+            last_offset: self.last_offset,
+            max_timestamp: self.max_timestamp,
+        }
+    }
+}
+
+/// A [`BatchToAppend`] without its own reference to its memory, which other shards may share.
+pub struct BorrowedBatch<'a> {
+    pub head: [u8; HEAD_SIZE],
+    pub body: &'a [u8],
+    /// Contains `body`. The log keeps a reference to it, unless it copies the body.
+    pub buffer: &'a Bytes,
+    pub base_offset: Offset,
+    pub last_offset: Offset,
+    pub max_timestamp: Timestamp,
+}
+
+impl BorrowedBatch<'_> {
+    pub fn size(&self) -> usize {
+        HEAD_SIZE + self.body.len()
+    }
 }
 
 /// How far the records of a log have come. Told whenever one of it advances.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::append_types::BatchToAppend;
+use super::append_types::BorrowedBatch;
 use super::positions::PREDICTED_SIZE_MIN;
 use super::readers::Readers;
 use crate::batch::HEAD_SIZE;
@@ -99,7 +99,7 @@ impl Tail {
 
     pub(in crate::log) fn push(
         &mut self,
-        batch: BatchToAppend,
+        batch: &BorrowedBatch<'_>,
         segment: Rc<Segment>,
         position: u64,
     ) {
@@ -109,11 +109,12 @@ impl Tail {
             self.chunk = BytesMut::with_capacity(CHUNK_SIZE);
         }
         self.chunk.extend_from_slice(&batch.head);
-        let mut body = batch.body;
-        if small {
-            self.chunk.extend_from_slice(&body);
-            body = Bytes::new();
-        }
+        let body = if small {
+            self.chunk.extend_from_slice(batch.body);
+            Bytes::new()
+        } else {
+            batch.buffer.slice_ref(batch.body)
+        };
         self.batches.push_back(CachedBatch {
             head: self.chunk.split().freeze(),
             body,

@@ -3,19 +3,19 @@
 use std::rc::Rc;
 
 use crate::batch::{BatchHeader, BatchView, Decompressor, HEAD_SIZE, HEADER_SIZE};
-use crate::log::BatchToAppend;
+use crate::log::BorrowedBatch;
 use crate::log::aborts::aborted;
 use crate::log::log::LogInner;
 use crate::log::recovery::replay::{replay_data, replay_marker};
 use crate::log_state::AbortedTransaction;
 
-/// The position of the low byte of a batch's attributes in [`BatchToAppend::body`].
+/// The position of the low byte of a batch's attributes in [`BorrowedBatch::body`].
 const ATTRIBUTES_AT: usize = 22 - HEAD_SIZE;
 const TRANSACTIONAL: u8 = 1 << 4;
 
 /// Updates the producers for a leader's batch. The leader itself applies only the batches whose
 /// sequence it has checked, and so neither markers nor a coordinator's batches.
-pub(in crate::log) fn appending(log: &Rc<LogInner>, batch: &BatchToAppend) {
+pub(in crate::log) fn appending(log: &Rc<LogInner>, batch: &BorrowedBatch<'_>) {
     let attributes = batch.body.get(ATTRIBUTES_AT).copied().unwrap_or(0);
     if attributes & TRANSACTIONAL == 0 || batch.size() < HEADER_SIZE {
         return;
@@ -29,7 +29,7 @@ pub(in crate::log) fn appending(log: &Rc<LogInner>, batch: &BatchToAppend) {
     let mut state = log.state.borrow_mut();
     let mut entry = None;
     if header.is_control() {
-        if let Ok(marker) = BatchView::parse(&[&batch.head[..], &batch.body].concat()) {
+        if let Ok(marker) = BatchView::parse(&[&batch.head[..], batch.body].concat()) {
             entry = replay_marker(&mut Decompressor::new(), &marker, &mut state);
         }
     } else {
