@@ -9,15 +9,17 @@ from pathlib import Path
 from types import SimpleNamespace
 
 script = SimpleNamespace(**runpy.run_path(str(Path(__file__).parents[1] / "publish-results")))
+HEADLINES = script.MEMORY_HEADLINES + script.DISK_HEADLINES
 
 
-def part(name, disk_rate, reports=()):
+def part(name, disk_rate):
     host = {"cpu_model": "a", "core_count": 2, "kernel": "6", "build_profile": "release"}
     return {
         "host": host | {"file_system": "xfs on /dev/a"},
         "brokers": [{"name": "Kafka", "description": "Kafka 4, Java"}],
-        "workloads": [{"name": name, "reports": {"Kafka": reports}}],
-        "invalid": [f"{name} on Kafka: steal time, so that run is left out"],
+        "workloads": [{"name": name, "seconds": 20}],
+        "invalid": [],
+        "exclusions": [f"{name} on Kafka: steal time"],
         "warnings": [],
         "disk_mb_per_s": {"power-safe": [disk_rate]},
         "disk_overwrite_mb_per_s": {},
@@ -26,7 +28,7 @@ def part(name, disk_rate, reports=()):
 
 def merged(steady):
     with tempfile.TemporaryDirectory() as scratch:
-        parts = [steady, part("defaults-replicated", 300), part("defaults", 500)]
+        parts = [steady, part("defaults-replicated", 300), *[part("defaults", 500)] * 4]
         for name, contents in zip(script.PARTS, parts, strict=True):
             Path(scratch, f"{name}.json").write_text(json.dumps(contents))
         return script.merged(Path(scratch))
@@ -41,12 +43,26 @@ def rows(ratio, count=3):
             "values": {"Ringlog": {"median": 100 * ratio}, "Kafka": {"median": 100}},
             "ratios": {"Ringlog": {"median": ratio, "min": 0.1, "max": 9, "count": count}},
         }
-        for name, figure, _ in script.HEADLINES
+        for name, figure, _ in HEADLINES
     ]
 
 
-def table(summary):
-    return script.headline_text(merged(part("defaults", 400)) | {"summary": summary})
+def measured(summary, headlines=HEADLINES):
+    figures = {}
+    for name, figure, _ in headlines:
+        figures.setdefault(name, []).append(figure)
+    workloads = [
+        {"name": name, "figures": own, "seconds": 3, "reports": {"Kafka": []}}
+        for name, own in figures.items()
+    ]
+    result = merged(part("defaults", 400)) | {"summary": summary, "workloads": workloads}
+    script.drop_incomplete_rows(result)
+    return result
+
+
+def table(summary, headlines=HEADLINES):
+    result = measured(summary, headlines)
+    return script.headline_text(result, result, {"cold": 1.7, "warm": 0.4})
 
 
 class Parts(unittest.TestCase):
@@ -59,13 +75,9 @@ class Parts(unittest.TestCase):
         steady["host"]["build_profile"] = "quick"
         self.assertRaisesRegex(ValueError, "build_profile", merged, steady)
 
-    def test_an_invalid_run_of_kafka_counts_only_if_it_was_faster(self):
-        for rate, is_excluded in [(332, False), (200, True)]:
-            runs = [{"rate": {"mb_per_s": rate}, "is_excluded": True}, {"rate": {"mb_per_s": 275}}]
-            result = merged(part("defaults", 400, runs))
-            run = result["workloads"][0]["reports"]["Kafka"][0]
-            self.assertEqual(run["is_excluded"], is_excluded)
-            self.assertEqual("left out" in result["invalid"][0], is_excluded)
+    def test_exclusions_name_the_published_workload(self):
+        names = [it.split()[0] for it in merged(part("defaults", 400))["exclusions"]]
+        self.assertEqual(names, ["steady-defaults", "steady-defaults-replicated", "defaults"])
 
 
 class Headlines(unittest.TestCase):
@@ -81,16 +93,27 @@ class Headlines(unittest.TestCase):
     def test_the_disk_rate_spans_all_parts(self):
         self.assertIn("300 to 500 MB/s", table(rows(2)))
 
-    def test_a_kafka_without_a_valid_run_has_no_ratio(self):
+    def test_each_question_has_its_method_and_its_table(self):
+        pattern = "(?s)not the limit.*bench replay.*In memory.*disk give.*idempotent.*Backlog.*1.7"
+        self.assertRegex(table(rows(2)), pattern)
+
+    def test_a_figure_of_one_broker_is_dropped_and_listed(self):
         summary = rows(2)
         del summary[0]["values"]["Kafka"], summary[0]["ratios"]["Ringlog"]
-        self.assertIn("| 200 | no valid run |  |", table(summary))
+        result = measured(summary)
+        self.assertNotIn("mb_per_s", result["workloads"][0]["figures"])
+        self.assertIn("replay: mb_per_s has no ratio", result["exclusions"][-1])
 
-    def test_a_missing_row_is_an_error(self):
-        self.assertRaisesRegex(ValueError, "librdkafka-backlog", table, rows(2)[:-1])
+    def test_a_workload_without_a_valid_round_is_named_instead_of_shown(self):
+        self.assertNotIn("| Backlog", table(rows(2)[:-1]))
+        self.assertIn("no valid measurement for: Backlog", table(rows(2)[:-1]))
+        self.assertIn("backlog has no valid round", measured(rows(2)[:-1])["exclusions"][-1])
+
+    def test_a_workload_that_did_not_run_is_an_error(self):
+        self.assertRaisesRegex(ValueError, "backlog", table, rows(2)[:-1], HEADLINES[:-1])
 
     def test_the_chart_has_at_most_eight_rows(self):
-        self.assertLessEqual(sum(it[2] for it in script.HEADLINES), 8)
+        self.assertLessEqual(sum(it[2] for it in HEADLINES), 8)
 
 
 if __name__ == "__main__":
