@@ -173,6 +173,10 @@ fn produces_complete_in_the_order_of_their_offsets_and_equals_in_the_order_of_ar
     ] {
         waiting.push(required, later, name);
     }
+    let between = |after, through| Vec::from_iter(waiting.between(after, through).map(|it| *it.0));
+    assert_eq!(between(0, 9), ["first"]);
+    assert_eq!(between(5, 20), ["a", "retry of a", "b"]);
+    assert!(between(10, 10).is_empty() && between(30, 40).is_empty());
     assert_eq!(waiting.pop_through(4), None);
     let mut done = Vec::new();
     while let Some(name) = waiting.pop_through(20) {

@@ -210,3 +210,47 @@ fn a_request_for_several_partitions_is_answered_for_each() {
     }
     assert_eq!(end_offset(&mut wire, &topic, 4), 0);
 }
+
+/// Covers one owner and several, and batches in their own buffers, in the frame, and copied.
+#[test]
+fn many_batches_of_mixed_sizes_keep_their_order_beside_rejected_ones() {
+    let broker = TestBroker::start(&[]);
+    let mut wire = broker.connect();
+    for count in [1, 4] {
+        let topic = create(&mut wire, &format!("t{count}"), count, &[]);
+        let mut request = produce_request(PRODUCE_VERSION, ACKS_ALL, &topic, 0, None);
+        let template = request.topic_data[0].partition_data.remove(0);
+        let (mut stored, mut expected) = (vec![Vec::new(); count as usize], Vec::new());
+        for number in 0..200 {
+            let size = match number {
+                0..6 | 50 => 300_000,
+                60..70 => 5000,
+                _ => 10,
+            };
+            let (index, value) = (number % count, format!("{number}{}", "x".repeat(size)));
+            let mut records = batch(&[value.as_str()]);
+            if number % 7 == 3 || number > 150 {
+                records = changed(&records, |batch| batch[16] = 0);
+                expected.push((index, code(ErrorCode::InvalidRecord), -1));
+            } else {
+                expected.push((index, 0, stored[index as usize].len() as i64));
+                stored[index as usize].push(value);
+            }
+            let data = template
+                .clone()
+                .with_index(index)
+                .with_records(Some(records));
+            request.topic_data[0].partition_data.push(data);
+        }
+        let response = wire.call(PRODUCE_VERSION, &request);
+        let results = response.responses[0].partition_responses.iter();
+        let results = results.map(|it| (it.index, it.error_code, it.base_offset));
+        assert_eq!(Vec::from_iter(results), expected);
+        for (index, stored) in (0..).zip(stored) {
+            assert!(
+                values(&mut wire, &topic, index) == stored,
+                "partition {index}"
+            );
+        }
+    }
+}

@@ -26,7 +26,6 @@
 //! TRANSACTION_ABORTABLE in v11.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -52,8 +51,8 @@ use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed};
 use crate::server::quotas::throttle_time_ms;
 use crate::shard::{
-    EntryState, ListOffsetsItem, ProduceBatch, ProduceEntries, ProduceEntry, ProduceResult,
-    TopicView, Transaction,
+    BatchLocation, EntryState, ListOffsetsItem, ProduceBatch, ProduceEntries, ProduceEntry,
+    ProduceResult, TopicView, Transaction,
 };
 use crate::types::{KafkaErrorCode, Monotonic, PartitionIndex, TopicIdPartition, error_name};
 
@@ -92,13 +91,14 @@ struct Rejections {
 
 /// Ends when the batches are on their way to the owners of their partitions: until then the
 /// connection's next request is not looked at.
-pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+pub(super) async fn handle(call: Call, mut body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request_size = body.size();
     call.node.shard.produce_request_received(request_size);
+    let batches = body.take_batches();
     let request = body.parse_produce();
     call.lap(RequestStage::Decode);
     let request = request.map_err(|error| malformed(&call.header, error))?;
-    let (mut entries, rejections) = validate_all(&call, &request).await;
+    let (mut entries, rejections) = validate_all(&call, &request, batches).await;
     let transaction = transaction_of(&call, &request, &entries, rejections.has_transactional);
     let mut response = Response {
         acks: request.acks,
@@ -110,10 +110,17 @@ pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture,
             let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
             let entries = ProduceEntries {
                 entries,
+                frame_size: request.bytes.len(),
                 frame: request.bytes,
-                request_size,
             };
-            Ok(send(call, entries, transaction, timeout, response))
+            Ok(send(
+                call,
+                entries,
+                request_size,
+                transaction,
+                timeout,
+                response,
+            ))
         }
         Err((error, message)) => {
             let result = ProduceResult::failed(error, Some(message.to_owned()));
@@ -126,8 +133,14 @@ pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture,
     }
 }
 
-/// Returns an entry for each partition of the request, with a valid batch or an error.
-async fn validate_all(call: &Call, request: &ProduceBody) -> (Vec<ProduceEntry>, Rejections) {
+/// Returns an entry for each partition of the request, with a valid batch or an error. `batches`
+/// has the records of the first partitions, if they were received into buffers of their own.
+async fn validate_all(
+    call: &Call,
+    request: &ProduceBody,
+    batches: Vec<Bytes>,
+) -> (Vec<ProduceEntry>, Rejections) {
+    let mut batches = batches.into_iter().map(BatchLocation::Own);
     let mut entries = Vec::with_capacity(request.partitions.len());
     let mut rejections = Rejections::default();
     let (reactor, frame) = (&call.node.reactor, &request.bytes);
@@ -136,20 +149,24 @@ async fn validate_all(call: &Call, request: &ProduceBody) -> (Vec<ProduceEntry>,
         let view = find_topic(call, topic);
         let topic_id = view.as_ref().map_or(topic.topic_id, |it| it.topic_id);
         for data in &request.partitions[topic.partitions.clone()] {
-            let (index, records) = (entries.len(), || data.records.clone());
+            let index = entries.len();
+            assert!(batches.len() == 0 || data.records.is_empty());
+            let sent = batches
+                .next()
+                .unwrap_or_else(|| BatchLocation::Frame(data.records.clone()));
             let state = match check_partition(&view, data.index, request.acks) {
-                Ok(view) => match validate_here(call, view, frame, records()) {
+                Ok(view) => match validate_here(call, view, frame, &sent) {
                     Ok(batch) => EntryState::Valid(batch),
                     Err(error) => {
                         // Boxed, to keep the future of every request small.
-                        let again = validate_again(call, view, frame.slice(records()), error);
+                        let again = validate_again(call, view, sent.slice(frame), error);
                         match Box::pin(again).await {
-                            Ok(batch) => EntryState::Valid(batch.into()),
+                            Ok(batch) => EntryState::Valid(ProduceBatch::of(&batch, &sent, frame)),
                             Err(faults) => rejections.add_invalid(index, faults),
                         }
                     }
                 },
-                Err(error) => rejections.add_unvalidated(&frame[records()], error),
+                Err(error) => rejections.add_unvalidated(sent.bytes(frame), error),
             };
             let is_timed = index % UNTIMED_COUNT_MAX == UNTIMED_COUNT_MAX - 1
                 || !matches!(&state, EntryState::Valid(batch) if is_quick(&batch.header));
@@ -164,6 +181,7 @@ async fn validate_all(call: &Call, request: &ProduceBody) -> (Vec<ProduceEntry>,
             }
         }
     }
+    assert_eq!(batches.len(), 0, "each batch has a partition");
     (entries, rejections)
 }
 
@@ -175,6 +193,7 @@ fn is_quick(header: &BatchHeader) -> bool {
 fn send(
     call: Call,
     request: ProduceEntries,
+    request_size: usize,
     transaction: Option<Transaction>,
     timeout: Duration,
     response: Response,
@@ -194,7 +213,7 @@ fn send(
         call.session
             .produce_window
             .borrow_mut()
-            .admit(now, request.request_size, time_max);
+            .admit(now, request_size, time_max);
     }
     let has_several_directories = call.node.config.log_dirs.len() > 1;
     let partitions = has_several_directories.then(|| partitions.collect());
@@ -328,18 +347,14 @@ fn validate_here(
     call: &Call,
     view: &TopicView,
     frame: &Bytes,
-    records: Range<usize>,
+    sent: &BatchLocation,
 ) -> Result<ProduceBatch, BatchError> {
     let (shard, mut limits) = (&call.node.shard, limits_of(call, view));
     limits.decompressed_size_max = limits.decompressed_size_max.min(UNPACKED_HERE_SIZE_MAX);
     let size_max = || shard.decompressed_record_size_max(view.topic_id);
-    let sent = frame.slice(records.clone());
-    let batch = shard.with_decompressor(|it| validate_within(&sent, &limits, &size_max, it))?;
-    if batch.bytes().as_ptr() == sent.as_ptr() {
-        Ok(ProduceBatch::in_frame(*batch.header(), records))
-    } else {
-        Ok(batch.into())
-    }
+    let records = sent.slice(frame);
+    let batch = shard.with_decompressor(|it| validate_within(&records, &limits, &size_max, it))?;
+    Ok(ProduceBatch::of(&batch, sent, frame))
 }
 
 /// Repeats a failed validation outside the event loop, if the batch was too large to decompress

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::replica::{ProduceResult, Replica};
 use crate::batch::{BatchHeader, HEAD_SIZE, ValidatedBatch};
-use crate::log::{AppendPlan, BatchToAppend, Log};
+use crate::log::{AppendPlan, BorrowedBatch, Log};
 use crate::log_state::TransactionStatus;
 use crate::metrics::ShardCounter;
 use crate::partition::Acks;
@@ -130,7 +130,7 @@ impl<'a> From<&'a ValidatedBatch> for BatchRef<'a> {
     }
 }
 
-impl BatchRef<'_> {
+impl<'a> BatchRef<'a> {
     pub(super) fn plan(self) -> AppendPlan {
         AppendPlan {
             size: self.bytes.len(),
@@ -139,11 +139,12 @@ impl BatchRef<'_> {
         }
     }
 
-    pub(super) fn to_append(self, base_offset: Offset, epoch: LeaderEpoch) -> BatchToAppend {
+    pub(super) fn to_append(self, base_offset: Offset, epoch: LeaderEpoch) -> BorrowedBatch<'a> {
         assert_eq!(self.bytes.len(), self.header.size_in_bytes());
-        BatchToAppend {
+        BorrowedBatch {
             head: self.header.head(base_offset, epoch),
-            body: self.buffer.slice_ref(&self.bytes[HEAD_SIZE..]),
+            body: &self.bytes[HEAD_SIZE..],
+            buffer: self.buffer,
             base_offset,
             last_offset: base_offset + i64::from(self.header.last_offset_delta),
             max_timestamp: self.header.max_timestamp,

@@ -248,14 +248,14 @@ impl Shard {
         clock: StageClock,
     ) -> impl Future<Output = Option<Produced>> + use<> {
         let (mut entries, transaction) = (request.entries, transaction.map(Arc::new));
-        let (frame, request_size) = (request.frame, request.request_size);
-        let part_min = self.part_min(size_of(&entries), request_size);
+        let (frame, frame_size) = (request.frame, request.frame_size);
+        let part_min = self.part_min(size_in_frame(&entries), frame_size);
         let send = |owner: ShardId, mut entries: Vec<ProduceEntry>, frame: Bytes| {
             // The owner may yet reject the other batches of its part.
-            let slice_size_min = if size_of(&entries) < part_min {
+            let slice_size_min = if size_in_frame(&entries) < part_min {
                 usize::MAX
             } else {
-                request_size / SLICES_OF_REQUEST_MAX
+                frame_size / SLICES_OF_REQUEST_MAX
             };
             detach_below(slice_size_min, &mut entries, &frame);
             let transaction = transaction.clone();
@@ -322,24 +322,24 @@ impl Shard {
     /// An owner that gets fewer bytes of a request than this gets copies: a slice keeps the whole
     /// request in memory for as long as the tail of its log has it, and the tail's budget counts
     /// only the slice. Where most of a request was refused all get copies.
-    fn part_min(&self, accepted_size: usize, request_size: usize) -> usize {
-        match accepted_size < request_size / 2 {
+    fn part_min(&self, accepted_size: usize, frame_size: usize) -> usize {
+        match accepted_size < frame_size / 2 {
             true => usize::MAX,
-            false => request_size / 2 / self.core.reactor.shard_count(),
+            false => frame_size / 2 / self.core.reactor.shard_count(),
         }
     }
 }
 
-fn size_of(entries: &[ProduceEntry]) -> usize {
+fn size_in_frame(entries: &[ProduceEntry]) -> usize {
     let batches = entries.iter().filter_map(ProduceEntry::batch);
-    batches.map(|it| it.header.size_in_bytes()).sum()
+    batches.map(|it| it.size_in_frame()).sum()
 }
 
 /// Copies the batches below `size` out of the frame, except those that the log copies itself.
 fn detach_below(size: usize, entries: &mut [ProduceEntry], frame: &Bytes) {
     for entry in entries {
         if let EntryState::Valid(batch) = &mut entry.state
-            && (COPIED_BODY_SIZE_MAX + 1..size).contains(&batch.header.size_in_bytes())
+            && (COPIED_BODY_SIZE_MAX + 1..size).contains(&batch.size_in_frame())
         {
             batch.detach(frame);
         }

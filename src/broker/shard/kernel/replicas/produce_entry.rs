@@ -17,19 +17,23 @@ use crate::types::{KafkaErrorCode, TopicIdPartition};
 pub(crate) struct ProduceEntries {
     pub(crate) entries: Vec<ProduceEntry>,
     pub(crate) frame: Bytes,
-    /// The memory that a slice of the request keeps allocated.
-    pub(crate) request_size: usize,
+    /// The memory that a batch keeps allocated unless it has its own buffer.
+    pub(crate) frame_size: usize,
 }
 
 impl ProduceEntries {
-    pub(in crate::shard) fn of_items(items: Vec<ProduceItem>, request_size: usize) -> Self {
-        let entries = items
-            .into_iter()
-            .map(|it| ProduceEntry::new(it.partition, EntryState::Valid(it.batch.into())));
+    pub(in crate::shard) fn of_items(items: Vec<ProduceItem>, frame_size: usize) -> Self {
+        let entries = items.into_iter().map(|ProduceItem { partition, batch }| {
+            let (header, location) = (*batch.header(), BatchLocation::Slice(batch.bytes().clone()));
+            ProduceEntry::new(
+                partition,
+                EntryState::Valid(ProduceBatch { header, location }),
+            )
+        });
         ProduceEntries {
             entries: entries.collect(),
             frame: Bytes::new(),
-            request_size,
+            frame_size,
         }
     }
 }
@@ -105,46 +109,71 @@ impl ProduceEntry {
 /// A validated batch of a request.
 pub(crate) struct ProduceBatch {
     pub(crate) header: BatchHeader,
-    location: Location,
+    pub(crate) location: BatchLocation,
 }
 
-enum Location {
+/// Where the records of a request's partition are. Methods need the frame of that request.
+#[derive(Clone)]
+pub(crate) enum BatchLocation {
     Frame(Range<usize>),
-    Buffer(Bytes),
+    /// A part of a frame that only the caller of `Shard::produce` has.
+    Slice(Bytes),
+    Own(Bytes),
 }
 
-impl From<ValidatedBatch> for ProduceBatch {
-    fn from(batch: ValidatedBatch) -> ProduceBatch {
-        ProduceBatch {
-            header: *batch.header(),
-            location: Location::Buffer(batch.bytes().clone()),
+impl BatchLocation {
+    pub(crate) fn bytes<'a>(&'a self, frame: &'a Bytes) -> &'a [u8] {
+        match self {
+            BatchLocation::Frame(range) => &frame[range.clone()],
+            BatchLocation::Slice(buffer) | BatchLocation::Own(buffer) => buffer,
         }
+    }
+
+    fn buffer<'a>(&'a self, frame: &'a Bytes) -> &'a Bytes {
+        match self {
+            BatchLocation::Frame(_) => frame,
+            BatchLocation::Slice(buffer) | BatchLocation::Own(buffer) => buffer,
+        }
+    }
+
+    /// Returns the records with a reference of their own.
+    pub(crate) fn slice(&self, frame: &Bytes) -> Bytes {
+        self.buffer(frame).slice_ref(self.bytes(frame))
     }
 }
 
 impl ProduceBatch {
-    pub(crate) fn in_frame(header: BatchHeader, range: Range<usize>) -> ProduceBatch {
+    /// Takes the result of validating the records at `sent`, which may be a rewritten copy.
+    pub(crate) fn of(batch: &ValidatedBatch, sent: &BatchLocation, frame: &Bytes) -> ProduceBatch {
+        let location = if batch.bytes().as_ptr() == sent.bytes(frame).as_ptr() {
+            sent.clone()
+        } else {
+            BatchLocation::Own(batch.bytes().clone())
+        };
         ProduceBatch {
-            header,
-            location: Location::Frame(range),
+            header: *batch.header(),
+            location,
         }
     }
 
-    /// Borrows the batch. `frame` must be that of its request.
     pub(super) fn within<'a>(&'a self, frame: &'a Bytes) -> BatchRef<'a> {
-        let (buffer, bytes) = match &self.location {
-            Location::Frame(range) => (frame, &frame[range.clone()]),
-            Location::Buffer(buffer) => (buffer, &buffer[..]),
-        };
         BatchRef {
             header: &self.header,
-            bytes,
-            buffer,
+            bytes: self.location.bytes(frame),
+            buffer: self.location.buffer(frame),
+        }
+    }
+
+    pub(super) fn size_in_frame(&self) -> usize {
+        match &self.location {
+            BatchLocation::Frame(range) => range.len(),
+            BatchLocation::Slice(slice) => slice.len(),
+            BatchLocation::Own(_) => 0,
         }
     }
 
     /// Copies the batch, so that it does not keep the frame in memory.
     pub(super) fn detach(&mut self, frame: &Bytes) {
-        self.location = Location::Buffer(Bytes::copy_from_slice(self.within(frame).bytes));
+        self.location = BatchLocation::Own(Bytes::copy_from_slice(self.location.bytes(frame)));
     }
 }
