@@ -64,5 +64,5 @@ pub use header::{
 pub use record::{Header, Headers, Record, RecordIter};
 pub use rewrite::{empty_batch, gap_batch, write_placeholder, write_retained};
 pub use scan::{BatchIter, CrcCheck, ScanEnd};
-pub use validate::validate_within;
 pub use validate::{ProduceLimits, ValidatedBatch, faulty_records, validate_produce};
+pub use validate::{Validation, validate_in_place, validate_within};

@@ -167,6 +167,37 @@ pub fn validate_within(
     record_size_max: &dyn Fn() -> usize,
     decompressor: &mut Decompressor,
 ) -> Result<ValidatedBatch, BatchError> {
+    match validate_in_place(records, limits, record_size_max, decompressor)? {
+        Validation::Unchanged {
+            header,
+            max_timestamp_delta,
+        } => Ok(ValidatedBatch::new(
+            header,
+            records.clone(),
+            max_timestamp_delta,
+        )),
+        Validation::Rewritten(batch) => Ok(batch),
+    }
+}
+
+/// How a valid batch is to be stored.
+pub enum Validation {
+    /// As the producer sent it.
+    Unchanged {
+        header: BatchHeader,
+        max_timestamp_delta: i32,
+    },
+    /// With other timestamps or another codec.
+    Rewritten(ValidatedBatch),
+}
+
+/// Like [`validate_within`], but takes no reference to the buffer of `records`.
+pub fn validate_in_place(
+    records: &[u8],
+    limits: &ProduceLimits,
+    record_size_max: &dyn Fn() -> usize,
+    decompressor: &mut Decompressor,
+) -> Result<Validation, BatchError> {
     let batch = BatchView::parse(records)?;
     let rest = records.len() - batch.size_in_bytes();
     if rest > 0 {
@@ -193,10 +224,11 @@ pub fn validate_within(
         rules.size_max = record_size_max();
     }
     if let Some(target) = limits.compression.filter(|target| target.codec != codec) {
-        return recompressed(&batch, target, limits, &rules, decompressor);
+        return recompressed(&batch, target, limits, &rules, decompressor)
+            .map(Validation::Rewritten);
     }
     let summary = check_records(&batch, codec, limits, &rules, decompressor)?;
-    Ok(stamped(records, &batch, limits, summary))
+    Ok(stamped(&batch, limits, summary))
 }
 
 fn check_header(header: &BatchHeader) -> Result<(), BatchError> {
@@ -299,26 +331,19 @@ pub(super) fn stored_timestamps(
 }
 
 /// The batch with the timestamps that are to be stored.
-fn stamped(
-    records: &Bytes,
-    batch: &BatchView<'_>,
-    limits: &ProduceLimits,
-    summary: RecordSummary,
-) -> ValidatedBatch {
+fn stamped(batch: &BatchView<'_>, limits: &ProduceLimits, summary: RecordSummary) -> Validation {
     let (max_timestamp, max_timestamp_delta) = stored_timestamps(limits, summary);
     let header = *batch.header();
     let is_as_sent =
         limits.timestamp_type == header.timestamp_type() && header.max_timestamp == max_timestamp;
-    let (header, bytes) = if is_as_sent {
-        (header, records.clone())
-    } else {
-        rewrite_timestamps(batch, limits.timestamp_type, max_timestamp)
-    };
-    ValidatedBatch {
-        header,
-        bytes,
-        max_timestamp_delta,
+    if is_as_sent {
+        return Validation::Unchanged {
+            header,
+            max_timestamp_delta,
+        };
     }
+    let (header, bytes) = rewrite_timestamps(batch, limits.timestamp_type, max_timestamp);
+    Validation::Rewritten(ValidatedBatch::new(header, bytes, max_timestamp_delta))
 }
 
 #[cfg(test)]

@@ -34,8 +34,8 @@ use futures_lite::future;
 use super::produce_transaction::{report, transaction_of};
 use super::topology::LeaderHints;
 use crate::batch::{
-    BatchError, BatchHeader, Codec, Decompressor, ProduceLimits, ValidatedBatch, faulty_records,
-    validate_within,
+    BatchError, BatchHeader, Codec, Decompressor, ProduceLimits, ValidatedBatch, Validation,
+    faulty_records, validate_in_place, validate_within,
 };
 use crate::metadata::is_internal_topic;
 use crate::metrics::RequestStage;
@@ -352,9 +352,14 @@ fn validate_here(
     let (shard, mut limits) = (&call.node.shard, limits_of(call, view));
     limits.decompressed_size_max = limits.decompressed_size_max.min(UNPACKED_HERE_SIZE_MAX);
     let size_max = || shard.decompressed_record_size_max(view.topic_id);
-    let records = sent.slice(frame);
-    let batch = shard.with_decompressor(|it| validate_within(&records, &limits, &size_max, it))?;
-    Ok(ProduceBatch::of(&batch, sent, frame))
+    let records = sent.bytes(frame);
+    match shard.with_decompressor(|it| validate_in_place(records, &limits, &size_max, it))? {
+        Validation::Unchanged { header, .. } => Ok(ProduceBatch {
+            header,
+            location: sent.clone(),
+        }),
+        Validation::Rewritten(batch) => Ok(ProduceBatch::of(&batch, sent, frame)),
+    }
 }
 
 /// Repeats a failed validation outside the event loop, if the batch was too large to decompress
