@@ -18,7 +18,7 @@ pub fn owner_shard(topic_id: TopicId, partition: PartitionIndex, shard_count: u1
         (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME)
     });
     // The high half: the low bits of an FNV hash mix poorly.
-    let first = (hash >> 32) % u64::from(shard_count);
+    let first = hash >> 32;
     let shard = (first + partition as u64) % u64::from(shard_count);
     ShardId(shard as u16)
 }

@@ -254,6 +254,17 @@ impl Leader {
         writes.chain(commits).map(|(it, end)| (it.ticket, end))
     }
 
+    /// Prefetches the separate allocations that an append uses.
+    #[doc(hidden)]
+    #[inline]
+    pub fn prefetch(&self) {
+        self.waiting_for_write.prefetch_end();
+        self.waiting_for_commit.prefetch_end();
+        if let Some(follower) = self.followers().first() {
+            crate::types::prefetch(std::ptr::from_ref(follower));
+        }
+    }
+
     /// Returns the number of batches that wait for their acknowledgement.
     #[doc(hidden)]
     pub fn waiting_count(&self) -> usize {

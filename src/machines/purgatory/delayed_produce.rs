@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::types::{Monotonic, Offset};
+use crate::types::{Monotonic, Offset, prefetch};
 
 /// Waiters in the order of the offset that they wait for: completing them costs no look at those
 /// that stay. Lives in a partition's leader; each waiter's request holds a memory permit of the
@@ -56,13 +56,28 @@ impl<T> DelayedProduce<T> {
         self.waiters.insert(index, waiter);
     }
 
+    /// Prefetches where the next [`DelayedProduce::push`] will probably write.
+    #[inline]
+    pub(crate) fn prefetch_end(&self) {
+        let (first, wrapped) = self.waiters.as_slices();
+        let last = if wrapped.is_empty() { first } else { wrapped };
+        if self.waiters.capacity() > 0 {
+            prefetch(last.as_ptr_range().end);
+        }
+    }
+
     /// The next waiter that is content with everything below `end_offset` being there.
     pub fn pop_through(&mut self, end_offset: Offset) -> Option<T> {
         let first = self.waiters.front()?;
         if first.required_offset > end_offset {
             return None;
         }
-        self.waiters.pop_front().map(|waiter| waiter.value)
+        let waiter = self.waiters.pop_front()?;
+        if self.waiters.is_empty() {
+            // Returns to the start of the buffer, so that a short queue reuses its cache lines.
+            self.waiters.clear();
+        }
+        Some(waiter.value)
     }
 
     /// Returns whether [`DelayedProduce::pop_through`] would return a waiter.

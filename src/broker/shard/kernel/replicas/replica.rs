@@ -201,7 +201,7 @@ impl Replica {
         self.changed.prefetch();
         if self.is_leader() {
             self.recipients.borrow().prefetch();
-            prefetch(self.leader().followers().as_ptr());
+            self.leader().prefetch();
         }
     }
 
