@@ -92,6 +92,9 @@ def configure() -> None:
     """Keeps Podman's state in the working directory and this process's namespaces."""
     assert os.getpid() == 2, "this process must be the first child in new namespaces"
     output("ip", "link", "set", "lo", "up")
+    # A bridge's MAC address can change when a container leaves. Unless it is announced, the other
+    # containers cannot reach the name server for up to a minute.
+    Path("/proc/sys/net/ipv4/conf/all/arp_notify").write_text("1")
     for path in ["/run", "/dev/shm", "/var/lib", "/var/cache"]:
         output("mount", "-t", "tmpfs", "none", path)
     work, (_, file_count) = Path.cwd(), resource.getrlimit(resource.RLIMIT_NOFILE)
