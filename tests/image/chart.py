@@ -154,7 +154,8 @@ def helm() -> None:
         namespace = resource("Namespace", "test")
         namespace["metadata"]["labels"] = {"pod-security.kubernetes.io/enforce": "restricted"}
         accepted("/api/v1/namespaces", namespace)
-        plain = install("plain")
+        plain = install("plain", r"--set=config.broker\.rack=null")
+        assert "broker.rack" not in plain[0]["data"]["server.properties"]
         secure = install("secure", "--set=tls.secretName=tls,sasl.secretName=sasl")
 
     podman("network", "create", "--subnet=10.90.0.0/24", "pods")

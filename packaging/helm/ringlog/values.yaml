@@ -17,7 +17,7 @@ resources:
     cpu: "2"
     memory: 2Gi
 
-# Broker settings, which override the chart's.
+# Broker settings, which override the chart's. A null value removes a setting.
 config:
   default.replication.factor: 3
   min.insync.replicas: 2

@@ -47,6 +47,10 @@ sasl.mechanism.controller.protocol: PLAIN
 {{- if or (kindIs "map" $value) (kindIs "slice" $value) }}
 {{- fail (printf "config.%s must be a single value; with --set, write dots in keys as \\." $key) }}
 {{- end }}
+{{- if kindIs "invalid" $value }}
+{{- $_ := unset $settings $key }}
+{{- continue }}
+{{- end }}
 {{- /* Without toJson, a large number would be printed with an exponent. */}}
 {{- $_ := kindIs "string" $value | ternary $value (toJson $value) | set $settings $key }}
 {{- end }}
