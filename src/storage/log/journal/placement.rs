@@ -150,7 +150,7 @@ pub(in crate::log) fn place(log: &Rc<LogInner>) {
     let is_power_safe = log.flushes_before_ack();
     let router = &log.directory.journal_state().router;
     let backlog_size = core.appended_bytes - core.placement.durable.bytes;
-    let is_bulk = !router.allows_backlog(log.reactor.recent(), backlog_size);
+    let is_bulk = !router.allows_backlog(backlog_size);
     let journal = log.directory.journal().filter(|_| {
         // Acknowledged batches must not depend on space that the disk may not have.
         let is_held = log.directory.is_low_on_space() || log.transactions.awaits_format.get();

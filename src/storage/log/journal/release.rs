@@ -23,9 +23,6 @@ const GENERATION_DIVISOR: u64 = 8;
 /// rest of the ring takes appends meanwhile.
 pub(super) const KEPT_DIVISOR: u64 = 2;
 
-/// Bulk needs no time to gather, and fills more of the ring during a release.
-const BULK_KEPT_DIVISOR: u64 = 8;
-
 /// A generation is released at this age, if checkpoints have stored its batches by then.
 const AGE_MIN: Duration = Duration::from_secs(10);
 
@@ -208,14 +205,9 @@ impl Journal {
         let wanted = generations.wanted_number.get();
         let wanted = wanted.saturating_sub(generations.first_number.get()) as usize;
         let ended_count = queue.iter().filter(|it| it.ends.is_some()).count();
-        let kept_divisor = if directory.journal_state().router.takes_bulk(now) {
-            BULK_KEPT_DIVISOR
-        } else {
-            KEPT_DIVISOR
-        };
         let is_displaced = |ends: [u64; 2]| {
             let mut rings = generations.last_ends.get().into_iter().zip(ends);
-            rings.any(|(last, end)| last - end >= self.ring_size() / kept_divisor)
+            rings.any(|(last, end)| last - end >= self.ring_size() / KEPT_DIVISOR)
         };
         let is_due = |it: &&Generation| it.ends.is_some_and(is_displaced) || it.has_expired(now);
         let rings_size = self.ring_size() * directory.reactor().shard_count() as u64;

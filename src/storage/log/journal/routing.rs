@@ -26,9 +26,6 @@ pub(super) const BACKLOG_SIZE_MAX: u64 = 256 << 10;
 /// to new blocks takes two or three, and may wait as long for its log's previous one.
 const DISTANT_ROUND_TRIPS: Range<f64> = 2.0..12.0;
 
-/// The bulk has ended if a shard has reported nothing for this long.
-const BULK_PAUSE_MAX: Duration = Duration::from_secs(1);
-
 /// How often a shard adds its measurements, and how often their sum is judged.
 const REPORT_INTERVAL: Duration = Duration::from_millis(10);
 const INTERVAL: Duration = Duration::from_millis(150);
@@ -152,15 +149,9 @@ impl Router {
         }
     }
 
-    /// Returns whether the journal takes bulk, to save round trips to a distant disk. Small batches
-    /// alone never change the route, so it counts only while others are reported.
-    pub(super) fn takes_bulk(&self, now: Monotonic) -> bool {
-        self.route.get() == Route::All && now.since(self.reported_at.get()) < BULK_PAUSE_MAX
-    }
-
     /// Returns whether a log may use the journal while `size` of its bytes wait for a flush.
-    pub(super) fn allows_backlog(&self, now: Monotonic, size: u64) -> bool {
-        size <= BACKLOG_SIZE_MAX || self.takes_bulk(now)
+    pub(super) fn allows_backlog(&self, size: u64) -> bool {
+        size <= BACKLOG_SIZE_MAX || self.route.get() == Route::All
     }
 
     /// Notes that the direct ring has grown by `size` bytes.
