@@ -22,9 +22,8 @@ use crate::log::space::space_wait::is_out_of_space;
 /// An allocation costs as much as one write on a worker, so it must serve many.
 const AHEAD_WRITE_COUNT: u64 = 16;
 
-/// It also drains the writes in flight, so a fast log gets half a second, up to this size for
-/// each write that it may have in flight.
-const RATE_STEP_PER_WRITE_MAX: u64 = 4 << 20;
+/// It also drains the writes in flight, so a fast log gets half a second, up to this size.
+const RATE_STEP_MAX: u64 = 64 << 20;
 
 /// A file grows by at most its own size, and by at least this.
 const STEP_MIN: u64 = 256 << 10;
@@ -49,8 +48,7 @@ pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
         return;
     };
     let submitted = align_up(segment.submitted_position.get());
-    let step_max = RATE_STEP_PER_WRITE_MAX * log.directory.write_window().log_writes_max() as u64;
-    let by_rate = (zero_ahead::bytes_per_second(log) / 2).min(step_max);
+    let by_rate = (zero_ahead::bytes_per_second(log) / 2).min(RATE_STEP_MAX);
     let target = submitted.min(by_rate.max(log.mean_write_size.get() * AHEAD_WRITE_COUNT));
     let from = align_up(file.size()).max(submitted);
     let to = align_down((from + target).min(log.config.borrow().segment_size_max));

@@ -48,10 +48,6 @@ const SHRINKING: usize = 4;
 /// The growth on a disk whose own latency sets the target. Its window turns over less often.
 const HIGH_LATENCY_GROWTH: usize = 1 << 20;
 
-/// A disk with a high latency gets this many writes of one log at a time, even if they are short.
-const HIGH_LATENCY_LOG_WRITE_COUNT: usize = 16;
-const LOG_WRITES_MAX: usize = 64;
-
 /// So many writes have room at the same time.
 const WRITES_MIN: usize = 4;
 
@@ -187,14 +183,6 @@ impl WriteWindow {
     /// Returns how soon a bulk write is durable without a queue: at least a round trip.
     pub(super) fn base_latency(&self) -> Option<Duration> {
         self.base_latency.get().longest()
-    }
-
-    /// Returns how many writes one log may have in flight. The last one does not fit if all have
-    /// the largest size, because only a log that waits makes the window grow.
-    pub(super) fn log_writes_max(&self) -> usize {
-        let count_min = high_latency_target(self.base_latency())
-            .map_or(WRITES_MIN, |_| HIGH_LATENCY_LOG_WRITE_COUNT);
-        (self.limit() / self.write_size_max() as usize + 1).clamp(count_min, LOG_WRITES_MAX)
     }
 
     /// Takes room for a write; `false` makes the log wait its turn. Small ones do not wait behind

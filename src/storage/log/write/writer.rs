@@ -29,6 +29,9 @@ use crate::metrics::Distribution;
 /// Bytes of one write at most: beyond 1 MiB the device gains nothing.
 pub(in crate::log) const WRITE_SIZE_MAX: u64 = 1 << 20;
 
+/// The writes of one log at a time. The write window usually allows fewer.
+const IN_FLIGHT_COUNT_MAX: usize = 64;
+
 /// While other writes of the log are in flight, less than this waits for them: more batches will
 /// share the next write.
 const PIPELINED_WRITE_SIZE_MIN: u64 = 128 << 10;
@@ -112,7 +115,6 @@ impl Plan {
 /// What bounds the next write.
 struct Limits {
     write_size_max: u64,
-    in_flight_max: usize,
     /// As in [`within_unflushed`].
     unflushed_max: u64,
     /// What tests break.
@@ -129,7 +131,6 @@ impl Limits {
         };
         Limits {
             write_size_max: directory.write_window().write_size_max(),
-            in_flight_max: directory.write_window().log_writes_max(),
             unflushed_max,
             may_overlap: directory.breaks(BrokenRule::OverlapsWrites),
         }
@@ -194,7 +195,7 @@ fn plan_write(core: &Core, wanted_size: u64, limits: &Limits) -> Option<Plan> {
     let first = core.tail.get(core.submit_number)?;
     let segment = &first.segment;
     let file = segment.open_file()?;
-    if core.in_flight.len() >= limits.in_flight_max || is_sealing_behind(core, segment) {
+    if core.in_flight.len() >= IN_FLIGHT_COUNT_MAX || is_sealing_behind(core, segment) {
         return None;
     }
     let start = first.position + core.submit_inside as u64;
