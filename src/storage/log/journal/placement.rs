@@ -275,7 +275,7 @@ pub(in crate::log) fn report_durable(log: &LogInner) {
         log.directory.journal_state().router.waited(
             now,
             now.since(since),
-            log.directory.disk().round_trip(),
+            log.directory.estimate().round_trip,
         );
     }
     drop(core);

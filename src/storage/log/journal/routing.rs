@@ -1,17 +1,14 @@
-//! Chooses which power-safe batches go through the journals of a disk.
+//! Measures the load that decides which power-safe batches go through the journals of a disk.
 //!
 //! The journal acknowledges sooner than an append to a new file does, and writes each byte twice.
 //! The choice therefore follows the disk's load. It changes no guarantee.
 
-mod choice;
-
 use std::cell::{Cell, RefCell};
-use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-pub use self::choice::Route;
-use self::choice::{Choice, Load};
+pub use crate::log::write::policy::route::Route;
+use crate::log::write::policy::route::{Choice, Load};
 use crate::types::Monotonic;
 
 /// Smaller batches always take the journal, because a segment write is padded to whole units.
@@ -21,10 +18,6 @@ pub(super) const LARGE_SIZE_MIN: usize = 64 << 10;
 /// A log with more bytes waiting for a flush bypasses the journal, because they make a large write
 /// anyway.
 pub(super) const BACKLOG_SIZE_MAX: u64 = 256 << 10;
-
-/// The waits, in round trips to the disk, that the journal can shorten. Without a queue, an append
-/// to new blocks takes two or three, and may wait as long for its log's previous one.
-const DISTANT_ROUND_TRIPS: Range<f64> = 2.0..12.0;
 
 /// How often a shard adds its measurements, and how often their sum is judged.
 const REPORT_INTERVAL: Duration = Duration::from_millis(10);
@@ -44,8 +37,6 @@ struct Traffic {
     rings_size: u64,
     /// The waits of a sample of them.
     wait_sum: Duration,
-    /// The part of those waits that the disk's own latency does not explain.
-    queued_sum: Duration,
     wait_count: u32,
 }
 
@@ -57,7 +48,6 @@ impl Traffic {
         self.zeroed_size += other.zeroed_size;
         self.rings_size += other.rings_size;
         self.wait_sum += other.wait_sum;
-        self.queued_sum += other.queued_sum;
         self.wait_count += other.wait_count;
     }
 
@@ -70,8 +60,7 @@ impl Traffic {
             batch_rate: f64::from(self.batch_count) / time.as_secs_f64(),
             wait: wait.as_secs_f64(),
             rings_size: self.rings_size as f64,
-            is_mostly_queued: self.queued_sum >= self.wait_sum / 2,
-            is_distant: DISTANT_ROUND_TRIPS.contains(&wait.div_duration_f64(round_trip)),
+            round_trip_count: wait.div_duration_f64(round_trip),
             is_mostly_medium: self.medium_size > self.size / 2,
             is_growing: self.zeroed_size > self.size / 4,
         })
@@ -119,8 +108,6 @@ pub(super) struct Router {
     pub(super) ring_size: Cell<u64>,
     /// The start of the last interval that has counted that ring.
     counted_since: Cell<Option<Monotonic>>,
-    /// The wait without a queue. It is never measured again, because a lasting queue would hide it.
-    shortest_wait: Cell<Option<Duration>>,
 }
 
 impl Router {
@@ -161,11 +148,8 @@ impl Router {
 
     /// Notes that such a batch has become durable after `wait`.
     pub(super) fn waited(&self, now: Monotonic, wait: Duration, round_trip: Option<Duration>) {
-        let shortest = self.shortest_wait.get().map_or(wait, |it| it.min(wait));
-        self.shortest_wait.set(Some(shortest));
         self.unreported.borrow_mut().add(Traffic {
             wait_sum: wait,
-            queued_sum: wait - shortest,
             wait_count: 1,
             ..Traffic::default()
         });

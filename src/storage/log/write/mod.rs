@@ -2,13 +2,14 @@
 
 pub(super) mod allocate_ahead;
 pub(super) mod append_types;
-mod base_latency;
 mod byte_clock;
 pub(super) mod committer;
 pub(super) mod completion;
 pub(super) mod disk_budget;
+pub(super) mod estimate;
 pub(super) mod flush_file;
 pub(super) mod hardening;
+pub(super) mod policy;
 pub(super) mod positions;
 pub(super) mod readers;
 pub(super) mod roll;

@@ -3,10 +3,9 @@
 //! `RWF_DSYNC` saves a separate sync with its kernel worker and its wake-up. But such a write
 //! covers no other bytes, completes later, and cannot be repeated on a full disk.
 
-use std::time::Duration;
-
 use super::allocate_ahead::Allocation;
 use super::committer::FlushPhase;
+use super::policy;
 use super::write_window::SMALL_WRITE_SIZE_MAX;
 use super::writer::Plan;
 use crate::log::LogDirectory;
@@ -16,9 +15,6 @@ use crate::log::segment_state::Unflushed;
 
 /// With the write window, this bounds the syncs that the kernel runs at a time.
 const DURABLE_SIZE_MIN: u64 = 16 << 10;
-
-/// On a disk that needs this long for a bulk write, the CPU time of a sync no longer matters.
-const LONG_FLUSH_MIN: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WriteKind {
@@ -83,5 +79,5 @@ fn is_faster(log: &LogInner, core: &Core, plan: &Plan) -> bool {
 fn delays_next_write(log: &LogInner, plan: &Plan) -> bool {
     align_down(plan.end) < plan.end
         && plan.end - plan.start > SMALL_WRITE_SIZE_MAX as u64
-        && log.directory.write_window().base_latency() >= Some(LONG_FLUSH_MIN)
+        && policy::has_long_flushes(log.directory.estimate())
 }

@@ -12,22 +12,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::base_latency::{Awaited, BaseLatency, Periods};
 use super::disk_budget::DiskBudget;
+use super::estimate::{Awaited, DiskEstimate, Periods};
+use super::policy::{self, HELD_TIME_BESIDE_SMALL, Pressure};
 use super::writer::WRITE_SIZE_MAX;
 use crate::config::FULL_BUDGET_SHARDS_MAX;
 use crate::log::LogDirectory;
 use crate::log::log::LogInner;
 use crate::log::segment::align_down;
 use crate::types::Monotonic;
-
-/// The window holds what the disk makes durable in this time. A longer target raises other clients'
-/// p99, and a permanently shorter one costs throughput on some disks.
-const HELD_TIME_WANTED: Duration = Duration::from_millis(10);
-
-/// The target while an acknowledgement waits for a log that makes only small writes. It is half the
-/// usual one, because that log waits for both the current and the next flush.
-const HELD_TIME_BESIDE_SMALL: Duration = Duration::from_millis(5);
 
 /// So long after a small write that had to wait, another is expected.
 const SMALL_WRITES_EXPECTED: Duration = Duration::from_secs(1);
@@ -38,15 +31,6 @@ const SIZE_MIN: usize = 1 << 20;
 
 /// The smallest part of a divided window, in bytes. Bulk writes must not pass for small ones.
 const DIVIDED_SIZE_MIN: usize = 2 * SMALL_WRITE_SIZE_MAX;
-
-/// It grows by so many bytes while it is turned over once, and shrinks by a part of itself:
-/// additive and multiplicative, so that the shards that share a disk come to have the same (Chiu
-/// and Jain, 1989).
-const GROWTH: usize = 256 << 10;
-const SHRINKING: usize = 4;
-
-/// The growth on a disk whose own latency sets the target. Its window turns over less often.
-const HIGH_LATENCY_GROWTH: usize = 1 << 20;
 
 /// So many writes have room at the same time.
 const WRITES_MIN: usize = 4;
@@ -104,12 +88,6 @@ impl SmallWrites {
     }
 }
 
-/// Returns the target for a disk that misses the usual one even without a queue. A smaller window
-/// would shorten no wait there.
-fn high_latency_target(base_latency: Option<Duration>) -> Option<Duration> {
-    Some(2 * base_latency?).filter(|it| *it > HELD_TIME_WANTED)
-}
-
 /// A write is in it until it is as durable as its log's acknowledgements: until it was flushed in
 /// class P, until it has completed in class K.
 pub(in crate::log) struct WriteWindow {
@@ -117,7 +95,7 @@ pub(in crate::log) struct WriteWindow {
     size: Cell<usize>,
     size_max: usize,
     used: Cell<usize>,
-    base_latency: Cell<BaseLatency>,
+    estimate: Cell<DiskEstimate>,
     pub(super) shared: OnceCell<Arc<DiskBudget>>,
     /// This shard is counted in [`DiskBudget::writer_count`].
     is_writer: Cell<bool>,
@@ -136,7 +114,7 @@ impl WriteWindow {
             size: Cell::new(SIZE_INITIAL.min(size_max)),
             size_max,
             used: Cell::new(0),
-            base_latency: Cell::default(),
+            estimate: Cell::default(),
             shared: OnceCell::new(),
             is_writer: Cell::new(false),
             small_writes,
@@ -180,11 +158,6 @@ impl WriteWindow {
         align_down(size as u64).min(WRITE_SIZE_MAX)
     }
 
-    /// Returns how soon a bulk write is durable without a queue: at least a round trip.
-    pub(super) fn base_latency(&self) -> Option<Duration> {
-        self.base_latency.get().longest()
-    }
-
     /// Takes room for a write; `false` makes the log wait its turn. Small ones do not wait behind
     /// large ones of others.
     pub(in crate::log) fn take(&self, log: &Rc<LogInner>, size: usize) -> bool {
@@ -214,8 +187,7 @@ impl WriteWindow {
         now: Monotonic,
         round_trip: Option<Duration>,
     ) -> bool {
-        self.base_latency
-            .update(|it| it.with_round_trip(round_trip));
+        self.estimate.update(|it| it.with_round_trip(round_trip));
         self.set_used(self.used.get() - share.size);
         let is_wanted = !self.waiting.borrow().is_empty();
         let held = now.since(share.since);
@@ -223,25 +195,28 @@ impl WriteWindow {
             self.small_writes.waited(now);
         }
         let gives_way = !share.is_of_small_log && self.small_writes.are_expected(now);
-        let held_wanted = match gives_way {
-            true => HELD_TIME_BESIDE_SMALL,
-            false => HELD_TIME_WANTED,
-        };
-        let target = || high_latency_target(self.base_latency.get().of(share.awaited));
+        let target =
+            |gives_way| policy::held_time_wanted(self.estimate.get(), share.awaited, gives_way);
         if share.size > SMALL_WRITE_SIZE_MAX {
             let is_at_floor = self.size.get() == SIZE_MIN;
             // The queue of another broker on the disk, with a similar target, stays below that.
-            let is_shut = is_at_floor && held > 2 * target().unwrap_or(HELD_TIME_WANTED);
+            let is_shut = is_at_floor && held > 2 * target(false);
             let period = self.small_writes.periods.after_write(now, held, is_shut);
-            self.base_latency
+            self.estimate
                 .update(|it| it.in_period(period).with(share.awaited, held, is_at_floor));
         }
-        let held_wanted = target().unwrap_or(held_wanted);
-        self.adapt(share.size, held > held_wanted, is_wanted);
+        let pressure = if held > target(gives_way) {
+            Pressure::Late
+        } else if is_wanted {
+            Pressure::Wanted
+        } else {
+            Pressure::None
+        };
+        self.adapt(share.size, pressure);
         is_wanted && self.has_room()
     }
 
-    fn adapt(&self, released: usize, is_late: bool, is_wanted: bool) {
+    fn adapt(&self, released: usize, pressure: Pressure) {
         let size = self.size.get();
         let part = self.divided(size);
         // A divided window adapts at the same relative pace as a whole one.
@@ -253,15 +228,7 @@ impl WriteWindow {
             }
             _ => self.size_max,
         };
-        let size = if is_late {
-            size.saturating_sub(released / SHRINKING)
-        } else if is_wanted {
-            let growth =
-                high_latency_target(self.base_latency()).map_or(GROWTH, |_| HIGH_LATENCY_GROWTH);
-            size + growth * released / size
-        } else {
-            size
-        };
+        let size = policy::window_size(self.estimate.get(), size, released, pressure);
         self.size.set(size.clamp(SIZE_MIN, size_max));
     }
 
@@ -294,6 +261,13 @@ impl WriteWindow {
 }
 
 impl LogDirectory {
+    pub(in crate::log) fn estimate(&self) -> DiskEstimate {
+        self.write_window()
+            .estimate
+            .get()
+            .with_round_trip(self.disk().round_trip())
+    }
+
     #[doc(hidden)]
     pub fn write_window_size(&self) -> usize {
         self.write_window().limit()
@@ -318,10 +292,10 @@ mod tests {
     }
 
     /// Adapts the windows to a slow or a fast disk, and returns the sum of their limits.
-    fn settle(windows: &[WriteWindow], is_late: bool) -> usize {
+    fn settle(windows: &[WriteWindow], pressure: Pressure) -> usize {
         for window in windows {
             for _ in 0..1100 {
-                window.adapt(window.limit(), is_late, true);
+                window.adapt(window.limit(), pressure);
             }
         }
         windows.iter().map(WriteWindow::limit).sum()
@@ -435,9 +409,9 @@ mod tests {
     fn the_windows_of_64_busy_shards_hold_8_to_64_mib() {
         let windows = busy_windows(&[]);
         assert_eq!(windows[0].limit() * 64, 16 * MIB);
-        assert_eq!(settle(&windows, true), 8 * MIB);
+        assert_eq!(settle(&windows, Pressure::Late), 8 * MIB);
         assert_eq!(windows[0].write_size_max(), 128 << 10);
-        assert_eq!(settle(&windows, false), 64 * MIB);
+        assert_eq!(settle(&windows, Pressure::Wanted), 64 * MIB);
         assert_eq!(windows[0].write_size_max(), 256 << 10);
     }
 
@@ -447,14 +421,14 @@ mod tests {
         for window in &windows[1..] {
             window.set_used(4096);
         }
-        assert_eq!(settle(&windows[..1], false), 16 * MIB);
-        assert_eq!(settle(&windows[..1], true), MIB);
+        assert_eq!(settle(&windows[..1], Pressure::Wanted), 16 * MIB);
+        assert_eq!(settle(&windows[..1], Pressure::Late), MIB);
     }
 
     #[test]
     fn every_shard_can_reach_an_explicit_maximum() {
         let windows = busy_windows(&["shard.write.window.max.bytes=16777216"]);
-        assert_eq!(settle(&windows, false), 64 * 16 * MIB);
-        assert_eq!(settle(&windows, true), 8 * MIB);
+        assert_eq!(settle(&windows, Pressure::Wanted), 64 * 16 * MIB);
+        assert_eq!(settle(&windows, Pressure::Late), 8 * MIB);
     }
 }

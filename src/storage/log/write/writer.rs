@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::base_latency::Awaited;
 use super::committer::FlushPhase;
 use super::completion::completed;
+use super::estimate::Awaited;
 use super::write_kind::WriteKind;
 use super::write_window::{SMALL_LOG_WRITES, SMALL_WRITE_SIZE_MAX, WindowShare};
 use crate::io::{BufferFiller, File, IoClass, Task, Urgency, WRITE_UNIT, WriteBuffer};

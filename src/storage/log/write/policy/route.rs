@@ -3,6 +3,7 @@
 //! A full queue alone does not show what the disk lacks. So under a heavy load another route is
 //! tried, and kept for as long as it does better than [`Route::Medium`] did.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::types::Monotonic;
@@ -14,6 +15,10 @@ const HEAVY_SIZE_MIN: f64 = 512e3;
 
 /// A journal that takes more batches in a second is faster than a sync of each one's file.
 const SLOW_BATCH_RATE_MAX: f64 = 14e3;
+
+/// The waits, in round trips to the disk, that the journal can shorten. Without a queue, an append
+/// to new blocks takes two or three, and may wait as long for its log's previous one.
+const DISTANT_ROUND_TRIPS: Range<f64> = 2.0..12.0;
 
 /// A release takes about four round trips, and the ring must hold what arrives meanwhile.
 const RING_SHARE_MAX: f64 = 1.0 / 6.0;
@@ -49,20 +54,18 @@ pub enum Route {
 
 /// The medium and large power-safe batches of an interval. Rates are per second.
 #[derive(Clone, Copy)]
-pub(super) struct Load {
-    pub(super) byte_rate: f64,
-    pub(super) batch_rate: f64,
+pub(in crate::log) struct Load {
+    pub(in crate::log) byte_rate: f64,
+    pub(in crate::log) batch_rate: f64,
     /// The mean time until a batch is durable, in seconds.
-    pub(super) wait: f64,
+    pub(in crate::log) wait: f64,
     /// The size of the direct rings of the shards with such batches.
-    pub(super) rings_size: f64,
-    /// Otherwise the journal's latency is most of a wait, and the disk has bandwidth to spare.
-    pub(super) is_mostly_queued: bool,
-    /// The round trips of appends to new blocks explain the waits.
-    pub(super) is_distant: bool,
-    pub(super) is_mostly_medium: bool,
+    pub(in crate::log) rings_size: f64,
+    /// That time in round trips to the disk.
+    pub(in crate::log) round_trip_count: f64,
+    pub(in crate::log) is_mostly_medium: bool,
     /// The journal is slower than it will be once its rings have their size.
-    pub(super) is_growing: bool,
+    pub(in crate::log) is_growing: bool,
 }
 
 impl Load {
@@ -71,15 +74,21 @@ impl Load {
         self.byte_rate * self.wait
     }
 
+    /// Otherwise a commit's one round trip is most of a wait, and the disk has bandwidth to spare.
+    fn is_mostly_queued(&self) -> bool {
+        self.round_trip_count >= 2.0
+    }
+
     /// Returns the route that might carry more than [`Route::Medium`].
     fn alternative(&self) -> Option<Route> {
         if self.waiting_size() < HEAVY_SIZE_MIN {
             None
         } else if self.is_mostly_medium {
-            (self.is_mostly_queued && self.batch_rate < SLOW_BATCH_RATE_MAX).then_some(Route::Small)
+            (self.is_mostly_queued() && self.batch_rate < SLOW_BATCH_RATE_MAX)
+                .then_some(Route::Small)
         } else {
             let fits = self.waiting_size() <= self.rings_size * RING_SHARE_MAX;
-            (self.is_distant && fits).then_some(Route::All)
+            (DISTANT_ROUND_TRIPS.contains(&self.round_trip_count) && fits).then_some(Route::All)
         }
     }
 }
@@ -135,7 +144,7 @@ enum Phase {
 }
 
 #[derive(Default)]
-pub(super) struct Choice {
+pub(in crate::log) struct Choice {
     phase: Phase,
     /// Until it ends, no other trial begins, and the running one may last.
     trials: Backoff,
@@ -144,7 +153,7 @@ pub(super) struct Choice {
 }
 
 impl Choice {
-    pub(super) fn route(&self) -> Route {
+    pub(in crate::log) fn route(&self) -> Route {
         match self.phase {
             Phase::Usual | Phase::Easing | Phase::Baseline(_) => Route::Medium,
             Phase::Light => Route::Large,
@@ -152,7 +161,7 @@ impl Choice {
         }
     }
 
-    pub(super) fn step(&mut self, now: Monotonic, load: Load) {
+    pub(in crate::log) fn step(&mut self, now: Monotonic, load: Load) {
         let is_light = load.waiting_size() < LIGHT_SIZE_MAX;
         self.phase = match self.phase {
             Phase::Light if load.waiting_size() >= HEAVY_SIZE_MIN => {
@@ -212,7 +221,7 @@ impl Choice {
 impl Trial {
     /// Returns whether it needs no new baseline: an append never beats a journal without a queue.
     fn is_unbeatable(&self, load: Load) -> bool {
-        self.route == Route::All && !load.is_mostly_queued && !load.is_mostly_medium
+        self.route == Route::All && !load.is_mostly_queued() && !load.is_mostly_medium
     }
 
     /// Returns `None` if the trial has lost its lead.

@@ -1,4 +1,4 @@
-//! Tells a disk's own latency from the time that writes spend in its queue.
+//! The estimate of a disk's own latency, without the time that writes spend in its queue.
 //!
 //! A full window inflates every measurement, so the shortest one counts only after the window has
 //! been at its floor. All shards forget it at the same moments, and so empty the queue together.
@@ -62,28 +62,28 @@ impl Awaited {
 }
 
 #[derive(Clone, Copy, Default)]
-pub(super) struct BaseLatency {
+pub(in crate::log) struct DiskEstimate {
     period_number: u64,
-    /// A lower bound that holds without a measurement.
-    round_trip: Option<Duration>,
+    /// The shortest write of any size, which is a lower bound in every period.
+    pub(in crate::log) round_trip: Option<Duration>,
     /// Both are indexed by [`Awaited`].
     shortest: [Option<Duration>; 2],
     was_at_floor: [bool; 2],
 }
 
-impl BaseLatency {
-    pub(super) fn with_round_trip(self, round_trip: Option<Duration>) -> BaseLatency {
-        BaseLatency { round_trip, ..self }
+impl DiskEstimate {
+    pub(super) fn with_round_trip(self, round_trip: Option<Duration>) -> DiskEstimate {
+        DiskEstimate { round_trip, ..self }
     }
 
-    pub(super) fn in_period(self, period_number: u64) -> BaseLatency {
+    pub(super) fn in_period(self, period_number: u64) -> DiskEstimate {
         if period_number == self.period_number {
             return self;
         }
-        BaseLatency {
+        DiskEstimate {
             period_number,
             round_trip: self.round_trip,
-            ..BaseLatency::default()
+            ..DiskEstimate::default()
         }
     }
 
@@ -101,6 +101,7 @@ impl BaseLatency {
         measured.max(self.round_trip.map(|it| it * awaited.round_trip_count()))
     }
 
+    /// Returns how soon any bulk write is durable.
     pub(super) fn longest(self) -> Option<Duration> {
         self.of(Awaited::Device).max(self.of(Awaited::FileSystem))
     }
