@@ -238,8 +238,9 @@ struct Wait {
     advice: &'static str,
 }
 
-/// Omits `socket` and `reply_queue`, in which a request waits for the earlier ones.
-fn waits(more_producers: Option<&'static str>) -> [Wait; 6] {
+/// Omits the stages in which a request waits for earlier ones: `reply_queue`, and `socket` unless
+/// the shards lacked the CPU time to read it.
+fn waits(more_producers: Option<&'static str>, cpu_advice: Option<&'static str>) -> [Wait; 6] {
     use RequestStage::{
         Admit, Append, Decode, Enqueue, Flush, ReadFrame, Replicate, Validate, WaitHighWatermark,
         Write,
@@ -247,6 +248,9 @@ fn waits(more_producers: Option<&'static str>) -> [Wait; 6] {
     let names = |stages: &[RequestStage]| Vec::from_iter(stages.iter().map(|it| it.name()));
     // More requests in flight hide a latency, so try that before other hardware.
     let unless_hidden = |advice: &'static str| more_producers.unwrap_or(advice);
+    let mut on_shards = names(&[Decode, Validate, Enqueue, Append]);
+    on_shards.extend(cpu_advice.and(Some(Unread::SOCKET)));
+    let profile = unless_hidden("`ringlog profile` during a run, to see what delays the shards");
     [
         Wait {
             name: "disk",
@@ -269,8 +273,8 @@ fn waits(more_producers: Option<&'static str>) -> [Wait; 6] {
         Wait {
             name: "shards",
             subject: "the shards",
-            stages: names(&[Decode, Validate, Enqueue, Append]),
-            advice: unless_hidden("`ringlog profile` during a run, to see what delays the shards"),
+            stages: on_shards,
+            advice: cpu_advice.unwrap_or(profile),
         },
         Wait {
             name: "memory",
@@ -297,7 +301,7 @@ fn of_longest_wait(report: &ProduceReport) -> Option<Bottleneck> {
         ..Bottleneck::new(Side::Responses, &text, advice)
     };
     let share_of = |wait: &Wait| -> f64 { request.among(&wait.stages).map(|it| it.1).sum() };
-    let all = waits(more_producers(report));
+    let all = waits(more_producers(report), request.cpu_advice);
     let longest = all
         .iter()
         .max_by(|a, b| share_of(a).total_cmp(&share_of(b)))?;
@@ -313,12 +317,17 @@ fn of_longest_wait(report: &ProduceReport) -> Option<Bottleneck> {
         return Some(found("transport", text, advice));
     }
     let stages = Vec::from_iter(request.among(&longest.stages).map(|it| it.0));
-    let text = format!(
+    let mut text = format!(
         "waiting for {}: requests spent {} of their time in {}",
         longest.subject,
         percent(share_of(longest)),
         stages.join(" + ")
     );
+    let queues = [Unread::SOCKET, RequestStage::ReplyQueue.name()];
+    let queued: f64 = request.among(&queues).map(|it| it.1).sum();
+    if queued > share_of(longest) && !stages.contains(&Unread::SOCKET) {
+        text += &format!(", and {} in the connection's queues", percent(queued));
+    }
     (!stages.is_empty()).then(|| found(longest.name, text, longest.advice))
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use ringlog_broker::profile::{
-    ApiProfile, BrokerListener, Followers, Profile, ProfileClient, ProfileError, SlowRequest,
-    StageTime, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
+    ApiProfile, BrokerListener, Cause, Followers, Profile, ProfileClient, ProfileError,
+    SlowRequest, StageTime, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
 };
 use ringlog_broker::server::Broker;
 use ringlog_client::client::{Admin, ClientProperties, ClientRole};
@@ -263,7 +263,10 @@ impl<'a> Profiler<'a> {
         let followers = Followers::of_profiles(ended.iter().flatten());
         let is_profiled = ended.iter().any(Result::is_ok);
         let verdict = is_profiled.then(|| Waits::of_profiles(ended.iter().flatten()).verdict());
-        let mean_request = mean_request(ended.iter().flatten());
+        let mut mean_request = mean_request(ended.iter().flatten());
+        let main = verdict.as_ref().and_then(|it| it.findings.first());
+        let lack = main.filter(|it| matches!(it.origin.cause, Cause::CpuHog | Cause::CpuQuota));
+        mean_request.cpu_advice = lack.map(|it| it.advice);
         let (mut stacks, mut polling_shares) = (String::new(), Vec::new());
         for (window, ended) in self.windows.iter().zip(ended) {
             match ended {

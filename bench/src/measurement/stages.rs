@@ -17,6 +17,8 @@ const SHARE_MIN: f64 = 0.03;
 pub(crate) struct MeanRequest {
     /// Zero without a profile.
     pub(crate) total_us: f64,
+    /// The profile's advice, if its main finding is that shards waited for a CPU.
+    pub(crate) cpu_advice: Option<&'static str>,
     /// Each stage's share in whole percents, so that printed sums agree. The longest is first.
     shares: Vec<(String, f64)>,
 }
@@ -35,6 +37,7 @@ impl MeanRequest {
         shares.sort_by(|a, b| b.1.total_cmp(&a.1));
         MeanRequest {
             total_us: total / count.max(1) as f64,
+            cpu_advice: None,
             shares,
         }
     }

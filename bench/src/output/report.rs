@@ -319,11 +319,11 @@ pub(crate) fn line(f: &mut Formatter<'_>, name: &str, text: impl Display) -> fmt
     writeln!(f, "{name:<14}{text}")
 }
 
-/// As [`line()`], for prose: wraps it at 100 columns and escapes control characters.
+/// As [`line()`], for prose: wraps it near 100 columns and escapes control characters.
 pub(crate) fn wrapped_lines(f: &mut Formatter<'_>, mut name: &str, text: &str) -> fmt::Result {
     let mut row = String::new();
     for word in escape_control(text).split(' ') {
-        if !row.is_empty() && row.len() + word.len() > 86 {
+        if !row.is_empty() && row.len() + word.len() > 86 && !word.starts_with('%') {
             line(f, std::mem::take(&mut name), row.trim_end())?;
             row.clear();
         }

@@ -152,6 +152,25 @@ fn without_saturation_the_longest_wait_is_the_limit() {
 }
 
 #[test]
+fn time_in_the_socket_counts_for_the_shards_only_if_they_waited_for_a_cpu() {
+    let mut report = report();
+    let times = [("socket", 60), ("flush", 30), ("validate", 10)];
+    report.mean_request = MeanRequest::new(1, times.into_iter());
+    let text = Bottleneck::of(&report).text;
+    assert!(
+        text.contains("in flush, and 60 % in the connection's queues"),
+        "{text}"
+    );
+    report.mean_request.cpu_advice = Some("free a core");
+    let Bottleneck { text, advice, .. } = Bottleneck::of(&report);
+    assert!(
+        text.ends_with("70 % of their time in socket + validate"),
+        "{text}"
+    );
+    assert_eq!(advice, "free a core");
+}
+
+#[test]
 fn the_report_begins_with_the_result_and_its_limit_agrees_with_the_stages() {
     let mut report = report();
     let totals = [("flush", 100), ("append", 34), ("flush", 66)];
