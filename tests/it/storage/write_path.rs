@@ -1,7 +1,7 @@
 //! The routes of large batches from the socket to the disk, and the metrics that show them.
 
 use crate::broker::directory;
-use crate::cluster::replication::{MIN_ISR_2, NO_TIMEOUTS};
+use crate::cluster::replication::NO_TIMEOUTS;
 use crate::cluster_harness::{TestCluster, wait_for};
 use crate::monitoring::metrics::{free_address, page};
 use crate::process::BrokerProcess;
@@ -61,7 +61,7 @@ fn large_batches_survive_a_kill_with_and_without_a_copy() {
 fn a_follower_writes_pushed_batches_without_a_copy() {
     let settings = [&NO_TIMEOUTS[..], &["shard.journal.route=small"]].concat();
     let mut cluster = TestCluster::start(3, &settings);
-    let topic = cluster.create_topic("t", &[&[1, 2]], &[POWER_SAFE, MIN_ISR_2]);
+    let topic = cluster.create_topic("t", &[&[1, 2]], &[POWER_SAFE, ("min.insync.replicas", "1")]);
     cluster.wait_for_isr(&topic, 0, &[1, 2]);
     let mut sent = Vec::new();
     wait_for("writes without a copy", || {

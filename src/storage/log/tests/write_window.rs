@@ -66,7 +66,7 @@ fn a_single_log_opens_the_window_again_after_the_disk_was_slow() {
         let directory = open_directory_with_window(&reactor, 16 << 20).await;
         let log = open_log(&directory, "t", LogConfig::default()).await;
         let mut sizes = Vec::new();
-        for (delay_ms, count) in [(0, 16), (30, 32), (0, 96)] {
+        for (delay_ms, count) in [(0, 64), (30, 32), (0, 96)] {
             world.end_disk_delays(MachineId::FIRST);
             let delay = Duration::from_millis(delay_ms);
             world.delay_disk(MachineId::FIRST, DiskFault::Write, delay);

@@ -102,8 +102,8 @@ mod tests {
         for depth in [1, 2, 5, 20] {
             let (mut slot, mut queue, mut end) = (Slot::default(), VecDeque::new(), 0);
             for number in 0..6000 {
-                // Addresses are reused.
-                let start = (number % (depth + 2)) << 20;
+                // Addresses are reused, but not while their batch can be waiting.
+                let start = (number % (depth + 12)) << 20;
                 let addresses = start..start + random.between(100, 200_000) as usize;
                 queue.push_back((slot.next_position(), addresses.clone()));
                 slot.expect(addresses);
