@@ -84,6 +84,13 @@ fn a_second_run_changes_nothing() {
 }
 
 #[test]
+fn the_name_of_a_file_is_not_taken_for_a_host() {
+    let directory = directory();
+    fs::write(directory.path().join("hosts.txt"), "a\nb\nc\n").unwrap();
+    configure(directory.path(), "hosts.txt").failed("is a file");
+}
+
+#[test]
 fn invalid_arguments_create_nothing() {
     let directory = directory();
     for (arguments, expected) in [

@@ -7,7 +7,7 @@ use std::fs::{self, DirBuilder};
 use std::io::{ErrorKind, Write};
 use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, value_parser};
@@ -226,6 +226,13 @@ fn parse_hosts(arguments: &[String]) -> Result<Vec<String>> {
         "list 1 to {HOST_COUNT_MAX} hosts, not {}",
         words.len()
     );
+    // A name such as `hosts.txt` is also a valid host name.
+    if let [word] = words[..] {
+        ensure!(
+            !Path::new(word).is_file(),
+            "{word:?} is a file; list the hosts themselves, for example with $(cat FILE)"
+        );
+    }
     let mut hosts: Vec<String> = Vec::new();
     for word in words {
         let host = parse_host(word)?;
