@@ -273,4 +273,3 @@ impl Socket {
         or(or(self.activated.notified(), woken), due).await;
     }
 }
-
