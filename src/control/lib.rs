@@ -4,9 +4,3 @@
 
 pub mod controller;
 pub mod quorum;
-
-use ringlog_base::{protocol, types};
-use ringlog_machines::metadata;
-use ringlog_runtime::io;
-use ringlog_settings::{config, security};
-use ringlog_storage::log_state;

@@ -8,7 +8,3 @@ pub mod metadata;
 pub mod partition;
 pub mod purgatory;
 pub mod share_partition;
-
-use ringlog_base::{assignor, batch, metrics, protocol, types};
-use ringlog_settings::{config, security};
-use ringlog_storage::log_state;

@@ -4,6 +4,3 @@
 
 pub mod http;
 pub mod io;
-
-use ringlog_base::{metrics, types};
-use ringlog_settings::{config, security};

@@ -4,5 +4,3 @@
 
 pub mod config;
 pub mod security;
-
-use ringlog_base::types;

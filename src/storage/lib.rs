@@ -6,7 +6,3 @@ pub mod inspect;
 pub mod log;
 pub mod log_state;
 pub mod remote;
-
-use ringlog_base::{batch, metrics, types};
-use ringlog_runtime::io;
-use ringlog_settings::config;

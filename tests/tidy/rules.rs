@@ -275,7 +275,7 @@ fn reactor_name(source: &Source, findings: &mut Vec<Finding>) {
         return;
     }
     if let Some(token) = source.tokens().iter().find(|token| token.text == "glommio") {
-        let text = "only src/runtime/io/uring names glommio; use crate::io".to_owned();
+        let text = "only src/runtime/io/uring names glommio; use `io`".to_owned();
         report(source, source.line(token.position), text, findings);
     }
 }
@@ -298,7 +298,7 @@ fn sides(source: &Source, findings: &mut Vec<Finding>) {
     for path in source.paths() {
         let named = ["uring", "sim"]
             .into_iter()
-            .find(|side| path.starts_with(&["crate", "io", side]));
+            .find(|side| path.segments[1..].starts_with(&["io", side]));
         if let Some(side) = named
             && !source.is_test(path.position)
         {

@@ -259,7 +259,7 @@ fn the_fence_holds() {
     );
     red(
         "src/storage/log/a.rs",
-        "//! x\nuse crate::io::sim::Disk;\n",
+        "//! x\nuse ringlog_runtime::io::sim::Disk;\n",
         2,
         "both sides",
     );

@@ -7,10 +7,11 @@ use std::cmp::Reverse;
 use std::ops::Range;
 use std::time::Duration;
 
+use ringlog_base::metrics::{RequestStage, StageClock, Unread};
+use ringlog_base::types::{Monotonic, NodeId, ShardId};
+
 use super::cause::Cause;
 use super::timeline::Meanwhile;
-use crate::metrics::{RequestStage, StageClock, Unread};
-use crate::types::{Monotonic, NodeId, ShardId};
 
 /// A request that waits for a disk or a peer needs its shard at most about this often.
 const WAKEUPS_PER_WAIT: u64 = 8;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use ringlog_runtime::http::{GetError, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use super::filter::Filter;
 use super::report::{Profile, SlowRequests, Stacks};
 use super::window::WindowId;
-use crate::http::{GetError, Url};
 
 /// Why profiling failed. Each message is one sentence.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -1,10 +1,10 @@
 //! What clients report about themselves (KIP-714), and whether they cause their own delay.
 
+use ringlog_base::types::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::verdict::Verdict;
-use crate::types::Timestamp;
 
 /// The latest telemetry of one client. A figure that the client does not report is `None`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]

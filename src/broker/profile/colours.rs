@@ -29,8 +29,9 @@ pub const STAGE_COLOURS: &[(&str, u32)] = &[
 mod tests {
     use std::collections::BTreeSet;
 
+    use ringlog_base::metrics::{RequestStage, Unread};
+
     use super::*;
-    use crate::metrics::{RequestStage, Unread};
 
     #[test]
     fn every_stage_has_a_colour_of_its_own() {

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::types::{Monotonic, NodeId, Timestamp};
+
 use super::blame::Part;
 use super::report::{FollowerDelay, Stall};
 use super::slowest::Reporter;
 use super::window::{WINDOW_GRACE, WINDOW_TIME_MAX};
-use crate::types::{Monotonic, NodeId, Timestamp};
 
 const SECONDS_MAX: usize = (WINDOW_TIME_MAX.as_secs() + WINDOW_GRACE.as_secs()) as usize;
 

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use ringlog_base::types::NodeId;
+use ringlog_clients::client::{Admin, BrokerAddress};
+use ringlog_runtime::http::{DEFAULT_PORT, Url};
+use ringlog_runtime::io::Reactor;
+use ringlog_settings::config::HostPort;
 use serde::Deserialize;
-
-use crate::client::{Admin, BrokerAddress};
-use crate::config::HostPort;
-use crate::http::{DEFAULT_PORT, Url};
-use crate::io::Reactor;
-use crate::types::NodeId;
 
 /// The time for the list of brokers, and then for all brokers at once.
 const LIST_TIME_MAX: Duration = Duration::from_secs(5);

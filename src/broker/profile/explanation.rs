@@ -1,10 +1,11 @@
 //! The sentence that explains a request's cause.
 
+use ringlog_base::metrics::RequestStage;
+
 use super::blame::Part;
 use super::cause::Cause;
 use super::report::{Activity, Disk};
 use super::slowest::Kept;
-use crate::metrics::RequestStage;
 
 /// Formats microseconds with about three digits.
 pub fn format_us(us: u64) -> String {

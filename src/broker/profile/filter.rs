@@ -1,12 +1,13 @@
 //! Selects requests by API, topic and client ID.
 
+use ringlog_base::metrics::StageClock;
+use ringlog_base::protocol::Api;
+use ringlog_base::types::TopicId;
+use ringlog_runtime::http::percent_encode;
+
 use super::clients::ClientReport;
 use super::recorder::kept_client_id;
 use super::report::{SlowRequest, Stall};
-use crate::http::percent_encode;
-use crate::metrics::StageClock;
-use crate::protocol::Api;
-use crate::types::TopicId;
 
 /// An empty part selects all requests.
 #[derive(Clone, Debug, Default)]

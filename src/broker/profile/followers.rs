@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{NodeId, Timestamp};
+
 use super::cause::Cause;
 use super::explanation::format_us;
 use super::report::{CauseTime, FollowerDelay, Origin, Profile, SlowRequest, SlowRequests};
-use crate::types::{NodeId, Timestamp};
 
 /// A delay stands for all others of its second, and the brokers' clocks may differ by a second.
 const DISTANCE_MS_MAX: u64 = 2000;

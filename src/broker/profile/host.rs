@@ -3,11 +3,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::HostTick;
+
 use super::blame::Part;
 use super::cause::Cause;
 use super::slowest::Reporter;
-use crate::io::HostTick;
-use crate::types::Monotonic;
 
 /// Fewer bytes per second do not load a disk.
 const BACKLOG_RATE_MIN: f64 = 2e6;

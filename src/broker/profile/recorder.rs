@@ -8,6 +8,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::{RequestStage, ShardMetrics, StageClock};
+use ringlog_base::protocol::Api;
+use ringlog_base::types::{Monotonic, NodeId, ShardId};
+use ringlog_machines::metadata::OwnerTable;
+use ringlog_runtime::io::{Closer, Notified, Notify, Reactor, ThreadClock};
+
 use super::blame::{Evidence, Part, WAIT_MIN_US, blame, blame_write};
 use super::cause::Cause;
 use super::delays::{DelayKind, Delays, KeptDelay};
@@ -15,11 +21,6 @@ use super::filter::WindowFilter;
 use super::slowest::{Kept, Minutes};
 use super::timeline::{Meanwhile, STALL_MIN, Sample, Timelines};
 use super::window::{WINDOW_GRACE, WindowId, WindowPart};
-use crate::io::{Closer, Notified, Notify, Reactor, ThreadClock};
-use crate::metadata::OwnerTable;
-use crate::metrics::{RequestStage, ShardMetrics, StageClock};
-use crate::protocol::Api;
-use crate::types::{Monotonic, NodeId, ShardId};
 
 /// The interval of an active shard's timer, and so how late a Produce request may time out.
 pub(crate) const TICK_INTERVAL: Duration = Duration::from_millis(50);

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use ringlog_base::types::{NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::clients::ClientReport;
-use crate::types::{NodeId, Timestamp};
 
 /// The slowest requests of the last 15 minutes.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

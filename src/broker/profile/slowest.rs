@@ -6,16 +6,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::{StageClock, Unread};
+use ringlog_base::protocol::Api;
+use ringlog_base::types::{Monotonic, NodeId, ShardId, Timestamp, TopicId};
+use ringlog_runtime::io::HostTick;
+
 use super::blame::Part;
 use super::clients::ClientReport;
 use super::delays::KeptDelay;
 use super::explanation::explain;
 use super::filter::Filter;
 use super::report::{Activity, CauseTime, Disk, Origin, SlowRequest, SlowRequests, StageTime};
-use crate::io::HostTick;
-use crate::metrics::{StageClock, Unread};
-use crate::protocol::Api;
-use crate::types::{Monotonic, NodeId, ShardId, Timestamp, TopicId};
 
 /// Each shard keeps this many requests of each kind for each of this many minutes.
 const REQUESTS_PER_MINUTE: usize = 10;

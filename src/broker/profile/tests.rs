@@ -3,6 +3,10 @@ mod verdicts;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::{BackgroundWork, RequestStage, ShardMetrics, StageClock, Unread};
+use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_runtime::io::HostTick;
+
 use super::blame::{Evidence, Part, blame};
 use super::cause::Cause;
 use super::explanation::explain;
@@ -10,9 +14,6 @@ use super::report::{Activity, Disk};
 use super::slowest::{Kept, MINUTE_NS, MINUTES_MAX, Minutes, Reporter};
 use super::timeline::{Meanwhile, SAMPLE_COUNT_MAX, Sample, Timelines};
 use super::window::{DATA_REQUESTS_MAX, WindowPart, summarize};
-use crate::io::HostTick;
-use crate::metrics::{BackgroundWork, RequestStage, ShardMetrics, StageClock, Unread};
-use crate::types::{Monotonic, ShardId};
 
 const SHARD: ShardId = ShardId(0);
 

@@ -4,10 +4,11 @@ use std::ops::Range;
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
+use ringlog_base::metrics::{BackgroundWork, Totals};
+use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_runtime::io::ThreadTimes;
+
 use super::report::Activity;
-use crate::io::ThreadTimes;
-use crate::metrics::{BackgroundWork, Totals};
-use crate::types::{Monotonic, ShardId};
 
 /// A timer that is less late is normal.
 pub(super) const STALL_MIN: Duration = Duration::from_millis(10);

@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ringlog_base::types::{NodeId, Timestamp};
 use serde::Serialize;
 
 use super::cause::Cause;
@@ -12,7 +13,6 @@ use super::clients::ClientReport;
 use super::explanation::format_us;
 use super::followers::Followers;
 use super::report::{CauseTime, Origin, Profile, SlowRequest, SlowRequests, Stall};
-use crate::types::{NodeId, Timestamp};
 
 /// A verdict rests on at most this many of the longest waits.
 const EXAMINED_COUNT_MAX: usize = 20;

@@ -6,14 +6,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::{RequestStage, StageClock};
+use ringlog_base::protocol::Api;
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::explanation::{explain, format_us};
 use super::report::{ApiProfile, CauseCount, Profile, Tail};
 use super::slowest::{Kept, Reporter, Slowest, api_name, stage_times, wait_times, waits_us};
-use crate::metrics::{RequestStage, StageClock};
-use crate::protocol::Api;
 
 /// The longest time that a profiling window records.
 pub const WINDOW_TIME_MAX: Duration = Duration::from_secs(3600);

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_runtime::io::{Accepted, Listener, Notify, Reactor, Semaphore, Watchdog};
 
 use super::connections::ConnectionCounts;
 use super::descriptor_share::DescriptorShare;
 use super::quotas::{ConnectionRate, QuotaBuckets};
-use crate::io::{Accepted, Listener, Notify, Reactor, Semaphore, Watchdog};
-use crate::metrics::ShardCounter;
 use crate::shard::{Incoming, Shard};
-use crate::types::{Monotonic, ShardId};
 
 /// How long accepting pauses after an error that will not go away at once (EMFILE, ENFILE, ...).
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);

@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 
+use ringlog_base::metrics::Activity;
+use ringlog_runtime::http::{Response, Status};
+use ringlog_runtime::io::Semaphore;
+
 use super::monitor::Monitor;
-use crate::http::{Response, Status};
-use crate::io::Semaphore;
-use crate::metrics::Activity;
 
 /// Each measurement occupies a connection of the listener for its whole interval. The limit leaves
 /// the other connections to scrapes and probes.

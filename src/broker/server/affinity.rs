@@ -6,9 +6,9 @@
 
 use std::cell::Cell;
 
-use crate::metrics::StageClock;
-use crate::protocol::Api;
-use crate::types::ShardId;
+use ringlog_base::metrics::StageClock;
+use ringlog_base::protocol::Api;
+use ringlog_base::types::ShardId;
 
 /// Consecutive small Produce requests to one shard after which the connection moves there.
 const STREAK_MIN: u32 = 32;
@@ -55,8 +55,9 @@ impl Affinity {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_base::types::{Monotonic, TopicId, TopicIdPartition};
+
     use super::*;
-    use crate::types::{Monotonic, TopicId, TopicIdPartition};
 
     fn answer(affinity: &Affinity, api: Api, owner: u16, partition_count: usize, times: u32) {
         let mut clock = StageClock::start(api.code(), Monotonic(0));

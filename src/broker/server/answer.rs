@@ -11,14 +11,14 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE, FramePiece, throttle_time_position};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_runtime::io::FileSlice;
 
 use super::dispatch::CloseReason;
 use super::node::Node;
 use super::response_memory::{Reservation, WINDOW_SIZE_MAX, WINDOW_SIZE_MIN};
-use crate::io::FileSlice;
-use crate::protocol::{Api, FRAME_PREFIX_SIZE, FramePiece, throttle_time_position};
 use crate::shard::{DeferredRange, DeferredRecords, RangeChunk, RangeQuery};
-use crate::types::KafkaErrorCode;
 
 /// A part of an answer.
 enum Piece {

@@ -7,15 +7,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use ringlog_base::types::{KafkaErrorCode, Timestamp, date_time_text, error_name};
+use ringlog_runtime::io::LineWriter;
+use ringlog_settings::config::{BrokerConfig, SecurityProtocol};
+use ringlog_settings::security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::authorization::Resource;
 use super::dispatch::Call;
-use crate::config::{BrokerConfig, SecurityProtocol};
-use crate::io::LineWriter;
-use crate::security::acl::{AclOperation, CLUSTER_NAME, ResourceType};
-use crate::types::{KafkaErrorCode, Timestamp, date_time_text, error_name};
 
 const FILE_KEY: &str = "audit.log.file";
 const THREAD_NAME: &str = "audit";

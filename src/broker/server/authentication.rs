@@ -8,6 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
+use ringlog_base::metrics::ShardCounter;
+use ringlog_control::quorum::KafkaClient;
+use ringlog_runtime::io::{Priority, Stream};
+use ringlog_settings::config::BrokerConfig;
+use ringlog_settings::security::listener::ListenerSecurity;
+use ringlog_settings::security::sasl::{Rejection, Step};
 
 use super::answer::Answer;
 use super::dispatch::{CloseReason, ReplyFuture, ready};
@@ -16,12 +22,6 @@ use super::node::Node;
 use super::origin::Origins;
 use super::request_memory::RequestMemory;
 use super::session::{Phase, Session};
-use crate::config::BrokerConfig;
-use crate::io::{Priority, Stream};
-use crate::metrics::ShardCounter;
-use crate::quorum::KafkaClient;
-use crate::security::listener::ListenerSecurity;
-use crate::security::sasl::{Rejection, Step};
 
 /// Bytes of each shard for large SASL tokens that are arriving.
 const TOKEN_MEMORY_SIZE: usize = 8 << 20;

@@ -8,14 +8,15 @@
 
 use std::net::IpAddr;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::protocol::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
+pub(super) use ringlog_base::types::AclOperation;
+use ringlog_base::types::TopicId;
+use ringlog_settings::security::acl::{CLUSTER_NAME, Requester, ResourceType};
+
 use super::dispatch::Call;
 pub use super::released::{Authorizer, Operation};
 pub use super::session::Session;
-use crate::metrics::ShardCounter;
-use crate::protocol::{CLUSTER_OPERATIONS, TOPIC_OPERATIONS};
-use crate::security::acl::{CLUSTER_NAME, Requester, ResourceType};
-pub(super) use crate::types::AclOperation;
-use crate::types::TopicId;
 
 /// The object of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -4,15 +4,16 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
+use ringlog_base::metrics::{ProcessLimits, Snapshot};
+use ringlog_runtime::io::{self, ReactorOptions, SendCall, StopSignal};
+use ringlog_settings::config::{BrokerConfig, FetchPath, IoDriver, MemoryBudget};
+
 use super::authorization::Authorizer;
 use super::cpu_layout::CpuLayout;
 use super::host_limits::adapt_to_sandbox;
 use super::monitor::{EmbeddedCall, SnapshotRequests};
 use super::profiling::stopping;
 use super::shard_body::{BrokerPlan, run_shard};
-use crate::config::{BrokerConfig, FetchPath, IoDriver, MemoryBudget};
-use crate::io::{self, ReactorOptions, SendCall, StopSignal};
-use crate::metrics::{ProcessLimits, Snapshot};
 use crate::profile::{Profile, ProfileError, WindowId};
 use crate::shard::{LogDirState, ShardError, StartupProgress};
 

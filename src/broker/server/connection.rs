@@ -23,6 +23,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::metrics::{
+    Distribution, RequestStage, ShardCounter, ShardGauge, TrafficCounter, Unread,
+};
+use ringlog_base::protocol::{
+    Api, FRAME_PREFIX_SIZE, OnDisconnect, OrderingClass, request_frame_size,
+};
+use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_runtime::io::{Accepted, Closer, Notify, Reader, SentBytes, Stream, Writer};
 
 use super::affinity::Affinity;
 use super::answer::Answer;
@@ -36,13 +44,7 @@ use super::node::Node;
 use super::replication_stream;
 use super::request_memory::{Part, RequestMemory, RequestPermit};
 use super::session::{GREETING_SIZE_MAX, Phase, Session};
-use crate::io::{Accepted, Closer, Notify, Reader, SentBytes, Stream, Writer};
-use crate::metrics::{
-    Distribution, RequestStage, ShardCounter, ShardGauge, TrafficCounter, Unread,
-};
 use crate::profile::Client;
-use crate::protocol::{Api, FRAME_PREFIX_SIZE, OnDisconnect, OrderingClass, request_frame_size};
-use crate::types::{Monotonic, ShardId};
 
 /// Requests of one connection that were read and not yet answered.
 const REQUESTS_IN_FLIGHT_MAX: usize = 128;

@@ -7,9 +7,10 @@
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
+use ringlog_runtime::io::Notify;
+
 use super::node::Node;
 use super::request_memory::{PARTS, RequestMemory, RequestPermit};
-use crate::io::Notify;
 
 /// Bytes that a connection holds of one memory, by part.
 #[derive(Default)]

@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use ringlog_base::metrics::{Baseline, ConnectionActivity, ShardCounter};
+use ringlog_runtime::io::{Notify, Reactor};
+
 use super::connection::{ConnectionState, Overdue};
 use super::node::Node;
 use super::peer_allowance::PeerAllowance;
 use super::request_memory::{RequestMemory, SMALL_REQUEST_SIZE_MAX};
-use crate::io::{Notify, Reactor};
-use crate::metrics::{Baseline, ConnectionActivity, ShardCounter};
 use crate::shard::ConnectionSample;
 
 /// How often the reaper looks.

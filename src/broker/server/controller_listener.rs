@@ -6,16 +6,17 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::protocol::Api;
+use ringlog_control::quorum::{AcceptError, KafkaClient};
+use ringlog_runtime::io::Semaphore;
+use ringlog_settings::security::listener::ListenerSecurity;
+
 use super::authentication::controller_session;
 use super::connection::serve_session;
 use super::connections::ConnectionCounts;
 use super::frame_buffer::FrameBuffer;
 use super::node::Node;
-use crate::io::Semaphore;
-use crate::metrics::ShardCounter;
-use crate::protocol::Api;
-use crate::quorum::{AcceptError, KafkaClient};
-use crate::security::listener::ListenerSecurity;
 
 /// Clients have a limit of their own, so that they cannot keep nodes from connecting.
 const CLIENT_COUNT_MAX: usize = 256;

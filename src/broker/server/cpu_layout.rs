@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::config::{BrokerConfig, ShardCpus};
-use crate::io;
+use ringlog_runtime::io;
+use ringlog_settings::config::{BrokerConfig, ShardCpus};
 
 /// The fewest CPUs on which idle shards spin by default. On fewer, other processes such as local
 /// clients need that time (measured: a tenth of the broker's CPU time).
@@ -131,8 +131,9 @@ pub fn cpu_list_text(cpus: &[usize]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_settings::config::ShardCpus::{Auto, List, Unpinned};
+
     use super::*;
-    use crate::config::ShardCpus::{Auto, List, Unpinned};
 
     /// CPUs 4 to 7 are in the mask, and CPU 9 is isolated.
     fn choose(shards: Option<usize>, cpus: ShardCpus, quota: usize) -> Result<CpuLayout, String> {

@@ -11,11 +11,12 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ringlog_base::metrics::CreatorActivity;
+use ringlog_base::types::Monotonic;
+use ringlog_machines::coordinator::groups::{GroupCall, creates_group};
+
 use super::dispatch::Call;
-use crate::coordinator::groups::{GroupCall, creates_group};
-use crate::metrics::CreatorActivity;
 use crate::shard::OnNewGroup;
-use crate::types::Monotonic;
 
 /// Names in one ranking. A name with more than one in this many creations is never replaced.
 const NAME_COUNT_MAX: usize = 64;

@@ -3,7 +3,7 @@
 
 use std::cell::Cell;
 
-use crate::io::{Descriptors, Reactor};
+use ringlog_runtime::io::{Descriptors, Reactor};
 
 /// Connections are accepted without asking again, this many at most.
 const GRANT_MAX: u64 = 64;

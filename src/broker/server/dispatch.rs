@@ -8,6 +8,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::metrics::{RequestStage, StageClock, Unread};
+use ringlog_base::protocol::{
+    Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
+    Parsed, Unencodable, unknown_version_reply,
+};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
 
 use super::answer::Answer;
 use super::authentication;
@@ -20,13 +26,7 @@ use super::node::Node;
 use super::quotas::Meter;
 use super::session::{Phase, Session};
 use super::telemetry::replace_null_metrics;
-use crate::metrics::{RequestStage, StageClock, Unread};
 use crate::profile::Client;
-use crate::protocol::{
-    Api, CheckedBody, EncodeError, FrameError, Header, MalformedFrame, OnDisconnect, OrderingClass,
-    Parsed, Unencodable, unknown_version_reply,
-};
-use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
 
 /// When a group starts, all its members send their topics or their topology in these requests.
 const PACED_APIS: [Api; 3] = [

@@ -4,10 +4,11 @@
 //! transaction until its coordinator has responded. With one budget, such requests could fill it
 //! and keep out the requests that complete them.
 
+use ringlog_base::protocol::{Api, Header};
+
 use super::node::Node;
 use super::request_memory::RequestMemory;
 use super::session::Session;
-use crate::protocol::{Api, Header};
 use crate::shard::REPLICA_CLIENT_ID;
 
 /// Bytes of each shard for followers' frames, and for decoding and answering them. A request for

@@ -8,11 +8,11 @@
 mod large;
 
 use bytes::{Bytes, BytesMut};
+use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE};
+use ringlog_runtime::io::Reader;
+use ringlog_storage::log::PREDICTED_SIZE_MIN;
 
 pub(super) use self::large::Destination;
-use crate::io::Reader;
-use crate::log::PREDICTED_SIZE_MIN;
-use crate::protocol::{Api, FRAME_PREFIX_SIZE};
 
 /// What is read at once at most as long as frames are small; several small requests then cost one
 /// read.

@@ -14,13 +14,13 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::metrics::{ShardCounter, ShardGauge, ShardMetrics};
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::{Closer, CpuShare, Notify, Priority, Reactor};
+use ringlog_settings::config::BrokerConfig;
 
 use super::creators::{Attribute, Creation, Creators};
 use super::origin::Origin;
-use crate::config::BrokerConfig;
-use crate::io::{Closer, CpuShare, Notify, Priority, Reactor};
-use crate::metrics::{ShardCounter, ShardGauge, ShardMetrics};
-use crate::types::Monotonic;
 
 /// Further steps count as new work, so that a client gains nothing by sending single bytes.
 const STARTED_STEPS_MAX: u32 = 32;
@@ -243,8 +243,9 @@ impl Drop for Handshake {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+
     use super::*;
-    use crate::io::sim::{MachineId, SimOptions, Simulation};
 
     #[test]
     fn a_flood_of_clients_displaces_neither_brokers_nor_recently_started_handshakes() {

@@ -1,9 +1,10 @@
 //! Fits a broker's defaults to a restricted host, and logs each change.
 
+use ringlog_runtime::io;
+use ringlog_settings::config::{BrokerConfig, ShardCpus};
+
 use super::broker::thread_demand;
 use super::cpu_layout::{CpuLayout, HostCpus};
-use crate::config::{BrokerConfig, ShardCpus};
-use crate::io;
 
 /// Bytes of the memory limit for each shard: twice its smallest budgets.
 const SHARD_MEMORY_MIN: u64 = 80 << 20;

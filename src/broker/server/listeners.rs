@@ -6,9 +6,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::config::BrokerConfig;
-use crate::io::{Listener, OneshotReceiver, Reactor, SocketBuffers};
-use crate::metadata::Endpoint;
+use ringlog_machines::metadata::Endpoint;
+use ringlog_runtime::io::{Listener, OneshotReceiver, Reactor, SocketBuffers};
+use ringlog_settings::config::BrokerConfig;
+
 use crate::shard::ShardError;
 
 /// How long a port may still be in use: the sockets of a process that was killed can go a little

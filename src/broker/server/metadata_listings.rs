@@ -10,13 +10,13 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
 use futures_lite::future;
+use ringlog_base::protocol::{FRAME_PREFIX_SIZE, StrBytes};
+use ringlog_base::types::NodeId;
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_runtime::io::{CpuShare, Permit, Priority, Reactor, Semaphore, oneshot};
 
 use super::answer::Answer;
 use super::dispatch::CloseReason;
-use crate::io::{CpuShare, Permit, Priority, Reactor, Semaphore, oneshot};
-use crate::metadata::MetadataImage;
-use crate::protocol::{FRAME_PREFIX_SIZE, StrBytes};
-use crate::types::NodeId;
 
 /// The responses that a broker keeps, and their bytes including the keys.
 const CACHED_COUNT_MAX: usize = 16;
@@ -157,8 +157,9 @@ async fn end_turn(reactor: Reactor, permit: Permit) {
 mod tests {
     use std::time::Duration;
 
+    use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+
     use super::*;
-    use crate::io::sim::{MachineId, SimOptions, Simulation};
 
     fn large() -> Result<Answer, CloseReason> {
         Ok(Bytes::from(vec![0_u8; UNPACED_SIZE_MAX + 1]).into())

@@ -3,7 +3,7 @@
 //! Shard 0 accepts connections and hands each to the shard with the fewest; from then on a
 //! connection lives on one shard, which reads its requests, asks the shards that own the
 //! partitions, and answers in order. [`Broker`] starts all shards on this machine;
-//! [`run_shard`] is what one shard does, on either side of [`crate::io`].
+//! [`run_shard`] is what one shard does, on either side of [`ringlog_runtime::io`].
 
 mod acceptor;
 mod activity;

@@ -5,23 +5,23 @@ use std::rc::Rc;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use ringlog_base::metrics::{
+    Broker, Buckets, CONTENT_TYPE, LogDirSpace, ProcessLimits, ShardCounter, ShardGauge, Snapshot,
+    log_dir_space_text, process_text, prometheus_text_with,
+};
+use ringlog_base::protocol::Api;
+use ringlog_base::types::Monotonic;
+use ringlog_machines::metadata::Endpoint;
+use ringlog_runtime::http::{Request, Response, Status};
+use ringlog_runtime::io::{Listener, Mailbox, Reactor, Semaphore, SocketBuffers};
+use ringlog_settings::config::{BrokerConfig, HostPort, MetricsListener};
 use serde::Serialize;
 
 use super::creators::Creators;
 use super::listeners;
 use super::profiling::Profiling;
-use crate::config::{BrokerConfig, HostPort, MetricsListener};
-use crate::http::{Request, Response, Status};
-use crate::io::{Listener, Mailbox, Reactor, Semaphore, SocketBuffers};
-use crate::metadata::Endpoint;
-use crate::metrics::{
-    Broker, Buckets, CONTENT_TYPE, LogDirSpace, ProcessLimits, ShardCounter, ShardGauge, Snapshot,
-    log_dir_space_text, process_text, prometheus_text_with,
-};
 use crate::profile::{Filter, Profile, ProfileError, WindowId};
-use crate::protocol::Api;
 use crate::shard::{LogDirState, Shard, ShardError};
-use crate::types::Monotonic;
 
 /// Calls from a program that embeds the broker; dropped when the broker stops.
 pub(super) type SnapshotRequests = Mailbox<EmbeddedCall>;

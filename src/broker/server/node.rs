@@ -3,6 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_runtime::io::{Reactor, Semaphore};
+use ringlog_settings::config::BrokerConfig;
+use ringlog_settings::security::acl::StandardAuthorizer;
+use ringlog_settings::security::stores::ListenerStores;
+
 use super::audit::Audit;
 use super::authentication::Gate;
 use super::authorization::Authorizer;
@@ -15,11 +21,6 @@ use super::request_memory::{RequestMemory, RequestPermit};
 use super::response_memory::ResponseMemory;
 use super::telemetry::Telemetry;
 use super::zero_copy::ZeroCopy;
-use crate::config::BrokerConfig;
-use crate::io::{Reactor, Semaphore};
-use crate::metrics::ShardCounter;
-use crate::security::acl::StandardAuthorizer;
-use crate::security::stores::ListenerStores;
 use crate::shard::Shard;
 
 /// One shard's part of the broker, as its connections and handlers see it.

@@ -2,7 +2,8 @@
 
 use std::net::IpAddr;
 
-use crate::config::BrokerConfig;
+use ringlog_settings::config::BrokerConfig;
+
 use crate::shard::Shard;
 
 /// Where a new connection comes from. It affects only waiting, and grants no permission.

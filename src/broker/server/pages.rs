@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 
+use ringlog_runtime::http::{self, Request, Response, Status};
+use ringlog_runtime::io::{Listener, Notify, Reactor, Semaphore, Watchdog};
+
 use super::activity::Measurements;
 use super::monitor::Monitor;
-use crate::http::{self, Request, Response, Status};
-use crate::io::{Listener, Notify, Reactor, Semaphore, Watchdog};
 
 const TEXT: &str = "text/plain; charset=utf-8";
 

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::config::BrokerConfig;
+use ringlog_settings::config::BrokerConfig;
+
 use crate::shard::Shard;
 
 /// Three are always open. The rest are for transactions, queues and replacements.

@@ -4,19 +4,19 @@ use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::http::{Response, Status};
+use ringlog_runtime::io::{CpuProfile, Watchdog, device_name};
 use serde::Serialize;
 
 use super::monitor::Monitor;
 use super::share_page::percent_decode;
 use super::telemetry::Telemetry;
-use crate::http::{Response, Status};
-use crate::io::{CpuProfile, Watchdog, device_name};
 use crate::profile::{
     CPU_TIME_MAX, Disk, FREQUENCY_MAX, Filter, KeptDelay, Profile, ProfileError, RECENT_TIME,
     Reporter, Stacks, WINDOW_GRACE, WINDOW_TIME_MAX, WindowFilter, WindowId, list_slowest,
     parse_api, summarize,
 };
-use crate::types::Monotonic;
 
 /// A benchmark and an operator can each have a window open.
 const WINDOWS_MAX: usize = 4;

@@ -1,8 +1,9 @@
 //! The released [`Authorizer`] hook and its [`Operation`], a subset of [`AclOperation`].
 
+use ringlog_base::types::AclOperation;
+
 use super::authorization::Resource;
 use super::session::Session;
-use crate::types::AclOperation;
 
 /// Kafka's `AclOperation`, with its codes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,14 +1,15 @@
 //! Turns a leader's connection into a replication stream.
 
+use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
+use ringlog_base::protocol::replication_stream::Greeting;
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_runtime::io::{Closer, Reader, Writer};
+
 use super::authorization::{AclOperation, Resource};
 use super::dispatch::{Call, CloseReason, ReplyFuture, ready};
 use super::node::Node;
 use super::session::Session;
-use crate::io::{Closer, Reader, Writer};
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::replication_stream::Greeting;
 use crate::shard::{FollowerAccess, GrantedStream};
-use crate::types::KafkaErrorCode;
 
 /// Responds to a Fetch request with a greeting. After a grant, the connection reads no request.
 pub(super) fn greet(

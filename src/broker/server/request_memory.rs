@@ -11,8 +11,7 @@
 //!   both waits for no more. With one budget for both, two requests could wait for each other.
 
 use futures_lite::future;
-
-use crate::io::{Permit, Semaphore};
+use ringlog_runtime::io::{Permit, Semaphore};
 
 /// Requests up to this size, bytes, are small.
 pub(super) const SMALL_REQUEST_SIZE_MAX: usize = 64 << 10;

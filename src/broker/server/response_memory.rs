@@ -10,9 +10,10 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use crate::config::{BrokerConfig, SharedBudget};
+use ringlog_base::types::{Lease, LeasePool, TopicIdPartition};
+use ringlog_settings::config::{BrokerConfig, SharedBudget};
+
 use crate::shard::Shard;
-use crate::types::{Lease, LeasePool, TopicIdPartition};
 
 /// The usual bytes of records that a connection holds at a time.
 pub(super) const WINDOW_SIZE_MAX: usize = 1 << 20;

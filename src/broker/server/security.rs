@@ -4,18 +4,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_clients::client::ClientSecurity;
+use ringlog_control::quorum::{QuorumSecurity, Refusal};
+use ringlog_runtime::io::Reactor;
+use ringlog_settings::config::{BrokerConfig, SecurityProtocol};
+use ringlog_settings::security::SecurityError;
+use ringlog_settings::security::acl::StandardAuthorizer;
+use ringlog_settings::security::listener::{ListenerSecurity, PeerCredentials};
+use ringlog_settings::security::sasl::SaslServer;
+use ringlog_settings::security::stores::ListenerStores;
+
 use super::audit::Audit;
 use super::quotas::QuotaBuckets;
-use crate::client::ClientSecurity;
-use crate::config::{BrokerConfig, SecurityProtocol};
-use crate::io::Reactor;
-use crate::metrics::ShardCounter;
-use crate::quorum::{QuorumSecurity, Refusal};
-use crate::security::SecurityError;
-use crate::security::acl::StandardAuthorizer;
-use crate::security::listener::{ListenerSecurity, PeerCredentials};
-use crate::security::sasl::SaslServer;
-use crate::security::stores::ListenerStores;
 use crate::shard::{Shard, ShardError};
 
 const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";

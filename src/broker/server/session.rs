@@ -5,15 +5,16 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::protocol::Api;
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::Notify;
+use ringlog_settings::security::listener::{ANONYMOUS, ListenerSecurity};
+use ringlog_settings::security::sasl::ServerExchange;
+
 use super::handshakes::Handshake;
 use super::produce_window::ProduceWindow;
 use super::quotas::Throttle;
-use crate::io::Notify;
-use crate::protocol::Api;
-use crate::security::listener::{ANONYMOUS, ListenerSecurity};
-use crate::security::sasl::ServerExchange;
 use crate::shard::{GrantedStream, ShareConnection};
-use crate::types::Monotonic;
 
 /// The largest frame before the SASL handshake.
 pub(super) const GREETING_SIZE_MAX: usize = 64 << 10;
@@ -220,8 +221,9 @@ impl Session {
 mod tests {
     use std::time::Duration;
 
+    use ringlog_base::protocol::APIS;
+
     use super::*;
-    use crate::protocol::APIS;
 
     fn at(seconds: u64) -> Monotonic {
         Monotonic::default() + Duration::from_secs(seconds)

@@ -7,6 +7,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_lite::future::or;
+use ringlog_base::metrics::{ProcessLimits, ShardCounter, ShardGauge};
+use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_machines::metadata::Endpoint;
+use ringlog_runtime::io::{
+    Listener, OneshotSender, Reactor, Semaphore, SocketBuffers, StopSignal, Watchdog, oneshot,
+};
+use ringlog_settings::config::BrokerConfig;
+use ringlog_settings::security::listener::ListenerSecurity;
+use ringlog_storage::log::{BrokenCleaning, BrokenJournal, Landmarks};
 
 use super::acceptor::{Acceptor, IpLimits, THROTTLED_COUNT_MAX, Told, Waiting};
 use super::authentication::Gate;
@@ -32,19 +41,10 @@ use super::response_memory::ResponsePools;
 use super::security::{BrokerSecurity, SecurityLoader};
 use super::telemetry::Telemetry;
 use super::zero_copy::ZeroCopy;
-use crate::config::BrokerConfig;
-use crate::io::{
-    Listener, OneshotSender, Reactor, Semaphore, SocketBuffers, StopSignal, Watchdog, oneshot,
-};
-use crate::log::{BrokenCleaning, BrokenJournal, Landmarks};
-use crate::metadata::Endpoint;
-use crate::metrics::{ProcessLimits, ShardCounter, ShardGauge};
-use crate::security::listener::ListenerSecurity;
 use crate::shard::{
     Broken, BrokenReplication, ImageLog, Incoming, Opened, RandomMoves, ServerEvent, ServerStart,
     Shard, ShardError, ShardPlan, Sockets, StartupProgress,
 };
-use crate::types::{Monotonic, ShardId};
 
 /// How long connections may take to send their last answers at a stop.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(10);
@@ -160,7 +160,7 @@ impl BrokerPlan {
 
     /// For simulations only: replaces the object store.
     #[doc(hidden)]
-    pub fn with_store(self, store: crate::io::store::ObjectStore) -> BrokerPlan {
+    pub fn with_store(self, store: ringlog_runtime::io::store::ObjectStore) -> BrokerPlan {
         BrokerPlan {
             shards: self.shards.with_store(store),
             ..self

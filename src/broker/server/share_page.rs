@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use ringlog_runtime::http::{Response, Status};
+
 use super::monitor::Monitor;
-use crate::http::{Response, Status};
 
 impl Monitor {
     pub(super) async fn share_groups_page(&self, query: &str) -> Response {

@@ -3,10 +3,10 @@
 use std::io::Result;
 
 use bytes::Bytes;
+use ringlog_base::metrics::{ShardCounter, ShardMetrics};
+use ringlog_runtime::io::{FileSlice, SendCall, Writer};
+use ringlog_settings::config::FetchPath;
 
-use crate::config::FetchPath;
-use crate::io::{FileSlice, SendCall, Writer};
-use crate::metrics::{ShardCounter, ShardMetrics};
 use crate::shard::DiskPath;
 
 /// Chooses how fetches read from disk, and sends the file slices that they return.

@@ -5,25 +5,30 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::create_topics_request::{
+    CreatableTopic, CreatableTopicConfig,
+};
+use ringlog_base::protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use ringlog_base::protocol::messages::delete_topics_request::DeleteTopicState;
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_base::protocol::messages::{
+    CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeClusterRequest,
+    ListOffsetsRequest, MetadataRequest, TopicName,
+};
+use ringlog_base::protocol::{Api, StrBytes, from_uuid};
+use ringlog_base::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
+
 use super::cluster_view::{BrokerAddress, ClusterView};
 use super::connection::Connection;
 use super::error::CallError;
 use super::fetcher::Isolation;
 use super::released::{ClientError, TopicView};
 use super::routing::Client;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use crate::protocol::messages::delete_records_request::{
-    DeleteRecordsPartition, DeleteRecordsTopic,
-};
-use crate::protocol::messages::delete_topics_request::DeleteTopicState;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::{
-    CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeClusterRequest,
-    ListOffsetsRequest, MetadataRequest, TopicName,
-};
-use crate::protocol::{Api, StrBytes, from_uuid};
-use crate::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, Timestamp, TopicId};
 
 /// The offset of a DeleteRecords request that means all that may be read.
 const HIGH_WATERMARK: Offset = -1;

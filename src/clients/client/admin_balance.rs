@@ -1,17 +1,17 @@
 //! The balancer of a Ringlog cluster: its plan, drains, maintenance and pins. The copy hold is
 //! lifted through the same tagged field.
 
+use ringlog_base::protocol::balance::{BalanceChange, BalanceView, TAG, WithdrawalChange};
+use ringlog_base::protocol::messages::{
+    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
+};
+use ringlog_base::types::NodeId;
 use serde::de::DeserializeOwned;
 
 use super::admin::{Admin, millis};
 use super::admin_cluster::text;
 use super::error::CallError;
 use super::released::ClientError;
-use crate::protocol::balance::{BalanceChange, BalanceView, TAG, WithdrawalChange};
-use crate::protocol::messages::{
-    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
-};
-use crate::types::NodeId;
 
 impl Admin {
     /// Returns the brokers' load and the controller's plan. It is `None` for a single node, for

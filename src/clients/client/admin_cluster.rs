@@ -1,20 +1,20 @@
 //! Administration of the cluster's nodes: brokers and the metadata quorum.
 
 use kafka_protocol::protocol::Request;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use ringlog_base::protocol::messages::describe_quorum_response::{Node, ReplicaState};
+use ringlog_base::protocol::messages::{
+    AddRaftVoterRequest, DescribeClusterRequest, DescribeQuorumRequest, FindCoordinatorRequest,
+    RemoveRaftVoterRequest, UnregisterBrokerRequest, add_raft_voter_request,
+};
+use ringlog_base::types::{DirectoryId, KafkaErrorCode, NodeId, Offset, Timestamp};
 use uuid::Uuid;
 
 use super::admin::{Admin, millis, topic_name};
 use super::cluster_view::BrokerAddress;
 use super::error::CallError;
 use super::released::ClientError;
-use crate::protocol::StrBytes;
-use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use crate::protocol::messages::describe_quorum_response::{Node, ReplicaState};
-use crate::protocol::messages::{
-    AddRaftVoterRequest, DescribeClusterRequest, DescribeQuorumRequest, FindCoordinatorRequest,
-    RemoveRaftVoterRequest, UnregisterBrokerRequest, add_raft_voter_request,
-};
-use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Offset, Timestamp};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 

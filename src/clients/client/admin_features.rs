@@ -1,13 +1,14 @@
 //! The feature levels of a cluster (KIP-584).
 
+use ringlog_base::protocol::messages::update_features_request::FeatureUpdateKey;
+use ringlog_base::protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
+use ringlog_base::protocol::{Api, StrBytes};
+use ringlog_base::types::NodeId;
+
 use super::admin::{Admin, millis};
 use super::admin_cluster::text;
 use super::error::CallError;
 use super::released::ClientError;
-use crate::protocol::messages::update_features_request::FeatureUpdateKey;
-use crate::protocol::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
-use crate::protocol::{Api, StrBytes};
-use crate::types::NodeId;
 
 /// A feature, as one broker reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]

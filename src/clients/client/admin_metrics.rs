@@ -1,13 +1,14 @@
 //! Asks a broker for the address of its metrics listener.
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::DescribeConfigsRequest;
+use ringlog_base::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ringlog_base::types::NodeId;
+
 use super::admin::Admin;
 use super::cluster_view::BrokerAddress;
 use super::error::CallError;
 use super::released::ClientError;
-use crate::protocol::StrBytes;
-use crate::protocol::messages::DescribeConfigsRequest;
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use crate::types::NodeId;
 
 /// The address that `metrics.listener` is bound to, or an empty value. It is not a setting, so
 /// DescribeConfigs returns it only to a request that names it.

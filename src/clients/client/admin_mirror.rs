@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::protocol::messages::{
+    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
+};
+use ringlog_base::protocol::mirror::{
+    MirrorAction, MirrorCommand, MirrorOrigin, MirrorQuery, MirrorSpec, MirrorUpdate, MirrorView,
+    TAG,
+};
+use ringlog_base::types::KafkaErrorCode;
 use serde::de::DeserializeOwned;
 
 use super::admin::{Admin, millis};
 use super::admin_cluster::text;
 use super::error::CallError;
 use super::released::ClientError;
-use crate::protocol::messages::{
-    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
-};
-use crate::protocol::mirror::{
-    MirrorAction, MirrorCommand, MirrorOrigin, MirrorQuery, MirrorSpec, MirrorUpdate, MirrorView,
-    TAG,
-};
-use crate::types::KafkaErrorCode;
 
 /// The outcome of [`Admin::promote_mirror`].
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,13 +1,14 @@
 //! The idempotent producers that a partition remembers (KIP-664).
 
+use ringlog_base::protocol::Api;
+use ringlog_base::protocol::messages::DescribeProducersRequest;
+use ringlog_base::protocol::messages::describe_producers_request::TopicRequest;
+use ringlog_base::protocol::messages::describe_producers_response::ProducerState;
+use ringlog_base::types::{KafkaErrorCode, Offset, PartitionIndex};
+
 use super::admin::{Admin, leader_of, topic_name};
 use super::error::CallError;
 use super::released::ClientError;
-use crate::protocol::Api;
-use crate::protocol::messages::DescribeProducersRequest;
-use crate::protocol::messages::describe_producers_request::TopicRequest;
-use crate::protocol::messages::describe_producers_response::ProducerState;
-use crate::types::{KafkaErrorCode, Offset, PartitionIndex};
 
 /// What a partition's leader remembers of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use ringlog_base::protocol::messages::elect_leaders_request::TopicPartitions;
+use ringlog_base::protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest,
+    ListPartitionReassignmentsRequest,
+};
+use ringlog_base::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicPartition};
+
 use super::admin::{Admin, millis, topic_name};
 use super::admin_cluster::{has_changed, text};
 use super::error::CallError;
 use super::released::ClientError;
-use crate::protocol::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
-use crate::protocol::messages::elect_leaders_request::TopicPartitions;
-use crate::protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest,
-    ListPartitionReassignmentsRequest,
-};
-use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicPartition};
 
 /// Which replica an election may choose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,6 +8,9 @@ mod quotas;
 mod released;
 mod scram;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::KafkaErrorCode;
+
 pub use self::acl_types::{
     AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
     AclResourceType,
@@ -17,8 +20,6 @@ pub use self::scram::{ScramCredentialInfo, ScramMechanism, ScramUser};
 use super::admin_cluster::text;
 use super::error::CallError;
 use super::released::ClientError;
-use crate::protocol::StrBytes;
-use crate::types::KafkaErrorCode;
 
 /// An error of an ACL, SCRAM or quota call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

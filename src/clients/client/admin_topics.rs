@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::latest::DescribeLogDirsRequest;
+use ringlog_base::protocol::latest::describe_log_dirs_response::DescribeLogDirsResult;
+use ringlog_base::protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ringlog_base::protocol::messages::delete_topics_request::DeleteTopicState;
+use ringlog_base::protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
+use ringlog_base::protocol::{Api, RemoteLog, from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, NodeId, Offset, TopicId, TopicPartition};
+
 use super::admin::{
     Admin, DELETE_TOPICS_STATES_FROM, TopicResult, check_controller, in_order, millis, topic_name,
 };
 use super::error::CallError;
 use super::released::{ClientError, LogDirView};
-use crate::protocol::latest::DescribeLogDirsRequest;
-use crate::protocol::latest::describe_log_dirs_response::DescribeLogDirsResult;
-use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use crate::protocol::messages::delete_topics_request::DeleteTopicState;
-use crate::protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
-use crate::protocol::{Api, RemoteLog, from_uuid, to_uuid};
-use crate::types::{KafkaErrorCode, NodeId, Offset, TopicId, TopicPartition};
 
 /// A partition's log in a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::io::Reactor;
+use ringlog_runtime::io::Reactor;
 
 /// Exponential backoff with 20 % jitter (KIP-144, KIP-580).
 #[derive(Clone, Debug)]

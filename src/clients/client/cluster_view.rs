@@ -5,11 +5,12 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use std::sync::Arc;
 
+use ringlog_base::protocol::from_uuid;
+use ringlog_base::protocol::messages::metadata_response::MetadataResponseTopic;
+use ringlog_base::protocol::messages::{MetadataResponse, ProduceResponse};
+use ringlog_base::types::{KafkaErrorCode, NodeId, PartitionIndex};
+
 use super::released::{ClientError, PartitionView, TopicView};
-use crate::protocol::from_uuid;
-use crate::protocol::messages::metadata_response::MetadataResponseTopic;
-use crate::protocol::messages::{MetadataResponse, ProduceResponse};
-use crate::types::{KafkaErrorCode, NodeId, PartitionIndex};
 
 const DEFAULT_PORT: u16 = 9092;
 

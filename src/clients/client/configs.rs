@@ -1,18 +1,19 @@
 //! Settings of topics, brokers and groups: described and changed.
 
+use ringlog_base::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ringlog_base::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ringlog_base::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use ringlog_base::protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use ringlog_base::protocol::{Api, StrBytes};
+use ringlog_base::types::NodeId;
+use ringlog_settings::config::ConfigSource;
+
 use super::admin::Admin;
 use super::connection::Connection;
 use super::error::CallError;
 use super::released::ClientError;
-use crate::config::ConfigSource;
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use crate::protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
-use crate::protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
-use crate::protocol::{Api, StrBytes};
-use crate::types::NodeId;
 
 /// What has settings.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,6 +16,18 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_lite::future::or;
+use kafka_protocol::protocol::Request;
+use ringlog_base::protocol::layout::Versions;
+use ringlog_base::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use ringlog_base::protocol::{
+    Api, ApiKey, FRAME_PREFIX_SIZE, StrBytes, Unencodable, decode_response, encode_request_frame,
+    leading_throttle_time_ms, response_correlation_id, response_frame_size,
+};
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+use ringlog_runtime::io::{
+    Boxed, Closer, Notify, OneshotReceiver, OneshotSender, Permit, Reactor, Reader, Semaphore,
+    Stream, Writer, oneshot,
+};
 
 use self::authentication::{HANDSHAKE_VERSION, Session};
 use self::upgrade::Upgrade;
@@ -25,18 +37,6 @@ use super::options::ClientOptions;
 use super::released::ClientError;
 use super::security::ClientSecurity;
 use super::throttle;
-use crate::io::{
-    Boxed, Closer, Notify, OneshotReceiver, OneshotSender, Permit, Reactor, Reader, Semaphore,
-    Stream, Writer, oneshot,
-};
-use crate::protocol::layout::Versions;
-use crate::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use crate::protocol::{
-    Api, ApiKey, FRAME_PREFIX_SIZE, StrBytes, Unencodable, decode_response, encode_request_frame,
-    leading_throttle_time_ms, response_correlation_id, response_frame_size,
-};
-use crate::types::{KafkaErrorCode, Monotonic};
-use kafka_protocol::protocol::Request;
 
 /// Largest response that is read, bytes: two full fetches of the default `fetch.max.bytes`.
 const RESPONSE_SIZE_MAX: usize = 128 << 20;
@@ -285,7 +285,7 @@ impl Connection {
     }
 
     /// Returns the newest version of `api` that both sides support and that is at most `max`.
-    /// The types in [`messages`](crate::protocol::messages) can encode it.
+    /// The types in [`messages`](ringlog_base::protocol::messages) can encode it.
     pub fn api_version(&self, api: Api, max: i16) -> Result<i16, ClientError> {
         Ok(self.negotiate(api, max)?)
     }

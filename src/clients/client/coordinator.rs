@@ -5,26 +5,28 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
-
-use super::cluster_view::BrokerAddress;
-use super::connection::Connection;
-use super::error::CallError;
-use super::routing::Client;
-use crate::io::Semaphore;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::{DescribeShareGroupOffsetsRequest, StreamsGroupDescribeRequest};
-use crate::protocol::messages::{
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::{
+    DescribeShareGroupOffsetsRequest, StreamsGroupDescribeRequest,
+};
+use ringlog_base::protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
     TxnOffsetCommitRequest,
 };
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::{
     AlterShareGroupOffsetsRequest, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
     DeleteGroupsRequest, DeleteShareGroupOffsetsRequest, DescribeGroupsRequest,
     FindCoordinatorRequest, GroupId, HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest,
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, ShareGroupDescribeRequest,
     ShareGroupHeartbeatRequest, SyncGroupRequest,
 };
-use crate::types::{KafkaErrorCode, NodeId};
+use ringlog_base::types::{KafkaErrorCode, NodeId};
+use ringlog_runtime::io::Semaphore;
+
+use super::cluster_view::BrokerAddress;
+use super::connection::Connection;
+use super::error::CallError;
+use super::routing::Client;
 
 /// The first version of FindCoordinator that takes a list of keys (KIP-699).
 const BATCHED_LOOKUP_FROM: i16 = 4;

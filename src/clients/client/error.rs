@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::protocol::{Api, ApiKey};
-use crate::types::{KafkaErrorCode, NodeId};
+use ringlog_base::protocol::{Api, ApiKey};
+use ringlog_base::types::{KafkaErrorCode, NodeId};
 
 /// The complete successor of [`ClientError`](super::ClientError), which documents the variants.
 /// Public methods convert it when they return.

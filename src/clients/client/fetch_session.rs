@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::types::KafkaErrorCode;
+use ringlog_base::types::KafkaErrorCode;
 
 /// Opens a session, and closes the previous one.
 const INITIAL_EPOCH: i32 = 0;

@@ -1,4 +1,5 @@
-//! Our own Kafka client, on [`crate::io`]: bench, the command line and other brokers use it.
+//! Our own Kafka client, on [`ringlog_runtime::io`]: bench, the command line and other brokers use
+//! it.
 //!
 //! Everything lives on one shard: handles are cheap clones around an `Rc`, and a connection has a
 //! reading and a writing task there. Dropping the last handle of a thing ends its tasks.

@@ -8,6 +8,12 @@ pub(super) mod values;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use ringlog_base::types::Timestamp;
+use ringlog_settings::config::{
+    SecurityProtocol, client_names as names, decode_properties, looks_like_a_key, properties,
+    providers,
+};
+
 use self::external::Reference;
 use self::values::Options;
 use super::consumer::{AcknowledgementMode, AcquireMode, ConsumerOptions, ShareConsumerOptions};
@@ -16,11 +22,6 @@ use super::options::ClientOptions;
 use super::producer::{Acks, ProducerOptions};
 use super::released::ClientError;
 use super::security::{self, ClientSecurity, PROTOCOL_KEY};
-use crate::config::{
-    SecurityProtocol, client_names as names, decode_properties, looks_like_a_key, properties,
-    providers,
-};
-use crate::types::Timestamp;
 
 /// The kind of Kafka client whose properties apply. Properties of the other kinds are ignored, so
 /// that one file can serve all of them.

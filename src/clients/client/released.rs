@@ -9,20 +9,21 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::types::{
+    ErrorCode, KafkaErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicPartition,
+};
+
 use super::admin_topics::ReplicaView;
 use super::connection::Connection;
 use super::error::CallError;
-use crate::protocol::ApiKey;
-use crate::types::{
-    ErrorCode, KafkaErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicPartition,
-};
 
 /// An error of the client. Cheap to clone: one broken connection fails all that is in flight on it.
 ///
 /// For an [`Api`] without an [`ApiKey`], `Connection` takes the place of `RequestTimeout` and
 /// `Malformed`, and `Broker` with UNSUPPORTED_VERSION takes the place of `UnsupportedApi`.
 ///
-/// [`Api`]: crate::protocol::Api
+/// [`Api`]: ringlog_base::protocol::Api
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientError {
     /// No address of the list could be connected to.

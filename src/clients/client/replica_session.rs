@@ -1,10 +1,11 @@
 //! Builds the requests of a follower's or a mirror's [`FetchSession`].
 
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use ringlog_base::protocol::to_uuid;
+use ringlog_base::types::{LeaderEpoch, Offset, TopicIdPartition};
+
 use crate::client::FetchSession;
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-use crate::protocol::to_uuid;
-use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 
 /// What a follower asks of one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -97,8 +98,9 @@ fn forget(topics: &mut Vec<ForgottenTopic>, of: TopicIdPartition) {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_base::types::TopicId;
+
     use super::*;
-    use crate::types::TopicId;
 
     fn at(partition: i32, offset: Offset) -> (TopicIdPartition, Position) {
         let topic_id = TopicId([1; 16]);

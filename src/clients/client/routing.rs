@@ -8,6 +8,12 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_base::protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
+use ringlog_base::protocol::{Api, StrBytes};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, PartitionIndex};
+use ringlog_runtime::io::{Notify, Permit, Reactor, Semaphore};
+
 use super::backoff::Backoff;
 use super::cluster_view::{BrokerAddress, ClusterView};
 use super::connection::Connection;
@@ -15,11 +21,6 @@ use super::error::CallError;
 use super::options::ClientOptions;
 use super::released::{ClientError, TopicView};
 use super::security::ClientSecurity;
-use crate::io::{Notify, Permit, Reactor, Semaphore};
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
-use crate::protocol::{Api, StrBytes};
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, PartitionIndex};
 
 /// After this many refreshes in a row without a change, the next one asks another broker. A broker
 /// that is cut off from the controller keeps responding with outdated leaders.

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
+use ringlog_settings::config::{SecurityProperties, SecurityProtocol, client_names};
+use ringlog_settings::security::files;
+use ringlog_settings::security::sasl::SaslClient;
+use ringlog_settings::security::tls::ClientTls;
+
 use super::properties::values::boolean;
 use super::released::ClientError;
-use crate::config::{SecurityProperties, SecurityProtocol, client_names};
-use crate::security::files;
-use crate::security::sasl::SaslClient;
-use crate::security::tls::ClientTls;
 
 pub(super) const PROTOCOL_KEY: &str = "security.protocol";
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::protocol::Api;
+use ringlog_base::protocol::Api;
 
 /// The longest wait that one response can impose.
 pub(super) const THROTTLE_TIME_MAX: Duration = Duration::from_secs(300);

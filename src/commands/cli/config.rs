@@ -4,6 +4,10 @@ use std::io::Write;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
+use ringlog_clients::client::{
+    Admin, AnyTarget, ClientRole, ConfigEdit, ConfigEntry, ConfigTarget,
+};
+use ringlog_settings::config::ConfigSource;
 use serde_json::{Value, json};
 
 use super::client::properties::WithProperties;
@@ -11,8 +15,6 @@ use super::client::session::{self, ServerArgs, Session};
 use super::terminal::output::Output;
 use super::time_options::setting_value;
 use super::topic::suggestion::with_suggestion;
-use crate::client::{Admin, AnyTarget, ClientRole, ConfigEdit, ConfigEntry, ConfigTarget};
-use crate::config::ConfigSource;
 
 /// The arguments of `ringlog config`.
 #[derive(Args, Clone, Debug)]
@@ -281,6 +283,7 @@ fn edit_json((name, edit): &(String, ConfigEdit)) -> Value {
         ConfigEdit::Append(value) => ("append", Some(value)),
         ConfigEdit::Subtract(value) => ("subtract", Some(value)),
     };
-    let is_secret = crate::config::StoreKey::parse(name).is_some_and(|it| it.key.is_sensitive());
+    let is_secret =
+        ringlog_settings::config::StoreKey::parse(name).is_some_and(|it| it.key.is_sensitive());
     json!({ "name": name, "operation": operation, "value": value.filter(|_| !is_secret) })
 }

@@ -16,6 +16,12 @@ use std::task::Poll;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use futures_lite::future::or;
+use ringlog_base::batch::Decompressor;
+use ringlog_base::types::{Offset, PartitionIndex, TopicPartition};
+use ringlog_clients::client::{
+    Admin, ClientError, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher,
+    OffsetReset, OffsetSpec, StartOffset,
+};
 
 use self::record_format::RecordFormat;
 use super::client::properties::{PropertyArgs, PropertyOption};
@@ -24,12 +30,6 @@ use super::terminal::escapes::{escape_control, unescape};
 use super::terminal::output::Output;
 use super::time_options::PointInTime;
 use super::topic::suggestion::with_suggestion;
-use crate::batch::Decompressor;
-use crate::client::{
-    Admin, ClientError, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher,
-    OffsetReset, OffsetSpec, StartOffset,
-};
-use crate::types::{Offset, PartitionIndex, TopicPartition};
 
 /// The arguments of `ringlog consume`.
 #[derive(Args, Clone, Debug)]

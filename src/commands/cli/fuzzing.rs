@@ -1,11 +1,12 @@
 //! The entry point of the fuzz target `files` for option values. Not part of the stable API.
 
+use ringlog_base::types::DirectoryId;
+use ringlog_clients::client::BrokerAddress;
+use ringlog_settings::config::InitialVoters;
+use ringlog_settings::security::acl::AddressRange;
+use ringlog_storage::log_state::{FirstQuorum, MetaProperties};
+
 use super::format::{FeatureLevel, parse_cluster_id};
-use crate::client::BrokerAddress;
-use crate::config::InitialVoters;
-use crate::log_state::{FirstQuorum, MetaProperties};
-use crate::security::acl::AddressRange;
-use crate::types::DirectoryId;
 
 /// Gives `text` to each parser, and checks that what formatting stores is read back.
 pub fn option_value(text: &str) {

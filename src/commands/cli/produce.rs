@@ -10,6 +10,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, ValueEnum};
 use futures_lite::future::{or, pending};
+use ringlog_base::batch::Header;
+use ringlog_base::types::PartitionIndex;
+use ringlog_clients::client::TransactionErrorKind::OutcomeUnknown;
+use ringlog_clients::client::{
+    Admin, BatchReport, ClientError, ClientProperties, ClientRole, Producer, ProducerOptions,
+    ProducerRecord, TopicProducer,
+};
 
 use super::client::properties::{PropertyArgs, PropertyOption};
 use super::client::session::{self, ServerArgs, Session};
@@ -17,13 +24,6 @@ use super::terminal::escapes::unescape;
 use super::terminal::signals::SECOND_SIGNAL_AFTER;
 use super::time_options::parse_milliseconds;
 use super::topic::suggestion::with_suggestion;
-use crate::batch::Header;
-use crate::client::TransactionErrorKind::OutcomeUnknown;
-use crate::client::{
-    Admin, BatchReport, ClientError, ClientProperties, ClientRole, Producer, ProducerOptions,
-    ProducerRecord, TopicProducer,
-};
-use crate::types::PartitionIndex;
 
 /// Bytes read from standard input at once, and how many such pieces may wait.
 const CHUNK_SIZE: usize = 256 << 10;

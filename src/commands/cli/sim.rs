@@ -9,12 +9,12 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
+use ringlog_simulator::sim::{
+    Fault, Outcome, SeedOptions, Tally, faults_of, is_tiered_seed, run_seed, run_transaction_seed,
+};
 
 use self::shrink::{Attempt, shrink};
 use super::terminal::output::Output;
-use crate::sim::{
-    Fault, Outcome, SeedOptions, Tally, faults_of, is_tiered_seed, run_seed, run_transaction_seed,
-};
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct SimArgs {

@@ -14,6 +14,10 @@ use std::io::Write;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+use ringlog_clients::client::{
+    Admin, AnyTarget, ClientError, ClientRole, ConfigTarget, NewTopic, TopicResult,
+};
 
 use self::delete_records::DeleteRecordsArgs;
 use self::describe_producers::DescribeProducersArgs;
@@ -27,10 +31,6 @@ use super::client::session::{self, ServerArgs, Session};
 use super::config::EditArgs;
 use super::terminal::output::Output;
 use super::time_options::setting_value;
-use crate::client::{
-    Admin, AnyTarget, ClientError, ClientRole, ConfigTarget, NewTopic, TopicResult,
-};
-use crate::types::{KafkaErrorCode, TopicId};
 
 /// The arguments of `ringlog topic`.
 #[derive(Args, Clone, Debug)]

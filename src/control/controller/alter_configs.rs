@@ -10,6 +10,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::types::{KafkaErrorCode, NodeId};
+use ringlog_machines::metadata::{
+    AnyRecord, CLIENT_METRICS_RESOURCE_TYPE, ConfigRecord, ConfigResource, ConfigResourceType,
+    GROUP_RESOURCE_TYPE, MetadataRecord, validate_topic_name,
+};
+use ringlog_settings::config::{
+    BrokerLevel, InvalidBrokerConfig, Key, Kind, Overrides, StoreKey, alterable_broker_key, table,
+};
+
 use super::group_configs::CONFIGURED_GROUPS_MAX;
 use super::machine::Controller;
 use super::request::{
@@ -17,14 +26,6 @@ use super::request::{
     ControllerResponse, Decision,
 };
 use super::tiering::keep_restore_source;
-use crate::config::{
-    BrokerLevel, InvalidBrokerConfig, Key, Kind, Overrides, StoreKey, alterable_broker_key, table,
-};
-use crate::metadata::{
-    AnyRecord, CLIENT_METRICS_RESOURCE_TYPE, ConfigRecord, ConfigResource, ConfigResourceType,
-    GROUP_RESOURCE_TYPE, MetadataRecord, validate_topic_name,
-};
-use crate::types::{KafkaErrorCode, NodeId};
 
 /// Why one resource is not changed.
 pub(super) struct Refusal(pub(super) KafkaErrorCode, pub(super) String);

@@ -1,9 +1,10 @@
 //! Brokers that start, and what a new cluster begins with.
 
+use ringlog_base::types::{KafkaErrorCode, Release};
+use ringlog_machines::metadata::{FeatureRecord, MetadataRecord, RegisterBroker};
+
 use super::machine::Controller;
 use super::request::{BaseDecision, ControllerResponse};
-use crate::metadata::{FeatureRecord, MetadataRecord, RegisterBroker};
-use crate::types::{KafkaErrorCode, Release};
 
 /// The first batch of an empty metadata log.
 pub fn bootstrap_records() -> Vec<MetadataRecord> {

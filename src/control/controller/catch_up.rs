@@ -1,10 +1,11 @@
 //! Metadata that are older than the partitions' logs: somebody has restored them from a copy. What
 //! was given out since must not be given out again.
 
+use ringlog_base::types::{LeaderEpoch, PartitionIndex, TopicIdPartition};
+use ringlog_machines::metadata::{MetadataRecord, ProducerIdsRecord};
+
 use super::machine::Controller;
 use super::request::{BaseDecision, ControllerResponse, LogsAhead};
-use crate::metadata::{MetadataRecord, ProducerIdsRecord};
-use crate::types::{LeaderEpoch, PartitionIndex, TopicIdPartition};
 
 /// Starts that may lie between a copy of the metadata log and now. An epoch that is further ahead
 /// is damage, which would use up those that there are.

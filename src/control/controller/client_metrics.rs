@@ -1,12 +1,13 @@
 //! Changes to the subscriptions to client telemetry. One without any key does not exist.
 
+use ringlog_base::types::{KafkaErrorCode, Release};
+use ringlog_machines::metadata::{AnyRecord, ClientMetricsRecord};
+use ringlog_settings::config::Overrides;
+use ringlog_settings::config::client_metrics::{self, Subscription, TEXT_SIZE_MAX};
+
 use super::alter_configs::{Refusal, changes, invalid, wanted};
 use super::machine::Controller;
 use super::request::AlterResource;
-use crate::config::Overrides;
-use crate::config::client_metrics::{self, Subscription, TEXT_SIZE_MAX};
-use crate::metadata::{AnyRecord, ClientMetricsRecord};
-use crate::types::{KafkaErrorCode, Release};
 
 /// Each request of a client is matched with all subscriptions.
 const SUBSCRIPTION_COUNT_MAX: usize = 100;

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::types::{FILE_NAME_SIZE_MAX, KafkaErrorCode, TopicIdPartition};
+use ringlog_machines::metadata::{MetadataRecord, TopicImage};
+
 use super::create_topics::RECORDS_PER_REQUEST_MAX;
 use super::directories::DirectoryPlacer;
 use super::machine::Controller;
@@ -9,8 +12,6 @@ use super::placement::{Placement, Refusal};
 use super::request::{
     BaseDecision, ControllerResponse, CreatePartitions, GrownTopic, PartitionCreation,
 };
-use crate::metadata::{MetadataRecord, TopicImage};
-use crate::types::{FILE_NAME_SIZE_MAX, KafkaErrorCode, TopicIdPartition};
 
 impl Controller {
     /// The duplicates are answered first, then the others in their order.

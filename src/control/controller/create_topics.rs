@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::directories::DirectoryPlacer;
-use super::machine::Controller;
-use super::placement::{Placement, Refusal};
-use super::request::{BaseDecision, ControllerResponse, CreateTopics, NewTopic, TopicCreation};
-use crate::config::Source;
-use crate::metadata::{
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+use ringlog_machines::metadata::{
     CLUSTER_METADATA_TOPIC, ConfigRecord, ConfigResource, GROUP_METADATA_TOPIC, MetadataRecord,
     SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC, TopicRecord, collision_key,
     validate_topic_name,
 };
-use crate::types::{KafkaErrorCode, TopicId};
+use ringlog_settings::config::Source;
+
+use super::directories::DirectoryPlacer;
+use super::machine::Controller;
+use super::placement::{Placement, Refusal};
+use super::request::{BaseDecision, ControllerResponse, CreateTopics, NewTopic, TopicCreation};
 
 /// Records of one request, hence of one atomic batch, at most (Kafka's
 /// `MAX_RECORDS_PER_USER_OP`): a request for more partitions is refused before it reserves memory.

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+use ringlog_machines::metadata::{MetadataRecord, RemoveTopicRecord};
+
 use super::machine::Controller;
 use super::request::{
     BaseDecision, ControllerResponse, DeleteTopics, TopicDeletion, TopicReference,
 };
-use crate::metadata::{MetadataRecord, RemoveTopicRecord};
-use crate::types::{KafkaErrorCode, TopicId};
 
 impl Controller {
     pub(super) fn delete_topics(&self, request: DeleteTopics) -> BaseDecision {

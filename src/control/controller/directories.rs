@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{DirectoryId, NodeId, TopicIdPartition};
+use ringlog_machines::metadata::{MetadataImage, MetadataRecord};
 use serde::{Deserialize, Serialize};
 
 use super::machine::Controller;
 use super::request::{BaseDecision, ControllerResponse};
-use crate::metadata::{MetadataImage, MetadataRecord};
-use crate::types::{DirectoryId, NodeId, TopicIdPartition};
 
 /// A log directory that takes new partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::metadata::{AnyRecord, GroupConfigRecord};
+use ringlog_settings::config::{VALUE_SIZE_MAX, group_overrides};
+
 use super::alter_configs::{Refusal, changes, invalid, wanted};
 use super::machine::Controller;
 use super::request::AlterResource;
-use crate::config::{VALUE_SIZE_MAX, group_overrides};
-use crate::metadata::{AnyRecord, GroupConfigRecord};
-use crate::types::KafkaErrorCode;
 
 /// The number of groups that may have settings. Each change copies the image's map of them.
 pub(super) const CONFIGURED_GROUPS_MAX: usize = 10_000;

@@ -4,15 +4,16 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::cluster::{ClusterSettings, SoftState};
-use super::directories::{DirectoryPlacer, DirectorySpace};
-use super::request::{BaseDecision, ControllerRequest, ControllerResponse, Decision};
-use crate::config::{BrokerConfig, DynamicBrokerConfig};
-use crate::metadata::{
+use ringlog_base::types::{LeaderEpoch, Monotonic};
+use ringlog_machines::metadata::{
     AnyRecord, ApplyError, ClusterRecord, ConfigResourceType, MetadataDelta, MetadataImage,
     MetadataRecord, SecurityState, collision_key,
 };
-use crate::types::{LeaderEpoch, Monotonic};
+use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig};
+
+use super::cluster::{ClusterSettings, SoftState};
+use super::directories::{DirectoryPlacer, DirectorySpace};
+use super::request::{BaseDecision, ControllerRequest, ControllerResponse, Decision};
 
 /// Turns requests into metadata records. Lives on shard 0.
 ///

@@ -4,10 +4,11 @@
 use std::fmt::Display;
 use std::ops::Range;
 
+use ringlog_base::types::{DirectoryId, KafkaErrorCode, NodeId, PartitionIndex, TopicId};
+use ringlog_machines::metadata::{MetadataRecord, PartitionRecord};
+
 use super::directories::DirectoryPlacer;
 use super::machine::Controller;
-use crate::metadata::{MetadataRecord, PartitionRecord};
-use crate::types::{DirectoryId, KafkaErrorCode, NodeId, PartitionIndex, TopicId};
 
 pub(super) const NO_USABLE_BROKER: &str =
     "All brokers are currently fenced, or have all their log directories cordoned.";

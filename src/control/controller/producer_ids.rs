@@ -6,10 +6,11 @@
 //! was given out. So a block has the number of its millisecond: what is given out later has another
 //! one, whatever the metadata have forgotten.
 
+use ringlog_base::types::{KafkaErrorCode, Timestamp};
+use ringlog_machines::metadata::{MetadataRecord, ProducerIdsRecord};
+
 use super::machine::Controller;
 use super::request::{BaseDecision, ControllerResponse, ProducerIdBlock};
-use crate::metadata::{MetadataRecord, ProducerIdsRecord};
-use crate::types::{KafkaErrorCode, Timestamp};
 
 /// Ids in a block: a shard asks the controller once for so many producers.
 pub const PRODUCER_ID_BLOCK_SIZE: i64 = 1000;

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{ErrorCode, Monotonic, TopicId};
+use ringlog_machines::metadata::MetadataRecord;
 use serde::{Deserialize, Serialize};
 
 use super::directories::DirectorySpace;
@@ -10,8 +12,6 @@ use super::request::{
     BaseDecision, ConfigAlteration, ControllerRequest, ControllerResponse, PartitionCreation,
     ProducerIdBlock, TopicCreation, TopicDeletion,
 };
-use crate::metadata::MetadataRecord;
-use crate::types::{ErrorCode, Monotonic, TopicId};
 
 impl Controller {
     /// Decides a request. Nothing changes until its records are replayed. `directories` are those
@@ -171,8 +171,9 @@ fn convert_all<T, U: From<T>>(results: Vec<T>) -> Vec<U> {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_base::types::KafkaErrorCode;
+
     use super::*;
-    use crate::types::KafkaErrorCode;
 
     /// A node of release 0.3.0 reads and writes the JSON of `ControllerReply`.
     #[test]

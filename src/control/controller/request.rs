@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
-
-use crate::metadata::{AnyRecord, MetadataRecord, RegisterBroker};
-use crate::types::{
+use ringlog_base::types::{
     DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, PartitionIndex, ProducerId, Timestamp,
     TopicId, TopicIdPartition,
 };
+use ringlog_machines::metadata::{AnyRecord, MetadataRecord, RegisterBroker};
+use serde::{Deserialize, Serialize};
 
 /// A request to the controller.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

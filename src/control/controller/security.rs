@@ -3,12 +3,12 @@
 //! The broker that receives a request validates it and derives its records, so a salted password
 //! never leaves that broker. The controller checks what depends on the current metadata.
 
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::metadata::{AnyRecord, SecurityRecord, SecurityState};
+use ringlog_settings::security::acl::{Acl, AclFilter};
 use serde::{Deserialize, Serialize};
 
 use super::machine::Controller;
-use crate::metadata::{AnyRecord, SecurityRecord, SecurityState};
-use crate::security::acl::{Acl, AclFilter};
-use crate::types::KafkaErrorCode;
 
 /// The longest resource name, principal, host, user name, client ID or salt, in bytes.
 pub const SECURITY_NAME_SIZE_MAX: usize = 1024;

@@ -5,10 +5,11 @@ mod create_partitions;
 
 use std::sync::Arc;
 
+use ringlog_base::types::{DirectoryId, KafkaErrorCode, Monotonic, TopicId, TopicIdPartition};
+use ringlog_machines::metadata::{ConfigResource, MetadataDelta, MetadataRecord, RegisterBroker};
+use ringlog_settings::config::BrokerConfig;
+
 use super::*;
-use crate::config::BrokerConfig;
-use crate::metadata::{ConfigResource, MetadataDelta, MetadataRecord, RegisterBroker};
-use crate::types::{DirectoryId, KafkaErrorCode, Monotonic, TopicId, TopicIdPartition};
 
 /// A controller whose records are replayed at once, with broker 7 registered.
 struct Driven {

@@ -3,14 +3,15 @@
 //! **Invariant:** no two live topics use the same directory of the object store. The later one
 //! would fence the earlier, and deleting it would delete the other's records.
 
-use super::machine::Controller;
-use super::request::ConfigChange;
-use crate::config::{
+use ringlog_base::types::Release;
+use ringlog_machines::metadata::{ConfigResource, MetadataRecord, is_internal_topic};
+use ringlog_settings::config::{
     DISABLE_COUNT, InvalidTopicConfig, Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM,
     RestoreSource, check_tiering, disable_count, is_tiered,
 };
-use crate::metadata::{ConfigResource, MetadataRecord, is_internal_topic};
-use crate::types::Release;
+
+use super::machine::Controller;
+use super::request::ConfigChange;
 
 impl Controller {
     /// Checks the overrides that the topic `name` would have instead of `current`. Like the other

@@ -9,13 +9,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringlog_base::types::Timestamp;
+use ringlog_runtime::io::{Reactor, Stream, Writer};
+use ringlog_settings::security::listener::{ANONYMOUS, ListenerSecurity, PeerCredentials};
+use ringlog_settings::security::sasl::{SaslClient, SaslServer, Step};
 
 use super::connection::{Incoming, WHOLE, frame};
 use super::link_error::{AuthenticationError, LinkError};
-use crate::io::{Reactor, Stream, Writer};
-use crate::security::listener::{ANONYMOUS, ListenerSecurity, PeerCredentials};
-use crate::security::sasl::{SaslClient, SaslServer, Step};
-use crate::types::Timestamp;
 
 const SASL_PREAMBLE: &[u8; 8] = b"RINGLOGS";
 

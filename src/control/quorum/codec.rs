@@ -28,10 +28,9 @@ const MESSAGE_TYPES: [MessageType; 10] = [
 
 /// Serializes a directory ID in Kafka's text form.
 pub(super) mod directory_text {
+    use ringlog_base::types::DirectoryId;
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
-
-    use crate::types::DirectoryId;
 
     pub(in crate::quorum) fn serialize<S: Serializer>(
         id: &DirectoryId,

@@ -11,6 +11,9 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures_lite::future::or;
+use ringlog_runtime::io::{
+    Closer, Notify, OneshotSender, Reactor, Reader, Stream, Writer, oneshot,
+};
 
 use super::authentication::{self, QuorumSecurity, Refusal};
 use super::codec;
@@ -18,7 +21,6 @@ use super::interface::KafkaClient;
 use super::link_error::{AcceptError, LinkError, PeerError, ProtocolError};
 use super::membership::Address;
 use super::wire::{Hello, MESSAGE_SIZE_MAX, Response};
-use crate::io::{Closer, Notify, OneshotSender, Reactor, Reader, Stream, Writer, oneshot};
 
 pub(super) const PREAMBLE: &[u8; 8] = b"RINGLOGQ";
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::{ProgressState, SnapshotStatus};
+use ringlog_base::types::Monotonic;
 
 use super::codec;
 use super::error::{EntryError, NodeError};
@@ -15,7 +16,6 @@ use super::node::{Node, Status};
 use super::replica::{ELECTION_TICKS, Replica, WriteDelay};
 use super::store::weight;
 use super::wire::{Hello, SNAPSHOT_SIZE_MAX};
-use crate::types::Monotonic;
 
 /// The time between the early campaigns of two voters of consecutive rank.
 const CAMPAIGN_STAGGER: Duration = Duration::from_millis(100);

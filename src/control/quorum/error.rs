@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 use std::{fmt, io};
 
+use ringlog_base::types::{DirectoryId, NodeId};
+
 use super::link_error::PeerError;
 use super::wire::SNAPSHOT_SIZE_MAX;
-use crate::types::{DirectoryId, NodeId};
 
 /// An error of the replicated state machine. Like its entries, it is opaque to the quorum.
 pub type ApplicationError = Box<dyn std::error::Error + Send + Sync>;

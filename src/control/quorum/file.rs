@@ -8,6 +8,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, BufMut, Bytes};
+use ringlog_base::types::{DirectoryId, NodeId};
+use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 use serde::{Deserialize, Serialize};
 
 use super::codec::{self, directory_text};
@@ -15,8 +17,6 @@ use super::error::{FileError, NodeIdentity};
 use super::interface::QuorumOptions;
 use super::membership::node_id_of;
 use super::store::Store;
-use crate::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
-use crate::types::{DirectoryId, NodeId};
 
 const MAGIC: &[u8; 4] = b"RLQF";
 const VERSION: u32 = 1;

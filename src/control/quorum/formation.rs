@@ -7,6 +7,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_runtime::io::{Reactor, oneshot};
+use ringlog_storage::log_state::FirstQuorum;
+
 use super::codec;
 use super::connection::Socket;
 use super::error::NodeError;
@@ -19,8 +22,6 @@ use super::node::{Node, configured_peers};
 use super::replica::Replica;
 use super::store::Store;
 use super::wire::{Hello, SNAPSHOT_SIZE_MAX};
-use crate::io::{Reactor, oneshot};
-use crate::log_state::FirstQuorum;
 
 /// How long a majority waits for the other listed voters, one of which may have metadata.
 pub(super) const STRAGGLER_WAIT: Duration = Duration::from_secs(3);

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future::or;
+use ringlog_base::types::{Monotonic, NodeId, Release};
+use ringlog_runtime::io::{Listener, Notify, Reactor, oneshot};
 
 use super::error::NodeError;
 use super::interface::{Application, QuorumError, QuorumOptions, QuorumReply, QuorumRequest};
@@ -15,8 +17,6 @@ use super::replica::Replica;
 use super::store::Store;
 use super::wire::{ENTRY_SIZE_MAX, Request, Response};
 use super::{file, formation};
-use crate::io::{Listener, Notify, Reactor, oneshot};
-use crate::types::{Monotonic, NodeId, Release};
 
 /// The pause before a request is repeated to a leader that did not accept it.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);

@@ -7,16 +7,16 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use ringlog_base::types::{DirectoryId, KafkaErrorCode, NodeId, Timestamp};
+use ringlog_runtime::io::{Closer, Devices, Reader, Writer};
+use ringlog_settings::config::{ClusterConfig, InitialVoter};
+use ringlog_storage::log_state::FirstQuorum;
 use serde::{Deserialize, Serialize};
 
 use super::authentication::QuorumSecurity;
 use super::codec::directory_text;
 use super::error::ApplicationError;
 use super::link_error::AcceptError;
-use crate::config::{ClusterConfig, InitialVoter};
-use crate::io::{Closer, Devices, Reader, Writer};
-use crate::log_state::FirstQuorum;
-use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Timestamp};
 
 /// The identity and configuration of one node.
 #[derive(Clone, Debug)]

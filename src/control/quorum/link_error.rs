@@ -4,9 +4,9 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::security::SecurityError;
-use crate::security::sasl::Rejection;
-use crate::types::NodeId;
+use ringlog_base::types::NodeId;
+use ringlog_settings::security::SecurityError;
+use ringlog_settings::security::sasl::Rejection;
 
 /// The failure of one connection. The node keeps running.
 #[derive(Debug, thiserror::Error)]

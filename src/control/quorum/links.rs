@@ -12,6 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
+use ringlog_base::types::{Monotonic, NodeId};
+use ringlog_runtime::io::{CpuShare, Listener, Semaphore, Stream};
 
 use super::authentication::Refusal;
 use super::connection::{Caller, Channel, Socket};
@@ -20,8 +22,6 @@ use super::membership::{Address, address_text, node_id_of};
 use super::node::Node;
 use super::replica::Replica;
 use super::wire::{Hello, Packet, Request, Response};
-use crate::io::{CpuShare, Listener, Semaphore, Stream};
-use crate::types::{Monotonic, NodeId};
 
 /// Accepted connections, including those in the handshake.
 const CONNECTION_COUNT_MAX: usize = 2048;

@@ -1,11 +1,11 @@
 //! The replicated voter set and the identity of a quorum.
 
 use raft::eraftpb::ConfState;
+use ringlog_base::types::{DirectoryId, NodeId};
+use ringlog_settings::config::InitialVoter;
 use serde::{Deserialize, Serialize};
 
 use super::codec::directory_text;
-use crate::config::InitialVoter;
-use crate::types::{DirectoryId, NodeId};
 
 /// How many removed voters are remembered, so that they do not join again by themselves.
 const REMOVED_COUNT_MAX: usize = 256;

@@ -7,6 +7,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use ringlog_base::types::{Monotonic, NodeId};
+use ringlog_runtime::io::{Notify, OneshotSender, Reactor, Semaphore, oneshot};
 
 use super::interface::{Application, QuorumError, QuorumOptions};
 use super::links::Links;
@@ -14,8 +16,6 @@ use super::membership::{Address, Identity};
 use super::replica::Replica;
 use super::requests::Followers;
 use super::wire::Hello;
-use crate::io::{Notify, OneshotSender, Reactor, Semaphore, oneshot};
-use crate::types::{Monotonic, NodeId};
 
 /// The shortest time between two warnings about peers.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);

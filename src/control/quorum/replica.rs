@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, HardState, Message, MessageType, Snapshot};
 use raft::{Config, INVALID_ID, RawNode, StateRole};
+use ringlog_runtime::io::Reactor;
 
 use super::codec;
 use super::file::Frame;
@@ -11,7 +12,6 @@ use super::interface::{QuorumError, QuorumOptions};
 use super::membership::Membership;
 use super::rollback::Rollback;
 use super::store::Store;
-use crate::io::Reactor;
 
 /// Ticks per election timeout.
 pub(super) const ELECTION_TICKS: usize = 10;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::Storage;
 use raft::eraftpb::{Message, MessageType};
+use ringlog_base::types::{DirectoryId, Monotonic, NodeId, Release, Timestamp};
 
 use super::codec;
 use super::interface::{QuorumDescription, QuorumError, QuorumReply, QuorumRequest, ReplicaState};
@@ -14,7 +15,6 @@ use super::membership::{Address, ReplicaKey, Voter};
 use super::node::Node;
 use super::replica::BATCH_SIZE_MAX;
 use super::wire::{Hello, Request, Response, SNAPSHOT_SIZE_MAX};
-use crate::types::{DirectoryId, Monotonic, NodeId, Release, Timestamp};
 
 /// An observer that has not fetched for this long is no longer listed, as in Kafka.
 const OBSERVER_TIMEOUT: Duration = Duration::from_secs(300);

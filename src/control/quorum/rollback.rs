@@ -15,13 +15,13 @@ use std::time::Duration;
 use futures_lite::future::or;
 use raft::Storage;
 use raft::eraftpb::{Entry, Message, MessageType};
+use ringlog_runtime::io::oneshot;
 
 use super::codec;
 use super::formation::{STRAGGLER_WAIT, probe_interval};
 use super::membership::node_id_of;
 use super::node::Node;
 use super::replica::Replica;
-use crate::io::oneshot;
 
 /// The election timeouts for which a majority waits for the other voters' logs.
 const COMPARISON_TIMEOUTS: u32 = 3;

@@ -1,13 +1,13 @@
 //! Reads the log of a stopped voter whose quorum is lost.
 
 use bytes::Bytes;
+use ringlog_base::types::NodeId;
+use ringlog_runtime::io::Disk;
 
 use super::error::FileError;
 use super::interface::QuorumOptions;
 use super::membership::{Membership, Voter};
 use super::{codec, file};
-use crate::io::Disk;
-use crate::types::NodeId;
 
 /// Everything that a voter has stored. It includes entries that it does not know to be committed,
 /// because the leader may have acknowledged them.

@@ -4,8 +4,7 @@ use std::collections::VecDeque;
 
 use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
-
-use crate::io::WRITE_UNIT;
+use ringlog_runtime::io::WRITE_UNIT;
 
 /// What an entry counts towards the next snapshot. It includes the padding of a frame in the file.
 pub(super) fn weight(entry: &Entry) -> u64 {

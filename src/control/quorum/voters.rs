@@ -7,12 +7,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{DirectoryId, KafkaErrorCode, NodeId};
+use ringlog_settings::config::VOTER_COUNT_MAX;
+
 use super::interface::{QuorumError, QuorumReply};
 use super::membership::{Address, Membership, ReplicaKey, Voter, address_text, node_id_of};
 use super::node::Node;
 use super::wire::{Hello, Request, Response};
-use crate::config::VOTER_COUNT_MAX;
-use crate::types::{DirectoryId, KafkaErrorCode, NodeId};
 
 /// How many entries an observer may lag when it becomes a voter.
 const LAG_MAX: u64 = 100;

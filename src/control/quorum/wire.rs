@@ -5,6 +5,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use raft::eraftpb::Message;
+use ringlog_base::types::{DirectoryId, NodeId, Release};
 use serde::{Deserialize, Serialize};
 
 use super::codec::{self, directory_text};
@@ -12,7 +13,6 @@ use super::interface::{QuorumError, QuorumOptions, QuorumReply, QuorumRequest};
 use super::link_error::PeerError;
 use super::membership::{Address, Identity, ReplicaKey};
 use super::rollback::LogEnd;
-use crate::types::{DirectoryId, NodeId, Release};
 
 const VERSION_MIN: u16 = 1;
 const VERSION_MAX: u16 = 1;

@@ -6,8 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-
-use crate::io::{Disk, File, IoClass, OpenOptions, Reactor, StopSignal, WriteBuffer};
+use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, Reactor, StopSignal, WriteBuffer};
 
 /// The size of one append, in bytes.
 pub const APPEND_SIZE: u64 = 512 << 10;

@@ -9,6 +9,11 @@ use std::io::{Read, Write};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
+use ringlog_base::types::{Release, TopicId};
+use ringlog_broker::shard::{FormatOutcome, Shard};
+use ringlog_runtime::io::{self, ReactorOptions};
+use ringlog_settings::config::{BrokerConfig, InitialVoters};
+use ringlog_storage::log_state::FirstQuorum;
 
 pub use self::features::{FeatureLevel, level_name};
 use self::scram::ScramArgument;
@@ -16,11 +21,6 @@ use super::ownership::OwnerGuard;
 use super::start::ConfigArgs;
 use super::terminal::escapes::escape_control;
 use super::terminal::output::Output;
-use crate::config::{BrokerConfig, InitialVoters};
-use crate::io::{self, ReactorOptions};
-use crate::log_state::FirstQuorum;
-use crate::shard::{FormatOutcome, Shard};
-use crate::types::{Release, TopicId};
 
 const CLUSTER_ID_SIZE_MAX: usize = 1024;
 

@@ -65,7 +65,7 @@ pub fn log_to_stderr(default_level: &str) {
     let handle = subscriber.reload_handle();
     subscriber.init();
     STDERR.report_panics();
-    crate::server::Loggers::install(initial, move |filter| {
+    ringlog_broker::server::Loggers::install(initial, move |filter| {
         let reloaded = handle.reload(filter);
         reloaded.expect("the global subscriber is never dropped");
     });

@@ -11,17 +11,17 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use nix::libc::c_int;
+use ringlog_broker::server::{Broker, BrokerInfo, StartError};
+use ringlog_broker::shard::StartupProgress;
+use ringlog_runtime::io::StopSignal;
+use ringlog_settings::config::{BrokerConfig, Inputs, decode_properties};
+use ringlog_settings::security::machine;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 
 use self::service::ServiceReports;
 use super::ownership::OwnerGuard;
 use super::terminal::signals::FirstSignal;
 use super::time_options::convert_durations;
-use crate::config::{BrokerConfig, Inputs, decode_properties};
-use crate::io::StopSignal;
-use crate::security::machine;
-use crate::server::{Broker, BrokerInfo, StartError};
-use crate::shard::StartupProgress;
 
 /// Printed when a second signal interrupts the shutdown. No acknowledged record is lost.
 const FAREWELL: &str = "ringlog: a second signal has ended the broker immediately; the logs will \

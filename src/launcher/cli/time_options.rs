@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::{Timestamp, parse_date_time, parse_duration};
+use ringlog_base::types::{Timestamp, parse_date_time, parse_duration};
 
 /// Parses a number of milliseconds, or a duration with units, into milliseconds.
 pub fn parse_milliseconds(text: &str) -> Result<u64, String> {

@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::batch::TransactionMarker;
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::types::{
+    KafkaErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp,
+};
+
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::types::{KafkaErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// The work after which a coordinator lets other tasks run. One unit of work is about one lookup
 /// in a map, or one allocation.

@@ -1,8 +1,7 @@
 //! Regular expressions in requests.
 
 use regex_lite::Regex;
-
-use crate::config::regex::{Dialect, Pattern, PatternError};
+use ringlog_settings::config::regex::{Dialect, Pattern, PatternError};
 
 /// The bytes of a compiled regular expression.
 const COMPILED_SIZE_MAX: usize = 64 << 10;

@@ -1,8 +1,9 @@
 //! Feeds the records of a coordinator's log to its loader.
 
+use ringlog_base::batch::{BatchError, BatchHeader, ControlRecord, Record};
+use ringlog_base::types::Offset;
+
 use super::machine::{Loader, StoredRecord, Unreadable};
-use crate::batch::{BatchError, BatchHeader, ControlRecord, Record};
-use crate::types::Offset;
 
 /// A load in progress.
 pub struct Replay<L> {

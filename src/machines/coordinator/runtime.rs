@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::batch::{
+    BatchBuilder, BatchOptions, Producer, TransactionMarker, ValidatedBatch,
+};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, ProducerEpoch, ProducerId, Timestamp};
+use ringlog_storage::log_state::TransactionStatus;
+
 use super::machine::{Failure, Loader, Now, Output, Record, StateMachine, Token};
-use crate::batch::{BatchBuilder, BatchOptions, Producer, TransactionMarker, ValidatedBatch};
-use crate::log_state::TransactionStatus;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::types::{KafkaErrorCode, Monotonic, ProducerEpoch, ProducerId, Timestamp};
 
 /// A batch takes no further operations beyond this many bytes. One operation can be larger.
 const BATCH_SIZE_MAX: usize = 512 << 10;

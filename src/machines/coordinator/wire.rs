@@ -1,10 +1,10 @@
 //! The field encodings of coordinator records, which are those of the Kafka protocol.
 
 use bytes::Bytes;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{ByteReader, ReadFault};
 
 use super::machine::Unreadable;
-use crate::protocol::StrBytes;
-use crate::types::{ByteReader, ReadFault};
 
 const TRUNCATED: Unreadable = Unreadable("the record is truncated");
 

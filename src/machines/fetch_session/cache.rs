@@ -6,10 +6,11 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::types::{KafkaErrorCode, Lease, Monotonic, TOPIC_NAME_SIZE_MAX};
+
 use super::session::{FetchSession, PartitionAnswer, next_epoch};
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::types::{KafkaErrorCode, Lease, Monotonic, TOPIC_NAME_SIZE_MAX};
 
 /// A session that was not used for so long goes for any new one, and one that is not as old never
 /// goes for a larger one (Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).

@@ -1,9 +1,10 @@
 //! Released items that mention [`ErrorCode`]. Each adapts a successor that uses `KafkaErrorCode`.
 
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::types::{ErrorCode, Monotonic};
+
 use super::cache::{FetchContext, IncrementalFetch, SessionCache};
 use super::session::PartitionAnswer;
-use crate::protocol::messages::FetchRequest;
-use crate::types::{ErrorCode, Monotonic};
 
 impl FetchContext {
     /// Makes an incremental request name every partition of its session.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::protocol::messages::TopicName;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-use crate::protocol::{StrBytes, from_uuid, to_uuid};
-use crate::types::{Offset, TopicId};
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use ringlog_base::protocol::{StrBytes, from_uuid, to_uuid};
+use ringlog_base::types::{Offset, TopicId};
 
 /// A topic as the session's requests name it: by id from Fetch v13 on, by name before.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

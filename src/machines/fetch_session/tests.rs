@@ -1,8 +1,9 @@
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use ringlog_base::protocol::messages::{FetchRequest, TopicName};
+use ringlog_base::protocol::{StrBytes, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicId};
+
 use super::*;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-use crate::protocol::messages::{FetchRequest, TopicName};
-use crate::protocol::{StrBytes, to_uuid};
-use crate::types::{KafkaErrorCode, Monotonic, TopicId};
 
 const BY_ID: i16 = 18;
 const BY_NAME: i16 = 12;

@@ -1,9 +1,10 @@
 //! The metadata records that only a cluster writes.
 
-use super::record::RegisterBroker;
-use crate::types::{
+use ringlog_base::types::{
     DirectoryId, LeaderEpoch, MoveReason, NodeId, TopicId, TopicIdPartition, Withdrawal,
 };
+
+use super::record::RegisterBroker;
 
 /// The feature that enables [`ClusterRecord`]s. It is internal: ApiVersions does not list it.
 pub const CLUSTER_FEATURE: &str = "ringlog.cluster.version";

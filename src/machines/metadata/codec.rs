@@ -14,15 +14,15 @@ mod security;
 
 use std::sync::Arc;
 
-pub use cluster::{encode_entry, split_entry};
-pub use security::may_hold_scram_keys;
+use ringlog_base::types::{ByteReader, DirectoryId, ReadFault, Release, TopicId};
 
 use super::record::{
     AnyRecord, ClientMetricsRecord, ConfigRecord, ConfigResource, ConfigResourceType, Endpoint,
     FeatureRecord, GroupConfigRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord,
     RegisterBroker, RemoveTopicRecord, TopicRecord,
 };
-use crate::types::{ByteReader, DirectoryId, ReadFault, Release, TopicId};
+pub use cluster::{encode_entry, split_entry};
+pub use security::may_hold_scram_keys;
 
 const FRAME_VERSION: u8 = 1;
 

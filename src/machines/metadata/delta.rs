@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ringlog_base::types::{NodeId, TopicId, TopicIdPartition};
+
 use super::image::TopicImage;
 use super::record::ConfigResource;
-use crate::types::{NodeId, TopicId, TopicIdPartition};
 
 /// What changed since the delta was empty: what a shard needs to open, close and reconfigure what
 /// it owns. The image applied to has the new state.

@@ -7,6 +7,14 @@ mod mirrors;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_base::types::{
+    DirectoryId, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicIdPartition,
+    Withdrawal,
+};
+use ringlog_settings::config::Overrides;
+use ringlog_settings::security::acl::Acls;
+use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
+
 use self::cluster::{DeletedTopics, TopicExtras};
 use self::mirrors::Mirrors;
 use super::cluster_record::BrokerStatus;
@@ -16,13 +24,6 @@ use super::record::{
     MetadataRecord, PartitionRecord, ProducerIdsRecord, RegisterBroker, TopicRecord,
 };
 use super::security::{ClientQuotas, SecurityState};
-use crate::config::Overrides;
-use crate::security::acl::Acls;
-use crate::security::scram::{ScramCredential, ScramMechanism};
-use crate::types::{
-    DirectoryId, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicIdPartition,
-    Withdrawal,
-};
 
 /// The state after replaying a log of [`MetadataRecord`]s. A clone shares it all; an
 /// `Arc<MetadataImage>` is what shards hold.

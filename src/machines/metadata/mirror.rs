@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use regex_lite::Regex;
-
-use super::topic_name::{CLUSTER_METADATA_TOPIC, is_internal_topic};
-use crate::config::regex::{Dialect, Pattern, PatternError};
-use crate::protocol::mirror::MirrorSpec;
-use crate::security::acl::Acl;
-use crate::types::{
+use ringlog_base::protocol::mirror::MirrorSpec;
+use ringlog_base::types::{
     LeaderEpoch, MirrorPhase, MirrorStop, Offset, PartitionIndex, SourceCommit, Timestamp, TopicId,
     TopicIdPartition,
 };
+use ringlog_settings::config::regex::{Dialect, Pattern, PatternError};
+use ringlog_settings::security::acl::Acl;
+
+use super::topic_name::{CLUSTER_METADATA_TOPIC, is_internal_topic};
 
 /// The bytes of a compiled pattern, which may list a thousand names.
 const COMPILED_SIZE_MAX: usize = 2 << 20;

@@ -12,9 +12,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{
+    DirectoryId, NodeId, PartitionIndex, ShardId, TopicId, TopicIdPartition,
+};
+
 use super::image::MetadataImage;
 use super::placement::owner_shard;
-use crate::types::{DirectoryId, NodeId, PartitionIndex, ShardId, TopicId, TopicIdPartition};
 
 /// A shard may exceed its share by this fraction, to take the replicas of its directory.
 const IMBALANCE_DIVISOR: i32 = 8;

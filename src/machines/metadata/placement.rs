@@ -1,6 +1,6 @@
 //! Which shard owns a partition.
 
-use crate::types::{PartitionIndex, ShardId, TopicId};
+use ringlog_base::types::{PartitionIndex, ShardId, TopicId};
 
 /// Returns the shard that first owns a partition on a single node with one log directory. Other
 /// nodes place replicas by role and directory, and load moves partitions, so ask `Shard::owner`.

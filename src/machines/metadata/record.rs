@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use ringlog_base::types::{DirectoryId, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId};
 use serde::{Deserialize, Serialize};
 
 use super::cluster_record::ClusterRecord;
 use super::mirror::MirrorRecord;
 use super::security::SecurityRecord;
 use super::serialization;
-use crate::types::{DirectoryId, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId};
 
 /// One record of the metadata log. Its bytes are the value of a Kafka record without key; see
 /// [`MetadataRecord::encode`].

@@ -37,9 +37,8 @@ pub(super) mod optional_text {
 
 /// 16 bytes in the text form of a topic ID.
 pub(super) mod id {
+    use ringlog_base::types::TopicId;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use crate::types::TopicId;
 
     pub(crate) fn serialize<S: Serializer>(id: &[u8; 16], out: S) -> Result<S::Ok, S::Error> {
         TopicId(*id).serialize(out)

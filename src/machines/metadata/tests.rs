@@ -7,9 +7,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use proptest::prelude::*;
+use ringlog_base::types::{DirectoryId, PartitionIndex, TopicId, TopicIdPartition};
 
 use super::*;
-use crate::types::{DirectoryId, PartitionIndex, TopicId, TopicIdPartition};
 
 fn id(number: u8) -> TopicId {
     TopicId([number; 16])

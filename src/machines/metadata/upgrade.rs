@@ -1,10 +1,11 @@
 //! Which releases may still have to read what this node writes.
 
+use ringlog_base::protocol::{METADATA_VERSION, RINGLOG_VERSION};
+use ringlog_base::types::Release;
+use ringlog_settings::config::{Overrides, previous_release};
+
 use super::image::MetadataImage;
 use super::record::FeatureRecord;
-use crate::config::{Overrides, previous_release};
-use crate::protocol::{METADATA_VERSION, RINGLOG_VERSION};
-use crate::types::Release;
 
 impl MetadataImage {
     /// Returns the newest release whose records, settings and messages may be used.

@@ -1,7 +1,8 @@
 //! DeleteRecords: how far the start of a log may move.
 
+use ringlog_base::types::{KafkaErrorCode, Offset};
+
 use super::leader::Leader;
-use crate::types::{KafkaErrorCode, Offset};
 
 /// The offset of a request that means "all that may be read".
 const HIGH_WATERMARK: Offset = -1;

@@ -1,8 +1,8 @@
 //! A replica that does not lead: whom it follows, what it knows to be committed, and where it
 //! truncates.
 
-use crate::log_state::LogState;
-use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset};
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset};
+use ringlog_storage::log_state::LogState;
 
 /// The state of a replica while another broker leads the partition, or none does.
 ///

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::types::{Monotonic, NodeId, Offset};
+use ringlog_base::types::{Monotonic, NodeId, Offset};
 
 /// How long a follower that is about to join the ISR holds back the high watermark without
 /// fetching again.

@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::protocol::replication_stream::{LaneId, PushedOffsets, StoredOffsets};
-use crate::types::{Monotonic, Offset, RecentBytes};
+use ringlog_base::protocol::replication_stream::{LaneId, PushedOffsets, StoredOffsets};
+use ringlog_base::types::{Monotonic, Offset, RecentBytes};
 
 /// While the window is full, a lane must leave if its follower stores nothing for this long.
 /// Otherwise one stalled disk would stop the partitions on the others.

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
+use ringlog_settings::config::AckClass;
+use ringlog_storage::log_state::{LogState, SequenceVerdict, TransactionStatus};
+
 use super::event::{
     Acks, BatchSummary, Event, LeaderEffect, LeaderPolicy, ProduceResult, Progress, Ticket,
 };
 use super::isr::{Assignment, InSyncReplicas};
-use crate::config::AckClass;
-use crate::log_state::{LogState, SequenceVerdict, TransactionStatus};
 use crate::purgatory::DelayedProduce;
-use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
 
 /// How often a batch with acks=0 that is not written in time looks whether its disk hangs.
 const HELD_BACK_INTERVAL: Duration = Duration::from_secs(1);
@@ -261,7 +262,7 @@ impl Leader {
         self.waiting_for_write.prefetch_end();
         self.waiting_for_commit.prefetch_end();
         if let Some(follower) = self.followers().first() {
-            crate::types::prefetch(std::ptr::from_ref(follower));
+            ringlog_base::types::prefetch(std::ptr::from_ref(follower));
         }
     }
 

@@ -1,8 +1,9 @@
 //! ListOffsets: what needs no look into the log.
 
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
+use ringlog_storage::log_state::LogState;
+
 use super::leader::{Isolation, Leader};
-use crate::log_state::LogState;
-use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
 
 /// What a ListOffsets request asks for with its `timestamp` field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,8 +6,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::batch::{BatchError, BatchHeader, BatchIter, CrcCheck, NO_LEADER_EPOCH, ScanEnd};
-use crate::types::{LeaderEpoch, MirrorStop, Monotonic, Offset, Timestamp};
+use ringlog_base::batch::{BatchError, BatchHeader, BatchIter, CrcCheck, NO_LEADER_EPOCH, ScanEnd};
+use ringlog_base::types::{LeaderEpoch, MirrorStop, Monotonic, Offset, Timestamp};
 
 /// A source that ends before the copy for this long has truncated. Until then, the response may
 /// be from a deposed leader.

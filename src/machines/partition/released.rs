@@ -1,10 +1,11 @@
 //! Released items that mention [`ErrorCode`]. Each adapts a successor that uses `KafkaErrorCode`.
 
+use ringlog_base::types::{ErrorCode, LeaderEpoch, Monotonic, Offset, Timestamp};
+use ringlog_storage::log_state::LogState;
+
 use super::event::{Acks, Event, LeaderEffect, ProduceResult, Ticket};
 use super::leader::{Isolation, Leader};
 use super::list_offsets::{OffsetPlan, OffsetSpec};
-use crate::log_state::LogState;
-use crate::types::{ErrorCode, LeaderEpoch, Monotonic, Offset, Timestamp};
 
 impl Leader {
     /// Handles one event, and appends its effects to `effects` in order.

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId, Offset};
+use ringlog_storage::log_state::LogState;
+
 use super::event::{LeaderEffect, LeaderPolicy, Progress};
 use super::isr::{Assignment, FollowerFetch, FollowerProgress, IsrProposal, LeaderOffsets};
 use super::leader::Leader;
-use crate::log_state::LogState;
-use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset};
 
 impl Leader {
     /// Like [`Leader::new`], for a follower that knows `high_watermark` to be committed.

@@ -1,9 +1,10 @@
 //! Tests of the partition leader: one a rule. `tests/model.rs` drives it through random orders.
 
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+use ringlog_settings::config::AckClass;
+use ringlog_storage::log_state::{LogState, ProducerBatch};
+
 use super::*;
-use crate::config::AckClass;
-use crate::log_state::{LogState, ProducerBatch};
-use crate::types::{KafkaErrorCode, Monotonic};
 
 mod model;
 mod replication;

@@ -9,9 +9,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::batch::TransactionMarker;
-use crate::log_state::TransactionStatus;
-use crate::types::{KafkaErrorCode, LeaderEpoch, ProducerEpoch, ProducerId};
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, ProducerEpoch, ProducerId};
+use ringlog_storage::log_state::TransactionStatus;
 
 /// The writes of one producer that may wait on one partition. Clients have at most five in flight.
 const WAITING_WRITES_MAX: usize = 64;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::types::Monotonic;
+use ringlog_base::types::Monotonic;
 
 /// What to do next for a fetch.
 #[derive(Clone, PartialEq, Eq, Debug)]

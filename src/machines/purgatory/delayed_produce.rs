@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::types::{Monotonic, Offset, prefetch};
+use ringlog_base::types::{Monotonic, Offset, prefetch};
 
 /// Waiters in the order of the offset that they wait for: completing them costs no look at those
 /// that stay. Lives in a partition's leader; each waiter's request holds a memory permit of the

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proptest::prelude::*;
+use ringlog_base::types::Monotonic;
 
 use super::*;
-use crate::types::Monotonic;
 
 const MS: u64 = 1_000_000;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::Monotonic;
+use ringlog_base::types::Monotonic;
 
 /// The wheel's resolution: a timer fires at most this much late, never early.
 pub const TICK: Duration = Duration::from_millis(1);

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::types::Offset;
+use ringlog_base::types::Offset;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum AcknowledgeType {

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+
 use super::state::Holder;
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// The epoch of a request that opens a session.
 const INITIAL_EPOCH: i32 = 0;

@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
+use ringlog_base::metrics::ShareCounts;
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset};
+
 use super::acknowledgement::{AcknowledgeType, Acknowledgement};
-use crate::metrics::ShareCounts;
-use crate::types::{KafkaErrorCode, Monotonic, Offset};
 
 /// Records whose acknowledgements are being written do not count against the record lock limit, so
 /// that other members can work meanwhile. Together with them, the window is at most this many times

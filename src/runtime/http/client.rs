@@ -6,8 +6,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ringlog_settings::config::HostPort;
 
-use crate::config::HostPort;
 use crate::io::{self, Reactor};
 
 /// The default of `metrics.listener`.

@@ -7,8 +7,9 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+
 use super::{OneshotSender, Reactor, oneshot};
-use crate::types::Monotonic;
 
 /// The work gets one of this many parts of a shard's time.
 const SHARE_DIVISOR: u32 = 2;

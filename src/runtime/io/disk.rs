@@ -17,14 +17,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::metrics::{BackgroundWork, Distribution, ShardCounter, ShardGauge, ShardMetrics};
+use ringlog_base::types::Monotonic;
 
 use super::buffer::{BufferFiller, BufferSide};
 use super::reactor::Side;
 use super::shared_semaphore::{SharedPermit, SharedSemaphore};
 use super::{Permit, Reactor, Semaphore, Task, WriteBuffer, sim, uring};
-use crate::metrics::{BackgroundWork, Distribution, ShardCounter, ShardGauge, ShardMetrics};
-use crate::types::Monotonic;
-
 pub use cached::{CachedFile, FileSlice, FileStamp};
 pub use caveats::{Caveat, FileSystemSetup};
 pub use detached::{DetachedCachedFile, DetachedFile};

@@ -1,8 +1,9 @@
 //! Messages between shards.
 
+use ringlog_base::types::ShardId;
+
 use super::reactor::Side;
 use super::{Reactor, sim, uring};
-use crate::types::ShardId;
 
 /// Makes the mesh of one message type: created once, cloned to each shard, joined there.
 pub struct MeshBuilder<M: Send + 'static> {

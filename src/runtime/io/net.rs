@@ -198,7 +198,7 @@ impl Reader {
 
     /// Returns when the last byte that was read had reached this host; `None` in a simulation.
     #[doc(hidden)]
-    pub fn arrived_at(&self) -> Option<crate::types::Monotonic> {
+    pub fn arrived_at(&self) -> Option<ringlog_base::types::Monotonic> {
         match &self.side {
             ReaderSide::Uring(reader) => reader.arrived_at(),
             ReaderSide::Sim(_) => None,

@@ -5,13 +5,14 @@ use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringlog_base::types::{Monotonic, ShardId, Timestamp};
+
 use super::net::ListenerSide;
 use super::net::StreamSide;
 use super::{
     Accepted, Descriptors, Disk, Listener, Mailbox, SocketBuffers, StopSignal, Stream, Task, sim,
     uring,
 };
-use crate::types::{Monotonic, ShardId, Timestamp};
 
 /// How often a flag that a signal handler may set is read.
 const FLAG_POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -60,7 +60,7 @@ impl Notify {
 
     #[doc(hidden)]
     pub fn prefetch(&self) {
-        crate::types::prefetch(Rc::as_ptr(&self.inner));
+        ringlog_base::types::prefetch(Rc::as_ptr(&self.inner));
     }
 
     /// Wakes every task that waits now.

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::types::NodeId;
+use ringlog_base::types::NodeId;
 
 use self::cordon::CORDONED_LOG_DIRS;
 use self::listener::{HostPort, Listener};

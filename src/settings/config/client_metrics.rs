@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use regex_lite::Regex;
+use ringlog_base::types::KafkaErrorCode;
 
 use super::regex::{Dialect, Pattern};
 use super::{ConfigSource, Described, DescribedSynonym, Key, Kind, Overrides};
-use crate::types::KafkaErrorCode;
 
 pub const INTERVAL_MS_DEFAULT: u32 = 300_000;
 

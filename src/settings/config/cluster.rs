@@ -12,11 +12,12 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use ringlog_base::types::NodeId;
+
 use super::broker::listener::{self, Listener};
 use super::security::check::INTER_BROKER_PROTOCOL;
 use super::settings::Settings;
 use super::{BrokerConfig, table};
-use crate::types::NodeId;
 
 pub(super) const ROLES: &str = "process.roles";
 pub(super) const VOTERS: &str = "controller.quorum.voters";

@@ -1,11 +1,12 @@
 //! The first release that understands each stored setting. An earlier one would leave it out, so
 //! that the nodes of a mixed cluster would apply different settings.
 
+use ringlog_base::types::Release;
+
 use super::broker::dynamic::alterable_broker_key;
 use super::key::Kind;
 use super::tiering::REMOTE_STORAGE_ENABLE;
 use super::{kafka_names, table};
-use crate::types::Release;
 
 /// Each line has a release, and a topic key, group key or dynamic broker key that it added.
 const KEYS: &str = include_str!("previous_release_keys.txt");

@@ -8,16 +8,17 @@
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use ringlog_base::batch::{BatchIter, CrcCheck};
+use ringlog_base::types::{Offset, PartitionIndex, TopicId};
+use ringlog_runtime::io::WRITE_UNIT;
+use ringlog_runtime::io::sim::{MachineId, Random, Simulation};
+use ringlog_storage::log::end_of_nonzero;
+use ringlog_storage::log_state::decode_partition_metadata;
+
 use super::checker::{Damage, Lifecycle};
 use super::ledger::Ledger;
 use super::swarm::Fault;
 use super::tally::State;
-use crate::batch::{BatchIter, CrcCheck};
-use crate::io::WRITE_UNIT;
-use crate::io::sim::{MachineId, Random, Simulation};
-use crate::log::end_of_nonzero;
-use crate::log_state::decode_partition_metadata;
-use crate::types::{Offset, PartitionIndex, TopicId};
 
 const UNIT: u64 = WRITE_UNIT as u64;
 
@@ -257,8 +258,9 @@ fn place(contents: &[u8], base_offset: Offset) -> Vec<Placed> {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_base::batch::{BatchBuilder, BatchOptions};
+
     use super::*;
-    use crate::batch::{BatchBuilder, BatchOptions};
 
     /// Three records.
     fn batch(base_offset: Offset) -> Vec<u8> {

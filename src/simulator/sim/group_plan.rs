@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::io::sim::Random;
+use ringlog_runtime::io::sim::Random;
 
 /// A seed has consumer groups if it leaves this remainder when divided by [`GROUPS_EVERY`].
 const GROUPS_REMAINDER: u64 = 2;

@@ -7,6 +7,13 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::batch::Decompressor;
+use ringlog_base::types::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
+use ringlog_clients::client::{ClientError, FetchedPartition};
+use ringlog_runtime::io::Notify;
+use ringlog_runtime::io::sim::Random;
+use ringlog_storage::log::{DamageReport, Landmarks};
+
 use super::checker::{
     Damage, GroupHistory, Guarantee, Invariant, KnownBounds, NameState, Record, RecordRegistry,
     Seen, Topics, Violation,
@@ -14,12 +21,6 @@ use super::checker::{
 use super::scenario::Scenario;
 use super::tally::{State, Tally};
 use super::tiering::{Store, TieringEvent};
-use crate::batch::Decompressor;
-use crate::client::{ClientError, FetchedPartition};
-use crate::io::Notify;
-use crate::io::sim::Random;
-use crate::log::{DamageReport, Landmarks};
-use crate::types::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
 
 /// Shared by the driver and all clients of a seed, on one thread.
 pub(super) struct Ledger {

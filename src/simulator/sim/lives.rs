@@ -11,6 +11,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_broker::shard::{Broken, BrokenPromise, ShardError};
+use ringlog_runtime::io::StopSignal;
+use ringlog_runtime::io::sim::{
+    FaultCounts, FaultPlan, MachineId, ProcessId, Random, STUCK_DISK_DURATION_MAX, SimOptions,
+    Simulation,
+};
+use ringlog_storage::log::{BrokenCleaning, BrokenJournal, Landmark};
+
 use super::checker::Invariant;
 use super::clients::{Cast, inspect, run_clients};
 use super::compaction;
@@ -25,14 +34,6 @@ use super::swarm::{Fault, Swarm};
 use super::tally::{State, Tally};
 use super::tiering::{Store, is_tiered_seed};
 use super::transactions::World;
-use crate::io::StopSignal;
-use crate::io::sim::{
-    FaultCounts, FaultPlan, MachineId, ProcessId, Random, STUCK_DISK_DURATION_MAX, SimOptions,
-    Simulation,
-};
-use crate::log::{BrokenCleaning, BrokenJournal, Landmark};
-use crate::server::{BrokerPlan, run_shard};
-use crate::shard::{Broken, BrokenPromise, ShardError};
 use crate::sim::shard_moves::{FIRST_FOLDING_SEED, ShardMoves};
 
 /// Steps of the world within which whatever is waited for must come.

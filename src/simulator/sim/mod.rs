@@ -1,6 +1,6 @@
 //! The whole broker in a simulated world: all shards with their real handlers and real logs on
-//! [`io::sim`](crate::io::sim), clients that reach it by frames, and a checker of what was
-//! promised.
+//! [`io::sim`](ringlog_runtime::io::sim), clients that reach it by frames, and a checker of what
+//! was promised.
 //!
 //! [`run_seed`] plays one seed: brokers live one after the other on one disk, each until it is
 //! stopped, killed, or its machine loses the power, while the clients go on. In the end nothing

@@ -3,10 +3,10 @@
 //! With random sizes, old bytes almost never line up with new ones. Real producers often send
 //! equal batches, and then a torn write can join the start of one batch to the rest of another.
 
-use crate::batch::{BatchBuilder, BatchOptions};
-use crate::io::sim::Random;
-use crate::io::{SECTOR_SIZE, WRITE_UNIT};
-use crate::log::Route;
+use ringlog_base::batch::{BatchBuilder, BatchOptions};
+use ringlog_runtime::io::sim::Random;
+use ringlog_runtime::io::{SECTOR_SIZE, WRITE_UNIT};
+use ringlog_storage::log::Route;
 
 const ROUTES: [Option<Route>; 5] = [
     None,
@@ -76,8 +76,9 @@ fn value_size_for(batch_size: usize) -> usize {
 mod tests {
     use std::collections::BTreeSet;
 
+    use ringlog_base::batch::HEADER_SIZE;
+
     use super::*;
-    use crate::batch::HEADER_SIZE;
 
     #[test]
     fn each_header_byte_falls_on_a_unit_boundary() {

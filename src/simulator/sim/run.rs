@@ -1,11 +1,12 @@
 //! One seed, from its beginning to its verdict.
 
+use ringlog_broker::shard::Broken;
+use ringlog_runtime::io::sim::Random;
+
 use super::checker::Violation;
 use super::lives::{Driver, Workload};
 use super::swarm::{Fault, FaultSet, Swarm};
 use super::tally::Tally;
-use crate::io::sim::Random;
-use crate::shard::Broken;
 
 /// What to run.
 #[derive(Clone, Copy, Debug)]

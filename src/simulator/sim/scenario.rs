@@ -5,13 +5,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ringlog_clients::client::NewTopic;
+use ringlog_runtime::io::sim::{MachineId, Random};
+use ringlog_settings::config::BrokerConfig;
+
 use super::group_plan::GroupsPlan;
 use super::regular::RegularLoad;
 use super::tiering::{LocalRetention, draw_broker_settings};
 use super::transactions::TransactionPlan;
-use crate::client::NewTopic;
-use crate::config::BrokerConfig;
-use crate::io::sim::{MachineId, Random};
 
 /// Where every broker of a seed listens.
 const PORT: u16 = 9092;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
-use crate::batch::{BatchIter, BatchView, ControlRecord, CrcCheck, RecordIter};
-use crate::inspect::{Files, JournalContents, ReadAt};
-use crate::io::DirEntry;
-use crate::io::sim::{MachineId, Simulation};
-use crate::types::Offset;
+use ringlog_base::batch::{BatchIter, BatchView, ControlRecord, CrcCheck, RecordIter};
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::DirEntry;
+use ringlog_runtime::io::sim::{MachineId, Simulation};
+use ringlog_storage::inspect::{Files, JournalContents, ReadAt};
 
 /// A record's key or value.
 type Field<'a> = Option<&'a [u8]>;

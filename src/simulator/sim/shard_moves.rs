@@ -1,7 +1,8 @@
 //! The seeds whose brokers move partitions between shards.
 
+use ringlog_broker::shard::RandomMoves;
+
 use super::Tally;
-use crate::shard::RandomMoves;
 
 /// Lower seeds have no moves, so that known seeds keep their histories.
 const FIRST_SEED: u64 = 1_000_000_000;

@@ -3,12 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
+use ringlog_runtime::io::sim::{MachineId, Random, Simulation};
+use ringlog_storage::log::CHECKPOINT_FILE;
+
 use super::checker::Damage;
 use super::damage::{PARTITION_METADATA, draw_log};
 use super::ledger::Ledger;
 use super::tally::State;
-use crate::io::sim::{MachineId, Random, Simulation};
-use crate::log::CHECKPOINT_FILE;
 
 /// One flip of so many hits a file of the log directory.
 const DIRECTORY_EVERY: u64 = 8;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::io::sim::{FaultPlan, Random};
+use ringlog_runtime::io::sim::{FaultPlan, Random};
 
 macro_rules! faults {
     ($($(#[doc = $doc:literal])* $variant:ident, $name:literal;)*) => {

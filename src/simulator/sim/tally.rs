@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::io::sim::FaultCounts;
-use crate::log::{Landmark, Landmarks};
+use ringlog_runtime::io::sim::FaultCounts;
+use ringlog_storage::log::{Landmark, Landmarks};
 
 /// Defines an enum `Event` of named counters.
 macro_rules! events {

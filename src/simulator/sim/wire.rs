@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::Request;
-
-use super::checker::{Invariant, Violation};
-use crate::io::{Closer, Reactor, Reader, Writer};
-use crate::protocol::messages::TopicName;
-use crate::protocol::{
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::{
     FRAME_PREFIX_SIZE, StrBytes, decode_response, encode_request_frame, response_correlation_id,
     response_frame_size,
 };
+use ringlog_runtime::io::{Closer, Reactor, Reader, Writer};
+
+use super::checker::{Invariant, Violation};
 
 /// Longest that an answer takes before its connection is given up.
 pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ pub(super) struct Wire {
 impl Wire {
     pub(super) async fn connect(reactor: &Reactor, address: SocketAddr) -> Result<Wire, Lost> {
         let stream = reactor.connect(address, CONNECT_TIME_MAX).await;
-        let halves = stream.and_then(crate::io::Stream::split);
+        let halves = stream.and_then(ringlog_runtime::io::Stream::split);
         let (reader, writer, closer) = halves.map_err(|_| Lost)?;
         Ok(Wire {
             reactor: reactor.clone(),

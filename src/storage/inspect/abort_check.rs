@@ -4,13 +4,14 @@ use std::collections::VecDeque;
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
+use ringlog_base::batch::{BatchHeader, BatchView, Decompressor};
+use ringlog_base::types::Offset;
+
 use super::files::{Files, read_small_file};
 use super::report::Report;
 use super::segment::SegmentOptions;
-use crate::batch::{BatchHeader, BatchView, Decompressor};
 use crate::log::{extension, replay_with_aborts, segment_path};
 use crate::log_state::{AbortedTransaction, LogState};
-use crate::types::Offset;
 
 pub(super) struct AbortCheck {
     path: PathBuf,

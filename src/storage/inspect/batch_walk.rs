@@ -2,10 +2,11 @@
 
 use std::io::{Error, ErrorKind, Result};
 
-use super::files::ReadAt;
-use crate::batch::{
+use ringlog_base::batch::{
     BatchError, BatchHeader, BatchView, CRC_START, HEADER_SIZE, LOG_OVERHEAD, ScanEnd,
 };
+
+use super::files::ReadAt;
 
 /// One read.
 const READ_SIZE: usize = 1 << 20;

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Result};
 use std::path::Path;
 
+use ringlog_base::types::{Offset, TopicPartition};
+
 use super::files::{Files, read_small_file};
 use super::journal::JournalContents;
 use super::partition::{PartitionOptions, verify};
@@ -12,7 +14,6 @@ use crate::log::{FLUSH_FAILED_PREFIX, is_foreign_entry};
 use crate::log_state::{
     FORMAT_VERSION, FormatError, MetaProperties, decode_offsets, format_version,
 };
-use crate::types::{Offset, TopicPartition};
 
 const META_PROPERTIES: &str = "meta.properties";
 const METADATA_DIRECTORY: &str = "__cluster_metadata-0";

@@ -3,7 +3,7 @@
 use std::io::{Error, ErrorKind, Result};
 use std::path::Path;
 
-use crate::io::DirEntry;
+use ringlog_runtime::io::DirEntry;
 
 /// Largest file beside the segments that is read whole: a checkpoint of ten million producers.
 const SMALL_FILE_SIZE_MAX: u64 = 4 << 30;

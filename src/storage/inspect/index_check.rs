@@ -3,10 +3,11 @@
 
 use std::path::{Path, PathBuf};
 
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::{Offset, Timestamp};
+
 use super::report::{Report, Severity};
-use crate::batch::BatchHeader;
 use crate::log_state::{OffsetIndexEntry, TimeIndexEntry};
-use crate::types::{Offset, Timestamp};
 
 /// Entries of one file that are complained about, before the rest is only counted.
 const FINDINGS_MAX: u64 = 10;

@@ -5,10 +5,11 @@ use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::{Offset, TopicIdPartition};
 
 use super::files::{Files, read_small_file};
 use super::report::parse_directory_name;
-use crate::batch::BatchHeader;
 use crate::log::{CHECKPOINT_FILE, PARTITION_METADATA};
 use crate::log_state::journal::{
     FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, UNREPLAYED_FILE, continuing_batches,
@@ -18,7 +19,6 @@ use crate::log_state::journal_link::{
     FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
 };
 use crate::log_state::{FoundCheckpoints, decode_partition_metadata};
-use crate::types::{Offset, TopicIdPartition};
 
 const READ_SIZE: usize = 1 << 20;
 

@@ -1,7 +1,8 @@
 //! What a file is, by its name.
 
+use ringlog_base::types::Offset;
+
 use crate::log::{CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
-use crate::types::Offset;
 
 /// The files of a log directory whose contents are known here.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

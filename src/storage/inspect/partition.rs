@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
+use ringlog_base::types::Offset;
+
 use super::batch_walk::StoredBatch;
 use super::cleaned::AfterSwaps;
 use super::files::{Files, read_small_file};
@@ -22,7 +24,6 @@ use crate::log_state::{
     FormatError, LeaderEpochCache, LogState, ProducerState, RecoveryCheckpoint, SegmentManifest,
     decode_partition_metadata,
 };
-use crate::types::Offset;
 
 /// What is known of a partition beside its own directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

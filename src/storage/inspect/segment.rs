@@ -3,21 +3,22 @@
 use std::io::Result;
 use std::path::{Path, PathBuf};
 
+use ringlog_base::batch::{
+    BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, LOG_OVERHEAD, RecordIter, ScanEnd,
+};
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::WRITE_UNIT;
+
 use super::abort_check::AbortCheck;
 use super::batch_walk::{BatchWalk, StoredBatch};
 use super::files::{Files, ReadAt, read_small_file};
 use super::index_check::IndexCheck;
 use super::report::{Report, Severity};
-use crate::batch::{
-    BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, LOG_OVERHEAD, RecordIter, ScanEnd,
-};
-use crate::io::WRITE_UNIT;
 use crate::log::{
     self, MAGIC_END, MixedCheck, Remainder, RestBounds, RestWalk, ScanStop, StoredHeader,
     discontinuity, extension, mark_place, segment_path,
 };
 use crate::log_state::{BatchDigest, LogState};
-use crate::types::Offset;
 
 /// One read of what lies behind the valid batches.
 const READ_SIZE: usize = 1 << 20;

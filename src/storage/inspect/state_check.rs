@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::Offset;
+
 use super::report::Report;
-use crate::batch::BatchHeader;
 use crate::log_state::{LeaderEpochCache, ProducerState};
-use crate::types::Offset;
 
 /// Producers of one snapshot that are complained about, before the rest is only counted.
 const FINDINGS_MAX: usize = 10;

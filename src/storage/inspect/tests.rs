@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
+use ringlog_base::batch::{BatchBuilder, BatchOptions, Producer};
+use ringlog_base::types::{Offset, TopicId};
+use ringlog_runtime::io::DirEntry;
+
 use super::*;
-use crate::batch::{BatchBuilder, BatchOptions, Producer};
-use crate::io::DirEntry;
 use crate::log_state::{
     LeaderEpochCache, LogState, OffsetIndexEntry, ProducerBatch, RecoveryCheckpoint,
     TimeIndexEntry, encode_partition_metadata,
 };
-use crate::types::{Offset, TopicId};
 
 const DIRECTORY: &str = "/data/t-0";
 

@@ -7,6 +7,13 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use ringlog_base::metrics::ShardMetrics;
+use ringlog_base::types::{Monotonic, Offset, TopicPartition};
+use ringlog_runtime::io::{
+    BufferFiller, Caveat, DeviceFlush, Disk, DiskFacts, DiskSpace, Notify, OpenOptions, Permit,
+    Reactor, Semaphore, Task, WriteCache,
+};
+
 use super::aborts::aborted::AbortCache;
 use super::failed_flush::{check_failed_flush, note_failed_flush};
 use super::format::FormatState;
@@ -31,12 +38,6 @@ use super::write::writer;
 use super::{
     BrokenRule, DirectoryFault, DirectoryState, Landmark, Landmarks, Log, LogError, TailBudget,
 };
-use crate::io::{
-    BufferFiller, Caveat, DeviceFlush, Disk, DiskFacts, DiskSpace, Notify, OpenOptions, Permit,
-    Reactor, Semaphore, Task, WriteCache,
-};
-use crate::metrics::ShardMetrics;
-use crate::types::{Monotonic, Offset, TopicPartition};
 
 /// Logs that are zeroed ahead at the same time, per directory and shard.
 const ZEROING_LOGS_MAX: usize = 8;

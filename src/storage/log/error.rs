@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use crate::types::{KafkaErrorCode, Offset};
+use ringlog_base::types::{KafkaErrorCode, Offset};
 
 /// Why a log cannot do what it was asked for. Cheap to clone: a failed directory gives the same
 /// error to all of its logs.
@@ -155,5 +155,5 @@ impl LogError {
 
 /// Returns whether an operation that includes flushes may have failed in one of them.
 pub fn may_be_of_flush(error: &std::io::Error) -> bool {
-    crate::io::may_be_of_flush(error)
+    ringlog_runtime::io::may_be_of_flush(error)
 }

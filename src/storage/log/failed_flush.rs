@@ -5,8 +5,9 @@
 use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use ringlog_runtime::io::{Disk, DiskFacts, OpenOptions, UNKNOWN_BOOT_ID};
+
 use super::LogError;
-use crate::io::{Disk, DiskFacts, OpenOptions, UNKNOWN_BOOT_ID};
 
 /// What stands in a directory in which a flush has failed: `<this>.<id of the machine's start>`.
 /// Only its name counts, which the system knows whatever the disk does, as long as it knows of the

@@ -16,8 +16,9 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 
+use ringlog_runtime::io::{DeviceSyncs, Devices};
+
 use super::LogError;
-use crate::io::{DeviceSyncs, Devices};
 
 /// What a directory is good for. It only gets worse, until a restart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]

@@ -7,8 +7,9 @@
 
 use std::cell::Cell;
 
+use ringlog_runtime::io::Semaphore;
+
 use super::{LogDirectory, LogError};
-use crate::io::Semaphore;
 use crate::log_state::{
     MetaProperties, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
 };

@@ -2,13 +2,14 @@
 
 use std::path::Path;
 
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::Disk;
+
 use super::recovery::cut::remove_files;
 use super::segment::{extension, segment_path};
 use super::segment_index::SegmentIndex;
 use super::space::space_wait::is_out_of_space;
 use super::{LogDirectory, LogError};
-use crate::io::Disk;
-use crate::types::Offset;
 
 /// What both files of a segment hold.
 pub(super) struct IndexFiles {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::types::Offset;
+use ringlog_base::types::Offset;
 
 macro_rules! landmarks {
     ($($(#[doc = $doc:literal])* $variant:ident, $name:literal;)*) => {

@@ -6,6 +6,11 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{
+    Monotonic, Offset, Timestamp, TopicId, TopicIdPartition, TopicPartition, prefetch,
+};
+use ringlog_runtime::io::{Notify, Permit, Reactor, Semaphore, WRITE_UNIT};
+
 use super::aborts::aborted::TransactionState;
 use super::cleaner::CleanerState;
 use super::journal::placement::Placement;
@@ -24,11 +29,7 @@ use super::{
     AppendPlan, BatchToAppend, BorrowedBatch, BrokenRule, LogConfig, LogDirectory, LogError,
     LogProgress, OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset, VerifyPace,
 };
-use crate::io::{Notify, Permit, Reactor, Semaphore, WRITE_UNIT};
 use crate::log_state::{LogState, ProducerReset};
-use crate::types::{
-    Monotonic, Offset, Timestamp, TopicId, TopicIdPartition, TopicPartition, prefetch,
-};
 
 /// What a log is opened with.
 pub struct OpenLog {

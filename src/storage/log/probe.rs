@@ -1,8 +1,9 @@
 //! A small durable write whose duration shows whether a log directory's disk works, with or without
 //! traffic.
 
+use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
+
 use super::{LogDirectory, LogError, SpaceLevel};
-use crate::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 
 const PROBE_FILE: &str = ".ringlog-probe";
 

@@ -1,7 +1,8 @@
 //! Released items that mention [`ErrorCode`]. Each adapts a successor that uses `KafkaErrorCode`.
 
+use ringlog_base::types::ErrorCode;
+
 use super::error::LogError;
-use crate::types::ErrorCode;
 
 impl LogError {
     /// Returns the error code that a client receives.

@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{Offset, Timestamp};
+use ringlog_runtime::io::{File, Notify, WRITE_UNIT};
+
 use super::LogError;
 use super::aborts::aborted::AbortIndex;
 use super::log::LogInner;
@@ -12,9 +15,7 @@ use super::segment_index::SegmentIndex;
 use super::segment_state::{Phase, Preparation, Presence, SegmentState, Unflushed};
 use super::write::allocate_ahead::Allocation;
 use super::zero_copy::CachedSegment;
-use crate::io::{File, Notify, WRITE_UNIT};
 use crate::log_state::SegmentManifest;
-use crate::types::{Offset, Timestamp};
 
 /// How long the writes of a killed process are waited for.
 pub(super) const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);

@@ -1,8 +1,9 @@
 //! The two sparse indexes of a segment, in memory.
 
-use crate::batch::BatchHeader;
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::{Offset, Timestamp};
+
 use crate::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
-use crate::types::{Offset, Timestamp};
 
 /// `timestamp` when there is none.
 pub(super) const NO_TIMESTAMP: Timestamp = -1;

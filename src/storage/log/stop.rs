@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use ringlog_base::types::{FILE_NAME_SIZE_MAX, TopicPartition};
+
 use super::log::LogInner;
 use super::recovery::checkpoint;
 use super::retention::removal::Target;
@@ -10,7 +12,6 @@ use super::segment::{Segment, extension, segment_path};
 use super::write::committer::FlushPhase;
 use super::write::roll;
 use super::{Landmark, LogDirectory, LogError};
-use crate::types::{FILE_NAME_SIZE_MAX, TopicPartition};
 
 /// What the name of a directory ends with that a deletion has put aside.
 pub const DELETED_SUFFIX: &str = "-delete";

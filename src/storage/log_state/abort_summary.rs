@@ -3,8 +3,9 @@
 //! Kafka's format has no checksum, and a missing file means "no aborts". The summary therefore
 //! decides what the file must contain, and which reads need it.
 
+use ringlog_base::types::Offset;
+
 use super::AbortedTransaction;
-use crate::types::Offset;
 
 /// Describes the aborted transactions whose markers are in one segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

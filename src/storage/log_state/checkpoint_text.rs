@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use ringlog_base::types::{DirectoryId, NodeId, Offset, Release, TopicId, TopicPartition};
+use ringlog_settings::config::properties;
+
 use super::FormatError;
 use super::first_quorum::FirstQuorum;
 use super::format_version::{
@@ -10,8 +13,6 @@ use super::format_version::{
     JOURNAL_FORMAT_VERSION, RELEASE, RELEASE_KEY, data_format_version, has_journal,
     requested_release, requested_release_line,
 };
-use crate::config::properties;
-use crate::types::{DirectoryId, NodeId, Offset, Release, TopicId, TopicPartition};
 
 /// The text of a per-directory checkpoint (`recovery-point-offset-checkpoint`,
 /// `log-start-offset-checkpoint`, `replication-offset-checkpoint`).

@@ -1,9 +1,10 @@
 //! The line of `meta.properties` that says how a node without metadata starts its quorum.
 
+use ringlog_base::types::NodeId;
+use ringlog_settings::config::{InitialVoter, InitialVoters};
+
 use super::FormatError;
 use super::format_version::value_under;
-use crate::config::{InitialVoter, InitialVoters};
-use crate::types::NodeId;
 
 const STANDALONE_KEY: &str = "ringlog.quorum";
 const STANDALONE: &str = "standalone";

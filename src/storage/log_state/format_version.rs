@@ -1,7 +1,8 @@
 //! Which version of our own formats a log directory is in.
 
+use ringlog_base::types::Release;
+
 use super::FormatError;
-use crate::types::Release;
 
 /// The highest version that this release reads and writes. It increases with any change on disk
 /// that the previous release would misread. Lower versions always open (`tests/data/` has samples).

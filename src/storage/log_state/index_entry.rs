@@ -1,7 +1,8 @@
 //! The entries of a segment's indexes.
 
+use ringlog_base::types::{Offset, ProducerId, Timestamp};
+
 use super::FormatError;
-use crate::types::{Offset, ProducerId, Timestamp};
 
 /// Entry of a `.index` file: the batch that ends with `relative_offset` (less the segment's base
 /// offset) begins at byte `position`. Both grow from entry to entry.

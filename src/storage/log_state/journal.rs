@@ -6,10 +6,10 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchHeader, BatchView, CRC_START, HEADER_SIZE};
+use ringlog_base::types::{Offset, TopicId, TopicIdPartition};
 
 use super::journal_link::JournalId;
-use crate::batch::{BatchHeader, BatchView, CRC_START, HEADER_SIZE};
-use crate::types::{Offset, TopicId, TopicIdPartition};
 
 /// The start of every journal file's name in a log directory; the shard and the ring follow.
 const JOURNAL_PREFIX: &str = "ringlog-journal-";
@@ -174,7 +174,7 @@ pub(crate) fn frame_header(
     let from_head = head.len().min(CRC_START);
     covered[FIELDS_SIZE..][..from_head].copy_from_slice(&head[..from_head]);
     covered[FIELDS_SIZE + from_head..].copy_from_slice(&body[..CRC_START - from_head]);
-    let crc = crate::batch::checksum(&covered);
+    let crc = ringlog_base::batch::checksum(&covered);
     covered[FIELDS_SIZE..][..4].copy_from_slice(&crc.to_be_bytes());
     array_at(&covered, 0)
 }

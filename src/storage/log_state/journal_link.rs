@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::{Buf, BufMut};
-
-use crate::types::{TopicId, TopicIdPartition};
+use ringlog_base::types::{TopicId, TopicIdPartition};
 
 /// In a log directory: the journals that were removed from it.
 pub(crate) const RETIRED_FILE: &str = "ringlog-retired";

@@ -2,9 +2,10 @@
 
 use std::fmt::Write;
 
+use ringlog_base::types::{LeaderEpoch, Offset};
+
 use super::FormatError;
 use super::checkpoint_text::parse_checkpoint;
-use crate::types::{LeaderEpoch, Offset};
 
 /// An epoch and the offset of its first record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,9 +3,10 @@
 //! Offsets alone cannot show that a cleaned segment is complete, because gaps are normal in it.
 //! The manifest records what the cleaner wrote, and how far it has cleaned.
 
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::{Offset, Timestamp};
+
 use super::FormatError;
-use crate::batch::BatchHeader;
-use crate::types::{Offset, Timestamp};
 
 const MAGIC: &[u8; 8] = b"RINGLOGM";
 const VERSION: u32 = 1;

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use crate::types::{Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
+use ringlog_base::types::{Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 /// How many batches of a producer are kept to recognise a retry. A producer has at most as many
 /// requests in flight (Kafka's `ProducerStateEntry.NUM_BATCHES_TO_RETAIN`).

@@ -7,8 +7,9 @@
 //! **Invariant:** a log has its reset before it is recovered, and before its replica leads or
 //! follows in that epoch. The metadata publishes the epoch and the reset together.
 
+use ringlog_base::types::{LeaderEpoch, Offset};
+
 use super::LogState;
-use crate::types::{LeaderEpoch, Offset};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ProducerReset {

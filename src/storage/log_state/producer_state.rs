@@ -3,11 +3,14 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{
+    KafkaErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp,
+};
+
 use super::producer_entry::{BATCHES_RETAINED, BatchMetadata, NO_SEQUENCE, ProducerEntry};
 use super::producer_table::ProducerTable;
 use super::transactions::{Ended, Transactions};
 use super::{AbortedTransaction, FormatError};
-use crate::types::{KafkaErrorCode, Monotonic, Offset, ProducerEpoch, ProducerId, Timestamp};
 
 const SNAPSHOT_VERSION: i16 = 1;
 const SNAPSHOT_HEADER_SIZE: usize = 10;

@@ -2,8 +2,9 @@
 //!
 //! IDs arrive in nearly ascending order, which would leave the nodes of a `BTreeMap` half empty.
 
+use ringlog_base::types::{ProducerEpoch, ProducerId};
+
 use super::producer_entry::ProducerEntry;
-use crate::types::{ProducerEpoch, ProducerId};
 
 /// Bounds the entries that one insertion moves.
 const CHUNK_LEN_MAX: usize = 128;

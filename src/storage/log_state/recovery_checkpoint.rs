@@ -1,5 +1,7 @@
 //! `ringlog-checkpoint`: what recovery may believe without reading the log.
 
+use ringlog_base::types::{ByteReader, Offset, ReadFault, Timestamp};
+
 use super::journal_link::JournalLink;
 use super::producer_entry::{BatchMetadata, ProducerEntry};
 use super::transactions::{Ended, Transactions};
@@ -7,7 +9,6 @@ use super::{
     AbortSummary, FormatError, LeaderEpochCache, LogState, OffsetIndexEntry, ProducerState,
     TimeIndexEntry,
 };
-use crate::types::{ByteReader, Offset, ReadFault, Timestamp};
 
 const MAGIC: &[u8; 8] = b"RINGLOGC";
 const VERSION: u16 = 1;

@@ -1,8 +1,9 @@
 //! Released items that mention [`ErrorCode`]. Each adapts a successor that uses `KafkaErrorCode`.
 
+use ringlog_base::types::ErrorCode;
+
 use super::producer_entry::BatchMetadata;
 use super::producer_state::{ProducerBatch, ProducerState, SequenceVerdict};
-use crate::types::ErrorCode;
 
 /// What [`ProducerState::check`] says of a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

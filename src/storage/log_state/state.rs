@@ -1,7 +1,8 @@
 //! The part of a log that the partition's state machine reads and changes.
 
+use ringlog_base::types::Offset;
+
 use super::{LeaderEpochCache, ProducerState};
-use crate::types::Offset;
 
 /// What a log knows of its records. Owned by the log, on its shard; lent to the partition's state
 /// machine for one step at a time.

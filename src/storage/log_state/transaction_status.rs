@@ -1,7 +1,8 @@
 //! What decides whether a partition accepts a producer's transactional batch or marker.
 
+use ringlog_base::types::{ProducerEpoch, ProducerId};
+
 use super::ProducerState;
-use crate::types::{ProducerEpoch, ProducerId};
 
 /// One producer at the end of a partition's log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

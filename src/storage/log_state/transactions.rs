@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ringlog_base::types::{Monotonic, Offset, ProducerId};
+
 use super::{AbortSummary, AbortedTransaction};
-use crate::types::{Monotonic, Offset, ProducerId};
 
 /// Ended transactions that are tracked separately. Beyond this the two oldest are merged, which
 /// holds the last stable offset back until the later of their markers.

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{PartitionIndex, TopicId};
+use ringlog_runtime::io::store::Lane;
+use ringlog_settings::config::Lender;
 use serde::{Deserialize, Serialize};
 
 use super::claim::{Listing, read_newest};
 use super::keys::{PartitionKeys, topic_directory, topic_id_of};
 use super::manifest::{Manifest, TopicDescription};
 use super::store::{RemoteError, Store};
-use crate::config::Lender;
-use crate::io::store::Lane;
-use crate::types::{PartitionIndex, TopicId};
 
 const DESCRIPTOR_SIZE_MAX: usize = 64 << 10;
 

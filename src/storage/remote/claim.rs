@@ -9,11 +9,12 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::sync::Arc;
 
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::store::{Lane, StoreError, StoreErrorKind};
+
 use super::keys::{ManifestName, PartitionKeys, SegmentId, Term, parse_gap};
 use super::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use super::store::{RemoteError, Store};
-use crate::io::store::{Lane, StoreError, StoreErrorKind};
-use crate::types::Offset;
 
 /// The previous manifest stays, so that an operator can fall back on it if the newest is corrupt.
 const KEPT_MANIFEST_COUNT: usize = 2;

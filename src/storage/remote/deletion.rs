@@ -3,13 +3,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId};
+use ringlog_runtime::io::store::Lane;
+
 use super::catalog::{Descriptor, descriptor_key, directories, ownership, partitions};
 use super::claim::{Claim, Listing};
 use super::keys::{PartitionKeys, Term};
 use super::rules::{DeletedTopic, DeletionStep, may_be_foreign};
 use super::store::{RemoteError, Store};
-use crate::io::store::Lane;
-use crate::types::{LeaderEpoch, PartitionIndex, Timestamp, TopicId};
 
 /// Has an empty object for each topic whose objects were deleted, named after its directory.
 pub const TOMBSTONES: &str = "ringlog-deleted/";

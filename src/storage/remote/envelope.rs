@@ -2,8 +2,8 @@
 //! that. Numbers are big-endian.
 
 use bytes::{Buf, BufMut, TryGetError};
+use ringlog_base::batch::checksum;
 
-use crate::batch::checksum;
 use crate::log_state::FormatError;
 
 const VERSION: u16 = 1;

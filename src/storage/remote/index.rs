@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut};
+use ringlog_base::types::{Offset, Timestamp};
 
 use super::envelope::{self, invalid, list, put_count};
 use super::manifest::RemoteSegment;
 use crate::log_state::{AbortedTransaction, FormatError};
-use crate::types::{Offset, Timestamp};
 
 const MAGIC: &[u8; 8] = b"RINGLOGI";
 

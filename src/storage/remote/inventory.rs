@@ -3,11 +3,12 @@
 
 use std::collections::VecDeque;
 
+use ringlog_runtime::io::store::Lane;
+
 use super::index::{INDEX_SIZE_MAX, SegmentIndex};
 use super::keys::PartitionKeys;
 use super::manifest::RemoteSegment;
 use super::store::{RemoteError, Store};
-use crate::io::store::Lane;
 use crate::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 
 /// Reads of an object before it counts as missing or corrupt.

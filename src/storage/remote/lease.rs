@@ -15,12 +15,12 @@
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::types::{DirectoryId, Timestamp};
+use ringlog_runtime::io::store::Lane;
 
 use super::location::Location;
 use super::renewals::{Renewals, Standing};
 use super::store::{RemoteError, Store};
-use crate::io::store::Lane;
-use crate::types::{DirectoryId, Timestamp};
 
 /// The first component of the keys. It is no topic's directory, which has a dot.
 pub const LEASES: &str = "ringlog-leases/";

@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-use crate::batch::checksum;
-use crate::io::{Origin, UNKNOWN_BOOT_ID};
+use ringlog_base::batch::checksum;
+use ringlog_runtime::io::{Origin, UNKNOWN_BOOT_ID};
 
 /// Indexes in [`Location::origin`].
 const DISK: usize = 0;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, TryGetError};
+use ringlog_base::types::{Offset, Timestamp};
 
 use super::envelope::{self, invalid, list, put_count, put_text, text};
 use super::keys::{SegmentId, Term};
 use crate::log_state::{FormatError, LeaderEpochCache, LogState};
-use crate::types::{Offset, Timestamp};
 
 const MAGIC: &[u8; 8] = b"RINGLOGM";
 

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::store::{Lane, StoreError, StoreErrorKind};
+
 use super::claim::{Claim, read_manifest};
 use super::index::{INDEX_SIZE_MAX, SegmentIndex};
 use super::keys::{ManifestName, PartitionKeys, SegmentId, parse_gap};
 use super::manifest::Manifest;
 use super::rules::{Collector, Fate};
 use super::store::{RemoteError, Store};
-use crate::io::store::{Lane, StoreError, StoreErrorKind};
-use crate::types::Offset;
 
 /// Where to look. Keys sort by offset, so neither choice has to list a whole partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

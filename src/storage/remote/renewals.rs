@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+
 use super::location::Location;
-use crate::types::Monotonic;
 
 /// The holder is alive after this many changes. Fewer may be delayed requests of a dead process.
 const LIVE_CHANGE_COUNT: u32 = 3;

@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{Offset, Timestamp};
+
 use super::manifest::{Manifest, RemoteSegment};
-use crate::types::{Offset, Timestamp};
 
 /// `None` is unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -9,10 +9,11 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::types::{DirectoryId, TopicId};
+use ringlog_runtime::io::store::Lane;
+
 use super::lease::LEASES;
 use super::store::{RemoteError, Store};
-use crate::io::store::Lane;
-use crate::types::{DirectoryId, TopicId};
 
 /// Topics that one update adds, so that it does not delay the lease. Any one protects the others.
 const ADDED_TOPICS_MAX: usize = 16;

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_runtime::io::store::KeyPage;
+
 use super::keys::{ManifestName, SegmentId, Term};
 use super::manifest::Manifest;
-use crate::io::store::KeyPage;
 
 /// What becomes of an unlisted segment that is not in quarantine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

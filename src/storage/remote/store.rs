@@ -4,13 +4,13 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
-
-use super::keys::Term;
-use crate::io::store::{
+use ringlog_runtime::io::store::{
     DELETED_KEYS_MAX, KeyPage, Lane, ObjectStore, StoreError, StoreErrorKind, StoreRequest,
     StoreResponse,
 };
-use crate::io::{Reactor, Semaphore};
+use ringlog_runtime::io::{Reactor, Semaphore};
+
+use super::keys::Term;
 
 /// A shard passes a lane as many requests as that can run, and at least this many. Others wait
 /// here, where no timeout runs.

@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::*;
-use crate::io::Reactor;
-use crate::io::sim::{SimOptions, Simulation};
-use crate::io::store::{
+use ringlog_base::types::{LeaderEpoch, Offset, TopicId};
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{SimOptions, Simulation};
+use ringlog_runtime::io::store::{
     KeyPage, Lane, Pending, StoreBackend, StoreError, StoreErrorKind, StoreRequest, StoreResponse,
 };
+
+use super::*;
 use crate::log_state::{AbortedTransaction, LeaderEpochCache, LogState};
-use crate::types::{LeaderEpoch, Offset, TopicId};
 
 fn segment(offsets: Range<Offset>, max_timestamp: i64) -> RemoteSegment {
     RemoteSegment {

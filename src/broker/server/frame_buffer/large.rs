@@ -3,12 +3,12 @@
 use std::io::{ErrorKind, Result};
 
 use bytes::{Buf, Bytes, BytesMut};
+use ringlog_base::protocol::{FRAME_PREFIX_SIZE, ProduceScan, ScannedTopic};
+use ringlog_base::types::{TopicId, TopicIdPartition};
+use ringlog_runtime::io::{Reactor, Reader, ReceiveBuffer};
+use ringlog_storage::log::{PREDICTED_SIZE_MIN, Positions};
 
 use super::{Frame, FrameBuffer};
-use crate::io::{Reactor, Reader, ReceiveBuffer};
-use crate::log::{PREDICTED_SIZE_MIN, Positions};
-use crate::protocol::{FRAME_PREFIX_SIZE, ProduceScan, ScannedTopic};
-use crate::types::{TopicId, TopicIdPartition};
 
 /// The read of a batch takes this many more bytes, which usually include the next batch's size.
 const LOOKAHEAD_SIZE: usize = 64;

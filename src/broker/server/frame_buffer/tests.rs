@@ -1,7 +1,8 @@
 use std::time::Duration;
 
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+
 use super::*;
-use crate::io::sim::{MachineId, SimOptions, Simulation};
 
 const ADDRESS: &str = "127.0.0.1:9092";
 

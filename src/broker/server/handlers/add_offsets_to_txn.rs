@@ -3,13 +3,14 @@
 //!
 //! Only the old protocol uses it. It creates `__consumer_offsets` if no group has done so yet.
 
-use crate::coordinator::transactions::{Partitions, Producer, TransactionCall};
-use crate::metadata::GROUP_METADATA_TOPIC;
-use crate::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::transactions::{Partitions, Producer, TransactionCall};
+use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 const FENCED_VERSION_MIN: i16 = 2;
 

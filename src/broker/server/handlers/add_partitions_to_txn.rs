@@ -7,16 +7,17 @@
 //! While the markers of the previous transaction are being written, the request waits for up to
 //! 1 s. Only then does it get CONCURRENT_TRANSACTIONS, which Kafka returns at once.
 
-use crate::metadata::is_internal_topic;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
-use crate::protocol::messages::add_partitions_to_txn_response::{
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use ringlog_base::protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
-use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use ringlog_base::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::metadata::is_internal_topic;
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 const FENCED_VERSION_MIN: i16 = 2;
 const BROKER_VERSION_MIN: i16 = 4;

@@ -5,12 +5,12 @@
 //! the quorum's leader. A single node rejects it. The response always waits until the new voters
 //! are committed, also if `ack_when_committed` is false.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::{AddRaftVoterRequest, AddRaftVoterResponse};
+use ringlog_control::quorum::QuorumRequest;
 use serde_json::json;
 
 use super::cluster_access::{Rejection, code_of};
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::{AddRaftVoterRequest, AddRaftVoterResponse};
-use crate::quorum::QuorumRequest;
 use crate::server::authorization::Resource;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 

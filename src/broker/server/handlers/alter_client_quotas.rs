@@ -11,20 +11,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::protocol::messages::alter_client_quotas_request::OpData;
+use ringlog_base::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
+use ringlog_base::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::{KafkaErrorCode, Release};
+use ringlog_machines::metadata::{
+    EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord, canonical_address,
+};
 use serde_json::{Value, json};
 
 use super::cluster_access::Rejection;
 use super::security_access::{Checked, check_size, error_fields};
-use crate::metadata::{
-    EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord, canonical_address,
-};
-use crate::protocol::messages::alter_client_quotas_request::OpData;
-use crate::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
-use crate::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, Release};
 
 /// Kafka's other key for users and client IDs.
 const MUTATION_RATE_KEY: &str = "controller_mutation_rate";

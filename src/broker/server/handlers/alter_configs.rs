@@ -8,17 +8,17 @@
 //! If a request lists a resource twice, both entries are rejected. Kafka 4.1 sends no response in
 //! that case.
 
+use ringlog_base::protocol::messages::alter_configs_request::AlterConfigsResource;
+use ringlog_base::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
+use ringlog_base::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_control::controller::{AlterConfigs, AlterResource, ConfigChange};
 use serde_json::{Value, json};
 
 use super::cluster_access::Rejection;
 use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS, audited_setting, resource_of};
 use super::logger_configs;
 use super::store_changes::StoreChange;
-use crate::controller::{AlterConfigs, AlterResource, ConfigChange};
-use crate::protocol::messages::alter_configs_request::AlterConfigsResource;
-use crate::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
-use crate::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
-use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::security::follow_store_settings;

@@ -5,28 +5,28 @@
 //! joined the ISR. A null replica list cancels it. From v1, a request can forbid a change of the
 //! replication factor (KIP-860). The timeout and the size limit are those of ElectLeaders.
 //!
-//! With Ringlog's [tagged field](crate::protocol::balance), it starts or ends a drain or
+//! With Ringlog's [tagged field](ringlog_base::protocol::balance), it starts or ends a drain or
 //! maintenance, unpins partitions, or lifts a copy hold, instead.
 //! Another field changes [mirrors].
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::balance::{BalanceChange, TAG};
+use ringlog_base::protocol::messages::alter_partition_reassignments_response::{
+    ReassignablePartitionResponse, ReassignableTopicResponse,
+};
+use ringlog_base::protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
+use ringlog_base::protocol::{CheckedBody, mirror};
+use ringlog_base::types::{KafkaErrorCode, Release};
+use ringlog_control::controller::ClusterRequest;
 use serde_json::json;
 
 use super::cluster_access::{Outcome, Rejection, bounded, by_topic, code_of};
 use super::mirrors;
-use crate::controller::ClusterRequest;
-use crate::protocol::balance::{BalanceChange, TAG};
-use crate::protocol::messages::alter_partition_reassignments_response::{
-    ReassignablePartitionResponse, ReassignableTopicResponse,
-};
-use crate::protocol::messages::{
-    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
-};
-use crate::protocol::{CheckedBody, mirror};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, Release};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterPartitionReassignmentsRequest = call.decode(body)?;

@@ -13,19 +13,19 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::alter_replica_log_dirs_response::{
+    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
+};
+use ringlog_base::protocol::messages::{
+    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
+};
+use ringlog_base::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
 use serde_json::json;
 
 use super::describe_log_dirs::absolute;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::alter_replica_log_dirs_response::{
-    AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
-};
-use crate::protocol::messages::{
-    AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, TopicName,
-};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
 
 /// The position in `log.dirs` of each partition's directory; `None` if it is not listed.
 type Wanted<'a> = BTreeMap<&'a TopicName, BTreeMap<PartitionIndex, Option<usize>>>;

@@ -5,19 +5,21 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::messages::alter_share_group_offsets_response::{
+    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
+};
+use ringlog_base::protocol::messages::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+};
+use ringlog_base::protocol::{CheckedBody, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::{GroupCall, ShareFailures};
 use serde_json::{Value, json};
 
 use super::group_access::message_of;
-use crate::coordinator::Failure;
-use crate::coordinator::groups::{GroupCall, ShareFailures};
-use crate::protocol::messages::alter_share_group_offsets_response::{
-    AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
-};
-use crate::protocol::messages::{AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse};
-use crate::protocol::{CheckedBody, to_uuid};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: AlterShareGroupOffsetsRequest = call.decode(body)?;

@@ -7,27 +7,29 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use ringlog_base::protocol::messages::alter_user_scram_credentials_request as request;
+use ringlog_base::protocol::messages::alter_user_scram_credentials_response as response;
+use ringlog_base::protocol::messages::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
+};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::metadata::SecurityRecord;
+use ringlog_settings::security::scram::{
+    ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism,
+};
 use serde_json::json;
 
 use super::cluster_access::Rejection;
 use super::security_access::{Checked, check_size, error_fields};
-use crate::metadata::SecurityRecord;
-use crate::protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
-use crate::protocol::messages::alter_user_scram_credentials_response as response;
-use crate::protocol::messages::{
-    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
-};
-use crate::protocol::{CheckedBody, StrBytes};
-use crate::security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 /// The first change that a request has for a user.
 struct Change<'a> {
     mechanism: i8,
     /// `None` for a deletion.
-    upsertion: Option<&'a ScramCredentialUpsertion>,
+    upsertion: Option<&'a request::ScramCredentialUpsertion>,
     is_repeated: bool,
 }
 
@@ -109,7 +111,10 @@ fn validate(user: &str, change: &Change<'_>) -> Checked<SecurityRecord> {
     })
 }
 
-fn derive(mechanism: ScramMechanism, given: &ScramCredentialUpsertion) -> Checked<ScramCredential> {
+fn derive(
+    mechanism: ScramMechanism,
+    given: &request::ScramCredentialUpsertion,
+) -> Checked<ScramCredential> {
     check_size(
         "A user name",
         given.name.len(),

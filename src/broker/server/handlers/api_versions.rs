@@ -8,14 +8,17 @@
 //! From v5, a client can name the cluster and node that it expects. It gets REBOOTSTRAP_REQUIRED if
 //! the address now belongs to another one (KIP-1242).
 
-use crate::metrics::RequestStage;
+use ringlog_base::metrics::RequestStage;
+use ringlog_base::protocol::latest::ApiVersionsRequest;
+use ringlog_base::protocol::messages::ApiVersionsResponse;
+use ringlog_base::protocol::{
+    Api, CheckedBody, api_versions_response_at, is_client_software_valid,
+};
+use ringlog_base::types::KafkaErrorCode;
+
 use crate::profile::kept_client_id;
-use crate::protocol::latest::ApiVersionsRequest;
-use crate::protocol::messages::ApiVersionsResponse;
-use crate::protocol::{Api, CheckedBody, api_versions_response_at, is_client_software_valid};
 use crate::server::controller_listener::CONTROLLER_APIS;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, ready};
-use crate::types::KafkaErrorCode;
 
 /// From this version on the client says what it is.
 const CLIENT_SOFTWARE_VERSION_MIN: i16 = 3;

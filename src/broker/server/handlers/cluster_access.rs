@@ -3,16 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::types::{DirectoryId, KafkaErrorCode, NodeId, Release};
+use ringlog_control::controller::{ClusterReply, ClusterRequest, PartitionResult};
+use ringlog_control::quorum::{QuorumReply, QuorumRequest};
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::controller::{ClusterReply, ClusterRequest, PartitionResult};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::TopicName;
-use crate::quorum::{QuorumReply, QuorumRequest};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
-use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Release};
 
 /// Bytes of the per-partition results of one request. Each result repeats its topic's name.
 const RESULTS_SIZE_MAX: usize = 8 << 20;

@@ -1,13 +1,15 @@
 //! Authorization of configuration resources, shared by the APIs that describe and alter them.
 
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_control::controller::{AlterResource, ConfigChange};
+use ringlog_machines::metadata::{
+    CLIENT_METRICS_RESOURCE_TYPE, ConfigResourceType, GROUP_RESOURCE_TYPE,
+};
+use ringlog_settings::config::{DeadLetterTopic, StoreKey};
 use serde_json::{Value, json};
 
-use crate::config::{DeadLetterTopic, StoreKey};
-use crate::controller::{AlterResource, ConfigChange};
-use crate::metadata::{CLIENT_METRICS_RESOURCE_TYPE, ConfigResourceType, GROUP_RESOURCE_TYPE};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
-use crate::types::KafkaErrorCode;
 
 const TOPIC: i8 = ConfigResourceType::Topic as i8;
 pub(super) const BROKER_LOGGER: i8 = 8;

@@ -1,17 +1,20 @@
 //! ConsumerGroupDescribe (69), versions 0-1: returns the epochs, members and assignments of KIP-848
 //! groups. A group of another type gets GROUP_ID_NOT_FOUND.
 
-use super::group_access::message_of;
-use crate::coordinator::Failure;
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::messages::consumer_group_describe_response::{
+use ringlog_base::protocol::messages::consumer_group_describe_response::{
     Assignment, DescribedGroup, TopicPartitions,
 };
-use crate::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::messages::{
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
+};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::GroupCall;
+
+use super::group_access::message_of;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ConsumerGroupDescribeRequest = call.decode(body)?;

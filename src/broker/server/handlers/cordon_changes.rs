@@ -5,13 +5,14 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, NodeId, Release};
+use ringlog_control::controller::{AlterResource, ConfigChange};
+use ringlog_machines::metadata::{ConfigResource, ConfigResourceType};
+use ringlog_settings::config::{CORDONED_LOG_DIRS, VALUE_SIZE_MAX};
+
 use super::cluster_access::Rejection;
 use super::config_access::{APPEND, SET};
-use crate::config::{CORDONED_LOG_DIRS, VALUE_SIZE_MAX};
-use crate::controller::{AlterResource, ConfigChange};
-use crate::metadata::{ConfigResource, ConfigResourceType};
 use crate::server::dispatch::Call;
-use crate::types::{KafkaErrorCode, NodeId, Release};
 
 /// How long a response waits for the heartbeat that reports a change.
 const REPORT_TIME_MAX: Duration = Duration::from_secs(10);

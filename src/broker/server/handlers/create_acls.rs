@@ -6,21 +6,21 @@
 //! limit on the number of ACLs gets POLICY_VIOLATION. A host with a `/` must be an address range
 //! (KIP-1276), which gets UNSUPPORTED_VERSION until an upgrade is finalized.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::create_acls_request::AclCreation;
+use ringlog_base::protocol::messages::create_acls_response::AclCreationResult;
+use ringlog_base::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
+use ringlog_base::types::{KafkaErrorCode, Release};
+use ringlog_machines::metadata::SecurityRecord;
+use ringlog_settings::security::acl::{
+    Acl, AddressRange, CLUSTER_NAME, PatternType, Permission, ResourceType,
+};
 use serde_json::Value;
 
 use super::cluster_access::Rejection;
 use super::security_access::{ANY, Checked, MATCH, acl_details, check_size, error_fields};
-use crate::metadata::SecurityRecord;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::create_acls_request::AclCreation;
-use crate::protocol::messages::create_acls_response::AclCreationResult;
-use crate::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
-use crate::security::acl::{
-    Acl, AddressRange, CLUSTER_NAME, PatternType, Permission, ResourceType,
-};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, Release};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreateAclsRequest = call.decode(body)?;

@@ -12,16 +12,18 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ringlog_base::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
+use ringlog_base::protocol::messages::{
+    CreatePartitionsRequest, CreatePartitionsResponse, TopicName,
+};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_control::controller::{CreatePartitions, GrownTopic, PartitionCreation};
 use serde_json::json;
 
-use crate::controller::{CreatePartitions, GrownTopic, PartitionCreation};
-use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use crate::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
-use crate::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse, TopicName};
-use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreatePartitionsRequest = call.decode(body)?;

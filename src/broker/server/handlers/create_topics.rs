@@ -11,20 +11,20 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::messages::create_topics_request::CreatableTopic;
+use ringlog_base::protocol::messages::create_topics_response::{
+    CreatableTopicConfigs, CreatableTopicResult,
+};
+use ringlog_base::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
+use ringlog_base::protocol::{CheckedBody, StrBytes, to_uuid};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_control::controller::{CreateTopics, ManualAssignment, NewTopic, TopicCreation};
+use ringlog_settings::config::{RESTORED_FROM, TopicDescription};
 use serde_json::json;
 
 use super::config_access::audited_setting;
-use crate::config::{RESTORED_FROM, TopicDescription};
-use crate::controller::{CreateTopics, ManualAssignment, NewTopic, TopicCreation};
-use crate::protocol::messages::create_topics_request::CreatableTopic;
-use crate::protocol::messages::create_topics_response::{
-    CreatableTopicConfigs, CreatableTopicResult,
-};
-use crate::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
-use crate::protocol::{CheckedBody, StrBytes, to_uuid};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: CreateTopicsRequest = call.decode(body)?;

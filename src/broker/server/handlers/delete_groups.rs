@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::delete_groups_response::DeletableGroupResult;
+use ringlog_base::protocol::latest::{DeleteGroupsRequest, DeleteGroupsResponse};
+use ringlog_machines::coordinator::groups::GroupCall;
 use serde_json::Value;
 
 use super::group_access::message_of;
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::delete_groups_response::DeletableGroupResult;
-use crate::protocol::latest::{DeleteGroupsRequest, DeleteGroupsResponse};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 

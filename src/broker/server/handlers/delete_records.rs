@@ -11,18 +11,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde_json::json;
-
-use crate::metadata::is_internal_topic;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::delete_records_response::{
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::delete_records_response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
-use crate::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
+use ringlog_base::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
+use ringlog_base::types::{KafkaErrorCode, Offset, TopicIdPartition};
+use ringlog_machines::metadata::is_internal_topic;
+use serde_json::json;
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::DeleteRecordsItem;
-use crate::types::{KafkaErrorCode, Offset, TopicIdPartition};
 
 /// The low watermark of an answer with an error.
 const NO_LOW_WATERMARK: Offset = -1;

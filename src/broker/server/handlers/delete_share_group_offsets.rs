@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
-
-use super::group_access::{message_of, topic_denied};
-use crate::coordinator::Failure;
-use crate::coordinator::groups::{GroupCall, ShareFailures};
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
     delete_share_group_offsets_response,
 };
-use crate::protocol::{CheckedBody, to_uuid};
+use ringlog_base::protocol::{CheckedBody, to_uuid};
+use ringlog_base::types::{TopicId, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::{GroupCall, ShareFailures};
+use serde_json::{Value, json};
+
+use super::group_access::{message_of, topic_denied};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{TopicId, TopicIdPartition};
 
 type Topic = delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic;
 

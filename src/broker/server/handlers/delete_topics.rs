@@ -4,15 +4,15 @@
 //! removed afterwards. Requests are rejected if `delete.topic.enable` is false. With a `timeout_ms`
 //! of 0 or less, the request fails with REQUEST_TIMED_OUT and changes nothing, as in Kafka.
 
+use ringlog_base::protocol::messages::delete_topics_response::DeletableTopicResult;
+use ringlog_base::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+use ringlog_base::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+use ringlog_control::controller::{DeleteTopics, TopicDeletion, TopicReference};
 use serde_json::json;
 
-use crate::controller::{DeleteTopics, TopicDeletion, TopicReference};
-use crate::protocol::messages::delete_topics_response::DeletableTopicResult;
-use crate::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
-use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, TopicId};
 
 /// From this version on topics are named one by one, by name or id.
 const TOPIC_STATE_VERSION_MIN: i16 = 6;

@@ -3,11 +3,14 @@
 //! It requires DESCRIBE on the cluster. A broker without an authorizer returns SECURITY_DISABLED.
 //! A filter with an unknown code matches nothing.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::describe_acls_response::{
+    AclDescription, DescribeAclsResource,
+};
+use ringlog_base::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
+use ringlog_settings::security::acl::Acl;
+
 use super::security_access::{Checked, acl_filter, text};
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-use crate::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
-use crate::security::acl::Acl;
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 

@@ -5,18 +5,21 @@
 
 use std::collections::BTreeMap;
 
-use super::cluster_access::Rejection;
-use super::security_access::{Checked, text};
-use crate::metadata::{CLIENT_ID_ENTITY, IP_ENTITY, QuotaEntity, USER_ENTITY, canonical_address};
-use crate::protocol::messages::describe_client_quotas_request::ComponentData;
-use crate::protocol::messages::describe_client_quotas_response::{
+use ringlog_base::protocol::messages::describe_client_quotas_request::ComponentData;
+use ringlog_base::protocol::messages::describe_client_quotas_response::{
     EntityData, EntryData, ValueData,
 };
-use crate::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::metadata::{
+    CLIENT_ID_ENTITY, IP_ENTITY, QuotaEntity, USER_ENTITY, canonical_address,
+};
+
+use super::cluster_access::Rejection;
+use super::security_access::{Checked, text};
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;

@@ -7,15 +7,16 @@
 //! The controller listener serves endpoint type 2 instead, which as in Kafka needs ALTER on the
 //! cluster. It lists the voters and the node itself, with the quorum's leader as the controller.
 
+use ringlog_base::protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use ringlog_base::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
+use ringlog_base::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_clients::client::{COPY_HOLD_TAG, IMPAIRED_TAG};
+
 use super::cluster_access::Rejection;
 use super::topology::{NO_BROKER, Topology};
-use crate::client::{COPY_HOLD_TAG, IMPAIRED_TAG};
-use crate::protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use crate::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
-use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 /// The request's endpoint type for brokers.
 const BROKERS: i8 = 1;

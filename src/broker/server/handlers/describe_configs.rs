@@ -17,28 +17,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS};
-use super::logger_configs;
-use crate::client::BOUND_METRICS_LISTENER;
-use crate::config::{
+use ringlog_base::metrics::RequestStage;
+use ringlog_base::protocol::messages::DescribeConfigsRequest;
+use ringlog_base::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ringlog_base::protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use ringlog_base::protocol::{CheckedBody, StrBytes, encode_described_configs};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_clients::client::BOUND_METRICS_LISTENER;
+use ringlog_machines::metadata::{
+    ConfigResource, ConfigResourceType, GROUP_RESOURCE_TYPE, MetadataImage, validate_topic_name,
+};
+use ringlog_settings::config::{
     BrokerLevel, ConfigSource, Described, DynamicBrokerConfig, Kind, Overrides, TopicDescription,
     client_metrics, group_overrides,
 };
-use crate::metadata::{
-    ConfigResource, ConfigResourceType, GROUP_RESOURCE_TYPE, MetadataImage, validate_topic_name,
-};
-use crate::metrics::RequestStage;
-use crate::protocol::messages::DescribeConfigsRequest;
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use crate::protocol::messages::describe_configs_response::{
-    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
-};
-use crate::protocol::{CheckedBody, StrBytes, encode_described_configs};
+
+use super::config_access::{self, BROKER_LOGGER, CLIENT_METRICS};
+use super::logger_configs;
 use crate::server::answer::Answer;
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 /// Resources of one request, at most: a few bytes of a request become kilobytes of its answer.
 const RESOURCES_MAX: usize = 10_000;

@@ -2,15 +2,16 @@
 //!
 //! An unknown group or one of another type has the state `Dead`, and from v6 GROUP_ID_NOT_FOUND.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::describe_groups_response::DescribedGroup;
+use ringlog_base::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use super::group_access::message_of;
-use crate::coordinator::Failure;
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::describe_groups_response::DescribedGroup;
-use crate::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 /// The first version that reports a missing group as an error (KIP-1043).
 const NOT_FOUND_VERSION_MIN: i16 = 6;

@@ -14,17 +14,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::protocol::latest::describe_log_dirs_request::DescribableLogDirTopic;
-use crate::protocol::latest::describe_log_dirs_response::{
+use ringlog_base::protocol::latest::describe_log_dirs_request::DescribableLogDirTopic;
+use ringlog_base::protocol::latest::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
-use crate::protocol::latest::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use crate::protocol::messages::TopicName;
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::latest::{DescribeLogDirsRequest, DescribeLogDirsResponse};
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{DescribedLogDir, LogSize, MoveProgress, RemoteLogs};
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// A size that is not known.
 const UNKNOWN_BYTES: i64 = -1;

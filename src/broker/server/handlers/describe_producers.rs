@@ -8,17 +8,20 @@
 
 use std::collections::BTreeSet;
 
-use crate::log_state::ProducerEntry;
-use crate::metadata::validate_topic_name;
-use crate::protocol::messages::describe_producers_request::TopicRequest;
-use crate::protocol::messages::describe_producers_response::{
+use ringlog_base::protocol::messages::describe_producers_request::TopicRequest;
+use ringlog_base::protocol::messages::describe_producers_response::{
     PartitionResponse, ProducerState, TopicResponse,
 };
-use crate::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse, ProducerId};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::messages::{
+    DescribeProducersRequest, DescribeProducersResponse, ProducerId,
+};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_machines::metadata::validate_topic_name;
+use ringlog_storage::log_state::ProducerEntry;
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// Why a partition is not described, with a sentence where the whole topic is refused.
 type Refused = (KafkaErrorCode, Option<String>);

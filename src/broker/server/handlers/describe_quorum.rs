@@ -5,20 +5,20 @@
 //! offsets count Raft entries. A single node describes itself as the only voter. A request for
 //! anything but partition 0 of `__cluster_metadata` gets UNKNOWN_TOPIC_OR_PARTITION.
 
-use uuid::Uuid;
-
-use crate::metadata::CLUSTER_METADATA_TOPIC;
-use crate::protocol::messages::describe_quorum_response::{
+use ringlog_base::protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::{
     BrokerId, DescribeQuorumRequest, DescribeQuorumResponse, TopicName,
 };
-use crate::protocol::{CheckedBody, StrBytes};
-use crate::quorum::{self, QuorumDescription, QuorumReply, QuorumRequest};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_control::quorum::{self, QuorumDescription, QuorumReply, QuorumRequest};
+use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
+use uuid::Uuid;
+
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 /// The first version with directory IDs and the voters' addresses.
 const NODES_VERSION_MIN: i16 = 2;

@@ -7,24 +7,25 @@
 //! From v1, a partition has its lag (KIP-1226): the unfinished offsets below the high watermark. It
 //! is -1 if the partition's leader does not respond within 5 seconds.
 
-use super::group_access::{message_of, topic_denied};
-use crate::coordinator::Failure;
-use crate::coordinator::groups::GroupCall;
-use crate::coordinator::share::ShareStateCall;
-use crate::protocol::latest::describe_share_group_offsets_response::{
+use ringlog_base::protocol::latest::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseGroup as Group,
     DescribeShareGroupOffsetsResponsePartition as Partition,
     DescribeShareGroupOffsetsResponseTopic as Topic,
 };
-use crate::protocol::latest::{
+use ringlog_base::protocol::latest::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
     describe_share_group_offsets_request,
 };
-use crate::protocol::messages::TopicName;
-use crate::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::{CheckedBody, StrBytes, from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::GroupCall;
+use ringlog_machines::coordinator::share::ShareStateCall;
+
+use super::group_access::{message_of, topic_denied};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 const LAG_VERSION_MIN: i16 = 1;
 

@@ -10,22 +10,23 @@
 
 use std::collections::BTreeSet;
 
-use super::topology::{NO_BROKER, Topology, broker_ids};
-use crate::metadata::{
+use ringlog_base::protocol::messages::describe_topic_partitions_response::{
+    Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
+};
+use ringlog_base::protocol::messages::{
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
+};
+use ringlog_base::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_machines::metadata::{
     CursorError, PagedTopic, PartitionImage, TopicCursor, TopicPage, is_internal_topic,
     validate_topic_name,
 };
-use crate::protocol::messages::describe_topic_partitions_response::{
-    Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
-};
-use crate::protocol::messages::{
-    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
-};
-use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, to_uuid};
+
+use super::topology::{NO_BROKER, Topology, broker_ids};
 use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeTopicPartitionsRequest = call.decode(body)?;

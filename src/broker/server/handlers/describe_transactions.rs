@@ -3,13 +3,14 @@
 //! Topics that the client may not describe are left out. A transaction that is ending lists all of
 //! its partitions; Kafka lists only those whose markers are still missing.
 
-use crate::coordinator::transactions::{TransactionCall, TransactionResponse};
-use crate::protocol::messages::describe_transactions_response::TransactionState;
-use crate::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::messages::describe_transactions_response::TransactionState;
+use ringlog_base::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::transactions::{TransactionCall, TransactionResponse};
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: DescribeTransactionsRequest = call.decode(body)?;

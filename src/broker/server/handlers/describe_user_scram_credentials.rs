@@ -5,20 +5,21 @@
 
 use std::collections::BTreeMap;
 
-use super::cluster_access::bounded;
-use super::security_access::{Checked, text};
-use crate::metadata::SecurityState;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::describe_user_scram_credentials_response::{
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::describe_user_scram_credentials_response::{
     CredentialInfo, DescribeUserScramCredentialsResult as UserResult,
 };
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::{
     DescribeUserScramCredentialsRequest as Request,
     DescribeUserScramCredentialsResponse as Response,
 };
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::metadata::SecurityState;
+
+use super::cluster_access::bounded;
+use super::security_access::{Checked, text};
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: Request = call.decode(body)?;

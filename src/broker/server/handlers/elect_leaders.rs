@@ -9,13 +9,15 @@
 //! as in Kafka. A request that names more than about 100,000 partitions, or fewer with long topic
 //! names, gets POLICY_VIOLATION.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::elect_leaders_response::{
+    PartitionResult, ReplicaElectionResult,
+};
+use ringlog_base::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
+use ringlog_control::controller::ClusterRequest;
 use serde_json::json;
 
 use super::cluster_access::{Rejection, bounded, by_topic};
-use crate::controller::ClusterRequest;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
-use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 const PREFERRED: i8 = 0;

@@ -9,11 +9,12 @@
 //!
 //! A commit that a promoted mirror's source has completed succeeds again, and changes nothing.
 
-use crate::coordinator::transactions::{Producer, TransactionCall};
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::{EndTxnRequest, EndTxnResponse};
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::{EndTxnRequest, EndTxnResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::transactions::{Producer, TransactionCall};
+
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 const FENCED_VERSION_MIN: i16 = 2;
 const EPOCH_BUMP_VERSION_MIN: i16 = 5;

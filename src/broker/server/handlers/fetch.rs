@@ -34,25 +34,26 @@
 //! Under a `consumer_byte_rate` quota, a response holds at most one quota window of records, or one
 //! batch. A full fetch from a client that already exceeds its quota gets an empty response.
 
-use super::fetch_reading::{READ_COMMITTED, Reading, read_enough};
-use super::topology::LeaderHints;
-use crate::fetch_session::{FetchContext, PartitionAnswer};
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::FetchPartition;
-use crate::protocol::messages::fetch_response::{
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::protocol::messages::fetch_request::FetchPartition;
+use ringlog_base::protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint,
 };
-use crate::protocol::replication_stream::Greeting;
-use crate::protocol::{
+use ringlog_base::protocol::replication_stream::Greeting;
+use ringlog_base::protocol::{
     CheckedBody, FetchResponseBody, PartitionTags, ResponsePartition, ResponseTopic, from_uuid,
 };
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_machines::fetch_session::{FetchContext, PartitionAnswer};
+
+use super::fetch_reading::{READ_COMMITTED, Reading, read_enough};
+use super::topology::LeaderHints;
 use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::quotas::throttle_time_ms;
 use crate::server::replication_stream;
 use crate::shard::{DeferredRecords, PartitionRead};
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// From this version on an error that another leader may cure names that leader (KIP-951).
 const CURRENT_LEADER_VERSION_MIN: i16 = 16;

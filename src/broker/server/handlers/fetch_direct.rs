@@ -3,10 +3,11 @@
 //! Partitions are chosen in the order of the request, as in Kafka. Only the first read may be
 //! shortened, because a shorter read discards part of what was read ahead for it.
 
-use crate::log::COLD_READ_SIZE;
+use ringlog_base::types::TopicIdPartition;
+use ringlog_storage::log::COLD_READ_SIZE;
+
 use crate::server::node::Node;
 use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
-use crate::types::TopicIdPartition;
 
 /// A response has one full read for each owner, but at least this many, to keep a disk busy.
 const READ_COUNT_MIN: usize = 4;

@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::metrics::{RequestStage, ShardCounter};
+use ringlog_base::protocol::from_uuid;
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::types::{KafkaErrorCode, ShardId, TopicIdPartition};
+use ringlog_machines::fetch_session::IncrementalFetch;
+use ringlog_machines::partition::Isolation;
+use ringlog_runtime::io::Notified;
 
 use super::fetch_direct::DirectPlan;
-use crate::fetch_session::IncrementalFetch;
-use crate::io::Notified;
-use crate::metrics::{RequestStage, ShardCounter};
-use crate::partition::Isolation;
-use crate::protocol::from_uuid;
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
@@ -21,7 +22,6 @@ use crate::shard::{
     DELIVERED_SIZE_MAX, DirectReads, DiskPath, FetchQuery, FetchReader, FollowerAccess,
     PartitionQuery, PartitionRead, Subscription, SubscriptionTerms, TopicView,
 };
-use crate::types::{KafkaErrorCode, ShardId, TopicIdPartition};
 
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;

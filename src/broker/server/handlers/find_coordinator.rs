@@ -10,17 +10,20 @@
 //!
 //! A coordinator also names its shard if the request has the tagged field 10000.
 
+use ringlog_base::protocol::messages::find_coordinator_response::Coordinator;
+use ringlog_base::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes, coordinator_partition};
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_clients::client::OWNER_SHARD_TAG;
+use ringlog_machines::coordinator::share::SharePartitionKey;
+use ringlog_machines::metadata::{
+    GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
+};
+
 use super::topology::{BrokerNode, NO_BROKER, Topology};
-use crate::client::OWNER_SHARD_TAG;
-use crate::coordinator::share::SharePartitionKey;
-use crate::metadata::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use crate::protocol::messages::find_coordinator_response::Coordinator;
-use crate::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
-use crate::protocol::{CheckedBody, StrBytes, coordinator_partition};
 use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// The first version in which a request carries a list of keys.
 const KEY_LIST_VERSION_MIN: i16 = 4;

@@ -4,10 +4,11 @@
 //! UNSUPPORTED_VERSION. As in Kafka, it needs no permission. Unlike Kafka, it offers no
 //! compression.
 
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse,
 };
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::telemetry::serve;
 

@@ -4,15 +4,17 @@ use std::future::Future;
 use std::sync::Arc;
 
 use kafka_protocol::protocol::Encodable;
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::{Api, StrBytes, from_uuid};
+use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::{
+    Client, GroupCall, GroupRequest, GroupResponse, Subscriber,
+};
+use ringlog_machines::coordinator::share::unknown_partition;
 
-use crate::coordinator::Failure;
-use crate::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse, Subscriber};
-use crate::coordinator::share::unknown_partition;
-use crate::protocol::messages::TopicName;
-use crate::protocol::{Api, StrBytes, from_uuid};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
-use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 /// The largest part of a response that one group may take, in bytes.
 const GROUP_RESPONSE_SIZE_MAX: usize = 100 << 20;

@@ -2,12 +2,13 @@
 //!
 //! As in Kafka, it succeeds while the coordinator is loading.
 
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::{HeartbeatRequest, HeartbeatResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: HeartbeatRequest = call.decode(body)?;

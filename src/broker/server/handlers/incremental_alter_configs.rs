@@ -16,11 +16,14 @@
 //!
 //! At most 100 subscriptions to client metrics can exist (KIP-714).
 
-use crate::controller::{AlterConfigs, AlterResource, ConfigChange, ConfigOperation};
-use crate::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
-use crate::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
-use crate::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
+use ringlog_base::protocol::messages::incremental_alter_configs_response as response;
+use ringlog_base::protocol::messages::{
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_control::controller::{AlterConfigs, AlterResource, ConfigChange, ConfigOperation};
+
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
@@ -32,7 +35,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         };
         let responses = call.alter_configs(asked).await?.into_iter();
         let responses = responses.map(|result| {
-            AlterConfigsResourceResponse::default()
+            response::AlterConfigsResourceResponse::default()
                 .with_error_code(result.error_code)
                 .with_error_message(result.message.map(StrBytes::from_string))
                 .with_resource_type(result.resource_type)

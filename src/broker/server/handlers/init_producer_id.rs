@@ -13,13 +13,14 @@
 //! Kafka (KAFKA-14417), because many clients treat any other code as fatal. The heaviest creators
 //! of idempotent producers also get it while producer state is at its limit.
 
-use crate::coordinator::transactions::{Producer, TransactionCall};
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::transactions::{Producer, TransactionCall};
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::creators::Creation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 const FENCED_VERSION_MIN: i16 = 4;
 

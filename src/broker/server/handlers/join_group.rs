@@ -5,9 +5,10 @@
 //! members (KIP-345, KIP-814) and any protocol type are supported. A member can offer 64 protocols.
 //! A member that would exceed `group.max.size` or a memory limit gets GROUP_MAX_SIZE_REACHED.
 
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 

@@ -2,10 +2,11 @@
 //!
 //! From v3, a request can name several members, and static members by their instance IDs.
 
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::leave_group_request::MemberIdentity;
+use ringlog_base::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 

@@ -5,15 +5,16 @@
 //! settings, optionally filtered by type. A type that Kafka does not define fails the whole request
 //! with UNSUPPORTED_VERSION, as in Kafka.
 
+use ringlog_base::protocol::messages::list_config_resources_response::ConfigResource;
+use ringlog_base::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::metadata::{ConfigResourceType, GROUP_RESOURCE_TYPE};
+
 use super::config_access::{BROKER_LOGGER, CLIENT_METRICS};
-use crate::metadata::{ConfigResourceType, GROUP_RESOURCE_TYPE};
-use crate::protocol::messages::list_config_resources_response::ConfigResource;
-use crate::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
-use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 /// From this version on there are other types than client metrics.
 const TYPES_VERSION_MIN: i16 = 1;

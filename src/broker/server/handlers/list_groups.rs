@@ -5,14 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::coordinator::Failure;
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::messages::list_groups_response::ListedGroup;
+use ringlog_base::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListGroupsRequest = call.decode(body)?;

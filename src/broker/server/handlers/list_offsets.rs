@@ -26,17 +26,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::partition::{Isolation, OffsetSpec};
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::list_offsets_request::ListOffsetsPartition;
-use crate::protocol::latest::list_offsets_response::{
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::list_offsets_request::ListOffsetsPartition;
+use ringlog_base::protocol::latest::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use crate::protocol::latest::{ListOffsetsRequest, ListOffsetsResponse};
+use ringlog_base::protocol::latest::{ListOffsetsRequest, ListOffsetsResponse};
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_machines::partition::{Isolation, OffsetSpec};
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{ListOffsetsItem, OffsetQuery, OffsetResult, TopicView};
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// From this version on an answer has the leader epoch.
 const LEADER_EPOCH_VERSION_MIN: i16 = 4;

@@ -4,26 +4,27 @@
 //! from its own copy of the metadata, which includes every change that was requested through it.
 //! Kafka asks the controller.
 //!
-//! Ringlog's [tagged field](crate::protocol::balance) also asks for the balancer's plan.
+//! Ringlog's [tagged field](ringlog_base::protocol::balance) also asks for the balancer's plan.
 //! Another field asks about [mirrors] instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::mirrors;
-use super::topology::broker_ids;
-use crate::controller::{ClusterReply, ClusterRequest};
-use crate::metadata::{MetadataImage, TopicImage};
-use crate::protocol::balance::TAG;
-use crate::protocol::messages::list_partition_reassignments_response::{
+use ringlog_base::protocol::balance::TAG;
+use ringlog_base::protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
 };
-use crate::protocol::{CheckedBody, StrBytes, mirror};
+use ringlog_base::protocol::{CheckedBody, StrBytes, mirror};
+use ringlog_base::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
+use ringlog_control::controller::{ClusterReply, ClusterRequest};
+use ringlog_machines::metadata::{MetadataImage, TopicImage};
+
+use super::mirrors;
+use super::topology::broker_ids;
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, PartitionIndex, TopicIdPartition};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListPartitionReassignmentsRequest = call.decode(body)?;

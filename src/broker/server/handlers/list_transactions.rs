@@ -5,17 +5,18 @@
 
 use std::collections::BTreeSet;
 
-use crate::coordinator::compile_pattern;
-use crate::coordinator::transactions::{
+use ringlog_base::protocol::messages::list_transactions_response::TransactionState;
+use ringlog_base::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::compile_pattern;
+use ringlog_machines::coordinator::transactions::{
     STATE_NAMES, Summary, TransactionCall, TransactionResponse,
 };
-use crate::metadata::TRANSACTION_STATE_TOPIC;
-use crate::protocol::messages::list_transactions_response::TransactionState;
-use crate::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ListTransactionsRequest = call.decode(body)?;

@@ -2,14 +2,15 @@
 
 use std::sync::MutexGuard;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ringlog_base::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ringlog_base::types::{KafkaErrorCode, NodeId};
+use ringlog_control::controller::{AlterResource, ConfigChange, ConfigOperation};
+
 use super::cluster_access::Rejection;
 use super::config_access::{DELETE, SET};
-use crate::controller::{AlterResource, ConfigChange, ConfigOperation};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use crate::server::loggers::{LEVELS, LOGGER_NAMES, LevelChange, Loggers, ROOT_LOGGER};
-use crate::types::{KafkaErrorCode, NodeId};
 
 /// Kafka's source of a log level.
 const DYNAMIC_BROKER_LOGGER_CONFIG: i8 = 6;

@@ -19,20 +19,23 @@
 
 use std::collections::BTreeSet;
 
-use super::topology::{NO_BROKER, NoLeader, Topology, broker_ids};
-use crate::metadata::{PartitionImage, TopicImage, is_internal_topic, validate_topic_name};
-use crate::metrics::{RequestStage, ShardCounter};
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::metadata_response::{
+use ringlog_base::metrics::{RequestStage, ShardCounter};
+use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_base::protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
-use crate::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
-use crate::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, from_uuid, to_uuid};
+use ringlog_base::protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
+use ringlog_base::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes, from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_machines::metadata::{
+    PartitionImage, TopicImage, is_internal_topic, validate_topic_name,
+};
+
+use super::topology::{NO_BROKER, NoLeader, Topology, broker_ids};
 use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::metadata_listings::ListingKey;
-use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 /// From this version on clients know LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_VERSION_MIN: i16 = 6;

@@ -1,4 +1,4 @@
-//! Ringlog's [tagged field](crate::protocol::mirror) for mirrors.
+//! Ringlog's [tagged field](ringlog_base::protocol::mirror) for mirrors.
 //!
 //! A query needs DESCRIBE on the cluster, and a command ALTER. Those between brokers need
 //! CLUSTER_ACTION instead.
@@ -6,17 +6,17 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ringlog_base::protocol::messages::{
+    AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse,
+};
+use ringlog_base::protocol::mirror::{MirrorAction, MirrorCommand, MirrorQuery, MirrorUpdate, TAG};
+use ringlog_base::types::Release;
+use ringlog_control::controller::MirrorRejection;
 use serde_json::json;
 
 use super::cluster_access::{Rejection, code_of};
-use crate::controller::MirrorRejection;
-use crate::protocol::messages::{
-    AlterPartitionReassignmentsResponse, ListPartitionReassignmentsResponse,
-};
-use crate::protocol::mirror::{MirrorAction, MirrorCommand, MirrorQuery, MirrorUpdate, TAG};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, ReplyFuture};
-use crate::types::Release;
 
 type Tags = BTreeMap<i32, Bytes>;
 

@@ -4,16 +4,17 @@
 //! The offsets of one request are stored atomically. A request of more than 8 MiB of records, and a
 //! new offset beyond `group.coordinator.memory.bytes`, get INVALID_COMMIT_OFFSET_SIZE.
 
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
-use crate::protocol::latest::offset_commit_response::{
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
+use ringlog_base::protocol::latest::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
-use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
+use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 const TOPIC_ID_VERSION_MIN: i16 = 10;
 

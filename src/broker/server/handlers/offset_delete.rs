@@ -1,18 +1,18 @@
 //! OffsetDelete (47), version 0: deletes a group's offsets of topics to which no member subscribes
 //! (KIP-496).
 
-use serde_json::{Value, json};
-
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
-use crate::protocol::messages::offset_delete_response::{
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
+use ringlog_base::protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
-use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
+use ringlog_base::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::groups::GroupCall;
+use serde_json::{Value, json};
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let mut request: OffsetDeleteRequest = call.decode(body)?;

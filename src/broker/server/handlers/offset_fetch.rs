@@ -4,20 +4,21 @@
 //! groups (KIP-709). With `require_stable` (v7), a partition for which an open transaction has
 //! written an offset gets UNSTABLE_OFFSET_COMMIT (KIP-447). From v10, topics are given by ID.
 
-use crate::coordinator::Failure;
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::latest::offset_fetch_request::{
+use ringlog_base::protocol::latest::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use crate::protocol::latest::offset_fetch_response::{
+use ringlog_base::protocol::latest::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
-use crate::protocol::latest::{OffsetFetchRequest, OffsetFetchResponse};
-use crate::protocol::{CheckedBody, to_uuid};
+use ringlog_base::protocol::latest::{OffsetFetchRequest, OffsetFetchResponse};
+use ringlog_base::protocol::{CheckedBody, to_uuid};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 const GROUP_ERROR_VERSION_MIN: i16 = 2;
 const GROUP_LIST_VERSION_MIN: i16 = 8;

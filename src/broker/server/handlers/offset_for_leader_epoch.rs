@@ -4,16 +4,17 @@
 //! The response gives the largest epoch that does not exceed the requested one, and the offset at
 //! which the next epoch starts or the log ends. Both are -1 if the log has no such epoch.
 
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
-use crate::protocol::messages::offset_for_leader_epoch_response::{
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
+use ringlog_base::protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
-use crate::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use ringlog_base::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::{EpochEnd, EpochEndItem, TopicView};
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// No such epoch.
 const UNDEFINED: (i32, i64) = (-1, -1);

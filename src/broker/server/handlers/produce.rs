@@ -30,22 +30,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
-
-use super::produce_transaction::{report, transaction_of};
-use super::topology::LeaderHints;
-use crate::batch::{
+use ringlog_base::batch::{
     BatchError, BatchHeader, Codec, Decompressor, ProduceLimits, ValidatedBatch, Validation,
     faulty_records, validate_in_place, validate_within,
 };
-use crate::metadata::is_internal_topic;
-use crate::metrics::RequestStage;
-use crate::partition::{Isolation, OffsetSpec};
-use crate::protocol::messages::produce_response::{
+use ringlog_base::metrics::RequestStage;
+use ringlog_base::protocol::messages::produce_response::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse,
 };
-use crate::protocol::{
+use ringlog_base::protocol::{
     AppendedPartition, CheckedBody, ProduceBody, ProduceResponseWriter, ProduceTopic, StrBytes,
 };
+use ringlog_base::types::{
+    KafkaErrorCode, Monotonic, PartitionIndex, TopicIdPartition, error_name,
+};
+use ringlog_machines::metadata::is_internal_topic;
+use ringlog_machines::partition::{Isolation, OffsetSpec};
+
+use super::produce_transaction::{report, transaction_of};
+use super::topology::LeaderHints;
 use crate::server::answer::Answer;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed};
@@ -54,7 +57,6 @@ use crate::shard::{
     BatchLocation, EntryState, ListOffsetsItem, ProduceBatch, ProduceEntries, ProduceEntry,
     ProduceResult, TopicView, Transaction,
 };
-use crate::types::{KafkaErrorCode, Monotonic, PartitionIndex, TopicIdPartition, error_name};
 
 /// Bytes of records that are unpacked on the connection's core: some milliseconds.
 const UNPACKED_HERE_SIZE_MAX: usize = 4 << 20;

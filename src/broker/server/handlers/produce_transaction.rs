@@ -1,10 +1,11 @@
 //! The transactional part of the Produce handler: authorization and error codes.
 
-use crate::protocol::ProduceBody;
+use ringlog_base::protocol::ProduceBody;
+use ringlog_base::types::{KafkaErrorCode, error_name};
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
 use crate::shard::{ProduceEntry, ProduceResult, Transaction};
-use crate::types::{KafkaErrorCode, error_name};
 
 const ABORTABLE_VERSION_MIN: i16 = 11;
 const IMPLICIT_ADD_VERSION_MIN: i16 = 12;

@@ -4,8 +4,9 @@
 //! latency, throttle time and buffer use of at most 4,096 clients, and discards other metrics.
 //! Unlike Kafka, it reads null metrics as empty.
 
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
+
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::telemetry::serve;
 

@@ -1,9 +1,10 @@
 //! ReadShareGroupState (84), version 0: returns the state of share partitions to their leader, and
 //! fences the leaders of earlier epochs.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::ReadShareGroupStateRequest;
+
 use super::share_access::serve;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::ReadShareGroupStateRequest;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {

@@ -2,9 +2,10 @@
 //! partitions, and from v1 the number of later offsets that are finished (KIP-1226). A partition
 //! without state has the start offset -1.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::ReadShareGroupStateSummaryRequest;
+
 use super::share_access::serve;
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::ReadShareGroupStateSummaryRequest;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {

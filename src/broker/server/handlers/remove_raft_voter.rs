@@ -3,12 +3,12 @@
 //! The request names the voter by its node ID and directory ID, which DescribeQuorum returns. Any
 //! broker forwards it to the quorum's leader. A single node rejects it.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
+use ringlog_control::quorum::QuorumRequest;
 use serde_json::json;
 
 use super::cluster_access::code_of;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
-use crate::quorum::QuorumRequest;
 use crate::server::authorization::Resource;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 

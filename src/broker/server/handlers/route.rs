@@ -1,13 +1,13 @@
 //! From an API to its handler, exhaustively.
 
 use kafka_protocol::protocol::{Encodable, HeaderVersion, Request};
+use ringlog_base::metrics::RequestStage;
+use ringlog_base::protocol::{APIS, Api, CheckedBody};
+use ringlog_base::types::KafkaErrorCode;
 
 use super::{api_versions, describe_cluster, produce};
-use crate::metrics::RequestStage;
-use crate::protocol::{APIS, Api, CheckedBody};
 use crate::server::answer::Answer;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed, ready};
-use crate::types::KafkaErrorCode;
 
 macro_rules! routes {
     ($($api:ident => $module:ident,)*) => {

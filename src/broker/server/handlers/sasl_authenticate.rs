@@ -7,11 +7,12 @@
 //! A failure gets SASL_AUTHENTICATION_FAILED after `connection.failed.authentication.delay.ms`, and
 //! the connection closes. On an authenticated connection the response is ILLEGAL_SASL_STATE.
 
-use crate::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+
 use crate::server::authentication::{delayed, step};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: SaslAuthenticateRequest = call.decode(body)?;

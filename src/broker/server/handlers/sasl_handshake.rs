@@ -8,12 +8,13 @@
 //! any other authenticated connection, and on a listener without SASL, the response is
 //! ILLEGAL_SASL_STATE.
 
-use crate::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
-use crate::protocol::{CheckedBody, StrBytes};
+use ringlog_base::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+
 use crate::server::authentication::{delayed, reject};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::session::Phase;
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: SaslHandshakeRequest = call.decode(body)?;

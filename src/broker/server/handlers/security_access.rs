@@ -2,19 +2,21 @@
 //! controller, and the conversion of ACL fields.
 
 use kafka_protocol::protocol::Encodable;
-use serde_json::{Value, json};
-
-use super::cluster_access::Rejection;
-use crate::controller::{
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_control::controller::{
     ClusterReply, ClusterRequest, SECURITY_CHANGES_MAX, SECURITY_CHANGES_SIZE_MAX,
     SECURITY_NAME_SIZE_MAX, SecurityRequest, SecurityResult,
 };
-use crate::metadata::{AnyRecord, SecurityRecord};
-use crate::protocol::StrBytes;
-use crate::security::acl::{Acl, AclFilter, PatternFilter, PatternType, Permission, ResourceType};
+use ringlog_machines::metadata::{AnyRecord, SecurityRecord};
+use ringlog_settings::security::acl::{
+    Acl, AclFilter, PatternFilter, PatternType, Permission, ResourceType,
+};
+use serde_json::{Value, json};
+
+use super::cluster_access::Rejection;
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason};
-use crate::types::KafkaErrorCode;
 
 /// The code of ANY in each of an ACL filter's enumerations.
 pub(super) const ANY: i8 = 1;

@@ -1,11 +1,14 @@
 //! What the five share-state handlers have in common.
 
-use crate::coordinator::Failure;
-use crate::coordinator::share::{SharePartitionKey, ShareStateRequest, StateApi, StateBatch};
-use crate::protocol::CheckedBody;
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::share::{
+    SharePartitionKey, ShareStateRequest, StateApi, StateBatch,
+};
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// Passes each partition of a request to its coordinator on this node. The response has a result
 /// for each, in the request's order. As in Kafka, it is empty if the request lacks a group ID or a

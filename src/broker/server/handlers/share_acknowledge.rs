@@ -9,18 +9,19 @@
 //! Epoch -1 closes the share session and releases the member's other records. Epoch 0 returns
 //! INVALID_SHARE_SESSION_EPOCH, because only ShareFetch opens a session.
 
+use ringlog_base::metrics::RequestStage;
+use ringlog_base::protocol::latest::share_acknowledge_response::{
+    NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
+};
+use ringlog_base::protocol::latest::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
+use ringlog_base::protocol::{CheckedBody, from_uuid, to_uuid};
+use ringlog_base::types::TopicIdPartition;
+use ringlog_machines::share_partition::SessionRequest;
+
 use super::group_access::message_of;
 use super::share_requests::{self, AcknowledgeResults, AcknowledgementBatches, leader_for};
 use super::topology::LeaderHints;
-use crate::metrics::RequestStage;
-use crate::protocol::latest::share_acknowledge_response::{
-    NodeEndpoint, PartitionData, ShareAcknowledgeTopicResponse,
-};
-use crate::protocol::latest::{ShareAcknowledgeRequest, ShareAcknowledgeResponse};
-use crate::protocol::{CheckedBody, from_uuid, to_uuid};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::share_partition::SessionRequest;
-use crate::types::TopicIdPartition;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ShareAcknowledgeRequest = call.decode(body)?;

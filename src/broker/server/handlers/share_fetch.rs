@@ -28,26 +28,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::metrics::{RequestStage, ShardCounter};
+use ringlog_base::protocol::latest::share_fetch_response::{
+    AcquiredRecords as AcquiredOffsets, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
+};
+use ringlog_base::protocol::latest::{ShareFetchRequest, ShareFetchResponse};
+use ringlog_base::protocol::{
+    CheckedBody, RecordPieces, encode_share_fetch_response, from_uuid, to_uuid,
+};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, ShardId, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::share_partition::SessionRequest;
+use ringlog_settings::config::ShareGroupSettings;
 
 use super::group_access::message_of;
 use super::share_requests::{self, AcknowledgementBatches, check_partition, leader_for};
 use super::topology::LeaderHints;
-use crate::config::ShareGroupSettings;
-use crate::coordinator::Failure;
-use crate::metrics::{RequestStage, ShardCounter};
-use crate::protocol::latest::share_fetch_response::{
-    AcquiredRecords as AcquiredOffsets, NodeEndpoint, PartitionData, ShareFetchableTopicResponse,
-};
-use crate::protocol::latest::{ShareFetchRequest, ShareFetchResponse};
-use crate::protocol::{CheckedBody, RecordPieces, encode_share_fetch_response, from_uuid, to_uuid};
 use crate::server::answer::Answer;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::shard::{
     AcquireTerms, AcquiredRecords, Capacity, DeferredRecords, ShareSession, ShareWait,
 };
-use crate::share_partition::SessionRequest;
-use crate::types::{KafkaErrorCode, Monotonic, ShardId, TopicIdPartition};
 
 /// Bytes of records that a response holds.
 const HELD_SIZE_MAX: usize = 4 << 20;

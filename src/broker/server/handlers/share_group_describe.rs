@@ -1,15 +1,16 @@
 //! ShareGroupDescribe (77), version 1: returns the epochs, members and assignments of share groups.
 //! A group of another type gets GROUP_ID_NOT_FOUND.
 
+use ringlog_base::protocol::messages::share_group_describe_response::DescribedGroup;
+use ringlog_base::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use super::group_access::message_of;
-use crate::coordinator::Failure;
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::messages::share_group_describe_response::DescribedGroup;
-use crate::protocol::messages::{ShareGroupDescribeRequest, ShareGroupDescribeResponse};
-use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ShareGroupDescribeRequest = call.decode(body)?;

@@ -4,14 +4,15 @@
 //! A partition is assigned after its state is initialized. Until then the heartbeat interval is at
 //! most 250 ms, where Kafka keeps the group's interval. A known member can rejoin with epoch 0.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use super::group_access::message_of;
-use crate::coordinator::Failure;
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: ShareGroupHeartbeatRequest = call.decode(body)?;

@@ -3,16 +3,19 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::GroupId;
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::share_partition::{
+    Acknowledgement, SessionKey, SessionRequest, parse_acknowledgements,
+};
+use ringlog_settings::config::ShareGroupSettings;
+
 use super::topology::LeaderHints;
-use crate::config::ShareGroupSettings;
-use crate::coordinator::Failure;
-use crate::protocol::StrBytes;
-use crate::protocol::messages::GroupId;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::shard::ShareSession;
-use crate::share_partition::{Acknowledgement, SessionKey, SessionRequest, parse_acknowledgements};
-use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// The length of a UUID in its longest notation.
 const MEMBER_ID_SIZE_MAX: usize = 36;

@@ -5,16 +5,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::config_access::{DELETE, SET};
-use crate::config::{Overrides, StoreKey};
-use crate::controller::{
+use ringlog_base::types::{KafkaErrorCode, Release};
+use ringlog_control::controller::{
     AlterConfigs, AlterResource, ClusterReply, ClusterRequest, ConfigAlteration, ConfigChange,
     ControllerResponse,
 };
-use crate::io::{TlsRole, explain_tls_error};
-use crate::metadata::ConfigResourceType;
+use ringlog_machines::metadata::ConfigResourceType;
+use ringlog_runtime::io::{TlsRole, explain_tls_error};
+use ringlog_settings::config::{Overrides, StoreKey};
+
+use super::config_access::{DELETE, SET};
 use crate::server::dispatch::Call;
-use crate::types::{KafkaErrorCode, Release};
 
 /// What a resource does to this broker's stores.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,15 +4,16 @@
 //! The client must be allowed to describe every topic of the topology. A requested topology
 //! description (KIP-1331) has the status NOT_STORED, as in Kafka without a plugin.
 
+use ringlog_base::protocol::latest::streams_group_describe_response::DescribedGroup;
+use ringlog_base::protocol::latest::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
+use ringlog_base::protocol::{CheckedBody, StrBytes};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use super::group_access::message_of;
-use crate::coordinator::Failure;
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::latest::streams_group_describe_response::DescribedGroup;
-use crate::protocol::latest::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
-use crate::protocol::{CheckedBody, StrBytes};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 const DESCRIPTION_NOT_STORED: i8 = 1;
 

@@ -6,18 +6,19 @@
 //! afterwards. An assignment is repeated if it is not acknowledged within two heartbeat intervals.
 //! As in Kafka, a topology cannot change or subscribe by regular expression.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request::{TopicInfo, Topology};
+use ringlog_base::protocol::latest::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_control::controller::{CreateTopics, NewTopic};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::{GroupCall, StreamsHeartbeat, topology_topics};
+use ringlog_machines::metadata::{is_internal_topic, validate_topic_name};
+use ringlog_settings::config::RESTORED_FROM;
+
 use super::group_access::message_of;
-use crate::config::RESTORED_FROM;
-use crate::controller::{CreateTopics, NewTopic};
-use crate::coordinator::Failure;
-use crate::coordinator::groups::{GroupCall, StreamsHeartbeat, topology_topics};
-use crate::metadata::{is_internal_topic, validate_topic_name};
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::streams_group_heartbeat_request::{TopicInfo, Topology};
-use crate::protocol::latest::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 /// The partitions after which a heartbeat leaves further topics to the next one.
 const CREATED_PARTITIONS_MAX: i32 = 1000;

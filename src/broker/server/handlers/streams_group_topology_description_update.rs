@@ -2,16 +2,17 @@
 //! Kafka without a topology description plugin (KIP-1331). Clients send it only when a heartbeat
 //! response asks for it, which Ringlog's never do.
 
-use super::group_access::message_of;
-use crate::coordinator::Failure;
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::{
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::{
     StreamsGroupTopologyDescriptionUpdateRequest as Request,
     StreamsGroupTopologyDescriptionUpdateResponse as Response,
 };
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::Failure;
+
+use super::group_access::message_of;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: Request = call.decode(body)?;

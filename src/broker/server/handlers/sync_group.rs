@@ -1,13 +1,14 @@
 //! SyncGroup (14), versions 0-5: returns a classic member's assignment, after the leader has sent
 //! it and it is committed to `__consumer_offsets`.
 
-use crate::coordinator::Failure;
-use crate::coordinator::groups::GroupCall;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::GroupCall;
+
 use crate::server::authorization::AclOperation;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::KafkaErrorCode;
 
 /// The first version that must name the protocol (KIP-559).
 const PROTOCOL_VERSION_MIN: i16 = 5;

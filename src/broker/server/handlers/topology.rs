@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::BrokerId;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::BrokerId;
+use ringlog_base::types::{LeaderEpoch, NodeId, TopicIdPartition};
+use ringlog_machines::metadata::{MetadataImage, PartitionImage};
+
 use crate::server::dispatch::Call;
-use crate::types::{LeaderEpoch, NodeId, TopicIdPartition};
 
 pub(super) const NO_BROKER: BrokerId = BrokerId(-1);
 

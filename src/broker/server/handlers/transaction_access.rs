@@ -2,11 +2,12 @@
 
 use std::future::Future;
 
-use crate::coordinator::transactions::{Producer, TransactionCall, TransactionResponse};
-use crate::protocol::StrBytes;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::transactions::{Producer, TransactionCall, TransactionResponse};
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::Call;
-use crate::types::KafkaErrorCode;
 
 impl Call {
     pub(super) fn authorize_transaction(

@@ -8,23 +8,24 @@
 //! not current (KIP-447). The limits are those of OffsetCommit. From v6, topics are given by ID
 //! (KIP-1319).
 
-use super::offset_commit::{keep_known, merge, with_error};
-use crate::coordinator::groups::{GroupCall, GroupRequest};
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::offset_commit_request::{
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use crate::protocol::latest::offset_commit_response::OffsetCommitResponseTopic;
-use crate::protocol::latest::txn_offset_commit_response::{
+use ringlog_base::protocol::latest::offset_commit_response::OffsetCommitResponseTopic;
+use ringlog_base::protocol::latest::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use crate::protocol::latest::{
+use ringlog_base::protocol::latest::{
     OffsetCommitRequest, OffsetCommitResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::coordinator::groups::{GroupCall, GroupRequest};
+
+use super::offset_commit::{keep_known, merge, with_error};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::shard::Transaction;
-use crate::types::KafkaErrorCode;
 
 /// Older clients fail on COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
 const LOADING_VERSION_MIN: i16 = 2;

@@ -4,12 +4,12 @@
 //! It does not move the broker's replicas; `ringlog cluster decommission` does both. An unknown
 //! broker gets BROKER_ID_NOT_REGISTERED. A single node does not unregister itself.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+use ringlog_control::controller::ClusterRequest;
 use serde_json::json;
 
 use super::cluster_access::code_of;
-use crate::controller::ClusterRequest;
-use crate::protocol::CheckedBody;
-use crate::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 

@@ -7,15 +7,15 @@
 //! Every voter gets INVALID_REQUEST, because controllers have no registration apart from the
 //! quorum. Kafka rejects only the active controller.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::{UnregisterControllerRequest, UnregisterControllerResponse};
+use ringlog_base::types::Release;
+use ringlog_control::quorum::QuorumRequest;
 use serde_json::json;
 
 use super::cluster_access::code_of;
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::{UnregisterControllerRequest, UnregisterControllerResponse};
-use crate::quorum::QuorumRequest;
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::Release;
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: UnregisterControllerRequest = call.decode(body)?;

@@ -9,17 +9,17 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::messages::update_features_request::FeatureUpdateKey;
+use ringlog_base::protocol::messages::update_features_response::UpdatableFeatureResult;
+use ringlog_base::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
+use ringlog_base::protocol::{CheckedBody, Feature, METADATA_VERSION, RINGLOG_VERSION, StrBytes};
+use ringlog_base::types::{KafkaErrorCode, Release};
+use ringlog_control::controller::ClusterRequest;
 use serde_json::json;
 
 use super::cluster_access::{Outcome, Rejection, code_of};
-use crate::controller::ClusterRequest;
-use crate::protocol::messages::update_features_request::FeatureUpdateKey;
-use crate::protocol::messages::update_features_response::UpdatableFeatureResult;
-use crate::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
-use crate::protocol::{CheckedBody, Feature, METADATA_VERSION, RINGLOG_VERSION, StrBytes};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, Release};
 
 const UPDATE_COUNT_MAX: usize = 100;
 

@@ -5,9 +5,10 @@
 //! Unlike in Kafka, the start offset never decreases, an acknowledged or archived record stays so
 //! whatever the delivery count, and a state epoch above the stored one gets FENCED_STATE_EPOCH.
 
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::WriteShareGroupStateRequest;
+
 use super::share_access::serve;
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::WriteShareGroupStateRequest;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
 pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {

@@ -15,15 +15,16 @@
 use std::future::Future;
 use std::time::Duration;
 
-use crate::batch::TransactionMarker;
-use crate::protocol::CheckedBody;
-use crate::protocol::latest::write_txn_markers_response::{
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::protocol::CheckedBody;
+use ringlog_base::protocol::latest::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
-use crate::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use ringlog_base::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// The request has no timeout of its own. This is Kafka's default `request.timeout.ms`.
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -7,14 +7,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_machines::metadata::{QuotaKind, ResolvedQuota};
+use ringlog_runtime::io::{Notify, Reactor};
+use ringlog_settings::config::BrokerConfig;
+
 use super::buckets::{Bucket, QuotaBuckets};
-use crate::config::BrokerConfig;
-use crate::io::{Notify, Reactor};
-use crate::metadata::{QuotaKind, ResolvedQuota};
-use crate::metrics::ShardCounter;
 use crate::server::origin::{Origin, Origins};
 use crate::shard::{Incoming, Shard};
-use crate::types::{Monotonic, ShardId};
 
 /// Connections that wait on one listener.
 const DELAYED_COUNT_MAX: usize = 1024;

@@ -6,17 +6,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::protocol::{Api, CheckedBody, FRAME_PREFIX_SIZE};
+use ringlog_base::types::Monotonic;
+use ringlog_machines::metadata::{ClientQuotas, QuotaKind};
+use ringlog_runtime::io::timed;
+
 use super::buckets::Bucket;
-use crate::io::timed;
-use crate::metadata::{ClientQuotas, QuotaKind};
-use crate::metrics::ShardCounter;
-use crate::protocol::{Api, CheckedBody, FRAME_PREFIX_SIZE};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 use crate::server::node::Node;
 use crate::server::session::Session;
 use crate::shard::REPLICA_CLIENT_ID;
-use crate::types::Monotonic;
 
 /// The longest pause after one request.
 const PAUSE_MAX: Duration = Duration::from_secs(300);

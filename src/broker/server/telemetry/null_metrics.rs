@@ -4,8 +4,7 @@
 //! fail the client's other requests, once in every push interval.
 
 use bytes::Bytes;
-
-use crate::protocol::{Api, Header};
+use ringlog_base::protocol::{Api, Header};
 
 /// `metrics` follows the instance ID, the subscription ID, `terminating` and the compression type.
 const METRICS_POSITION: usize = 16 + 4 + 1 + 1;

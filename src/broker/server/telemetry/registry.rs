@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ringlog_base::protocol::messages::PushTelemetryRequest;
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Timestamp};
+use ringlog_settings::config::Overrides;
+use ringlog_settings::config::client_metrics::{INTERVAL_MS_DEFAULT, Subscription};
 use uuid::Uuid;
 
 use super::otlp;
-use crate::config::Overrides;
-use crate::config::client_metrics::{INTERVAL_MS_DEFAULT, Subscription};
 use crate::profile::ClientReport;
-use crate::protocol::messages::PushTelemetryRequest;
-use crate::types::{KafkaErrorCode, Monotonic, Timestamp};
 
 /// Another client displaces the one that has been silent longest, which can still return.
 pub(super) const CLIENT_COUNT_MAX: usize = 4096;

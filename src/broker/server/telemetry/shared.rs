@@ -4,12 +4,12 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
 use uuid::Uuid;
 
 use super::registry::{Caller, Registry};
 use crate::profile::{ClientReport, kept_client_id};
 use crate::server::dispatch::Call;
-use crate::types::{KafkaErrorCode, Monotonic};
 
 #[derive(Clone)]
 pub(in crate::server) struct Telemetry(Arc<Mutex<Registry>>);

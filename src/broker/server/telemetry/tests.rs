@@ -1,11 +1,11 @@
 //! `tests/compat/telemetry` compares the responses with Kafka's, and has real clients' payloads.
 
+use ringlog_base::protocol::messages::PushTelemetryRequest;
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
 use uuid::Uuid;
 
 use super::otlp::figures;
 use super::registry::{CLIENT_COUNT_MAX, Caller, Registry};
-use crate::protocol::messages::PushTelemetryRequest;
-use crate::types::{KafkaErrorCode, Monotonic};
 
 /// Encodes a producer's mean queue time with several points.
 fn payload(values: &[f64]) -> Vec<u8> {

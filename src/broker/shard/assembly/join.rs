@@ -3,12 +3,13 @@
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 
+use ringlog_base::batch::Decompressor;
+use ringlog_base::metrics::ShardMetrics;
+use ringlog_machines::metadata::OwnerTable;
+use ringlog_runtime::io::Reactor;
+use ringlog_storage::log::TailBudget;
+
 use super::plan::ShardPlan;
-use crate::batch::Decompressor;
-use crate::io::Reactor;
-use crate::log::TailBudget;
-use crate::metadata::OwnerTable;
-use crate::metrics::ShardMetrics;
 use crate::profile::Recorder;
 use crate::shard::balance::Balance;
 use crate::shard::cluster::forward;

@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::plan::ShardPlan;
-use crate::controller::{
+use ringlog_base::metrics::Snapshot;
+use ringlog_base::types::{Release, TopicId, TopicIdPartition};
+use ringlog_control::controller::{
     Controller, ControllerRequest, ControllerResponse, RECORDS_PER_REQUEST_MAX,
 };
-use crate::io::{StopSignal, oneshot};
-use crate::metadata::{Endpoint, RegisterBroker};
-use crate::metrics::Snapshot;
+use ringlog_machines::metadata::{Endpoint, RegisterBroker};
+use ringlog_runtime::io::{StopSignal, oneshot};
+
+use super::plan::ShardPlan;
 use crate::shard::balance::start_balancing;
 use crate::shard::cluster;
 use crate::shard::cluster::node::leave_cluster;
@@ -35,7 +37,6 @@ use crate::shard::startup::prepare::{self, Prepared};
 use crate::shard::startup::survey::{check_is_first_start, survey_directories};
 use crate::shard::startup::{acl_notices, bootstrap, journals};
 use crate::shard::tiering::standing::set_lease_cluster;
-use crate::types::{Release, TopicId, TopicIdPartition};
 
 const NOT_FINALIZED: &str =
     "so newer features are off; when every node runs this release, run `ringlog cluster finalize`";
@@ -89,7 +90,7 @@ impl Shard {
             endpoints,
             controller_listener: None,
             stop: StopSignal::new(),
-            must_listen: crate::io::oneshot().0,
+            must_listen: ringlog_runtime::io::oneshot().0,
         };
         self.open(self.claim(plan).await?, sockets).await
     }

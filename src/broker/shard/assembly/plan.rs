@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::config::BrokerConfig;
-use crate::coordinator::MemoryBudget;
-use crate::io::MeshBuilder;
-use crate::io::store::{self, ObjectStore};
-use crate::log::{
+use ringlog_machines::coordinator::MemoryBudget;
+use ringlog_runtime::io::MeshBuilder;
+use ringlog_runtime::io::store::{self, ObjectStore};
+use ringlog_settings::config::BrokerConfig;
+use ringlog_storage::log::{
     BrokenCleaning, BrokenJournal, CleanerResources, Journals, Landmarks, NodeTailCache,
 };
+
 use crate::profile::Timelines;
 use crate::shard::balance::RandomMoves;
 use crate::shard::kernel::broken_promise::Broken;

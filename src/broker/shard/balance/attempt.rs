@@ -8,14 +8,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_runtime::io::OneshotReceiver;
+
 use super::policy::{Move, Reason};
 use super::steps::{self, HoldStep, Obstacle, Outcome, Results};
-use crate::io::OneshotReceiver;
-use crate::metrics::ShardCounter;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::routing::Hold;
-use crate::types::{Monotonic, ShardId};
 
 /// The threshold of `ringlog_shard_move_long_pauses_total`.
 const LONG_PAUSE: Duration = Duration::from_millis(50);

@@ -5,18 +5,19 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::metrics::{ShardCounter, ShardGauge};
+use ringlog_base::types::ShardId;
+use ringlog_runtime::io::Notify;
+
 use super::attempt::{Limits, attempt};
 use super::load::{Meter, measure_load};
 use super::overload::{self, OverloadWatch};
 use super::policy::{FOLDED_COUNT_GOAL, Mode, Plan, Policy, Reason, Sample, ShardLoad};
 use super::random::RandomMoves;
 use super::steps::{Obstacle, Outcome};
-use crate::io::Notify;
-use crate::metrics::{ShardCounter, ShardGauge};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::gauges::gauge;
-use crate::types::ShardId;
 
 /// The policy runs on another thread if a sample has more partitions.
 const INLINE_PARTITIONS_MAX: usize = 1024;

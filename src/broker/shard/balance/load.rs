@@ -5,12 +5,13 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{Monotonic, TopicIdPartition};
+
 use super::driver::Balance;
 use super::policy::{Load, PERCENT, PartitionLoad, ShardLoad};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{Monotonic, TopicIdPartition};
 
 // Rough costs, in units of one appended byte. Only their ratios matter.
 const BATCH_WORK: u64 = 16_000;

@@ -7,10 +7,11 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+
 use super::driver::Balance;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
-use crate::types::Monotonic;
 
 /// The shortest time over which the shard is measured.
 const WINDOW: Duration = Duration::from_millis(50);

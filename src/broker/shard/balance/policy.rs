@@ -12,10 +12,11 @@ mod relief;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::types::{ShardId, TopicIdPartition};
+
 use self::backoff::{Backoffs, Decision};
 use self::folding::TopicKey;
 use self::relief::Windows;
-use crate::types::{ShardId, TopicIdPartition};
 
 /// Millionths of a core.
 pub(super) type Load = i64;

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use ringlog_base::types::{ShardId, TopicIdPartition};
+use ringlog_machines::metadata::is_internal_topic;
+
 use super::attempt::{Limits, attempt};
 use super::policy::{Move, Reason};
-use crate::metadata::is_internal_topic;
 use crate::shard::kernel::core::Core;
-use crate::types::{ShardId, TopicIdPartition};
 
 /// Counts the attempted moves of all processes that share it.
 #[derive(Clone, Default)]

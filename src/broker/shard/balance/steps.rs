@@ -7,6 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::types::{Monotonic, ShardId, TopicIdPartition};
+
 use super::attempt::Limits;
 use super::driver::Balance;
 use super::policy::{Move, Reason};
@@ -16,7 +18,6 @@ use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::replicas::replica::detach::DetachedReplica;
 use crate::shard::kernel::routing::Hold;
-use crate::types::{Monotonic, ShardId, TopicIdPartition};
 
 /// A wait checks its condition after an eighth of the time that it has taken, within these bounds.
 const POLL_INTERVAL_MIN: Duration = Duration::from_micros(100);

@@ -4,20 +4,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::types::{KafkaErrorCode, Release};
+use ringlog_control::controller::{
+    ClusterDecision, ClusterReply, ClusterRequest, ControllerRequest, MirrorChange, Registration,
+};
+use ringlog_control::quorum::QuorumError;
+use ringlog_machines::metadata::{AnyRecord, MetadataRecord, encode_entry};
 
 use super::forward::{NodeReply, NodeRequest};
 use super::loader::Queued;
 use super::node::ClusterNode;
 use super::watch::Watches;
-use crate::controller::{
-    ClusterDecision, ClusterReply, ClusterRequest, ControllerRequest, MirrorChange, Registration,
-};
-use crate::metadata::{AnyRecord, MetadataRecord, encode_entry};
-use crate::quorum::QuorumError;
 use crate::shard::kernel::core::Core;
 use crate::shard::single_node::controller_log::{RECORDS_SIZE_MAX, descriptor_refusal};
 use crate::shard::startup::bootstrap;
-use crate::types::{KafkaErrorCode, Release};
 
 const TICK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -46,7 +46,7 @@ async fn next_event(node: &ClusterNode) {
     .await;
 }
 
-fn respond<T>(caller: Option<crate::io::OneshotSender<T>>, reply: T) {
+fn respond<T>(caller: Option<ringlog_runtime::io::OneshotSender<T>>, reply: T) {
     if let Some(caller) = caller {
         caller.send(reply);
     }
@@ -239,5 +239,5 @@ fn is_new_replica(core: &Core, record: &AnyRecord) -> bool {
 
 fn is_coordinator_topic(record: &AnyRecord) -> bool {
     matches!(record.as_base(), Some(MetadataRecord::Topic(it))
-        if crate::metadata::is_internal_topic(&it.name))
+        if ringlog_machines::metadata::is_internal_topic(&it.name))
 }

@@ -11,12 +11,13 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::controller::Controller;
-use crate::io::Disk;
-use crate::log::{
+use ringlog_control::controller::Controller;
+use ringlog_control::quorum::{Quorum, QuorumOptions};
+use ringlog_runtime::io::Disk;
+use ringlog_storage::log::{
     CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, parse_segment_name,
 };
-use crate::quorum::{Quorum, QuorumOptions};
+
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::single_node::metadata_log::{MetadataLog, SNAPSHOT_FILE};

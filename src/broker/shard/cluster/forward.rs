@@ -6,17 +6,19 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, ShardId};
+use ringlog_control::controller::{ClusterReply, ClusterRequest, ControllerRequest, Registration};
+use ringlog_control::quorum::{
+    QuorumDescription, QuorumError, QuorumReply, QuorumRequest, ReplicaState,
+};
 use serde::{Deserialize, Serialize};
 
 use super::node::{ClusterNode, cluster_node};
-use crate::controller::{ClusterReply, ClusterRequest, ControllerRequest, Registration};
-use crate::quorum::{QuorumDescription, QuorumError, QuorumReply, QuorumRequest, ReplicaState};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::metadata::control::Decided;
 use crate::shard::single_node::controller_log::{self, SingleNode};
-use crate::types::{KafkaErrorCode, ShardId};
 
 /// How long a request waits for the controller, and then for this node to apply the change.
 const CONTROLLER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -169,7 +171,7 @@ fn of_single_node(core: &Core, request: &QuorumRequest) -> QuorumReply {
         high_watermark: end,
         voters: vec![ReplicaState {
             node_id: core.config.node_id,
-            directory_id: directory.unwrap_or(crate::types::DirectoryId::UNASSIGNED),
+            directory_id: directory.unwrap_or(ringlog_base::types::DirectoryId::UNASSIGNED),
             address: None,
             log_end_offset: end,
             last_fetch: now,

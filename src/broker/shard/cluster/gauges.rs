@@ -1,7 +1,8 @@
 //! Computes the gauges of replication and of the cluster for a scrape.
 
+use ringlog_base::metrics::ReplicationScrape;
+
 use super::node::cluster_node;
-use crate::metrics::ReplicationScrape;
 use crate::shard::kernel::core::Shard;
 use crate::shard::kernel::gauges::gauge;
 

@@ -13,17 +13,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::types::{DirectoryId, NodeId, ShardId};
+use ringlog_control::controller::BrokerHealth;
+use ringlog_runtime::io::Notify;
+use ringlog_storage::log::{DiskProbe, LogDirectory};
 
 use super::node::ClusterNode;
 use super::pace::Pace;
-use crate::controller::BrokerHealth;
-use crate::io::Notify;
-use crate::log::{DiskProbe, LogDirectory};
 use crate::shard::kernel::calls::{ShardMoves, command};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::condition::{NodeCondition, ShardReport};
 use crate::shard::kernel::replication::pulse::PULSE_INTERVAL_MAX;
-use crate::types::{DirectoryId, NodeId, ShardId};
 
 const CHECKS_PER_SESSION: u32 = 9;
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::types::{NodeId, TopicIdPartition};
+use ringlog_control::controller::{ClusterReply, ClusterRequest, Heartbeat};
+use ringlog_machines::metadata::MetadataImage;
 
 use super::forward::{NodeReply, NodeRequest};
 use super::load;
 use super::node::{ClusterNode, Phase};
-use crate::controller::{ClusterReply, ClusterRequest, Heartbeat};
-use crate::metadata::MetadataImage;
 use crate::shard::kernel::core::Core;
-use crate::types::{NodeId, TopicIdPartition};
 
 /// The least time between heartbeats. They follow each metadata change this closely.
 const INTERVAL_MIN: Duration = Duration::from_millis(20);

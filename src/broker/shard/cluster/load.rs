@@ -4,12 +4,15 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringlog_base::types::TopicIdPartition;
+use ringlog_control::controller::{
+    DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad,
+};
+
 use super::node::ClusterNode;
-use crate::controller::{DirectoryMove, DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::metadata::descriptors::replica_count_max;
 use crate::shard::kernel::replication::status::copy_error;
-use crate::types::TopicIdPartition;
 
 /// The replicas that a shard measures before it lets other work in.
 const REPLICAS_PER_STEP: usize = 512;

@@ -10,13 +10,15 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringlog_control::controller::{ClusterRequest, Controller};
+use ringlog_control::quorum::{
+    AcceptError, Application, ApplicationError, KafkaClient, QuorumError,
+};
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_runtime::io::{Notify, OneshotSender, oneshot};
+use ringlog_settings::security::acl::StandardAuthorizer;
 
 use super::forward::{NodeReply, NodeRequest};
-use crate::controller::{ClusterRequest, Controller};
-use crate::io::{Notify, OneshotSender, oneshot};
-use crate::metadata::MetadataImage;
-use crate::quorum::{AcceptError, Application, ApplicationError, KafkaClient, QuorumError};
-use crate::security::acl::StandardAuthorizer;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 

@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::protocol::BalanceView;
+use ringlog_base::types::{Monotonic, NodeId, TopicIdPartition};
+use ringlog_control::controller::DirectorySpace;
+use ringlog_control::quorum::Quorum;
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_runtime::io::{Notify, Semaphore};
+
 use super::health::Health;
 use super::heartbeat;
 use super::load::LoadMeter;
 use super::loader::{AcceptClient, Loader};
-use crate::controller::DirectorySpace;
-use crate::io::{Notify, Semaphore};
-use crate::metadata::MetadataImage;
-use crate::protocol::BalanceView;
-use crate::quorum::Quorum;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::metadata::log_work;
-use crate::types::{Monotonic, NodeId, TopicIdPartition};
 
 /// How long a broker that stops waits for its partitions' leadership to move.
 const SHUTDOWN_TIME_MAX: Duration = Duration::from_secs(30);

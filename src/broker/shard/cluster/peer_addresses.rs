@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::types::Monotonic;
 
 use super::node::ClusterNode;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::Monotonic;
 
 /// How often host names are resolved again. A name keeps its addresses while that fails.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(10);

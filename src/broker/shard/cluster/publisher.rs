@@ -6,9 +6,10 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_machines::metadata::{MetadataDelta, MetadataImage};
+
 use super::health;
 use super::node::ClusterNode;
-use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::metadata::log_work;

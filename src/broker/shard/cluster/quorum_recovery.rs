@@ -5,17 +5,18 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ringlog_base::types::NodeId;
+use ringlog_control::controller::Controller;
+use ringlog_control::quorum::{Quorum, QuorumOptions, QuorumSecurity, salvage};
+use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
+use ringlog_runtime::io::{Disk, Reactor};
+use ringlog_settings::config::BrokerConfig;
+
 use super::conversion::QUORUM_FILE;
 use super::start::quorum_options;
-use crate::config::BrokerConfig;
-use crate::controller::Controller;
-use crate::io::{Disk, Reactor};
-use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
-use crate::quorum::{Quorum, QuorumOptions, QuorumSecurity, salvage};
 use crate::shard::kernel::directories::METADATA_DIRECTORY;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::startup::prepare::{self, DirectoryLocks, Purpose};
-use crate::types::NodeId;
 
 /// Broker epochs are indexes, and must not repeat those of entries that this voter missed.
 const INDEX_GAP: u64 = 1_000_000;

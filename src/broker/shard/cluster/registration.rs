@@ -4,13 +4,17 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::types::{DirectoryId, Monotonic, NodeId, TopicIdPartition, TopicPartition};
+use ringlog_control::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
+use ringlog_machines::metadata::{
+    ConfigResource, Endpoint, MetadataDelta, MetadataImage, RegisterBroker,
+};
+use ringlog_settings::config::{AckClass, DynamicBrokerConfig, Overrides, TopicSettings};
+use ringlog_storage::log::{LogDirectory, LogError};
+
 use super::forward::{NodeReply, NodeRequest};
 use super::start::Starting;
 use super::{recovery_marker, shutdown_record};
-use crate::config::{AckClass, DynamicBrokerConfig, Overrides, TopicSettings};
-use crate::controller::{ClusterReply, ClusterRequest, Registration, ReplicaFault};
-use crate::log::{LogDirectory, LogError};
-use crate::metadata::{ConfigResource, Endpoint, MetadataDelta, MetadataImage, RegisterBroker};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::metadata::descriptors;
@@ -19,7 +23,6 @@ use crate::shard::startup::identity::KnownTopics;
 use crate::shard::startup::offline::continue_without;
 use crate::shard::startup::prepare::Prepared;
 use crate::shard::startup::survey::{Survey, survey_directories};
-use crate::types::{DirectoryId, Monotonic, NodeId, TopicIdPartition, TopicPartition};
 
 /// The metadata by which a node opens its logs.
 pub(super) struct Registered {

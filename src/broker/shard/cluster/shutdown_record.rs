@@ -6,12 +6,12 @@
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
+use ringlog_base::types::{Offset, TopicIdPartition};
+use ringlog_machines::metadata::MetadataImage;
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::MetadataImage;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::replication::status::RecordedEnds;
-use crate::types::{Offset, TopicIdPartition};
 
 const NAME: &str = ".ringlog-shutdown";
 const SIZE_MAX: usize = 128 << 20;

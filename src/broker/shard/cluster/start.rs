@@ -7,6 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_clients::client::ClientSecurity;
+use ringlog_control::controller::{ClusterReply, ClusterRequest};
+use ringlog_control::quorum::{Quorum, QuorumOptions, QuorumSecurity};
+use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
+use ringlog_runtime::io::{Devices, Listener, OneshotSender, Reactor, StopSignal};
+use ringlog_settings::config::BrokerConfig;
 
 use super::conversion::{self, QUORUM_FILE};
 use super::forward::{NodeReply, NodeRequest};
@@ -14,12 +20,6 @@ use super::loader::Loader;
 use super::node::{ClusterMember, ClusterNode, leave_cluster};
 use super::registration::{Registered, register};
 use super::{active, health, heartbeat, publisher, recovery_marker};
-use crate::client::ClientSecurity;
-use crate::config::BrokerConfig;
-use crate::controller::{ClusterReply, ClusterRequest};
-use crate::io::{Devices, Listener, OneshotSender, Reactor, StopSignal};
-use crate::metadata::{CLUSTER_METADATA_TOPIC, Endpoint};
-use crate::quorum::{Quorum, QuorumOptions, QuorumSecurity};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::features::Feature;

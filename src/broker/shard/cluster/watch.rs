@@ -12,15 +12,15 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_lite::future;
+use ringlog_base::types::NodeId;
+use ringlog_control::controller::ClusterRequest;
+use ringlog_machines::metadata::BrokerImage;
+use ringlog_runtime::io::{OneshotSender, Stream, oneshot};
 
 use super::forward::NodeRequest;
 use super::loader::Queued;
 use super::node::ClusterNode;
-use crate::controller::ClusterRequest;
-use crate::io::{OneshotSender, Stream, oneshot};
-use crate::metadata::BrokerImage;
 use crate::shard::kernel::core::Core;
-use crate::types::NodeId;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -2,12 +2,13 @@
 
 use std::rc::Rc;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::protocol::StrBytes;
+use ringlog_machines::coordinator::groups::{GroupCoordinator, GroupResponse};
+
 use super::groups::GroupCoordinators;
 use super::host::{Host, now};
 use super::{pacer, share_calls};
-use crate::coordinator::groups::{GroupCoordinator, GroupResponse};
-use crate::metrics::ShardCounter;
-use crate::protocol::StrBytes;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_base::metrics::GroupScrape;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{Offset, TopicIdPartition};
+
 use super::groups::GroupCoordinators;
-use crate::metrics::GroupScrape;
-use crate::protocol::StrBytes;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
-use crate::types::{Offset, TopicIdPartition};
 
 pub(in crate::shard) type HighWatermarks = BTreeMap<TopicIdPartition, Offset>;
 

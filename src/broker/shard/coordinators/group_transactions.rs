@@ -7,21 +7,22 @@ use std::future::Future;
 use std::net::Ipv4Addr;
 use std::rc::Rc;
 
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{KafkaErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::{
+    Client, GroupCall, GroupCoordinator, GroupRequest, GroupResponse,
+};
+use ringlog_storage::log_state::TransactionStatus;
+
 use super::groups::GroupCoordinators;
 use super::host::{Caller, Host, Outcome};
 use super::new_groups::{self, OnNewGroup};
-use crate::batch::TransactionMarker;
-use crate::coordinator::Failure;
-use crate::coordinator::groups::{
-    Client, GroupCall, GroupCoordinator, GroupRequest, GroupResponse,
-};
-use crate::log_state::TransactionStatus;
-use crate::protocol::StrBytes;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replicas::enlistment::{Transaction, TransactionalWrite};
-use crate::types::{KafkaErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
 
 type GroupHost = Host<GroupCoordinator>;
 

@@ -5,22 +5,25 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::metrics::ShardGauge;
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_machines::coordinator::groups::{
+    GroupCoordinator, GroupLoader, GroupRequest, GroupResponse,
+};
+use ringlog_machines::coordinator::{Failure, MemoryBudget, StateMachine};
+use ringlog_machines::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
+use ringlog_runtime::io::Semaphore;
+use ringlog_settings::config::{BrokerConfig, GroupSettings, Settings};
+
 use super::host::{Caller, Outcome};
 use super::hosts::Hosts;
 use super::load::{LoadOptions, load};
 use super::new_groups::{self, OnNewGroup};
 use super::{group_effects, pacer};
-use crate::config::{BrokerConfig, GroupSettings, Settings};
-use crate::coordinator::groups::{GroupCoordinator, GroupLoader, GroupRequest, GroupResponse};
-use crate::coordinator::{Failure, MemoryBudget, StateMachine};
-use crate::io::Semaphore;
-use crate::metadata::{GROUP_METADATA_TOPIC, MetadataDelta};
-use crate::metrics::ShardGauge;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::gauges::gauge;
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 pub(in crate::shard) struct GroupCoordinators {
     pub(super) hosts: Hosts<GroupCoordinator>,

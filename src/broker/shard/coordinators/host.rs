@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+use ringlog_machines::coordinator::{Failure, Now, Runtime, StateMachine, Token};
+use ringlog_machines::metadata::MetadataDelta;
+use ringlog_machines::partition::ProduceResult;
+use ringlog_runtime::io::Notify;
+
 use super::pacer;
-use crate::coordinator::{Failure, Now, Runtime, StateMachine, Token};
-use crate::io::Notify;
-use crate::metadata::MetadataDelta;
-use crate::partition::ProduceResult;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::append::{Append, Completion, Origin};
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{KafkaErrorCode, Monotonic};
 
 /// The pause before a batch is offered again to a disk that is full or has a backlog.
 const APPEND_RETRY_INTERVAL: Duration = Duration::from_millis(250);

@@ -4,13 +4,14 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_machines::coordinator::StateMachine;
+use ringlog_machines::metadata::MetadataDelta;
+
 use super::host::{Caller, Host, Outcome};
 use super::placement::partitions_of;
-use crate::coordinator::StateMachine;
-use crate::metadata::MetadataDelta;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::Core;
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 pub(in crate::shard) struct Hosts<M: StateMachine> {
     topic: &'static str,

@@ -5,15 +5,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::batch::{
+    BatchError, BatchIter, BatchView, Codec, CrcCheck, Decompressor, RecordIter,
+};
+use ringlog_base::types::Offset;
+use ringlog_machines::coordinator::{Loader, Replay, Runtime, StateMachine};
+use ringlog_runtime::io::Reactor;
+use ringlog_storage::log::{LogError, ReadRequest};
 
 use super::host::{Host, now};
-use crate::batch::{BatchError, BatchIter, BatchView, Codec, CrcCheck, Decompressor, RecordIter};
-use crate::coordinator::{Loader, Replay, Runtime, StateMachine};
-use crate::io::Reactor;
-use crate::log::{LogError, ReadRequest};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::hanging_disk::DirectoryPermits;
-use crate::types::Offset;
 
 /// How often a failed read is repeated, and the pause before each attempt.
 const READ_RETRIES_MAX: usize = 10;
@@ -215,13 +217,13 @@ async fn decompress<'a>(
 #[cfg(test)]
 mod tests {
     use futures_lite::future::poll_once;
+    use ringlog_base::batch::{BatchBuilder, BatchOptions, Compression};
+    use ringlog_machines::coordinator::MemoryBudget;
+    use ringlog_machines::coordinator::groups::GroupLoader;
+    use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+    use ringlog_settings::config::BrokerConfig;
 
     use super::*;
-    use crate::batch::{BatchBuilder, BatchOptions, Compression};
-    use crate::config::BrokerConfig;
-    use crate::coordinator::MemoryBudget;
-    use crate::coordinator::groups::GroupLoader;
-    use crate::io::sim::{MachineId, SimOptions, Simulation};
 
     #[test]
     fn one_large_compressed_batch_is_loaded_in_many_turns() {

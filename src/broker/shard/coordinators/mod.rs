@@ -1,4 +1,5 @@
-//! Runs the [coordinators](crate::coordinator) of the internal partitions that a shard leads.
+//! Runs the [coordinators](ringlog_machines::coordinator) of the internal partitions that a shard
+//! leads.
 
 mod group_effects;
 pub(super) mod group_metrics;

@@ -1,10 +1,11 @@
 //! Reports the requests that ask for a new group, so that the server can name their clients.
 
+use ringlog_base::types::{Monotonic, TopicIdPartition};
+use ringlog_machines::coordinator::groups::GroupRequest;
+
 use super::groups::GroupCoordinators;
-use crate::coordinator::groups::GroupRequest;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
-use crate::types::{Monotonic, TopicIdPartition};
 
 /// Runs on the coordinator's shard, with the current time.
 pub(crate) type OnNewGroup = Box<dyn FnOnce(Monotonic) + Send>;

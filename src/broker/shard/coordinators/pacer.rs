@@ -6,9 +6,10 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use crate::coordinator::WORK_PER_SLICE;
-use crate::io::Semaphore;
-use crate::metrics::ShardCounter;
+use ringlog_base::metrics::ShardCounter;
+use ringlog_machines::coordinator::WORK_PER_SLICE;
+use ringlog_runtime::io::Semaphore;
+
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 

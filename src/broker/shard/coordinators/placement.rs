@@ -1,8 +1,9 @@
 //! Which partition of an internal topic coordinates a key, and which of them a shard leads.
 
-use crate::protocol::coordinator_partition;
+use ringlog_base::protocol::coordinator_partition;
+use ringlog_base::types::TopicIdPartition;
+
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::TopicIdPartition;
 
 pub(in crate::shard) fn partitions_of(
     core: &Core,

@@ -9,27 +9,30 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::host::{Host, now};
-use super::share_states::ShareStates;
-use crate::client::{Backoff, Connection};
-use crate::coordinator::Failure;
-use crate::coordinator::groups::{GroupCoordinator, ShareTask};
-use crate::coordinator::share::{
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::{
+    ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
+};
+use ringlog_base::protocol::messages::{
+    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+};
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, TopicIdPartition};
+use ringlog_clients::client::{Backoff, Connection};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::groups::{GroupCoordinator, ShareTask};
+use ringlog_machines::coordinator::share::{
     ByTopic, SharePartitionKey, ShareState, ShareStateCall, ShareStateRequest, StateApi,
     StateOutcome,
 };
-use crate::io::{Reactor, Semaphore, Task};
-use crate::metadata::SHARE_GROUP_STATE_TOPIC;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::{ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest};
-use crate::protocol::messages::{
-    DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
-};
+use ringlog_machines::metadata::SHARE_GROUP_STATE_TOPIC;
+use ringlog_runtime::io::{Reactor, Semaphore, Task};
+
+use super::host::{Host, now};
+use super::share_states::ShareStates;
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Shard;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::links::{LinkCall, Links};
-use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, TopicIdPartition};
 
 /// A call is not attempted again after this time. It covers a coordinator's failover.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(15);

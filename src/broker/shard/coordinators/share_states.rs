@@ -4,22 +4,23 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_machines::coordinator::MemoryBudget;
+use ringlog_machines::coordinator::share::{
+    ShareCoordinator, ShareLoader, SharePartitionKey, ShareStateRequest, ShareStateResponse,
+    StateOutcome,
+};
+use ringlog_machines::metadata::{MetadataDelta, SHARE_GROUP_STATE_TOPIC};
+use ringlog_settings::config::{BrokerConfig, Settings, ShareGroupSettings, ShareSettings};
+
 use super::host::Host;
 use super::hosts::Hosts;
 use super::load::{LoadOptions, load};
 use super::share_calls::ShareCalls;
-use crate::config::{BrokerConfig, Settings, ShareGroupSettings, ShareSettings};
-use crate::coordinator::MemoryBudget;
-use crate::coordinator::share::{
-    ShareCoordinator, ShareLoader, SharePartitionKey, ShareStateRequest, ShareStateResponse,
-    StateOutcome,
-};
-use crate::metadata::{MetadataDelta, SHARE_GROUP_STATE_TOPIC};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::items::DeleteRecordsItem;
 use crate::shard::kernel::replicas::delete_records::DEFAULT_TIMEOUT;
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 type ShareHost = Host<ShareCoordinator>;
 

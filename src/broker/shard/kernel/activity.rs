@@ -3,13 +3,14 @@
 //! A shard copies its counters, waits, and subtracts. It keeps no state and no timer between
 //! measurements, so several readers do not disturb each other.
 
-use super::calls::ShardMoves;
-use super::core::{Core, Shard};
-use crate::metrics::{
+use ringlog_base::metrics::{
     ACTIVITY_INTERVAL, Activity, ConnectionActivity, PartitionActivity, ShardActivity, Snapshot,
     StageActivity, keep_busiest,
 };
-use crate::protocol::Api;
+use ringlog_base::protocol::Api;
+
+use super::calls::ShardMoves;
+use super::core::{Core, Shard};
 
 /// Ends a measurement of the shard's connections, and returns the busiest.
 pub(crate) type ConnectionSample = Box<dyn FnOnce() -> Vec<ConnectionActivity>>;

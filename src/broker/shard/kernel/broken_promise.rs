@@ -2,14 +2,14 @@
 //! find them.
 
 use bytes::Bytes;
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::partition::{BatchSummary, ProduceResult};
+use ringlog_storage::log::{BrokenRule, Log};
+use ringlog_storage::log_state::SequenceVerdict;
 
 use super::core::Core;
 use super::fetch::query::PartitionRead;
-use crate::batch::BatchHeader;
-use crate::log::{BrokenRule, Log};
-use crate::log_state::SequenceVerdict;
-use crate::partition::{BatchSummary, ProduceResult};
-use crate::types::KafkaErrorCode;
 
 /// What a shard does wrong. Handed in by [`crate::shard::ShardPlan::instrumented`] by tests
 /// and the simulator alone: no configuration and no command leads here.

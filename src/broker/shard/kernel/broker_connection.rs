@@ -4,9 +4,12 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ringlog_base::types::NodeId;
+use ringlog_clients::client::{
+    BrokerAddress, ClientError, ClientOptions, ClientSecurity, Connection,
+};
+
 use super::core::Core;
-use crate::client::{BrokerAddress, ClientError, ClientOptions, ClientSecurity, Connection};
-use crate::types::NodeId;
 
 /// The client ID of brokers, for which their peers reserve request memory.
 pub(crate) const REPLICA_CLIENT_ID: &str = crate::profile::REPLICA_CLIENT_ID;

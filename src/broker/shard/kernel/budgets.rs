@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ringlog_base::types::{Lease, Monotonic};
+use ringlog_settings::config::{BrokerConfig, SharedBudget};
+use ringlog_storage::log::{LogDirectory, Positions};
+
 use super::core::{Core, Shard};
 use super::metadata::descriptors::sealed_files_total;
-use crate::config::{BrokerConfig, SharedBudget};
-use crate::log::{LogDirectory, Positions};
-use crate::types::{Lease, Monotonic};
 
 /// A node asks its shards to release a resource at most once in this time.
 const RECLAIM_INTERVAL: Duration = Duration::from_secs(5);

@@ -8,11 +8,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringlog_base::metrics::{ShardCounter, ShardMetrics};
+use ringlog_base::types::{ShardId, TopicIdPartition};
+use ringlog_runtime::io::{Mesh, OneshotReceiver, OneshotSender, oneshot};
+
 use super::core::Core;
 use super::routing::is_held_route;
-use crate::io::{Mesh, OneshotReceiver, OneshotSender, oneshot};
-use crate::metrics::{ShardCounter, ShardMetrics};
-use crate::types::{ShardId, TopicIdPartition};
 
 /// Runs on the receiving shard.
 pub(in crate::shard) type Message = Box<dyn FnOnce(&Rc<Core>) + Send>;

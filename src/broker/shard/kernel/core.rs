@@ -4,6 +4,14 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::batch::Decompressor;
+use ringlog_base::metrics::ShardMetrics;
+use ringlog_base::types::{ShardId, TopicIdPartition};
+use ringlog_machines::metadata::OwnerTable;
+use ringlog_runtime::io::Reactor;
+use ringlog_settings::config::BrokerConfig;
+use ringlog_storage::log::{DamageReport, Journals, Landmarks, LogError, TailBudget};
+
 use super::activity::ConnectionSampler;
 use super::broken_promise::{Broken, BrokenPromise};
 use super::broker_connection::InterBrokerSecurity;
@@ -23,14 +31,7 @@ use super::replicas::state::Replicas;
 use super::replication::state::Replication;
 use super::routing::Routing;
 use super::seams::Seams;
-use crate::batch::Decompressor;
-use crate::config::BrokerConfig;
-use crate::io::Reactor;
-use crate::log::{DamageReport, Journals, Landmarks, LogError, TailBudget};
-use crate::metadata::OwnerTable;
-use crate::metrics::ShardMetrics;
 use crate::profile::Recorder;
-use crate::types::{ShardId, TopicIdPartition};
 
 /// One core's part of the broker. Cheap to clone, stays on its shard.
 #[derive(Clone)]

@@ -19,20 +19,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use super::broken_promise::BrokenPromise;
-use super::core::{Core, Shard};
-use super::error::ShardError;
-use super::replicas::replica::Replica;
-use crate::controller::{DirectorySpace, ReplicaFault};
-use crate::io::DiskFacts;
-use crate::log::{
+use ringlog_base::metrics::LogDirSpace;
+use ringlog_base::types::{DirectoryId, ShardId, TopicIdPartition};
+use ringlog_control::controller::{DirectorySpace, ReplicaFault};
+use ringlog_machines::metadata::PartitionImage;
+use ringlog_runtime::io::DiskFacts;
+use ringlog_storage::log::{
     DirectoryFault, DirectoryOptions, DirectoryState, DiskBudget, DiskRoute, FlushFault, Landmark,
     LogDirectory, LogError, SmallWrites, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes,
     default_reserve,
 };
-use crate::metadata::PartitionImage;
-use crate::metrics::LogDirSpace;
-use crate::types::{DirectoryId, ShardId, TopicIdPartition};
+
+use super::broken_promise::BrokenPromise;
+use super::core::{Core, Shard};
+use super::error::ShardError;
+use super::replicas::replica::Replica;
 
 /// The place in `log.dirs` of the one with the metadata log.
 pub(in crate::shard) const METADATA_DIRECTORY: usize = 0;

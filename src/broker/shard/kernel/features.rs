@@ -7,11 +7,12 @@
 use std::any::{Any, TypeId};
 use std::rc::Rc;
 
+use ringlog_base::types::{Monotonic, TopicIdPartition};
+use ringlog_machines::metadata::MetadataDelta;
+use ringlog_settings::config::Settings;
+
 use super::core::Core;
 use super::replicas::replica::Replica;
-use crate::config::Settings;
-use crate::metadata::MetadataDelta;
-use crate::types::{Monotonic, TopicIdPartition};
 
 /// Continues a feature's work for a replica on the shard that it has moved to.
 pub(in crate::shard) type Arrival = Box<dyn FnOnce(&Rc<Core>, &Rc<Replica>) + Send>;

@@ -2,8 +2,9 @@
 
 use std::rc::Rc;
 
+use ringlog_base::metrics::{ShardCounter, ShardGauge, ShardMetrics};
+
 use super::core::{Core, Shard};
-use crate::metrics::{ShardCounter, ShardGauge, ShardMetrics};
 
 /// Sets gauges of what the shard's server part owns.
 pub(in crate::shard) type Probe = Rc<dyn Fn(&ShardMetrics)>;

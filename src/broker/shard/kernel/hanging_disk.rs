@@ -8,10 +8,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-
-use crate::io::{Reactor, Semaphore, Task};
-use crate::log::Log;
-use crate::types::Monotonic;
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::{Reactor, Semaphore, Task};
+use ringlog_storage::log::Log;
 
 /// A disk that has taken, or given, nothing for so long hangs. Less than clients wait for answers.
 pub(in crate::shard) const HANGS_AFTER: Duration = Duration::from_secs(10);

@@ -5,16 +5,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
+use ringlog_runtime::io::Boxed;
+use ringlog_settings::config::TopicSettings;
+use ringlog_storage::log::{ReadRequest, TimestampOffset};
+use ringlog_storage::log_state::{AbortedTransaction, LeaderEpochCache, LogState, ProducerState};
 
 use super::core::Core;
 use super::items::OffsetResult;
 use super::replicas::replica::Replica;
 use super::seams::Outcome;
-use crate::config::TopicSettings;
-use crate::io::Boxed;
-use crate::log::{ReadRequest, TimestampOffset};
-use crate::log_state::{AbortedTransaction, LeaderEpochCache, LogState, ProducerState};
-use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
 
 /// Each replica has one, which follows it to another shard. Only `configure` is called for a topic
 /// without a history.

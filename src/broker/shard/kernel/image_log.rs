@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::metadata::MetadataImage;
-use crate::types::{NodeId, ShardId};
+use ringlog_base::types::{NodeId, ShardId};
+use ringlog_machines::metadata::MetadataImage;
 
 type Applied = (NodeId, ShardId, Arc<MetadataImage>);
 

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use bytes::Bytes;
-
-use crate::batch::ValidatedBatch;
-use crate::io::{Accepted, OneshotSender};
-use crate::log::CheckpointEntry;
-use crate::partition::{Isolation, OffsetSpec};
-use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp, TopicIdPartition};
+use ringlog_base::batch::ValidatedBatch;
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp, TopicIdPartition};
+use ringlog_machines::partition::{Isolation, OffsetSpec};
+use ringlog_runtime::io::{Accepted, OneshotSender};
+use ringlog_storage::log::CheckpointEntry;
 
 /// What a shard has to say for the checkpoint files of each log directory, by its place in
 /// `log.dirs`.

@@ -4,11 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_machines::metadata::Endpoint;
+use ringlog_runtime::io::Notify;
+
 use super::core::{Core, Shard};
 use super::error::ShardError;
 use super::items::ServerEvent;
-use crate::io::Notify;
-use crate::metadata::Endpoint;
 
 #[derive(Default)]
 pub(in crate::shard) struct Lifecycle {

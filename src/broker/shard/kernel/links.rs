@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use futures_lite::future;
 use kafka_protocol::protocol::Request;
+use ringlog_base::types::NodeId;
+use ringlog_clients::client::Connection;
+use ringlog_runtime::io::{Notify, OneshotReceiver, OneshotSender, Reactor, Task, oneshot};
 
 use super::broker_connection::BrokerCallError;
 use super::core::Core;
-use crate::client::Connection;
-use crate::io::{Notify, OneshotReceiver, OneshotSender, Reactor, Task, oneshot};
-use crate::types::NodeId;
 
 /// The connections of one shard to one broker, for one API.
 const CONNECTIONS_MAX: usize = 4;

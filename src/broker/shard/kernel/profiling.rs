@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use ringlog_base::types::Monotonic;
+
 use super::core::Shard;
 use crate::profile::{Kept, KeptDelay, Recorder, WindowFilter, WindowId, WindowPart};
-use crate::types::Monotonic;
 
 /// The calls to all shards return `None` when the broker stops.
 impl Shard {

@@ -3,22 +3,22 @@
 use std::future::Future;
 use std::time::Duration;
 
+use ringlog_base::metrics::StageClock;
+use ringlog_base::types::{
+    ErrorCode, KafkaErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp, TopicIdPartition,
+};
+use ringlog_control::controller::{
+    AlterConfigs, AlterResult, CreatePartitions, CreatePartitionsResult, CreateTopicResult,
+    CreateTopics, DeleteTopicResult, DeleteTopics,
+};
+pub use ringlog_machines::partition::ProduceOutcome;
+use ringlog_storage::log_state::ProducerEntry;
+
 use super::core::Shard;
 use super::items::{DeleteRecordsItem, EpochEndItem, ListOffsetsItem, OffsetResult, ProduceItem};
 use super::replicas::delete_records::DEFAULT_TIMEOUT;
 use super::replicas::leader_epochs::EpochEnd;
 use super::replicas::produce_entry::ProduceEntries;
-use crate::controller::{
-    AlterConfigs, AlterResult, CreatePartitions, CreatePartitionsResult, CreateTopicResult,
-    CreateTopics, DeleteTopicResult, DeleteTopics,
-};
-use crate::log_state::ProducerEntry;
-use crate::metrics::StageClock;
-use crate::types::{
-    ErrorCode, KafkaErrorCode, LeaderEpoch, Offset, ProducerId, Timestamp, TopicIdPartition,
-};
-
-pub use crate::partition::ProduceOutcome;
 
 impl Shard {
     /// Appends batches to many partitions, wherever they are. They are on their way, in order, when

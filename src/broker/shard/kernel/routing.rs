@@ -7,9 +7,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::types::{Monotonic, ShardId, TopicIdPartition};
+
 use super::calls::ShardMoves;
 use super::core::{Core, Shard};
-use crate::types::{Monotonic, ShardId, TopicIdPartition};
 
 /// A route from here on is the index of a held partition. It stands for that partition's owner at
 /// the end of the move, which is not known before: any partition may drop out of its group.

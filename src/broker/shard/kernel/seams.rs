@@ -2,6 +2,13 @@
 
 use std::rc::Rc;
 
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
+use ringlog_control::controller::ClusterRequest;
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_runtime::io::Boxed;
+use ringlog_storage::log_state::TransactionStatus;
+
 use super::calls::ReplyTo;
 use super::core::{Core, Shard};
 use super::history::History;
@@ -9,12 +16,6 @@ use super::metadata::control::Decided;
 use super::replicas::append::Rejection;
 use super::replicas::enlistment::Enlistment;
 use super::replicas::replica::Replica;
-use crate::batch::TransactionMarker;
-use crate::controller::ClusterRequest;
-use crate::io::Boxed;
-use crate::log_state::TransactionStatus;
-use crate::metadata::MetadataImage;
-use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 pub(in crate::shard) type Outcome<'a, T> = Boxed<'a, Result<T, KafkaErrorCode>>;
 

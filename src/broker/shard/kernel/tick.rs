@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::metrics::Distribution;
+use ringlog_base::types::{Monotonic, ShardId};
 
 use super::core::Core;
-use crate::metrics::Distribution;
 use crate::profile::TICK_INTERVAL;
-use crate::types::{Monotonic, ShardId};
 
 /// The interval of shard 0 while it is idle.
 const IDLE_INTERVAL: Duration = Duration::from_millis(250);

@@ -4,14 +4,17 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use super::round::{Problems, Round};
-use super::source::{SourceError, call};
-use crate::controller::{MirrorStep, SECURITY_NAME_SIZE_MAX};
-use crate::protocol::messages::DescribeAclsRequest;
-use crate::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
-use crate::security::acl::{
+use ringlog_base::protocol::messages::DescribeAclsRequest;
+use ringlog_base::protocol::messages::describe_acls_response::{
+    AclDescription, DescribeAclsResource,
+};
+use ringlog_control::controller::{MirrorStep, SECURITY_NAME_SIZE_MAX};
+use ringlog_settings::security::acl::{
     Acl, AclOperation, AddressRange, PatternType, Permission, ResourceType,
 };
+
+use super::round::{Problems, Round};
+use super::source::{SourceError, call};
 
 const ACLS_PER_STEP: usize = 500;
 

@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::{
+    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
+};
+use ringlog_base::protocol::mirror::{
+    BrokerReport, CommitReport, MirrorQuery, MirrorUpdate, MirroredCommit, SupervisorReport, TAG,
+};
+use ringlog_base::types::{CopyStatus, KafkaErrorCode, NodeId, TopicIdPartition};
+use ringlog_clients::client::Connection;
+use ringlog_control::controller::MirrorRejection;
 use serde::de::DeserializeOwned;
 
 use super::source::call;
 use super::supervisor::{Supervisor, mirror_report};
-use crate::client::Connection;
-use crate::controller::MirrorRejection;
-use crate::protocol::messages::{
-    AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest,
-};
-use crate::protocol::mirror::{
-    BrokerReport, CommitReport, MirrorQuery, MirrorUpdate, MirroredCommit, SupervisorReport, TAG,
-};
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Shard;
 use crate::shard::kernel::features::Feature;
-use crate::types::{CopyStatus, KafkaErrorCode, NodeId, TopicIdPartition};
 
 const REPORT_TIME_MAX: Duration = Duration::from_secs(3);
 

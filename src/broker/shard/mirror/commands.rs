@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::round::{Followed, Round};
-use super::source::SourceError;
-use crate::controller::{
+use ringlog_base::protocol::mirror::{MirrorAction, MirrorCommand};
+use ringlog_base::types::{KafkaErrorCode, MirrorPhase, MirrorStop, TopicIdPartition};
+use ringlog_control::controller::{
     ClusterReply, ClusterRequest, MirrorChange, MirrorRejection, MirrorRequest, MirrorStep,
 };
-use crate::metadata::MirrorImage;
-use crate::protocol::mirror::{MirrorAction, MirrorCommand};
+use ringlog_machines::metadata::MirrorImage;
+
+use super::round::{Followed, Round};
+use super::source::SourceError;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{KafkaErrorCode, MirrorPhase, MirrorStop, TopicIdPartition};
 
 /// How long a command may check the source. Clients wait 30 s by default.
 pub(super) const CHECK_TIME_MAX: Duration = Duration::from_secs(20);

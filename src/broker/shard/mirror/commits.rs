@@ -14,20 +14,21 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::messages::DescribeProducersRequest;
+use ringlog_base::protocol::messages::describe_producers_response::ProducerState;
+use ringlog_base::protocol::messages::describe_transactions_response::TransactionState;
+use ringlog_base::types::{
+    CopyState, CopyStatus, Offset, ProducerEpoch, ProducerId, Release, SourceCommit, Timestamp,
+    TopicId, TopicIdPartition, TopicPartition,
+};
+use ringlog_control::controller::MirrorRejection;
+use ringlog_machines::metadata::MetadataImage;
+
 use super::commands::CHECK_TIME_MAX;
 use super::listing::Lookup;
 use super::round::{REPORTED_MAX, Round};
 use super::source::SourceError;
-use crate::controller::MirrorRejection;
-use crate::metadata::MetadataImage;
-use crate::protocol::messages::DescribeProducersRequest;
-use crate::protocol::messages::describe_producers_response::ProducerState;
-use crate::protocol::messages::describe_transactions_response::TransactionState;
 use crate::shard::kernel::core::Shard;
-use crate::types::{
-    CopyState, CopyStatus, Offset, ProducerEpoch, ProducerId, Release, SourceCommit, Timestamp,
-    TopicId, TopicIdPartition, TopicPartition,
-};
 
 /// The latest commits that one promotion records, and the bytes of each transactional ID.
 const COMMITS_MAX: usize = 5000;

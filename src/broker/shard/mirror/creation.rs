@@ -1,16 +1,17 @@
 //! Checks that a source can be copied, and creates or changes its mirror.
 
+use ringlog_base::protocol::mirror::{MirrorSpec, MirrorStart};
+use ringlog_base::types::{NodeId, Offset, TopicId, TopicIdPartition};
+use ringlog_control::controller::{MirrorChange, MirrorRejection, check_mirror_spec};
+use ringlog_machines::metadata::TopicSelection;
+use ringlog_settings::config::Overrides;
+
 use super::commands::{CHECK_TIME_MAX, OPTIONAL_TIME_MAX, change_mirror};
 use super::listing::{Listing, Lookup};
 use super::round::Round;
 use super::source::{FETCH_BY_NAME, Source, SourceError, fetch_version};
 use super::topics::{TOPICS_PER_REQUEST, check_loop};
-use crate::config::Overrides;
-use crate::controller::{MirrorChange, MirrorRejection, check_mirror_spec};
-use crate::metadata::TopicSelection;
-use crate::protocol::mirror::{MirrorSpec, MirrorStart};
 use crate::shard::kernel::core::Shard;
-use crate::types::{NodeId, Offset, TopicId, TopicIdPartition};
 
 impl Shard {
     pub(super) async fn create_mirror(

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::metrics::{MirrorMetrics, mirrors_text};
+use ringlog_base::metrics::{MirrorMetrics, mirrors_text};
+use ringlog_base::types::MirrorPhase;
+
 use crate::shard::kernel::core::Shard;
-use crate::types::MirrorPhase;
 
 impl Shard {
     /// Returns the samples of every mirror that is not promoted, in Prometheus's text format.

@@ -2,22 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use super::settings::{self, SourceSettings};
-use super::source::{Source, SourceError, call};
-use crate::metadata::{ConfigResourceType, GROUP_METADATA_TOPIC, can_be_mirrored};
-use crate::protocol::messages::describe_configs_request::DescribeConfigsResource;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::metadata_response::MetadataResponseTopic;
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_base::protocol::messages::metadata_response::MetadataResponseTopic;
+use ringlog_base::protocol::messages::{
     DescribeConfigsRequest, ListOffsetsRequest, ListPartitionReassignmentsRequest, MetadataRequest,
     TopicName,
 };
-use crate::protocol::mirror::{MirrorOrigin, MirrorQuery, TAG};
-use crate::protocol::{StrBytes, from_uuid};
-use crate::types::{
+use ringlog_base::protocol::mirror::{MirrorOrigin, MirrorQuery, TAG};
+use ringlog_base::protocol::{StrBytes, from_uuid};
+use ringlog_base::types::{
     KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicId, TopicPartition,
 };
+use ringlog_machines::metadata::{ConfigResourceType, GROUP_METADATA_TOPIC, can_be_mirrored};
+
+use super::settings::{self, SourceSettings};
+use super::source::{Source, SourceError, call};
 
 /// The names that are matched with a pattern before other tasks may run.
 const NAMES_PER_STEP: usize = 64;

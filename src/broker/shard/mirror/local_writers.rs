@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::controller::MirrorRejection;
-use crate::coordinator::transactions::{TransactionCall, TransactionResponse};
-use crate::metadata::TRANSACTION_STATE_TOPIC;
-use crate::protocol::StrBytes;
-use crate::protocol::mirror::{LocalWriters, MirrorUpdate};
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::mirror::{LocalWriters, MirrorUpdate};
+use ringlog_base::types::{KafkaErrorCode, NodeId, TopicIdPartition};
+use ringlog_control::controller::MirrorRejection;
+use ringlog_machines::coordinator::transactions::{TransactionCall, TransactionResponse};
+use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
+
 use crate::shard::kernel::core::Shard;
-use crate::types::{KafkaErrorCode, NodeId, TopicIdPartition};
 
 impl Shard {
     /// Succeeds once no coordinator can still commit the records of a read-only partition.

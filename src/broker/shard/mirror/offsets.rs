@@ -3,16 +3,21 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::mirror::{
+    CommitReport, MirroredCommit, MirroredOffset, UncopiedOffset,
+};
+use ringlog_base::types::{
+    CopyState, CopyStatus, KafkaErrorCode, NodeId, TopicId, TopicIdPartition,
+};
+use ringlog_control::controller::MirrorRejection;
+use ringlog_machines::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse};
+use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
+
 use super::listing::DescribedTopic;
 use super::round::{Problems, REPORTED_MAX, Round};
 use super::source_groups::{OFFSET_SIZE, SourceGroups, SourceOffset};
-use crate::controller::MirrorRejection;
-use crate::coordinator::groups::{Client, GroupCall, GroupRequest, GroupResponse};
-use crate::metadata::GROUP_METADATA_TOPIC;
-use crate::protocol::StrBytes;
-use crate::protocol::mirror::{CommitReport, MirroredCommit, MirroredOffset, UncopiedOffset};
 use crate::shard::kernel::core::Shard;
-use crate::types::{CopyState, CopyStatus, KafkaErrorCode, NodeId, TopicId, TopicIdPartition};
 
 /// A request to a coordinator's broker is closed once it has this estimated size.
 const COMMIT_SIZE: usize = 256 << 10;

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_control::controller::MirrorRejection;
+
 use super::commands::OPTIONAL_TIME_MAX;
 use super::round::REPORTED_MAX;
 use super::source::SourceError;
-use crate::controller::MirrorRejection;
 use crate::shard::kernel::core::Shard;
 
 impl Shard {

@@ -6,13 +6,14 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::types::{CopyState, KafkaErrorCode, SourceCommit, TopicPartition};
+use ringlog_control::controller::{MirrorRejection, MirrorStep};
+
 use super::listing::Lookup;
 use super::round::{Followed, Problems, Round};
 use super::rules::{self, Ends, Statuses};
 use super::source::SourceError;
 use super::status::partition_view;
-use crate::controller::{MirrorRejection, MirrorStep};
-use crate::types::{CopyState, KafkaErrorCode, SourceCommit, TopicPartition};
 
 /// The groups that a rejection names.
 const NAMED_GROUPS_MAX: usize = 20;

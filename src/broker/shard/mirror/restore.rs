@@ -4,9 +4,9 @@
 //! copy of the files has another creation time, and a copy of the volume another disk. A snapshot
 //! that is rolled back in place has neither, and only a log with a later leader epoch reveals it.
 
+use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use serde::{Deserialize, Serialize};
 
-use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use crate::shard::kernel::core::Core;
 
 const FILE: &str = "ringlog-mirror-origin";

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use regex_lite::Regex;
+use ringlog_base::protocol::mirror::{SupervisorReport, UncopiedOffset};
+use ringlog_base::types::NodeId;
+use ringlog_control::controller::{MirrorRejection, MirrorStep};
+use ringlog_machines::metadata::{MirrorImage, TopicSelection, mirror_pattern};
 
 use super::commands::submit_mirror_step;
 use super::listing::Listing;
 use super::source::{Source, SourceError};
-use crate::controller::{MirrorRejection, MirrorStep};
-use crate::metadata::{MirrorImage, TopicSelection, mirror_pattern};
-use crate::protocol::mirror::{SupervisorReport, UncopiedOffset};
 use crate::shard::kernel::core::Shard;
-use crate::types::NodeId;
 
 /// The length of each list in a report.
 pub(super) const REPORTED_MAX: usize = 100;

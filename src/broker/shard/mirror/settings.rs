@@ -3,8 +3,8 @@
 //! Those that describe a cluster are left out: placement, throttles, flushing, tiering, unclean
 //! elections and `min.insync.replicas`.
 
-use crate::config::Overrides;
-use crate::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ringlog_base::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use ringlog_settings::config::Overrides;
 
 const TIMESTAMP_BEFORE: &str = "message.timestamp.before.max.ms";
 const TIMESTAMP_AFTER: &str = "message.timestamp.after.max.ms";

@@ -7,16 +7,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
-
-use crate::client::{
+use ringlog_base::protocol::messages::MetadataRequest;
+use ringlog_base::protocol::{Api, MirrorSpec};
+use ringlog_base::types::{KafkaErrorCode, MirrorStop, NodeId};
+use ringlog_clients::client::{
     BrokerAddress, Client, ClientError, ClientOptions, ClientProperties, ClientRole,
     ClientSecurity, Connection,
 };
-use crate::metadata::MirrorImage;
-use crate::protocol::messages::MetadataRequest;
-use crate::protocol::{Api, MirrorSpec};
+use ringlog_machines::metadata::MirrorImage;
+
 use crate::shard::kernel::core::Core;
-use crate::types::{KafkaErrorCode, MirrorStop, NodeId};
 
 const FILE_SIZE_MAX: usize = 1 << 20;
 

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::messages::list_groups_response::ListedGroup;
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
+use ringlog_base::types::{NodeId, Offset, TopicPartition};
+
 use super::round::{Problems, REPORTED_MAX, Round};
 use super::source::{GROUPS_PER_ROUND_TRIP, SourceError, call};
-use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
-use crate::types::{NodeId, Offset, TopicPartition};
 
 /// The first version of OffsetFetch that takes a list of groups (KIP-709).
 const BATCHED_VERSION: i16 = 8;

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::listing::{Listing, check_leader, wire};
-use super::source::{Source, SourceError, call};
-use crate::protocol::messages::describe_producers_request::TopicRequest;
-use crate::protocol::messages::describe_producers_response::ProducerState;
-use crate::protocol::messages::describe_transactions_response::TransactionState;
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::describe_producers_request::TopicRequest;
+use ringlog_base::protocol::messages::describe_producers_response::ProducerState;
+use ringlog_base::protocol::messages::describe_transactions_response::TransactionState;
+use ringlog_base::protocol::messages::{
     DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest,
 };
-use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, ProducerId, TopicPartition};
+use ringlog_base::types::{KafkaErrorCode, NodeId, PartitionIndex, ProducerId, TopicPartition};
+
+use super::listing::{Listing, check_leader, wire};
+use super::source::{Source, SourceError, call};
 
 /// The partitions of one DescribeProducers request. A response has no size limit, so a request
 /// that fails is repeated with an eighth of them.

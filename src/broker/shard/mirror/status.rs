@@ -1,12 +1,13 @@
 //! Describes the cluster's mirrors.
 
+use ringlog_base::protocol::mirror::{MirrorOrigin, MirrorPartitionView, MirrorView};
+use ringlog_base::types::{CopyState, CopyStatus, MirrorPhase, TopicIdPartition};
+use ringlog_machines::metadata::{MetadataImage, MirrorImage};
+
 use super::brokers::Reports;
 use super::restore::{COMPARING, RESTORED};
 use super::round::Problems;
-use crate::metadata::{MetadataImage, MirrorImage};
-use crate::protocol::mirror::{MirrorOrigin, MirrorPartitionView, MirrorView};
 use crate::shard::kernel::core::Shard;
-use crate::types::{CopyState, CopyStatus, MirrorPhase, TopicIdPartition};
 
 impl Shard {
     pub(crate) async fn describe_mirrors(&self) -> Vec<MirrorView> {

@@ -8,6 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::protocol::mirror::{BrokerReport, SupervisorReport};
+use ringlog_base::types::{CopyState, MirrorPhase, Monotonic, NodeId};
+use ringlog_clients::client::Connection;
+use ringlog_control::controller::{MirrorChange, MirrorRejection, MirrorStep, SealedMirror};
+use ringlog_machines::metadata::MirrorImage;
+use ringlog_runtime::io::Notify;
 
 use super::commands::change_mirror;
 use super::copy::copy_statuses;
@@ -15,14 +21,8 @@ use super::restore;
 use super::round::{Followed, Problems, Round};
 use super::rules::Statuses;
 use super::source::{Source, SourceError};
-use crate::client::Connection;
-use crate::controller::{MirrorChange, MirrorRejection, MirrorStep, SealedMirror};
-use crate::io::Notify;
-use crate::metadata::MirrorImage;
-use crate::protocol::mirror::{BrokerReport, SupervisorReport};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
-use crate::types::{CopyState, MirrorPhase, Monotonic, NodeId};
 
 /// The default pause between two rounds.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);

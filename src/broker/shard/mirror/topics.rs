@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::mirror::MirrorOrigin;
+use ringlog_base::types::{MirrorStop, NodeId, Release, TopicId};
+use ringlog_clients::client::BrokerAddress;
+use ringlog_control::controller::{MirrorRejection, MirrorStep};
+use ringlog_machines::metadata::ConfigResource;
+use ringlog_settings::config::Overrides;
+
 use super::listing::DescribedTopic;
 use super::round::{Problems, Round};
-use crate::client::BrokerAddress;
-use crate::config::Overrides;
-use crate::controller::{MirrorRejection, MirrorStep};
-use crate::metadata::ConfigResource;
-use crate::protocol::mirror::MirrorOrigin;
-use crate::types::{MirrorStop, NodeId, Release, TopicId};
 
 pub(super) const TOPICS_PER_REQUEST: usize = 200;
 

@@ -1,12 +1,13 @@
 //! Resumes a mirror with waivers for single partitions, and says which offsets they give up.
 
+use ringlog_base::protocol::mirror::ResumedPartitions;
+use ringlog_base::types::{PartitionIndex, TopicIdPartition, TopicPartition};
+use ringlog_control::controller::{MirrorChange, MirrorRejection};
+
 use super::commands::{CHECK_TIME_MAX, change_mirror};
 use super::listing::Lookup;
 use super::round::{Followed, Round};
 use super::source::SourceError;
-use crate::controller::{MirrorChange, MirrorRejection};
-use crate::protocol::mirror::ResumedPartitions;
-use crate::types::{PartitionIndex, TopicIdPartition, TopicPartition};
 
 impl Followed {
     /// Returns a sentence about each skip.

@@ -1,13 +1,14 @@
 //! Keeps mirrored topics read-only for everybody but their mirror.
 
-use crate::batch::TransactionMarker;
-use crate::log_state::TransactionStatus;
-use crate::metadata::MetadataImage;
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::types::{KafkaErrorCode, MirrorPhase, TopicId};
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_storage::log_state::TransactionStatus;
+
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::append::Rejection;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::seams::SoleWriter;
-use crate::types::{KafkaErrorCode, MirrorPhase, TopicId};
 
 const MIRRORED: Rejection = (
     KafkaErrorCode::POLICY_VIOLATION,

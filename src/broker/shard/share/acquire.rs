@@ -4,18 +4,18 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use ringlog_base::types::{Offset, ShardId, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::share_partition::{Acquisition, Lock, SharePartition};
 
 use super::message::{AcquireQuery, Acquired, AcquiredRecords, Capacity};
 use super::read::{Batch, Found, View, has_bytes};
 use super::registry::{self, Hosted, HostedState, Shares, Waiter, Watcher, limits_of};
-use crate::coordinator::Failure;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::fetch::partition_reads::count_bytes;
 use crate::shard::kernel::fetch::query::DeferredRange;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::share_partition::{Acquisition, Lock, SharePartition};
-use crate::types::{Offset, ShardId, TopicIdPartition};
 
 /// The most reads and batches that one acquisition visits in a partition. A long aborted
 /// transaction is skipped over several of them, so that it does not block the shard.

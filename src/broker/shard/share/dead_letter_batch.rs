@@ -1,13 +1,12 @@
 //! Builds a record batch for a dead-letter topic, with Kafka's context headers.
 
 use bytes::Bytes;
-
-use crate::batch::{
+use ringlog_base::batch::{
     BatchBuilder, BatchError, BatchOptions, BatchView, Codec, DECOMPRESSED_SIZE_MAX, Decompressor,
     Header, Record, RecordIter,
 };
-use crate::share_partition::DeadRange;
-use crate::types::{Offset, PartitionIndex, Timestamp};
+use ringlog_base::types::{Offset, PartitionIndex, Timestamp};
+use ringlog_machines::share_partition::DeadRange;
 
 /// Bytes of a batch with more than one record.
 const BATCH_SIZE_MAX: usize = 1 << 20;

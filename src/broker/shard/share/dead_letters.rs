@@ -11,21 +11,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::batch::{Decompressor, ProduceLimits, ValidatedBatch, validate_within};
+use ringlog_base::metrics::{ShardCounter, StageClock};
+use ringlog_base::protocol::messages::ProduceRequest;
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::to_uuid;
+use ringlog_base::types::{
+    KafkaErrorCode, Monotonic, NodeId, Offset, PartitionIndex, TopicIdPartition,
+};
+use ringlog_clients::client::Connection;
+use ringlog_control::controller::{CreateTopics, NewTopic};
+use ringlog_machines::share_partition::DeadRange;
+use ringlog_runtime::io::{Reactor, Semaphore};
+use ringlog_settings::config::DeadLetterTopic;
+use ringlog_storage::log::ReadRequest;
 
 use super::dead_letter_batch::{Context, Form, Originals, build};
 use super::registry::{Hosted, HostedState, Shares, lead};
 use super::scrape::REFRESH_AGE;
 use super::{persist, read};
-use crate::batch::{Decompressor, ProduceLimits, ValidatedBatch, validate_within};
-use crate::client::Connection;
-use crate::config::DeadLetterTopic;
-use crate::controller::{CreateTopics, NewTopic};
-use crate::io::{Reactor, Semaphore};
-use crate::log::ReadRequest;
-use crate::metrics::{ShardCounter, StageClock};
-use crate::protocol::messages::ProduceRequest;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::to_uuid;
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
@@ -34,8 +38,6 @@ use crate::shard::kernel::items::ProduceItem;
 use crate::shard::kernel::links::{LinkCall, Links};
 use crate::shard::kernel::metadata::state::TopicView;
 use crate::shard::kernel::replicas::produce_entry::ProduceEntries;
-use crate::share_partition::DeadRange;
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, PartitionIndex, TopicIdPartition};
 
 /// The batches that a shard builds or writes at a time.
 const WRITES_MAX: usize = 8;

@@ -3,19 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
+use ringlog_base::types::{Offset, PartitionIndex, TopicIdPartition};
+use ringlog_clients::client::Connection;
+use ringlog_machines::partition::{Isolation, OffsetSpec};
+use ringlog_runtime::io::Reactor;
+
 use super::registry::Shares;
-use crate::client::Connection;
-use crate::io::Reactor;
-use crate::partition::{Isolation, OffsetSpec};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Shard;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::items::ListOffsetsItem;
 use crate::shard::kernel::links::LinkCall;
-use crate::types::{Offset, PartitionIndex, TopicIdPartition};
 
 const LIST_OFFSETS_VERSION: i16 = 7;
 const LATEST_TIMESTAMP: i64 = -1;

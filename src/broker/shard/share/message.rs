@@ -4,17 +4,17 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringlog_base::types::{ShardId, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::share_partition::{Acknowledgement, AcquiredRange, Holder, SessionEnd};
+use ringlog_settings::config::ShareGroupSettings;
 
 use super::persist;
 use super::registry::{self, Shares, Watcher};
 use super::watch::SessionWatch;
-use crate::config::ShareGroupSettings;
-use crate::coordinator::Failure;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::fetch::query::DeferredRange;
-use crate::share_partition::{Acknowledgement, AcquiredRange, Holder, SessionEnd};
-use crate::types::{ShardId, TopicIdPartition};
 
 /// A message without a reply.
 pub(in crate::shard) enum ShareNotice {

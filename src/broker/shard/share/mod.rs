@@ -1,4 +1,5 @@
-//! Runs the [share partitions](crate::share_partition) of the partitions that a shard leads.
+//! Runs the [share partitions](ringlog_machines::share_partition) of the partitions that a shard
+//! leads.
 //!
 //! | File | Runs on | Contents |
 //! |---|---|---|

@@ -7,22 +7,23 @@ use std::cell::{Cell, RefCell};
 use std::mem::take;
 use std::rc::Rc;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{KafkaErrorCode, Offset, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::share::{ShareState, StateBatch};
+use ringlog_machines::partition::{Isolation, OffsetSpec};
+use ringlog_machines::share_partition::{
+    Acknowledgement, Limits, RecordState, SharePartition, StoredRange, StoredState,
+};
+use ringlog_settings::config::ShareOffsetReset;
+
 use super::dead_letters;
 use super::message::AcknowledgeItem;
 use super::registry::{self, Hosted, HostedState, limits_of};
-use crate::config::ShareOffsetReset;
-use crate::coordinator::Failure;
-use crate::coordinator::share::{ShareState, StateBatch};
-use crate::metrics::ShardCounter;
-use crate::partition::{Isolation, OffsetSpec};
 use crate::shard::coordinators::share_states::share_group_settings;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::items::ListOffsetsItem;
-use crate::share_partition::{
-    Acknowledgement, Limits, RecordState, SharePartition, StoredRange, StoredState,
-};
-use crate::types::{KafkaErrorCode, Offset, TopicIdPartition};
 
 type Acknowledged = Vec<Result<(), Failure>>;
 

@@ -6,20 +6,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::registry::{Hosted, Shares};
-use crate::batch::{BatchHeader, HEADER_SIZE};
-use crate::io::Permit;
-use crate::log::{
+use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
+use ringlog_runtime::io::Permit;
+use ringlog_storage::log::{
     COLD_READ_SIZE, COLD_READ_SIZE_MIN, Log, LogError, ReadBatches, ReadOutcome, ReadRequest,
 };
-use crate::log_state::AbortedTransaction;
+use ringlog_storage::log_state::AbortedTransaction;
+
+use super::registry::{Hosted, Shares};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::fetch::partition_reads::{Source, read_in_turn};
 use crate::shard::kernel::fetch::ranges::copied;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
-use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 
 /// Bytes of a shard's read-ahead buffers for one log directory. Further share partitions wait.
 pub(super) const READ_AHEAD_MEMORY_SIZE: usize = 32 << 20;
@@ -380,8 +380,9 @@ pub(super) fn has_bytes(log: &Log, offsets: Range<Offset>, size: usize) -> bool 
 
 #[cfg(test)]
 mod tests {
+    use ringlog_runtime::io::Semaphore;
+
     use super::*;
-    use crate::io::Semaphore;
 
     /// Returns whether a buffer that has been idle for `seconds` is kept.
     fn is_kept(seconds: u64, is_used: bool, is_memory_wanted: bool) -> bool {

@@ -8,6 +8,16 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ringlog_base::metrics::ShareCounts;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, ShardId, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::coordinator::share::SharePartitionKey;
+use ringlog_machines::partition::Isolation;
+use ringlog_machines::share_partition::{Holder, Limits, SessionEnd, SharePartition};
+use ringlog_runtime::io::Notify;
+use ringlog_settings::config::ShareGroupSettings;
+
 use super::dead_letters::{self, DeadLetters, WriterState};
 use super::end_offsets::EndOffsetCall;
 use super::message::ShareNotice;
@@ -15,21 +25,12 @@ use super::persist::{self, Confirmation};
 use super::read::{self, READ_AHEAD_MEMORY_SIZE, Reader};
 use super::session::{SessionTable, Wakeups};
 use super::watch::SessionWatch;
-use crate::config::ShareGroupSettings;
-use crate::coordinator::Failure;
-use crate::coordinator::share::SharePartitionKey;
-use crate::io::Notify;
-use crate::metrics::ShareCounts;
-use crate::partition::Isolation;
-use crate::protocol::StrBytes;
 use crate::shard::coordinators::share_states::share_group_settings;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::hanging_disk::DirectoryPermits;
 use crate::shard::kernel::links::Links;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::share_partition::{Holder, Limits, SessionEnd, SharePartition};
-use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, ShardId, TopicIdPartition};
 
 /// The most share partitions on one shard. Idle ones are unloaded to stay below it.
 const SHARE_PARTITIONS_MAX: usize = 10_000;

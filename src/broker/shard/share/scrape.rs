@@ -4,9 +4,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::{ShardCounter, ShardGauge, SharePartitionMetrics, ShareScrape};
+
 use super::persist;
 use super::registry::{Hosted, Shares, lead};
-use crate::metrics::{ShardCounter, ShardGauge, SharePartitionMetrics, ShareScrape};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::gauges::gauge;

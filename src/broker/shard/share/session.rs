@@ -6,19 +6,20 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
+use ringlog_base::types::{KafkaErrorCode, ShardId, TopicIdPartition};
+use ringlog_machines::coordinator::Failure;
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_machines::share_partition::{
+    Acknowledgement, Holder, SessionEnd, SessionIds, SessionKey, SessionRequest, ShareSessions,
+};
+use ringlog_runtime::io::Notify;
+
 use super::message::{self, AcknowledgeItem, AcquireQuery, AcquireTerms, Acquired, ShareNotice};
 use super::registry::{Shares, Waiter, Watcher};
 use super::watch::SessionWatch;
 use super::{acquire, persist};
-use crate::coordinator::Failure;
-use crate::io::Notify;
-use crate::metadata::MetadataImage;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
-use crate::share_partition::{
-    Acknowledgement, Holder, SessionEnd, SessionIds, SessionKey, SessionRequest, ShareSessions,
-};
-use crate::types::{KafkaErrorCode, ShardId, TopicIdPartition};
 
 /// The sessions of all shards. A member that reconnects may arrive on any shard, and must replace
 /// its earlier session there.

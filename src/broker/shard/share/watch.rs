@@ -10,8 +10,9 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use ringlog_base::types::{ShardId, TopicId, TopicIdPartition};
+
 use super::registry::Waiter;
-use crate::types::{ShardId, TopicId, TopicIdPartition};
 
 const FIRST_PARTITION: TopicIdPartition = TopicIdPartition {
     topic_id: TopicId([0; 16]),

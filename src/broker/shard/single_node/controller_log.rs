@@ -6,20 +6,22 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::latest_epoch;
-use super::metadata_log::MetadataLog;
-use crate::controller::{
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Release};
+use ringlog_control::controller::{
     ClusterReply, ClusterRequest, ConfigAlteration, Controller, ControllerRequest,
     ControllerResponse, DirectorySpace, LogsAhead, MirrorRejection, MirrorRequest,
     RECORDS_PER_REQUEST_MAX, SecurityRequest, bootstrap_records_at,
 };
-use crate::io::Notify;
-use crate::log::LogError;
-use crate::metadata::{
+use ringlog_machines::metadata::{
     AnyRecord, CLIENT_METRICS_RESOURCE_TYPE, ConfigResource, ConfigResourceType,
     GROUP_METADATA_TOPIC, GROUP_RESOURCE_TYPE, MetadataDelta, MetadataImage, MetadataRecord,
     SHARE_GROUP_STATE_TOPIC, SecurityRecord, is_internal_topic,
 };
+use ringlog_runtime::io::Notify;
+use ringlog_storage::log::LogError;
+
+use super::latest_epoch;
+use super::metadata_log::MetadataLog;
 use crate::shard::kernel::broken_promise::BrokenPromise;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::Core;
@@ -28,7 +30,6 @@ use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::metadata::control::{Decided, Settling};
 use crate::shard::kernel::metadata::descriptors::{coordinator_partitions_left, partitions_left};
 use crate::shard::kernel::metadata::log_work;
-use crate::types::{KafkaErrorCode, LeaderEpoch, Release};
 
 /// Bytes of the records of one request, hence of one batch of the metadata log: what one read of it
 /// at a start must hold. Kafka's is 8 MiB too (`MAX_BATCH_SIZE_BYTES`).

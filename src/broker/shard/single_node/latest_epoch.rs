@@ -8,8 +8,9 @@
 
 use std::rc::Rc;
 
+use ringlog_base::types::LeaderEpoch;
+
 use crate::shard::kernel::core::Core;
-use crate::types::LeaderEpoch;
 
 /// A decimal number.
 const FILE: &str = "ringlog-leader-epoch";

@@ -8,19 +8,21 @@ use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use bytes::{Buf, Bytes};
-
-use crate::batch::{
+use ringlog_base::batch::{
     BatchBuilder, BatchIter, BatchOptions, CrcCheck, Decompressor, RecordIter, ValidatedBatch,
 };
-use crate::controller::Controller;
-use crate::io::{Notify, Reactor};
-use crate::log::{
+use ringlog_base::types::{LeaderEpoch, Offset, Release, TopicId, TopicPartition};
+use ringlog_control::controller::Controller;
+use ringlog_machines::metadata::{
+    AnyRecord, CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataRecord,
+};
+use ringlog_runtime::io::{Notify, Reactor};
+use ringlog_storage::log::{
     AppendPlan, BatchToAppend, Log, LogConfig, LogDirectory, LogError, OpenLog, ReadRequest,
 };
-use crate::metadata::{AnyRecord, CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataRecord};
+
 use crate::shard::kernel::directories::with_remedy;
 use crate::shard::kernel::error::ShardError;
-use crate::types::{LeaderEpoch, Offset, Release, TopicId, TopicPartition};
 
 /// Kafka's id of the metadata topic (`Uuid.METADATA_TOPIC_ID`).
 const METADATA_TOPIC_ID: TopicId = TopicId([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);

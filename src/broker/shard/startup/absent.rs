@@ -5,13 +5,14 @@ use std::io::{ErrorKind, Result};
 use std::path::Path;
 use std::sync::Arc;
 
+use ringlog_base::types::{TopicIdPartition, TopicPartition};
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_runtime::io::Disk;
+use ringlog_storage::log::{LogDirectory, extension, parse_segment_name};
+use ringlog_storage::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
+
 use super::survey::{Survey, own_partitions};
-use crate::io::Disk;
-use crate::log::{LogDirectory, extension, parse_segment_name};
-use crate::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
-use crate::metadata::MetadataImage;
 use crate::shard::kernel::core::Core;
-use crate::types::{TopicIdPartition, TopicPartition};
 
 const ABSENT_FILE_SIZE_MAX: usize = 64 << 20;
 
@@ -160,9 +161,10 @@ async fn withdraw_acceptances(
 
 #[cfg(test)]
 mod tests {
+    use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+    use ringlog_storage::log::move_by_entry;
+
     use super::*;
-    use crate::io::sim::{MachineId, SimOptions, Simulation};
-    use crate::log::move_by_entry;
 
     const HERE: MachineId = MachineId::FIRST;
 

@@ -6,9 +6,10 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use crate::io::Disk;
-use crate::metadata::{AnyRecord, SecurityRecord, encode_entry, split_entry};
-use crate::security::scram::{ITERATIONS_MIN, ScramCredential, ScramMechanism};
+use ringlog_machines::metadata::{AnyRecord, SecurityRecord, encode_entry, split_entry};
+use ringlog_runtime::io::Disk;
+use ringlog_settings::security::scram::{ITERATIONS_MIN, ScramCredential, ScramMechanism};
+
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 

@@ -3,10 +3,11 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
+use ringlog_runtime::io::Disk;
+use ringlog_storage::log_state::{FORMAT_VERSION, format_version};
+
 use super::takeover::KAFKAS_META_PROPERTIES;
-use crate::io::Disk;
-use crate::log_state::{FORMAT_VERSION, format_version};
-use crate::metadata::CLUSTER_METADATA_TOPIC;
 use crate::shard::kernel::error::ShardError;
 
 pub(super) const META_PROPERTIES: &str = "meta.properties";

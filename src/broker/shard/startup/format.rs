@@ -2,17 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
+use ringlog_base::types::Release;
+use ringlog_machines::metadata::SecurityRecord;
+use ringlog_runtime::io::{Boxed, Disk, Reactor};
+use ringlog_settings::config::BrokerConfig;
+use ringlog_storage::log_state::{FirstQuorum, MetaProperties};
+
 use super::bootstrap;
 use super::directory_format::{META_PROPERTIES, Origin, origin, read_meta_properties};
 use super::prepare::{self, DirectoryLocks, Purpose};
-use crate::config::BrokerConfig;
-use crate::io::{Boxed, Disk, Reactor};
-use crate::log_state::{FirstQuorum, MetaProperties};
-use crate::metadata::SecurityRecord;
 use crate::shard::kernel::core::Shard;
 use crate::shard::kernel::directories::METADATA_DIRECTORY;
 use crate::shard::kernel::error::ShardError;
-use crate::types::Release;
 
 /// The result of [`Shard::format_as`].
 pub struct FormatOutcome {

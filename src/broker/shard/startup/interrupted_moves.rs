@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use ringlog_base::types::{DirectoryId, TopicIdPartition, TopicPartition};
+use ringlog_storage::log::{LogDirectory, LogError};
+
 use super::identity::KnownTopics;
-use crate::log::{LogDirectory, LogError};
 use crate::shard::kernel::core::Core;
-use crate::types::{DirectoryId, TopicIdPartition, TopicPartition};
 
 /// A log that was renamed out of use so that its copy could take over.
 pub(super) struct MovedSource {

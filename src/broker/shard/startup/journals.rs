@@ -3,8 +3,9 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::config::FULL_BUDGET_SHARDS_MAX;
-use crate::log::JournalOptions;
+use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
+use ringlog_storage::log::JournalOptions;
+
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::directories::{DirectoryPlan, storage};
 use crate::shard::kernel::error::ShardError;

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::types::TopicIdPartition;
+use ringlog_machines::metadata::MetadataImage;
+
 use super::journals;
-use crate::metadata::MetadataImage;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::metadata::image::OpenedLogs;
 use crate::shard::kernel::replicas::{cleaner, verification};
-use crate::types::TopicIdPartition;
 
 pub(in crate::shard) async fn open_on_all_shards(
     core: &Rc<Core>,

@@ -6,20 +6,21 @@ use std::io::{Error, ErrorKind};
 use std::path::Path;
 use std::rc::Rc;
 
-use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};
-use super::offline::continue_without;
-use super::prepare::Purpose;
-use crate::config::BrokerConfig;
-use crate::io::{Disk, Reactor};
-use crate::log::{LogError, may_be_of_flush};
-use crate::log_state::{
+use ringlog_base::types::Release;
+use ringlog_runtime::io::{Disk, Reactor};
+use ringlog_settings::config::BrokerConfig;
+use ringlog_storage::log::{LogError, may_be_of_flush};
+use ringlog_storage::log_state::{
     CLUSTER_FORMAT_VERSION, FirstQuorum, MetaProperties, data_format_version, first_release,
     has_journal,
 };
+
+use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};
+use super::offline::continue_without;
+use super::prepare::Purpose;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::directories::METADATA_DIRECTORY;
 use crate::shard::kernel::error::ShardError;
-use crate::types::Release;
 
 /// The mode of a node. See the fields of `Prepared`.
 pub(in crate::shard) struct Membership {

@@ -1,6 +1,7 @@
 //! Decides whether an error in an open log directory ends the startup.
 
-use crate::log::{LogDirectory, LogError};
+use ringlog_storage::log::{LogDirectory, LogError};
+
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::directories::storage;
 use crate::shard::kernel::error::ShardError;

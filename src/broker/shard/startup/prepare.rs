@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use ringlog_base::types::{DirectoryId, Release, TopicId};
+use ringlog_runtime::io::{Caveat, Disk, DiskFacts, FileLock, Reactor, WriteCache};
+use ringlog_settings::config::BrokerConfig;
+use ringlog_storage::log::{LogDirectory, is_foreign_entry};
+use ringlog_storage::log_state::{FirstQuorum, MetaProperties};
+
 use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};
+pub(in crate::shard) use super::membership::raise_to_cluster_format;
 use super::membership::{self, Membership};
 use super::room;
 use super::takeover::{self, TakeOverError};
-use crate::config::BrokerConfig;
-use crate::io::{Caveat, Disk, DiskFacts, FileLock, Reactor, WriteCache};
-use crate::log::{LogDirectory, is_foreign_entry};
-use crate::log_state::{FirstQuorum, MetaProperties};
 use crate::shard::kernel::directories::{METADATA_DIRECTORY, PreparedDirectory};
 use crate::shard::kernel::error::ShardError;
-use crate::types::{DirectoryId, Release, TopicId};
-
-pub(in crate::shard) use super::membership::raise_to_cluster_format;
 
 const LOCK_FILE: &str = ".lock";
 

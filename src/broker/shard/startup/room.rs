@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::io::{Disk, DiskFacts};
-use crate::log::{
+use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
+use ringlog_runtime::io::{Disk, DiskFacts};
+use ringlog_storage::log::{
     LEADER_EPOCH_CHECKPOINT, RESERVE_FILE, extension, is_deleted_name, is_rewritten_file,
     may_be_of_flush, note_failed_flush, parse_segment_name,
 };
-use crate::metadata::CLUSTER_METADATA_TOPIC;
+
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::metadata::partition_file::parse_partition;
 
@@ -110,7 +111,7 @@ async fn remove_deleted(disk: &Disk, path: &Path) -> io::Result<Vec<PathBuf>> {
         let is_log = parse_partition(&entry.name).is_some() || entry.name == metadata_log;
         if entry.is_dir && is_deleted_name(&entry.name) {
             disk.remove_dir_all(&below).await?;
-        } else if entry.is_dir && is_log && !crate::log::is_foreign_entry(&entry.name) {
+        } else if entry.is_dir && is_log && !ringlog_storage::log::is_foreign_entry(&entry.name) {
             remove_matching(disk, &below, is_dropped).await?;
             logs.push(below);
         }

@@ -9,27 +9,28 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use super::identity::{Identity, KnownTopics};
-use super::interrupted_moves::MovedSource;
-use super::offline::continue_without;
-use crate::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
-use crate::log::{CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
-use crate::log::{
+use ringlog_base::types::{
+    DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition, TopicPartition,
+};
+use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
+use ringlog_runtime::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
+use ringlog_storage::log::{CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
+use ringlog_storage::log::{
     FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension, is_deleted_name,
     is_foreign_entry, is_future_name, move_by_entry, parse_moved_name, parse_segment_name,
 };
-use crate::log_state::encode_partition_metadata;
-use crate::log_state::journal::ABSENT_FILE;
-use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
+use ringlog_storage::log_state::encode_partition_metadata;
+use ringlog_storage::log_state::journal::ABSENT_FILE;
+
+use super::identity::{Identity, KnownTopics};
+use super::interrupted_moves::MovedSource;
+use super::offline::continue_without;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::directories::storage;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::metadata::partition_file::identify;
 use crate::shard::kernel::metadata::partition_file::parse_partition;
 use crate::shard::kernel::metadata::partition_file::read_metadata;
-use crate::types::{
-    DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition, TopicPartition,
-};
 
 /// What the name of a directory ends with that belongs to no partition (Kafka's name for it). It is
 /// kept: whoever is sure may remove it.

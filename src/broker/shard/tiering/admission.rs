@@ -2,11 +2,12 @@
 
 use std::sync::{Arc, Weak};
 
+use ringlog_base::types::DirectoryId;
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_storage::remote::{RemoteError, Roster, Store};
+
 use super::standing::{complete_image, tiered_topics};
-use crate::metadata::MetadataImage;
-use crate::remote::{RemoteError, Roster, Store};
 use crate::shard::kernel::core::Core;
-use crate::types::DirectoryId;
 
 /// Owned by the task on shard 0 that keeps the lease.
 pub(super) struct Admission {

@@ -7,22 +7,23 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use ringlog_base::batch::{BatchIter, CrcCheck, checksum};
+use ringlog_base::types::Offset;
+use ringlog_machines::metadata::ConfigResource;
+use ringlog_runtime::io::store::Lane;
+use ringlog_settings::config::{Overrides, allows_unclean_election};
+use ringlog_storage::log::LogError;
+use ringlog_storage::remote::{
+    Claim, Listing, Manifest, ManifestName, PartitionKeys, RemoteError, Term, read_manifest,
+    read_newest, superseded,
+};
+
 use super::download::Extent;
 use super::rules::{self, Inheritance, Rival, contradict};
 use super::session::{Failure, Leadership};
 use super::standing::require_no_copy;
 use super::state::{Tier, Tiering};
-use crate::batch::{BatchIter, CrcCheck, checksum};
-use crate::config::{Overrides, allows_unclean_election};
-use crate::io::store::Lane;
-use crate::log::LogError;
-use crate::metadata::ConfigResource;
-use crate::remote::{
-    Claim, Listing, Manifest, ManifestName, PartitionKeys, RemoteError, Term, read_manifest,
-    read_newest, superseded,
-};
 use crate::shard::kernel::features::Feature;
-use crate::types::Offset;
 
 impl Leadership {
     /// Reads the newest manifest. Fails if the store is behind the log.

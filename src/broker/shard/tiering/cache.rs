@@ -14,11 +14,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::io::{Notify, SharedPermit, SharedSemaphore};
-use crate::log_state::AbortedTransaction;
-use crate::remote::{SegmentId, SegmentIndex};
-use crate::types::{KafkaErrorCode, Monotonic, Offset};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset};
+use ringlog_runtime::io::{Notify, SharedPermit, SharedSemaphore};
+use ringlog_storage::log_state::AbortedTransaction;
+use ringlog_storage::remote::{SegmentId, SegmentIndex};
 
 /// Indexes get one part in this many of the memory.
 const INDEX_SHARE: usize = 8;

@@ -4,18 +4,20 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use ringlog_base::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_runtime::io::SharedPermit;
+use ringlog_runtime::io::store::StoreErrorKind;
+use ringlog_storage::log_state::AbortedTransaction;
+use ringlog_storage::remote::{
+    Chunk, RemoteError, RemoteSegment, SegmentIndex, read_index, read_producers,
+};
 
 use super::cache::Downloaded;
 use super::session::Leadership;
 use super::state::{Activity, Tiering, pace};
-use crate::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
-use crate::io::SharedPermit;
-use crate::io::store::StoreErrorKind;
-use crate::log_state::AbortedTransaction;
-use crate::metrics::ShardCounter;
-use crate::remote::{Chunk, RemoteError, RemoteSegment, SegmentIndex, read_index, read_producers};
 use crate::shard::kernel::features::Feature;
-use crate::types::{KafkaErrorCode, Offset};
 
 /// Consecutive chunks of one object.
 pub(super) struct Extent {

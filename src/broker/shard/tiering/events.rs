@@ -1,14 +1,15 @@
 //! How tiered storage follows the shard's settings, moves and shutdown.
 
+use ringlog_base::metrics::ShardGauge;
+use ringlog_base::types::{Monotonic, ShardId};
+use ringlog_settings::config::{RemoteSettings, Settings};
+
 use super::session::{self, Leadership, Session};
 use super::state::{Tier, Tiering};
-use crate::config::{RemoteSettings, Settings};
-use crate::metrics::ShardGauge;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::{Arrival, Feature};
 use crate::shard::kernel::gauges::gauge;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{Monotonic, ShardId};
 
 impl Feature for Tiering {
     fn configure(&self, settings: &Settings) {

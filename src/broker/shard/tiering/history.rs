@@ -4,21 +4,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp};
+use ringlog_runtime::io::Boxed;
+use ringlog_settings::config::TopicSettings;
+use ringlog_storage::log::{ReadRequest, TimestampOffset};
+use ringlog_storage::log_state::{LeaderEpochCache, ProducerState};
+use ringlog_storage::remote::Limits;
+
 use super::session::Session;
 use super::state::{Activity, Policy, Tier, Tiering};
 use super::{lookup, mark, read, seed};
-use crate::config::TopicSettings;
-use crate::io::Boxed;
-use crate::log::{ReadRequest, TimestampOffset};
-use crate::log_state::{LeaderEpochCache, ProducerState};
-use crate::remote::Limits;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::history::{History, HistoryOffset, RemoteBatches};
 use crate::shard::kernel::items::OffsetResult;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::seams::Outcome;
-use crate::types::{KafkaErrorCode, Offset, Timestamp};
 
 impl History for Tier {
     fn configure(&self, core: &Core, replica: &Replica, settings: &TopicSettings) {

@@ -8,21 +8,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::batch::{
+    BatchError, BatchIter, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, NO_LEADER_EPOCH,
+};
+use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp};
+use ringlog_storage::log::{TimestampOffset, first_of_batch, latest_of_batch};
+use ringlog_storage::remote::{Manifest, RemoteError, RemoteSegment, SegmentIndex};
 
 use super::download::Extent;
 use super::session::{Failure, Leadership};
 use super::state::Tiering;
-use crate::batch::{
-    BatchError, BatchIter, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, NO_LEADER_EPOCH,
-};
-use crate::log::{TimestampOffset, first_of_batch, latest_of_batch};
-use crate::remote::{Manifest, RemoteError, RemoteSegment, SegmentIndex};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::history::HistoryOffset;
 use crate::shard::kernel::items::OffsetResult;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{KafkaErrorCode, Offset, Timestamp};
 
 /// Lookups wait for the manifest only this early in a session, because later responses on their
 /// connections wait too.

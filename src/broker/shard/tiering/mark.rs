@@ -10,13 +10,14 @@
 
 use std::rc::Rc;
 
+use ringlog_base::types::Offset;
+use ringlog_storage::remote::{Listing, Manifest, RemoteError, RemoteSegment, read_quarantine};
+
 use super::rules::{Expectation, Origin, mark_of};
 use super::session::{Failure, Leadership, Session};
 use super::state::Tier;
-use crate::remote::{Listing, Manifest, RemoteError, RemoteSegment, read_quarantine};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::Offset;
 
 /// Marks the log if the store has a manifest. A follower infers that from its local start, which
 /// only a confirmed manifest lets the leader raise.

@@ -1,4 +1,5 @@
-//! Tiered storage on a shard (KIP-405): connects [`crate::remote`] to replicas and requests.
+//! Tiered storage on a shard (KIP-405): connects [`ringlog_storage::remote`] to replicas and
+//! requests.
 //!
 //! A log's own start offset stays the *local* one. The partition's start is in its manifest, which
 //! only the leader holds. Followers follow the leader's local start, so only leaders use the store,

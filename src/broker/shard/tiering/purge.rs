@@ -6,13 +6,14 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_settings::config::disable_count;
+use ringlog_storage::remote::deletion::Borrowers;
+use ringlog_storage::remote::{Claim, Manifest, Term};
+
 use super::rules::Inheritance;
 use super::session::{Failure, Leadership};
 use super::standing::require_lease;
 use super::state::{Tier, Tiering};
-use crate::config::disable_count;
-use crate::remote::deletion::Borrowers;
-use crate::remote::{Claim, Manifest, Term};
 use crate::shard::kernel::features::Feature;
 
 impl Leadership {

@@ -5,19 +5,19 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
+use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_storage::log::ReadRequest;
+use ringlog_storage::remote::{Manifest, RemoteSegment, SegmentIndex};
 
 use super::cache::{Content, Downloaded, Key, PREFETCHED_COUNT_MAX, Usage};
 use super::download::{Extent, overlapping};
 use super::session::Leadership;
 use super::state::Tiering;
-use crate::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
-use crate::log::ReadRequest;
-use crate::remote::{Manifest, RemoteSegment, SegmentIndex};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::history::RemoteBatches;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{KafkaErrorCode, Offset};
 
 /// A result below this fraction of its block is copied, so that it does not keep the block alive.
 const COPIED_SHARE: usize = 8;

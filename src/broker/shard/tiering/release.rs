@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
+use ringlog_base::types::Offset;
+use ringlog_storage::log::LogError;
+use ringlog_storage::remote::{Manifest, RemoteSegment, find_fault};
+
 use super::rules;
 use super::session::{Failure, Leadership};
-use crate::log::LogError;
-use crate::remote::{Manifest, RemoteSegment, find_fault};
-use crate::types::Offset;
 
 /// Segments that are checked before the local start moves.
 const CHECKED_COUNT_MAX: usize = 64;

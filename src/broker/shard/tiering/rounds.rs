@@ -5,17 +5,18 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Monotonic, Offset, ShardId};
+use ringlog_settings::config::RemoteSettings;
+use ringlog_storage::log::LogError;
+use ringlog_storage::remote::{Manifest, RemoteError, Scan, SegmentId};
+
 use super::rules;
 use super::session::{Failure, Leadership};
 use super::state::{Activity, Tiering};
 use super::{mark, standing, sweep};
-use crate::config::RemoteSettings;
-use crate::log::LogError;
-use crate::metrics::ShardCounter;
-use crate::remote::{Manifest, RemoteError, Scan, SegmentId};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
-use crate::types::{Monotonic, Offset, ShardId};
 
 /// How often unused downloads are freed, at least.
 const TICK_MAX: Duration = Duration::from_millis(250);

@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use crate::batch::{BatchHeader, BatchIter, CrcCheck};
-use crate::log_state::LogState;
-use crate::remote::{Limits, Manifest, RemoteSegment, Term};
-use crate::types::{LeaderEpoch, Offset, Timestamp};
+use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck};
+use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
+use ringlog_storage::log_state::LogState;
+use ringlog_storage::remote::{Limits, Manifest, RemoteSegment, Term};
 
 /// Returns whether local segments may expire without an upload, because no remote one remains.
 pub(super) fn may_expire_locally(manifest: &Manifest, expired_end: Option<Offset>) -> bool {

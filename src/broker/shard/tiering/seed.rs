@@ -1,14 +1,15 @@
 //! The producer state with which a replica starts at its leader's local start offset. Without it,
 //! the replica would store a retry of an earlier batch twice when it becomes the leader.
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::Offset;
+use ringlog_storage::log_state::ProducerState;
+use ringlog_storage::remote::{PartitionKeys, RemoteError, Store, read_newest, read_producers};
+
 use super::state::{Activity, Tier, Tiering};
-use crate::log_state::ProducerState;
-use crate::metrics::ShardCounter;
-use crate::remote::{PartitionKeys, RemoteError, Store, read_newest, read_producers};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::Offset;
 
 /// Returns the producers at `offset`. There are none unless a remote segment ends there: otherwise
 /// the earlier records have been deleted, or are another cluster's.

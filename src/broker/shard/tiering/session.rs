@@ -5,25 +5,26 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{LeaderEpoch, Monotonic, Offset};
+use ringlog_machines::metadata::ConfigResource;
+use ringlog_runtime::io::store::Lane;
+use ringlog_runtime::io::{Notify, Semaphore};
+use ringlog_settings::config::{DISABLE_COUNT, RESTORED_FROM};
+use ringlog_storage::log::LogError;
+use ringlog_storage::log_state::AbortedTransaction;
+use ringlog_storage::remote::catalog::Descriptor;
+use ringlog_storage::remote::{
+    Claim, Listing, Manifest, PartitionKeys, RemoteError, Store, Term, TopicDescription,
+};
+
 use super::rounds::Schedule;
 use super::rules::{Inheritance, Trust};
 use super::standing::{require_lease, require_no_copy};
 use super::state::{Policy, Tier, Tiering};
-use crate::config::{DISABLE_COUNT, RESTORED_FROM};
-use crate::io::store::Lane;
-use crate::io::{Notify, Semaphore};
-use crate::log::LogError;
-use crate::log_state::AbortedTransaction;
-use crate::metadata::ConfigResource;
-use crate::metrics::ShardCounter;
-use crate::remote::catalog::Descriptor;
-use crate::remote::{
-    Claim, Listing, Manifest, PartitionKeys, RemoteError, Store, Term, TopicDescription,
-};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{LeaderEpoch, Monotonic, Offset};
 
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum Failure {
@@ -34,7 +35,7 @@ pub(super) enum Failure {
     /// An operator must act. The message says how.
     #[error("{0}")]
     Blocked(String),
-    /// See [`crate::remote::Lease::copy_hold`].
+    /// See [`ringlog_storage::remote::Lease::copy_hold`].
     #[error("cannot give up records: {0}")]
     Held(String),
     /// The leadership has ended or is changing shards, or the records were deleted. It is no fault.

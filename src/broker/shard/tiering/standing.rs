@@ -5,16 +5,17 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use ringlog_base::types::{DirectoryId, Monotonic, Offset, Timestamp, TopicId};
+use ringlog_machines::metadata::{ConfigResource, MetadataImage};
+use ringlog_settings::config::is_tiered;
+use ringlog_storage::remote::{Lease, Location, RemoteError, Store, deletion};
+
 use super::admission::Admission;
 use super::rounds::backoff;
 use super::session::{Failure, Leadership};
 use super::state::Tiering;
-use crate::config::is_tiered;
-use crate::metadata::{ConfigResource, MetadataImage};
-use crate::remote::{Lease, Location, RemoteError, Store, deletion};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
-use crate::types::{DirectoryId, Monotonic, Offset, Timestamp, TopicId};
 
 /// The lease is renewed after this many task intervals, within the limits below.
 const RENEWAL_INTERVALS: u32 = 8;

@@ -6,20 +6,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::types::{LeaderEpoch, Monotonic, Offset, TopicId};
+use ringlog_runtime::io::store::ObjectStore;
+use ringlog_runtime::io::{Reactor, SharedSemaphore};
+use ringlog_settings::config::{BrokerConfig, RemoteSettings, TieringConfig};
+use ringlog_storage::remote::catalog::Descriptor;
+use ringlog_storage::remote::deletion::Borrowers;
+use ringlog_storage::remote::{Limits, RemoteError, Store, Term, topic_directory};
+
 use super::cache::{ReadCache, ReadMemory};
 use super::shared_request::SharedRequests;
 use super::standing::Standing;
-use crate::config::{BrokerConfig, RemoteSettings, TieringConfig};
-use crate::io::store::ObjectStore;
-use crate::io::{Reactor, SharedSemaphore};
-use crate::remote::catalog::Descriptor;
-use crate::remote::deletion::Borrowers;
-use crate::remote::{Limits, RemoteError, Store, Term, topic_directory};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::replication::throttle::Throttle;
-use crate::types::{LeaderEpoch, Monotonic, Offset, TopicId};
 
 /// A shard logs a failure at most this often, because an outage fails all partitions alike.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);

@@ -4,15 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Monotonic, Timestamp, TopicId};
+use ringlog_storage::remote::deletion::{Deletion, Evidence, delete_topic};
+use ringlog_storage::remote::{RemoteError, Roster, Store, Term, catalog};
+
 use super::rounds::backoff;
 use super::standing::require_lease;
 use super::state::{Activity, Tiering};
-use crate::metrics::ShardCounter;
-use crate::remote::deletion::{Deletion, Evidence, delete_topic};
-use crate::remote::{RemoteError, Roster, Store, Term, catalog};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
-use crate::types::{Monotonic, Timestamp, TopicId};
 
 /// A sweep that found something is repeated after this many task intervals, for the uploads that
 /// were under way.

@@ -5,16 +5,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Monotonic, Offset};
+use ringlog_runtime::io::store::{Lane, StoreErrorKind};
+use ringlog_runtime::io::{SharedPermit, Task};
+use ringlog_storage::remote::Claim;
 
 use super::rounds::backoff;
 use super::session::{Failure, Leadership};
 use super::state::{Activity, Tiering};
-use crate::io::store::{Lane, StoreErrorKind};
-use crate::io::{SharedPermit, Task};
-use crate::metrics::ShardCounter;
-use crate::remote::Claim;
 use crate::shard::kernel::features::Feature;
-use crate::types::{Monotonic, Offset};
 
 /// A put is retried for this many times the longest backoff. Retention waits meanwhile.
 const RETRY_TIME_FACTOR: u32 = 4;

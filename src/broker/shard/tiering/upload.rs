@@ -5,22 +5,24 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringlog_base::batch::{
+    BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, checksum, empty_batch,
+};
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Offset, Release};
+use ringlog_machines::partition::Isolation;
+use ringlog_storage::log::{LogError, ReadBatches, ReadRequest};
+use ringlog_storage::remote::{
+    Chunk, Claim, INDEX_SIZE_MAX, RemoteSegment, SEGMENTS_MAX, SegmentId, SegmentIndex,
+};
 
 use super::release::corrupt_segment;
 use super::session::{Failure, Leadership};
 use super::state::{Tiering, pace};
 use super::transfer::Transfer;
-use crate::batch::{BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, checksum, empty_batch};
-use crate::log::{LogError, ReadBatches, ReadRequest};
-use crate::metrics::ShardCounter;
-use crate::partition::Isolation;
-use crate::remote::{
-    Chunk, Claim, INDEX_SIZE_MAX, RemoteSegment, SEGMENTS_MAX, SegmentId, SegmentIndex,
-};
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::fetch::partition_reads::read_in_turn;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
-use crate::types::{Offset, Release};
 
 /// One manifest confirms up to this many segments, and of a backlog at least this many bytes.
 const COMMITTED_COUNT_MAX: usize = 64;

@@ -6,19 +6,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::enlist::PendingEnlistments;
-use super::markers;
-use crate::config::{BrokerConfig, Settings, TransactionSettings};
-use crate::coordinator::transactions::{
+use ringlog_base::metrics::ShardGauge;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::write_txn_markers_request::WritableTxnMarker;
+use ringlog_base::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_machines::coordinator::transactions::{
     TransactionCall, TransactionCoordinator, TransactionLoader, TransactionRequest,
     TransactionResponse,
 };
-use crate::coordinator::{MemoryBudget, StateMachine};
-use crate::metadata::TRANSACTION_STATE_TOPIC;
-use crate::metrics::ShardGauge;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::write_txn_markers_request::WritableTxnMarker;
-use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
+use ringlog_machines::coordinator::{MemoryBudget, StateMachine};
+use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
+use ringlog_settings::config::{BrokerConfig, Settings, TransactionSettings};
+
+use super::enlist::PendingEnlistments;
+use super::markers;
 use crate::shard::coordinators::host::Host;
 use crate::shard::coordinators::hosts::Hosts;
 use crate::shard::coordinators::load::{LoadOptions, load};
@@ -26,7 +28,6 @@ use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::gauges::gauge;
 use crate::shard::kernel::links::Links;
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// How long a response waits for its records to be committed.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);

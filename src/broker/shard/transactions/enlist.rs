@@ -5,25 +5,26 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
-use super::coordinators::Transactions;
-use crate::coordinator::transactions::{
-    Partitions, Producer, TransactionCall, TransactionResponse,
-};
-use crate::io::{OneshotSender, oneshot};
-use crate::metadata::TRANSACTION_STATE_TOPIC;
-use crate::protocol::StrBytes;
-use crate::protocol::messages::add_partitions_to_txn_request::{
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use crate::protocol::messages::add_partitions_to_txn_response::{
+use ringlog_base::protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
-use crate::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use ringlog_base::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use ringlog_base::types::{KafkaErrorCode, PartitionIndex};
+use ringlog_machines::coordinator::transactions::{
+    Partitions, Producer, TransactionCall, TransactionResponse,
+};
+use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
+use ringlog_runtime::io::{OneshotSender, oneshot};
+
+use super::coordinators::Transactions;
 use crate::shard::kernel::core::Shard;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::links::PeerCall;
 use crate::shard::kernel::replicas::enlistment::Enlistment;
-use crate::types::{KafkaErrorCode, PartitionIndex};
 
 /// How long a partition waits for the coordinator.
 const ENLIST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,21 +7,22 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::coordinators::{TransactionHost, Transactions};
-use crate::batch::TransactionMarker;
-use crate::client::Backoff;
-use crate::coordinator::transactions::{Decision, Partitions, TransactionResponse};
-use crate::protocol::StrBytes;
-use crate::protocol::latest::write_txn_markers_request::{
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
 };
-use crate::protocol::latest::write_txn_markers_response::WritableTxnMarkerResult;
-use crate::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use ringlog_base::protocol::latest::write_txn_markers_response::WritableTxnMarkerResult;
+use ringlog_base::protocol::latest::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use ringlog_base::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
+use ringlog_clients::client::Backoff;
+use ringlog_machines::coordinator::transactions::{Decision, Partitions, TransactionResponse};
+
+use super::coordinators::{TransactionHost, Transactions};
 use crate::shard::coordinators::host::now;
 use crate::shard::kernel::core::Shard;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::links::PeerCall;
-use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicIdPartition};
 
 /// How long a coordinator waits for a marker. Long, because in the old protocol a marker that
 /// arrives after its retry could end the next transaction.

@@ -1,5 +1,5 @@
-//! Runs the [transaction coordinators](crate::coordinator::transactions) that a shard leads, and
-//! carries the calls between them and partition leaders, on this node or another.
+//! Runs the [transaction coordinators](ringlog_machines::coordinator::transactions) that a shard
+//! leads, and carries the calls between them and partition leaders, on this node or another.
 
 pub(super) mod coordinators;
 mod enlist;

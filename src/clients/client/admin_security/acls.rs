@@ -1,15 +1,16 @@
 //! CreateAcls, DescribeAcls and DeleteAcls.
 
+use ringlog_base::protocol::messages::create_acls_request::AclCreation;
+use ringlog_base::protocol::messages::delete_acls_request::DeleteAclsFilter;
+use ringlog_base::protocol::messages::delete_acls_response::DeleteAclsMatchingAcl;
+use ringlog_base::protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+
 use super::acl_types::{
     AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
     AclResourceType,
 };
 use super::{SecurityAdminError, check, omitted, wire};
 use crate::client::admin::{Admin, check_controller};
-use crate::protocol::messages::create_acls_request::AclCreation;
-use crate::protocol::messages::delete_acls_request::DeleteAclsFilter;
-use crate::protocol::messages::delete_acls_response::DeleteAclsMatchingAcl;
-use crate::protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 
 /// The wire code that matches any value in a filter.
 const ANY: i8 = 1;

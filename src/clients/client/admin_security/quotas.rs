@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::alter_client_quotas_request::{
+    EntityData, EntryData, OpData,
+};
+use ringlog_base::protocol::messages::describe_client_quotas_request::ComponentData;
+use ringlog_base::protocol::messages::describe_client_quotas_response as described;
+use ringlog_base::protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+
 use super::{AclOperation, SecurityAdminError, check, omitted, wire};
 use crate::client::admin::{Admin, check_controller};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use crate::protocol::messages::describe_client_quotas_request::ComponentData;
-use crate::protocol::messages::describe_client_quotas_response as described;
-use crate::protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::types;
+use ringlog_base::types;
 
 /// Defines the public form of an enum in `types`. Values for filters follow a semicolon.
 macro_rules! public_enum {

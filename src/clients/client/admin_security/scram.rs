@@ -3,18 +3,19 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use ringlog_base::protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use ringlog_base::protocol::messages::alter_user_scram_credentials_response as altered;
+use ringlog_base::protocol::messages::describe_user_scram_credentials_request::UserName;
+use ringlog_base::protocol::messages::{
+    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+};
+use ringlog_settings::security::scram;
+
 use super::{AclOperation, SecurityAdminError, check, omitted, wire};
 use crate::client::admin::{Admin, check_controller};
 use crate::client::error::CallError;
-use crate::protocol::messages::alter_user_scram_credentials_request::{
-    ScramCredentialDeletion, ScramCredentialUpsertion,
-};
-use crate::protocol::messages::alter_user_scram_credentials_response as altered;
-use crate::protocol::messages::describe_user_scram_credentials_request::UserName;
-use crate::protocol::messages::{
-    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
-};
-use crate::security::scram;
 
 /// A SCRAM mechanism. A user has a separate credential for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

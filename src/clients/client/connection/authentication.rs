@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
+use ringlog_base::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use ringlog_base::protocol::{Api, StrBytes, encode_request_frame};
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+use ringlog_runtime::io::oneshot;
+use ringlog_settings::security::sasl::{ClientExchange, SaslClient};
 
 use super::{Answer, InFlight, Outgoing, Shared};
 use crate::client::error::CallError;
-use crate::io::oneshot;
-use crate::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use crate::protocol::{Api, StrBytes, encode_request_frame};
-use crate::security::sasl::{ClientExchange, SaslClient};
-use crate::types::{KafkaErrorCode, Monotonic};
 
 /// The first version after which SASL messages travel in SaslAuthenticate requests.
 pub(super) const HANDSHAKE_VERSION: i16 = 1;

@@ -1,8 +1,9 @@
 //! Lets a long-lived connection tell a slow peer from a silent one.
 
+use ringlog_base::types::Monotonic;
+
 use super::{Connection, InFlight, State};
 use crate::client::released::ClientError;
-use crate::types::Monotonic;
 
 impl Connection {
     /// Returns when the last bytes arrived, even if they did not complete a response.

@@ -4,11 +4,12 @@ use std::io::{Error, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::protocol::FRAME_PREFIX_SIZE;
+use ringlog_runtime::io::{Reactor, Stream};
+use ringlog_settings::security::tls::ClientTls;
+
 use super::Shared;
 use crate::client::error::CallError;
-use crate::io::{Reactor, Stream};
-use crate::protocol::FRAME_PREFIX_SIZE;
-use crate::security::tls::ClientTls;
 
 /// The start of a TLS alert record. As the size of a response it would exceed the limit.
 const TLS_ALERT: [u8; 2] = [0x15, 0x03];

@@ -1,11 +1,11 @@
 //! Takes the socket out of a connection, so that it can continue with another protocol.
 
 use kafka_protocol::protocol::Request;
+use ringlog_runtime::io::{Closer, OneshotSender, Reader, Writer, oneshot};
 
 use super::{Connection, Shared};
 use crate::client::error::CallError;
 use crate::client::released::ClientError;
-use crate::io::{Closer, OneshotSender, Reader, Writer, oneshot};
 
 /// Where the halves of the socket go when their tasks end.
 #[derive(Default)]

@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringlog_base::assignor;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::consumer_protocol::{
+    Assignment, Malformed, StickyUserData, Subscription, TopicPartitions,
+};
+use ringlog_base::protocol::messages::join_group_response::JoinGroupResponseMember;
+use ringlog_base::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ringlog_base::types::TopicPartition;
 
 use super::options::Assignor;
 use super::state::{Partitions, by_topic};
 use super::topics::PartitionCounts;
-use crate::assignor;
-use crate::protocol::StrBytes;
-use crate::protocol::consumer_protocol::{
-    Assignment, Malformed, StickyUserData, Subscription, TopicPartitions,
-};
-use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
-use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use crate::types::TopicPartition;
 
 /// The version of subscriptions and assignments that Kafka 4.1 writes.
 const VERSION: i16 = 3;

@@ -4,6 +4,15 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use futures_lite::future::{or, pending};
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::consumer_protocol::PROTOCOL_TYPE;
+use ringlog_base::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ringlog_base::protocol::messages::leave_group_request::MemberIdentity;
+use ringlog_base::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ringlog_base::protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
+};
+use ringlog_base::types::KafkaErrorCode;
 
 use super::assignment::{self, Candidate, Claim};
 use super::error::{AttemptError, ConsumerError};
@@ -13,15 +22,6 @@ use super::state::{Member, Partitions, Proposal, Shared, State};
 use super::topics::{self, INTERVAL_MIN, PartitionCounts};
 use crate::client::admin::millis;
 use crate::client::coordinator::Coordinator;
-use crate::protocol::StrBytes;
-use crate::protocol::consumer_protocol::PROTOCOL_TYPE;
-use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use crate::protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
-};
-use crate::types::KafkaErrorCode;
 
 /// The first version of LeaveGroup that takes a list of members.
 const BATCHED_LEAVE_FROM: i16 = 3;

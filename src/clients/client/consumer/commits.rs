@@ -4,21 +4,22 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ringlog_base::protocol::messages::offset_fetch_request::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
+use ringlog_base::protocol::messages::{
+    OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, TopicName,
+};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicPartition};
+
 use super::error::{AttemptError, ConsumerError};
 use super::state::{Member, Shared, by_topic};
 use crate::client::admin::topic_name;
 use crate::client::coordinator::Coordinator;
-use crate::protocol::StrBytes;
-use crate::protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use crate::protocol::messages::offset_fetch_request::{
-    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
-};
-use crate::protocol::messages::{
-    OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, TopicName,
-};
-use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicPartition};
 
 /// The first version of OffsetFetch that can wait for transactional commits (KIP-447).
 const REQUIRE_STABLE_FROM: i16 = 7;

@@ -6,6 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use ringlog_base::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use ringlog_base::protocol::messages::consumer_group_heartbeat_response::Assignment;
+use ringlog_base::protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
+use ringlog_base::protocol::{StrBytes, from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, PartitionIndex, TopicId, TopicPartition};
 
 use super::error::ConsumerError;
 use super::membership::{Exit, Protocol, send_heartbeat};
@@ -13,11 +20,6 @@ use super::state::{Member, Proposal, Shared, State, Subscription};
 use super::topics::INTERVAL_MIN;
 use crate::client::admin::{Admin, millis, topic_name};
 use crate::client::coordinator::Coordinator;
-use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use crate::protocol::messages::consumer_group_heartbeat_response::Assignment;
-use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use crate::protocol::{StrBytes, from_uuid, to_uuid};
-use crate::types::{KafkaErrorCode, PartitionIndex, TopicId, TopicPartition};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;

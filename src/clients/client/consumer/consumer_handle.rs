@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use regex_lite::Regex;
+use ringlog_base::batch::Decompressor;
+use ringlog_base::types::{Monotonic, Offset, TOPIC_NAME_SIZE_MAX, TopicId, TopicPartition};
+use ringlog_settings::config::regex::{Dialect, Pattern};
 
 use super::commits::{self, Offsets, PendingCommit};
 use super::error::ConsumerError;
@@ -14,16 +17,13 @@ use super::poll::Polling;
 use super::record::Cursor;
 use super::state::{Partition, Partitions, Position, Shared, Subscription, TaskState};
 use super::{membership, positions};
-use crate::batch::Decompressor;
 use crate::client::fetcher::{FetchOptions, Fetcher, OffsetReset, StartOffset};
 use crate::client::routing::Client;
-use crate::config::regex::{Dialect, Pattern};
-use crate::types::{Monotonic, Offset, TOPIC_NAME_SIZE_MAX, TopicId, TopicPartition};
 
 /// Reads records from the partitions that a group or the application assigns, and commits offsets.
 ///
 /// Heartbeats run as a task on the consumer's reactor, so they stop while its thread is blocked.
-/// Run long synchronous work with [`Reactor::beside`](crate::io::Reactor::beside).
+/// Run long synchronous work with [`Reactor::beside`](ringlog_runtime::io::Reactor::beside).
 ///
 /// Call [`Consumer::close`] when done. A dropped consumer leaves its group in the background,
 /// without a final commit or a listener call.

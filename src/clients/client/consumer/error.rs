@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, Offset, TopicPartition};
+
 use crate::client::error::CallError;
 use crate::client::released::ClientError;
-use crate::types::{KafkaErrorCode, Offset, TopicPartition};
 
 /// An error of a [`Consumer`](super::Consumer) or a [`ShareConsumer`](super::ShareConsumer).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

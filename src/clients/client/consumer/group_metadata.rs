@@ -1,10 +1,11 @@
 //! What a transactional producer needs to commit a consumer's offsets.
 
+use ringlog_base::protocol::StrBytes;
+
 use super::commits::{CommittedOffset, Offsets, not_a_member};
 use super::consumer_handle::Consumer;
 use super::error::ConsumerError;
 use super::state::Position;
-use crate::protocol::StrBytes;
 
 /// A consumer's identity in its group, for
 /// [`send_offsets_to_transaction`](crate::client::Producer::send_offsets_to_transaction). The group

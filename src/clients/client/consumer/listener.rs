@@ -2,8 +2,9 @@
 
 use std::pin::Pin;
 
+use ringlog_base::types::TopicPartition;
+
 use super::consumer_handle::Consumer;
-use crate::types::TopicPartition;
 
 /// The result of a listener's callback. An error does not stop the rebalance; the call that ran the
 /// callback returns it as [`ConsumerError::Listener`](super::ConsumerError::Listener).

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::Timestamp;
+
 use crate::client::fetcher::{FetchOptions, StartOffset};
-use crate::types::Timestamp;
 
 /// Options of a [`Consumer`](super::Consumer). Start from [`ConsumerOptions::for_group`] or the
 /// default, which has no group.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future::or;
+use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicId, TopicPartition};
 
 use super::consumer_handle::Consumer;
 use super::error::{AttemptError, ConsumerError};
@@ -15,7 +16,6 @@ use super::{membership, positions};
 use crate::client::error::CallError;
 use crate::client::fetcher::StartOffset;
 use crate::client::serialization::{Deserializer, SerdeError};
-use crate::types::{KafkaErrorCode, Monotonic, TopicId, TopicPartition};
 
 /// The longest single sleep, so that any timeout fits a timer.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);

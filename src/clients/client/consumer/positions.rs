@@ -3,6 +3,8 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::types::{Offset, TopicPartition};
+
 use super::commits::{self, Offsets};
 use super::error::ConsumerError;
 use super::state::{Partition, Position, Shared};
@@ -10,7 +12,6 @@ use super::topics::INTERVAL_MIN;
 use crate::client::admin::{Admin, OffsetSpec, leader_of};
 use crate::client::error::CallError;
 use crate::client::fetcher::StartOffset;
-use crate::types::{Offset, TopicPartition};
 
 /// Partitions whose positions are looked up together.
 struct Lookup {

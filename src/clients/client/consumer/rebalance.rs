@@ -1,10 +1,11 @@
 //! The application's side of a rebalance: commits, listener calls and the assignment itself.
 
+use ringlog_base::types::TopicPartition;
+
 use super::consumer_handle::Consumer;
 use super::error::ConsumerError;
 use super::listener::Change;
 use super::state::{Partitions, Proposal};
-use crate::types::TopicPartition;
 
 impl Consumer {
     /// Applies what the membership task has asked for. Completes even if the listener fails.

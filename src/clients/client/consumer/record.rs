@@ -4,13 +4,13 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-
-use crate::batch::{
+use ringlog_base::batch::{
     BatchError, BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, Headers, Record,
     RecordIter,
 };
+use ringlog_base::types::{Offset, PartitionIndex, Timestamp, TopicPartition};
+
 use crate::client::fetcher::FetchedPartition;
-use crate::types::{Offset, PartitionIndex, Timestamp, TopicPartition};
 
 /// A record that [`Consumer::poll`](super::Consumer::poll) returned.
 ///

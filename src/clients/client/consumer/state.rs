@@ -5,6 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use regex_lite::Regex;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{Monotonic, Offset, PartitionIndex, TopicId, TopicPartition};
+use ringlog_runtime::io::{Notify, Reactor};
 
 use super::commits::CommitQueue;
 use super::error::ConsumerError;
@@ -12,9 +15,6 @@ use super::options::ConsumerOptions;
 use crate::client::coordinator::Coordinator;
 use crate::client::fetcher::StartOffset;
 use crate::client::routing::Client;
-use crate::io::{Notify, Reactor};
-use crate::protocol::StrBytes;
-use crate::types::{Monotonic, Offset, PartitionIndex, TopicId, TopicPartition};
 
 pub(super) type Partitions = BTreeSet<TopicPartition>;
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_base::types::{Monotonic, Offset, TopicId, TopicPartition};
+
 use super::poll::Wanted;
 use crate::client::backoff::Backoff;
-use crate::types::{Monotonic, Offset, TopicId, TopicPartition};
 
 /// The partitions of a fetcher. Each assignment has a number, so that the answer to an older one
 /// is not taken for it.

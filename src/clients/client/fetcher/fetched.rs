@@ -5,14 +5,14 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::batch::{
+use ringlog_base::batch::{
     BatchHeader, BatchIter, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, Record, RecordIter,
     ScanEnd,
 };
+use ringlog_base::types::{Offset, PartitionIndex, ProducerId, TopicPartition};
+
 use crate::client::error::CallError;
 use crate::client::released::ClientError;
-use crate::types::{Offset, PartitionIndex, ProducerId, TopicPartition};
 
 /// Whole batches of one partition. Without batches it says that the end was reached: once for each
 /// time that the position catches up with it.

@@ -2,6 +2,8 @@
 
 use std::rc::Rc;
 
+use ringlog_base::types::{Offset, PartitionIndex, TopicId, TopicPartition};
+
 use super::fetched::FetchedPartition;
 use super::options::{FetchOptions, Isolation, StartOffset};
 use super::poll::Shared;
@@ -9,7 +11,6 @@ use crate::client::admin::{Admin, OffsetSpec};
 use crate::client::error::CallError;
 use crate::client::released::ClientError;
 use crate::client::routing::Client;
-use crate::types::{Offset, PartitionIndex, TopicId, TopicPartition};
 
 /// Reads assigned partitions. Dropping it ends its polls and its sessions at the brokers, behind
 /// the drop; [`Fetcher::close`] waits for that.

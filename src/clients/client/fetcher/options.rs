@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{Offset, Timestamp};
+
 use crate::client::admin::OffsetSpec;
-use crate::types::{Offset, Timestamp};
 
 /// Options of a [`Fetcher`](super::Fetcher).
 #[derive(Clone, Debug)]

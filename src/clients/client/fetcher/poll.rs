@@ -6,6 +6,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use ringlog_base::batch::CrcCheck;
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use ringlog_base::protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
+use ringlog_base::protocol::messages::{FetchRequest, FetchResponse, TopicName};
+use ringlog_base::protocol::{Api, StrBytes, from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicId, TopicPartition};
+use ringlog_runtime::io::{Notify, Reactor};
 
 use super::assignment::Assignment;
 use super::fetched::{Aborted, FetchedPartition};
@@ -13,17 +20,10 @@ use super::fetcher_handle::start_position;
 use super::options::{FetchOptions, Isolation, OffsetReset, StartOffset};
 use super::selection::{Selection, Stamp};
 use super::session::{Plan, Session, Told};
-use crate::batch::CrcCheck;
 use crate::client::backoff::Backoff;
 use crate::client::connection::Connection;
 use crate::client::error::CallError;
 use crate::client::routing::Client;
-use crate::io::{Notify, Reactor};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-use crate::protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
-use crate::protocol::messages::{FetchRequest, FetchResponse, TopicName};
-use crate::protocol::{Api, StrBytes, from_uuid, to_uuid};
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicId, TopicPartition};
 
 /// First version in which topics go by id alone.
 const TOPIC_IDS_FROM: i16 = 13;

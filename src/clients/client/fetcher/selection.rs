@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_base::types::{PartitionIndex, TopicId};
+
 use super::poll::Wanted;
-use crate::types::{PartitionIndex, TopicId};
 
 /// The versions of the inputs of a scan.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::types::{KafkaErrorCode, Offset, TopicId, TopicPartition};
+
 use super::poll::Wanted;
 use crate::client::fetch_session::{FetchSession, NO_SESSION};
-use crate::types::{KafkaErrorCode, Offset, TopicId, TopicPartition};
 
 /// First version of Fetch with sessions.
 const SESSIONS_FROM: i16 = 7;

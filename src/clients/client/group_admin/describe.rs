@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
+use ringlog_base::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE};
+use ringlog_base::protocol::messages::consumer_group_describe_response::Member;
+use ringlog_base::protocol::messages::describe_groups_response::DescribedGroupMember;
+use ringlog_base::protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
+use ringlog_base::types::{KafkaErrorCode, NodeId, TopicPartition};
+
 use super::error::GroupError;
 use super::groups::non_empty;
 use crate::client::admin::Admin;
 use crate::client::cluster_view::BrokerAddress;
 use crate::client::coordinator::Coordinator;
-use crate::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE};
-use crate::protocol::messages::consumer_group_describe_response::Member;
-use crate::protocol::messages::describe_groups_response::DescribedGroupMember;
-use crate::protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
-use crate::types::{KafkaErrorCode, NodeId, TopicPartition};
 
 /// A group and its members.
 #[derive(Clone, Debug, PartialEq, Eq)]

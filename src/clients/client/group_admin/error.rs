@@ -1,8 +1,9 @@
 //! Errors of the group admin calls.
 
+use ringlog_base::types::KafkaErrorCode;
+
 use crate::client::error::CallError;
 use crate::client::released::ClientError;
-use crate::types::KafkaErrorCode;
 
 /// An error of a group admin call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
+use ringlog_base::types::NodeId;
+
 use super::error::GroupError;
 use crate::client::admin::Admin;
 use crate::client::coordinator::Coordinator;
 use crate::client::error::CallError;
-use crate::protocol::StrBytes;
-use crate::protocol::messages::{DeleteGroupsRequest, ListGroupsRequest};
-use crate::types::NodeId;
 
 /// A group as ListGroups reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]

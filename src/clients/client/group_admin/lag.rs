@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
+use ringlog_base::batch::Decompressor;
+use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp, TopicPartition};
+
 use super::describe::GroupDescription;
 use super::error::GroupError;
-use crate::batch::Decompressor;
 use crate::client::admin::{Admin, OffsetSpec};
 use crate::client::error::CallError;
 use crate::client::fetcher::{FetchOptions, Fetcher, OffsetReset, StartOffset};
 use crate::client::released::{ClientError, TopicView};
-use crate::types::{KafkaErrorCode, Offset, Timestamp, TopicPartition};
 
 /// Only one record of each partition is needed. A first batch that is larger is still returned.
 const PARTITION_FETCH_SIZE: i32 = 16 << 10;

@@ -2,19 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ringlog_base::protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::messages::{
+    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest,
+};
+use ringlog_base::types::{LeaderEpoch, Offset, TopicPartition};
+
 use super::error::GroupError;
 use crate::client::admin::{Admin, topic_name};
 use crate::client::coordinator::Coordinator;
-use crate::protocol::StrBytes;
-use crate::protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use crate::protocol::messages::offset_delete_request::{
-    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-};
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::messages::{OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest};
-use crate::types::{LeaderEpoch, Offset, TopicPartition};
 
 /// The first version of OffsetFetch that takes a list of groups (KIP-709).
 const BATCHED_FETCH_FROM: i16 = 8;

@@ -2,23 +2,24 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::latest::DescribeShareGroupOffsetsRequest;
+use ringlog_base::protocol::latest::describe_share_group_offsets_request as offsets_request;
+use ringlog_base::protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use ringlog_base::protocol::messages::delete_share_group_offsets_request as delete_request;
+use ringlog_base::protocol::messages::share_group_describe_response::Member;
+use ringlog_base::protocol::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest,
+};
+use ringlog_base::types::{KafkaErrorCode, Offset, TopicPartition};
+
 use super::describe::{GroupDescription, GroupMember, flatten};
 use super::error::GroupError;
 use super::groups::non_empty;
 use super::offsets::{GroupOffset, PartitionResults};
 use crate::client::admin::{Admin, topic_name};
 use crate::client::coordinator::Coordinator;
-use crate::protocol::latest::DescribeShareGroupOffsetsRequest;
-use crate::protocol::latest::describe_share_group_offsets_request as offsets_request;
-use crate::protocol::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use crate::protocol::messages::delete_share_group_offsets_request as delete_request;
-use crate::protocol::messages::share_group_describe_response::Member;
-use crate::protocol::messages::{
-    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, ShareGroupDescribeRequest,
-};
-use crate::types::{KafkaErrorCode, Offset, TopicPartition};
 
 const SHARE: &str = "share";
 

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::protocol::latest::StreamsGroupDescribeRequest;
+use ringlog_base::protocol::latest::streams_group_describe_response::{Assignment, DescribedGroup};
+use ringlog_base::types::KafkaErrorCode;
+
 use super::describe::{GroupDescription, GroupMember, flatten};
 use super::error::GroupError;
 use crate::client::admin::Admin;
 use crate::client::coordinator::Coordinator;
-use crate::protocol::latest::StreamsGroupDescribeRequest;
-use crate::protocol::latest::streams_group_describe_response::{Assignment, DescribedGroup};
-use crate::types::KafkaErrorCode;
 
 impl Admin {
     /// Describes a streams group. A member's assignment is the input of its active tasks.

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::batch::{NO_SEQUENCE, Producer};
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{Monotonic, NodeId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
+use ringlog_runtime::io::Reactor;
 
 use super::batch::{Batch, Number, sequence_after};
-use crate::batch::{NO_SEQUENCE, Producer};
 use crate::client::backoff::Backoff;
-use crate::io::Reactor;
-use crate::protocol::StrBytes;
-use crate::types::{Monotonic, NodeId, PartitionIndex, ProducerEpoch, ProducerId, TopicId};
 
 /// For so long after a batch a leader is taken to know its producer. Brokers forget one that is
 /// silent for `producer.id.expiration.ms`, by default a day.

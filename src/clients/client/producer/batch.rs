@@ -5,16 +5,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::batch::{
+use ringlog_base::batch::{
     BatchBuilder, BatchOptions, BatchView, Compression, Decompressor, HEADER_SIZE, Header,
     Producer, RecordIter,
 };
-use crate::client::released::ClientError;
-use crate::io::{Notify, Permit};
-use crate::types::{Monotonic, Offset, PartitionIndex, Timestamp};
+use ringlog_base::types::{Monotonic, Offset, PartitionIndex, Timestamp};
+use ringlog_runtime::io::{Notify, Permit};
 
-/// Where these stand in a sealed batch, bytes (see [`crate::batch`]).
+use crate::client::released::ClientError;
+
+/// Where these stand in a sealed batch, bytes (see [`ringlog_base::batch`]).
 const CRC_POSITION: usize = 17;
 const PRODUCER_POSITION: usize = 43;
 
@@ -370,7 +370,7 @@ fn with_producer(batch: &[u8], producer: Producer) -> Bytes {
     put(&producer.id.to_be_bytes());
     put(&producer.epoch.to_be_bytes());
     put(&producer.base_sequence.to_be_bytes());
-    let crc = crate::batch::checksum(&batch[crate::batch::CRC_START..]);
+    let crc = ringlog_base::batch::checksum(&batch[ringlog_base::batch::CRC_START..]);
     batch[CRC_POSITION..CRC_POSITION + 4].copy_from_slice(&crc.to_be_bytes());
     Bytes::from(batch)
 }

@@ -2,11 +2,12 @@
 
 use std::borrow::Cow;
 
+use ringlog_base::batch::Header;
+use ringlog_base::types::{PartitionIndex, Timestamp};
+
 use super::batch::RecordMetadata;
 use super::producer_handle::ProducerRecord;
-use crate::batch::Header;
 use crate::client::released::ClientError;
-use crate::types::{PartitionIndex, Timestamp};
 
 /// Observes, changes or rejects a producer's records, like Kafka's `ProducerInterceptor`.
 ///

@@ -2,6 +2,10 @@
 
 use std::rc::Rc;
 
+use ringlog_base::protocol::Api;
+use ringlog_base::protocol::messages::InitProducerIdRequest;
+use ringlog_base::types::{Monotonic, NodeId, PartitionIndex, ProducerEpoch, ProducerId};
+
 use super::accumulator::Partition;
 use super::partitioner::StickyPartitioner;
 use super::sender::{Shared, TopicState, Wake};
@@ -9,9 +13,6 @@ use crate::client::backoff::Backoff;
 use crate::client::connection::Connection;
 use crate::client::error::CallError;
 use crate::client::released::TopicView;
-use crate::protocol::Api;
-use crate::protocol::messages::InitProducerIdRequest;
-use crate::types::{Monotonic, NodeId, PartitionIndex, ProducerEpoch, ProducerId};
 
 /// The producer id.
 pub(super) enum Identity {

@@ -3,8 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::batch::Compression;
+
 use super::batch::BatchReport;
-use crate::batch::Compression;
 use crate::client::released::ClientError;
 
 /// Most requests in flight with which a broker can tell repetitions of an idempotent producer: it

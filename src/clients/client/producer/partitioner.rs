@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_base::types::PartitionIndex;
+
 use super::producer_handle::ProducerRecord;
 use crate::client::released::TopicView;
-use crate::types::PartitionIndex;
 
 /// From this many partitions on, sampling is cheaper than weighing all of them.
 pub(super) const SAMPLED_PARTITION_COUNT_MIN: usize = 64;

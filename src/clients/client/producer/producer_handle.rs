@@ -4,6 +4,10 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::batch::{BatchBuilder, BatchOptions, Header};
+use ringlog_base::types::{PartitionIndex, Timestamp};
+use ringlog_runtime::io::Permit;
+
 use super::accumulator::Partition;
 use super::batch::{Batch, Delivery, Number, RecordMetadata};
 use super::builder::{Extensions, ProducerBuilder};
@@ -13,11 +17,8 @@ use super::partitioner::{SAMPLED_PARTITION_COUNT_MIN, partition_for_key};
 use super::sender::{Shared, TopicState};
 use super::transaction_error::TransactionError;
 use super::transaction_state::Transactions;
-use crate::batch::{BatchBuilder, BatchOptions, Header};
 use crate::client::released::ClientError;
 use crate::client::routing::Client;
-use crate::io::Permit;
-use crate::types::{PartitionIndex, Timestamp};
 
 /// Bytes after which a sending task lets others in, the sender among them.
 const YIELD_AFTER_SIZE: usize = 256 << 10;
@@ -301,7 +302,7 @@ impl TopicProducer {
         let size = shared
             .options
             .batch_size
-            .max(size_max + crate::batch::HEADER_SIZE);
+            .max(size_max + ringlog_base::batch::HEADER_SIZE);
         let room = permit.take().or_else(|| shared.memory.try_acquire(size));
         let Some(room) = room else {
             return Ok(Append::NeedsRoom(size));

@@ -3,14 +3,16 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use ringlog_base::protocol::messages::ProduceResponse;
+use ringlog_base::protocol::messages::produce_response::PartitionProduceResponse;
+use ringlog_base::protocol::{
+    ProduceRequestParts, ProduceTopicParts, ProducedPartition, from_uuid,
+};
+use ringlog_base::types::{KafkaErrorCode, TopicId};
 
 use super::accumulator::Partition;
 use super::batch::{Acknowledged, Batch};
 use crate::client::error::CallError;
-use crate::protocol::messages::ProduceResponse;
-use crate::protocol::messages::produce_response::PartitionProduceResponse;
-use crate::protocol::{ProduceRequestParts, ProduceTopicParts, ProducedPartition, from_uuid};
-use crate::types::{KafkaErrorCode, TopicId};
 
 /// First version in which topics go by id alone.
 const TOPIC_IDS_FROM: i16 = 13;

@@ -6,6 +6,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_lite::future::or;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{Monotonic, NodeId, ProducerEpoch, ProducerId};
+use ringlog_runtime::io::{Notify, Reactor, Semaphore};
 
 use super::accumulator::{Partition, Readiness, TopicIdentity};
 use super::batch::Batch;
@@ -19,9 +22,6 @@ use crate::client::backoff::Backoff;
 use crate::client::error::CallError;
 use crate::client::released::TopicView;
 use crate::client::routing::Client;
-use crate::io::{Notify, Reactor, Semaphore};
-use crate::protocol::StrBytes;
-use crate::types::{Monotonic, NodeId, ProducerEpoch, ProducerId};
 
 /// Such a request is written before the next one is compressed and checksummed. The broker can then
 /// work meanwhile, and the bytes are still in the CPU's cache.

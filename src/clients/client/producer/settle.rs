@@ -2,6 +2,11 @@
 
 use std::rc::Rc;
 
+use ringlog_base::protocol::messages::ProduceRequest;
+use ringlog_base::protocol::{Api, Unencodable};
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+use ringlog_runtime::io::Permit;
+
 use super::accumulator::Partition;
 use super::batch::{Acknowledged, Batch};
 use super::options::Acks;
@@ -11,10 +16,6 @@ use super::transaction_requests::{CONCURRENT_BACKOFF, PRODUCE_V2_FROM};
 use crate::client::connection::{Answer, Connection};
 use crate::client::error::CallError;
 use crate::client::released::ClientError;
-use crate::io::Permit;
-use crate::protocol::messages::ProduceRequest;
-use crate::protocol::{Api, Unencodable};
-use crate::types::{KafkaErrorCode, TopicId};
 
 impl Shared {
     /// Hands a request to the connection, and its answer to a task.

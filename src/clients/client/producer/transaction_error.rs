@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::types::KafkaErrorCode;
+use ringlog_base::types::KafkaErrorCode;
 
 /// What an application may do after a [`TransactionError`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,10 +1,11 @@
 //! The transaction methods of [`Producer`].
 
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+
 use super::producer_handle::{Flush, Producer};
 use super::transaction_error::{TransactionError, TransactionErrorKind as Kind};
 use super::transaction_state::{Phase, Transactions};
 use crate::client::consumer::{GroupMetadata, Offsets};
-use crate::types::{KafkaErrorCode, Monotonic};
 
 /// Transactions require [`transactional_id`](super::ProducerBuilder::transactional_id). Only one of
 /// these methods can run at a time, and each waits at most `max.block.ms`. Dropping a method's

@@ -4,6 +4,17 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use ringlog_base::protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use ringlog_base::protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
+    TransactionalId, TxnOffsetCommitRequest,
+};
+use ringlog_base::protocol::{Api, StrBytes};
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+
 use super::accumulator::Partition;
 use super::transaction_error::{TransactionError, TransactionErrorKind};
 use super::transaction_state::Transactions;
@@ -11,16 +22,6 @@ use crate::client::admin::topic_name;
 use crate::client::consumer::{GroupMetadata, Offsets};
 use crate::client::coordinator::{Coordinator, GroupRequest};
 use crate::client::error::CallError;
-use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use crate::protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
-use crate::protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest,
-    TransactionalId, TxnOffsetCommitRequest,
-};
-use crate::protocol::{Api, StrBytes};
-use crate::types::{KafkaErrorCode, Monotonic};
 
 /// The pause after CONCURRENT_TRANSACTIONS, which lasts only while the previous transaction's
 /// markers are written. The Java producer uses the same value.

@@ -4,15 +4,16 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{ProducerEpoch, ProducerId};
+use ringlog_runtime::io::{Notify, Semaphore};
+
 use super::accumulator::Partition;
 use super::batch::Batch;
 use super::transaction_error::{TransactionError, TransactionErrorKind};
 use crate::client::coordinator::Coordinator;
 use crate::client::error::CallError;
 use crate::client::routing::Client;
-use crate::io::{Notify, Semaphore};
-use crate::protocol::StrBytes;
-use crate::types::{ProducerEpoch, ProducerId};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {

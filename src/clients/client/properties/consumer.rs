@@ -1,8 +1,9 @@
 //! Parses the properties that only a [`Consumer`](crate::client::Consumer) reads.
 
+use ringlog_base::types::parse_duration;
+
 use super::values::{boolean, number, reset_policy, time};
 use crate::client::consumer::{Assignor, AutoOffsetReset, ConsumerOptions, GroupProtocol};
-use crate::types::parse_duration;
 
 /// Applies one property. The error is the reason why its value is invalid.
 pub(super) fn apply(options: &mut ConsumerOptions, key: &str, value: &str) -> Result<(), String> {

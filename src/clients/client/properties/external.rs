@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use ringlog_settings::config::jaas::{self, JaasFile, LoginModule};
+use ringlog_settings::config::providers::{self, Providers, Unlisted, Unresolved};
+use ringlog_settings::config::{Host, client_names as names};
+use ringlog_settings::security::machine;
+
 use super::{ClientProperties, Entry, invalid};
 use crate::client::released::ClientError;
-use crate::config::jaas::{self, JaasFile, LoginModule};
-use crate::config::providers::{self, Providers, Unlisted, Unresolved};
-use crate::config::{Host, client_names as names};
-use crate::security::machine;
 
 /// A value in which config provider references are resolved.
 #[derive(Clone)]

@@ -1,7 +1,8 @@
 use std::time::Duration;
 
+use ringlog_base::batch::Codec;
+
 use super::*;
-use crate::batch::Codec;
 use crate::client::{Isolation, OffsetReset};
 
 fn from_file(text: &str) -> ClientProperties {
@@ -351,7 +352,7 @@ fn the_jaas_file_supplies_only_a_missing_login() {
     let login = |text: &str, file: &str| {
         let option = "-Djava.security.auth.login.config=/jaas.conf";
         let mut properties = from_file(&format!("sasl.mechanism=PLAIN\n{text}"));
-        let added = properties.add_jaas_login_from(crate::config::Host {
+        let added = properties.add_jaas_login_from(ringlog_settings::config::Host {
             variables: &[("KAFKA_OPTS".to_owned(), option.into())].into(),
             variables_are_settings: false,
             read_file: &|_| Ok(file.into()),
@@ -359,7 +360,7 @@ fn the_jaas_file_supplies_only_a_missing_login() {
         let entry = properties.get("sasl.jaas.config").map(str::to_owned);
         added.map(|()| entry).map_err(|error| error.to_string())
     };
-    let module = crate::config::jaas::LoginModule::Plain.class();
+    let module = ringlog_settings::config::jaas::LoginModule::Plain.class();
     let file = format!("KafkaClient {{ {module} required username=a password=b; }};");
     let sasl = "security.protocol=SASL_SSL";
     assert!(

@@ -3,14 +3,15 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use ringlog_base::batch::Codec;
+use ringlog_base::types::{Timestamp, parse_duration};
+
 use super::ClientRole;
-use crate::batch::Codec;
 use crate::client::cluster_view::BrokerAddress;
 use crate::client::fetcher::{FetchOptions, Isolation, OffsetReset, StartOffset};
 use crate::client::options::ClientOptions;
 use crate::client::producer::{Acks, ProducerOptions};
 use crate::client::security;
-use crate::types::{Timestamp, parse_duration};
 
 /// Longer times are shortened to this, ten years. Files use `Long.MAX_VALUE` to mean "no limit".
 const TIME_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);

@@ -7,29 +7,31 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck, Decompressor, RecordIter};
+use ringlog_base::protocol::messages::create_topics_response::CreatableTopicResult;
+use ringlog_base::protocol::messages::fetch_response::{
+    AbortedTransaction, FetchableTopicResponse, PartitionData,
+};
+use ringlog_base::protocol::messages::list_offsets_response::{
+    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
+};
+use ringlog_base::protocol::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
+use ringlog_base::protocol::messages::produce_response::{
+    PartitionProduceResponse, TopicProduceResponse,
+};
+use ringlog_base::protocol::messages::*;
+use ringlog_base::protocol::{
+    Api, FRAME_PREFIX_SIZE, Header, Parsed, StrBytes, from_uuid, to_uuid, unknown_version_reply,
+};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicId};
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_runtime::io::{Accepted, Notify, Reactor};
 
 use super::sasl::{Listener, Session};
 use super::transactions::Coordinators;
-use crate::batch::{BatchHeader, BatchIter, CrcCheck, Decompressor, RecordIter};
 use crate::client::{Client, ClientOptions};
-use crate::io::sim::{MachineId, SimOptions, Simulation};
-use crate::io::{Accepted, Notify, Reactor};
-use crate::protocol::messages::create_topics_response::CreatableTopicResult;
-use crate::protocol::messages::fetch_response::{
-    AbortedTransaction, FetchableTopicResponse, PartitionData,
-};
-use crate::protocol::messages::list_offsets_response::{
-    ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
-};
-use crate::protocol::messages::metadata_response::{
-    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
-};
-use crate::protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
-use crate::protocol::messages::*;
-use crate::protocol::{
-    Api, FRAME_PREFIX_SIZE, Header, Parsed, StrBytes, from_uuid, to_uuid, unknown_version_reply,
-};
-use crate::types::{KafkaErrorCode, Monotonic, TopicId};
 
 pub const ADDRESS: &str = "127.0.0.1:9092";
 /// Of the other node, where there are two.

@@ -4,15 +4,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::config::SecurityProperties;
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
-use crate::protocol::{Api, Header, Parsed, StrBytes};
-use crate::security::sasl::{SaslServer, ServerExchange, Step};
-use crate::security::scram::{ScramCredential, ScramMechanism};
-use crate::types::Monotonic;
+use ringlog_base::protocol::{Api, Header, Parsed, StrBytes};
+use ringlog_base::types::Monotonic;
+use ringlog_settings::config::SecurityProperties;
+use ringlog_settings::security::sasl::{SaslServer, ServerExchange, Step};
+use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
 
 /// A listener with SCRAM-SHA-256, whose two round trips leave a gap that requests could slip into.
 pub struct Listener {

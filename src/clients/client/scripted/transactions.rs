@@ -3,17 +3,16 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-
-use crate::protocol::messages::add_partitions_to_txn_response::{
+use ringlog_base::protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
-use crate::protocol::messages::find_coordinator_response::Coordinator;
-use crate::protocol::messages::txn_offset_commit_response::{
+use ringlog_base::protocol::messages::find_coordinator_response::Coordinator;
+use ringlog_base::protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
-use crate::protocol::messages::*;
-use crate::protocol::{Api, Header, api_versions_response};
-use crate::types::KafkaErrorCode;
+use ringlog_base::protocol::messages::*;
+use ringlog_base::protocol::{Api, Header, api_versions_response};
+use ringlog_base::types::KafkaErrorCode;
 
 const PRODUCER_ID: i64 = 78;
 

@@ -81,7 +81,7 @@ fn incomplete_settings_name_the_remedy() {
 #[test]
 fn a_directory_of_authorities_supplies_only_its_hashed_files() {
     let directory = tempfile::tempdir().unwrap();
-    let authority = crate::security::tls::generate::Authority::new("Test CA").unwrap();
+    let authority = ringlog_settings::security::tls::generate::Authority::new("Test CA").unwrap();
     let pairs = [
         ("security.protocol", "SSL"),
         ("enable.ssl.certificate.verification", "1"),

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::MetadataRequest;
+use ringlog_runtime::io::Reactor;
+
 use crate::client::scripted::broker::{ADDRESS, Broker, TOPIC, options, with_broker};
 use crate::client::scripted::sasl::Listener;
 use crate::client::{
     BrokerAddress, Client, ClientError, ClientSecurity, Connection, Delivery, FetchOptions,
     Fetcher, Producer, ProducerOptions, ProducerRecord, StartOffset, TopicProducer,
 };
-use crate::io::Reactor;
-use crate::protocol::messages::MetadataRequest;
 
 const LIFETIME: Duration = Duration::from_secs(2);
 

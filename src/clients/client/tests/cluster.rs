@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use ringlog_base::protocol::Api;
+use ringlog_base::types::KafkaErrorCode;
+
 use super::producer::{send, topic};
 use crate::client::scripted::broker::{
     Broker, REQUEST_TIMEOUT, TOPIC, client, options, with_broker,
@@ -11,8 +14,6 @@ use crate::client::{
     Admin, Client, ClientError, ClientOptions, FetchOptions, Fetcher, NewTopic, ProducerOptions,
     StartOffset,
 };
-use crate::protocol::Api;
-use crate::types::KafkaErrorCode;
 
 /// Long enough that a request sent during it would time out.
 const THROTTLE_TIME: Duration = REQUEST_TIMEOUT.saturating_mul(3);

@@ -4,12 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ringlog_base::protocol::ApiKey;
+use ringlog_base::protocol::messages::MetadataRequest;
+use ringlog_runtime::io::sim::{FaultPlan, MachineId, PACKET_DELAY_MAX, SimOptions, Simulation};
 
 use crate::client::scripted::broker::{ADDRESS, TOPIC, client, options, with_broker};
 use crate::client::{BrokerAddress, Client, ClientError, ClientOptions, Connection};
-use crate::io::sim::{FaultPlan, MachineId, PACKET_DELAY_MAX, SimOptions, Simulation};
-use crate::protocol::ApiKey;
-use crate::protocol::messages::MetadataRequest;
 
 #[test]
 fn an_old_broker_is_asked_again_in_the_version_it_knows() {

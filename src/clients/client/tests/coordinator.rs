@@ -6,19 +6,19 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use ringlog_base::protocol::messages::delete_groups_response::DeletableGroupResult;
+use ringlog_base::protocol::messages::describe_groups_response::DescribedGroup;
+use ringlog_base::protocol::messages::offset_fetch_response::{
+    OffsetFetchResponsePartition, OffsetFetchResponseTopic,
+};
+use ringlog_base::protocol::messages::*;
+use ringlog_base::protocol::{Api, Header, Parsed, StrBytes, api_versions_response};
+use ringlog_base::types::{KafkaErrorCode, TopicPartition};
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+use ringlog_runtime::io::{Accepted, Reactor};
 
 use crate::client::scripted::broker::{client, take_frame};
 use crate::client::{Admin, ClientError, GroupError};
-use crate::io::sim::{MachineId, SimOptions, Simulation};
-use crate::io::{Accepted, Reactor};
-use crate::protocol::messages::delete_groups_response::DeletableGroupResult;
-use crate::protocol::messages::describe_groups_response::DescribedGroup;
-use crate::protocol::messages::offset_fetch_response::{
-    OffsetFetchResponsePartition, OffsetFetchResponseTopic,
-};
-use crate::protocol::messages::*;
-use crate::protocol::{Api, Header, Parsed, StrBytes, api_versions_response};
-use crate::types::{KafkaErrorCode, TopicPartition};
 
 /// Node N listens on this port plus N.
 const FIRST_PORT: i32 = 9092;

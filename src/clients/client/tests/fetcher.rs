@@ -2,11 +2,13 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::batch::{
+use ringlog_base::batch::{
     BatchBuilder, BatchOptions, Codec, ControlRecord, Decompressor, NO_SEQUENCE, Producer,
     control_batch,
 };
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_runtime::io::Reactor;
+
 use crate::client::scripted::broker::{
     Broker, TOPIC, client, options, with_broker, with_two_nodes,
 };
@@ -14,8 +16,6 @@ use crate::client::{
     Client, ClientError, ClientOptions, FetchOptions, FetchedPartition, Fetcher, Isolation,
     OffsetReset, StartOffset,
 };
-use crate::io::Reactor;
-use crate::types::KafkaErrorCode;
 
 /// A batch of records `base_offset..base_offset + count`, each with its offset as value.
 fn batch(base_offset: i64, count: i64, codec: Codec) -> Bytes {
@@ -49,7 +49,7 @@ fn together(batches: &[Bytes]) -> Bytes {
 
 fn offsets(fetched: &FetchedPartition) -> Vec<i64> {
     let mut offsets = Vec::new();
-    let each = |record: &crate::batch::Record<'_>| {
+    let each = |record: &ringlog_base::batch::Record<'_>| {
         assert_eq!(record.value, Some(record.offset.to_string().as_bytes()));
         offsets.push(record.offset);
         ControlFlow::Continue(())

@@ -1,7 +1,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::batch::{Codec, Header};
+use ringlog_base::batch::{Codec, Header};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_runtime::io::{Reactor, Task};
+
 use crate::client::scripted::broker::{
     Broker, Fault, REQUEST_TIMEOUT, TOPIC, client, options, with_broker, with_two_nodes,
 };
@@ -9,8 +12,6 @@ use crate::client::{
     Acks, Client, ClientError, ClientOptions, Delivery, Producer, ProducerOptions, ProducerRecord,
     TopicProducer,
 };
-use crate::io::{Reactor, Task};
-use crate::types::KafkaErrorCode;
 
 /// Each record is a batch of its own: `batch_size` is less than a record takes.
 fn one_record_a_batch() -> ProducerOptions {

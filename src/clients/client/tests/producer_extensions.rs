@@ -3,14 +3,15 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_runtime::io::Reactor;
+
 use super::producer::{send, topic};
 use crate::client::scripted::broker::{Fault, TOPIC, client, with_broker};
 use crate::client::{
     ClientError, ClientProperties, PendingRecord, Producer, ProducerBuilder, ProducerInterceptor,
     ProducerOptions, ProducerRecord, RecordMetadata, TopicProducer, TopicView, partition_for_key,
 };
-use crate::io::Reactor;
-use crate::types::KafkaErrorCode;
 
 fn builder(text: &str) -> ProducerBuilder {
     let mut properties = ClientProperties::default();

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::KafkaErrorCode;
+
 use super::producer::send;
 use crate::client::scripted::broker::{TOPIC, client, options, with_broker};
 use crate::client::{Admin, Client, ClientError, ClientOptions, Producer, ProducerOptions};
-use crate::types::KafkaErrorCode;
 
 #[test]
 fn a_call_that_fails_leaves_a_topic_to_its_other_users() {

@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use futures_lite::future::{poll_once, zip};
+use ringlog_base::protocol::Api;
+use ringlog_base::types::{KafkaErrorCode, TopicPartition};
+use ringlog_runtime::io::Reactor;
 
 use super::producer::send;
 use crate::client::TransactionErrorKind as Kind;
@@ -11,9 +14,6 @@ use crate::client::{
     Acks, Client, ClientOptions, ClientProperties, CommittedOffset, GroupMetadata, Offsets,
     Producer, ProducerOptions, ProducerRecord, TopicProducer, TransactionError,
 };
-use crate::io::Reactor;
-use crate::protocol::Api;
-use crate::types::{KafkaErrorCode, TopicPartition};
 
 const LINGER: Duration = Duration::from_secs(30);
 const MAX_BLOCK: Duration = Duration::from_secs(5);

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::{
+    DescribeTransactionsRequest, FindCoordinatorRequest, InitProducerIdRequest,
+    ListTransactionsRequest, ProducerId, TransactionalId,
+};
+use ringlog_base::protocol::{Api, StrBytes};
+use ringlog_base::types::{KafkaErrorCode, NodeId, Timestamp, TopicPartition};
+
 use super::error::{TransactionAdminError, check_retriable, omitted, subject_of};
 use crate::client::admin::{Admin, millis};
 use crate::client::connection::Connection;
 use crate::client::error::CallError;
-use crate::protocol::messages::{
-    DescribeTransactionsRequest, FindCoordinatorRequest, InitProducerIdRequest,
-    ListTransactionsRequest, ProducerId, TransactionalId,
-};
-use crate::protocol::{Api, StrBytes};
-use crate::types::{KafkaErrorCode, NodeId, Timestamp, TopicPartition};
 
 /// The `key_type` of a transactional ID in FindCoordinator.
 const TRANSACTION_KEY_TYPE: i8 = 1;

@@ -1,8 +1,9 @@
 //! Errors of the transaction admin calls.
 
+use ringlog_base::types::{KafkaErrorCode, Offset, TopicPartition};
+
 use crate::client::error::CallError;
 use crate::client::released::ClientError;
-use crate::types::{KafkaErrorCode, Offset, TopicPartition};
 
 /// An error of a transaction admin call.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

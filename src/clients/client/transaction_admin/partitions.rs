@@ -3,19 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ringlog_base::protocol::messages::describe_producers_request::TopicRequest;
+use ringlog_base::protocol::messages::write_txn_markers_request::{
+    WritableTxnMarker, WritableTxnMarkerTopic,
+};
+use ringlog_base::protocol::messages::{
+    DescribeProducersRequest, ProducerId, WriteTxnMarkersRequest,
+};
+use ringlog_base::types::{
+    KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicPartition,
+};
+
 use super::coordinators::TransactionFilter;
 use super::error::{TransactionAdminError, check_retriable, omitted};
 use crate::client::admin::{Admin, leader_of, topic_name};
 use crate::client::error::CallError;
 use crate::client::released::{PartitionView, TopicView};
-use crate::protocol::messages::describe_producers_request::TopicRequest;
-use crate::protocol::messages::write_txn_markers_request::{
-    WritableTxnMarker, WritableTxnMarkerTopic,
-};
-use crate::protocol::messages::{DescribeProducersRequest, ProducerId, WriteTxnMarkersRequest};
-use crate::types::{
-    KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Timestamp, TopicPartition,
-};
 
 const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 

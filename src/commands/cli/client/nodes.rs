@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use ringlog_broker::profile::find_listeners;
+use ringlog_clients::client::{Admin, Client, ClientOptions, ClientProperties, ClientRole};
+use ringlog_runtime::http::{DEFAULT_URL, Url};
+use ringlog_runtime::io::{ReactorOptions, preflight_client, start};
 
 use super::properties::{PropertyArgs, PropertyOption};
-use crate::client::{Admin, Client, ClientOptions, ClientProperties, ClientRole};
-use crate::http::{DEFAULT_URL, Url};
-use crate::io::{ReactorOptions, preflight_client, start};
-use crate::profile::find_listeners;
 
 const API_TIMEOUT: Duration = Duration::from_secs(15);
 

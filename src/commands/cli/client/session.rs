@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ringlog_clients::client::{Client, ClientOptions, ClientProperties, ClientRole};
+use ringlog_runtime::io::{Reactor, ReactorOptions, StopSignal, preflight_client, start};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use super::properties::{PropertyArgs, PropertyOption};
 use crate::cli::terminal::signals::FirstSignal;
-use crate::client::{Client, ClientOptions, ClientProperties, ClientRole};
-use crate::io::{Reactor, ReactorOptions, StopSignal, preflight_client, start};
 
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use ringlog_base::protocol::balance::{BalanceView, MoveView, WithdrawalChange};
+use ringlog_base::types::{NodeId, Withdrawal};
+use ringlog_clients::client::{Admin, ClientRole, ConfigEdit, ConfigTarget};
 
 use super::confirm::{counted, size_text};
 use super::layout::id_list;
@@ -14,9 +17,6 @@ use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{or_dash, write_json, write_table};
-use crate::client::{Admin, ClientRole, ConfigEdit, ConfigTarget};
-use crate::protocol::balance::{BalanceView, MoveView, WithdrawalChange};
-use crate::types::{NodeId, Withdrawal};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -11,13 +11,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, value_parser};
+use ringlog_settings::config::{BrokerConfig, HostPort};
 
 use super::local_files::{LAYOUT_KEYS, with_setting};
 use crate::cli::format::random_cluster_id;
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::time_options::convert_durations;
-use crate::config::{BrokerConfig, HostPort};
 
 const HOST_COUNT_MAX: usize = 256;
 

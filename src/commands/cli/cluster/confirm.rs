@@ -5,6 +5,7 @@ use std::io::Write;
 
 use anyhow::Result;
 use clap::Args;
+use ringlog_base::types::NodeId;
 
 use super::layout::{Layout, Move, id_list};
 use crate::cli::client::session::Session;
@@ -12,7 +13,6 @@ use crate::cli::terminal::output::Output;
 use crate::cli::terminal::prompt::ask_to_proceed;
 use crate::cli::terminal::text::{or_dash, write_table};
 use crate::cli::topic::sizes::Sizes;
-use crate::types::NodeId;
 
 /// The moves that a plan lists before a change. A dry run lists all.
 const ROWS_MAX: usize = 40;

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ringlog_base::types::{KafkaErrorCode, NodeId};
+use ringlog_clients::client::{Admin, ClientError, ClientRole};
 
 use super::mover::{POLL_INTERVAL, tell, until_stopped};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::prompt::ask_to_proceed;
-use crate::client::{Admin, ClientError, ClientRole};
-use crate::types::{KafkaErrorCode, NodeId};
 
 pub(super) const HOLD_NOTICE: &str = "Tiered storage is on a copy hold and deletes nothing, \
     because a node's log directories were copied or moved. If the other copy will not run again, \

@@ -4,6 +4,9 @@
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
+use ringlog_base::types::NodeId;
+use ringlog_clients::client::{Admin, BrokerView, ClientRole};
+use ringlog_control::controller::counts::Goal;
 
 use super::confirm::ConfirmArgs;
 use super::layout::{Layout, Scope};
@@ -11,9 +14,6 @@ use super::mover::{MOVES_CONTINUE, Mover, POLL_INTERVAL, tell, until_stopped};
 use super::throttles::parse_rate;
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
-use crate::client::{Admin, BrokerView, ClientRole};
-use crate::controller::counts::Goal;
-use crate::types::NodeId;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct DecommissionArgs {

@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use ringlog_base::protocol::{METADATA_VERSION, RINGLOG_VERSION};
+use ringlog_base::types::{NodeId, Release};
+use ringlog_clients::client::{Admin, ClientRole, FeatureView};
 use serde_json::{Value, json};
 
 use crate::cli::client::properties::PropertyArgs;
@@ -14,9 +17,6 @@ use crate::cli::format::level_name;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::prompt::ask_to_proceed;
 use crate::cli::terminal::text::{write_json, write_table};
-use crate::client::{Admin, ClientRole, FeatureView};
-use crate::protocol::{METADATA_VERSION, RINGLOG_VERSION};
-use crate::types::{NodeId, Release};
 
 /// The wait for each broker's features.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);

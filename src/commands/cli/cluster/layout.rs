@@ -3,11 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
-
-use crate::client::{Admin, BrokerView, ClientError, PartitionView, Reassignment};
-use crate::controller::counts::{self, Goal};
-use crate::controller::racks::Racks;
-use crate::types::{NodeId, TopicPartition, Withdrawal};
+use ringlog_base::types::{NodeId, TopicPartition, Withdrawal};
+use ringlog_clients::client::{Admin, BrokerView, ClientError, PartitionView, Reassignment};
+use ringlog_control::controller::counts::{self, Goal};
+use ringlog_control::controller::racks::Racks;
 
 pub(super) struct Layout {
     pub(super) brokers: Vec<BrokerView>,

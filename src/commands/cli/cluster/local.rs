@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
 use clap::Args;
+use ringlog_base::types::NodeId;
+use ringlog_runtime::io::StopSignal;
 
 use super::local_files::{LocalOptions, NODE_COUNT_MAX};
 use super::local_nodes::{LocalCluster, POLL_INTERVAL};
@@ -14,8 +16,6 @@ use crate::cli::start::stop_signals;
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::signals::FirstSignal;
 use crate::cli::time_options::convert_durations;
-use crate::io::StopSignal;
-use crate::types::NodeId;
 
 const FAREWELL: &str = "ringlog: exiting on a second signal; the nodes finish stopping by \
                         themselves\n";

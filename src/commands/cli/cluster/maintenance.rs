@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
+use ringlog_base::types::{KafkaErrorCode, NodeId, Withdrawal};
+use ringlog_clients::client::{Admin, ClientRole, ConfigTarget};
 
 use super::balance::{POLL_INTERVAL, WithdrawArgs, follow, withdraw};
 use super::confirm::counted;
@@ -14,8 +16,6 @@ use super::layout::{Layout, id_list};
 use super::mover::{tell, until_stopped};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, Session};
-use crate::client::{Admin, ClientRole, ConfigTarget};
-use crate::types::{KafkaErrorCode, NodeId, Withdrawal};
 
 /// The partitions that a warning names.
 const NAMED_COUNT_MAX: usize = 20;

@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use futures_lite::future::or;
+use ringlog_base::protocol::MoveView;
+use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, TopicPartition};
+use ringlog_clients::client::{Admin, Election, PartitionChanges};
 
 use super::balance::status;
 use super::confirm::{ConfirmArgs, Plan, copy_size, counted, partition_size, size_text};
@@ -16,9 +19,6 @@ use crate::cli::client::session::Session;
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::log_output::LogOutput;
 use crate::cli::topic::sizes::Sizes;
-use crate::client::{Admin, Election, PartitionChanges};
-use crate::protocol::MoveView;
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, TopicPartition};
 
 /// The partitions that move at the same time. This bounds the extra disk space, and keeps a
 /// topic's list of throttled replicas within a protocol string.

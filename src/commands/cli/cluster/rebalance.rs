@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
+use ringlog_clients::client::{Admin, ClientRole};
+use ringlog_control::controller::counts::Goal;
 
 use super::confirm::{ConfirmArgs, Plan, counted};
 use super::layout::{Layout, Move, Scope};
@@ -12,8 +14,6 @@ use super::throttles::{Unused, parse_rate};
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::topic::sizes::Sizes;
-use crate::client::{Admin, ClientRole};
-use crate::controller::counts::Goal;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct RebalanceArgs {

@@ -4,6 +4,10 @@ use std::io::Write;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ringlog_base::types::NodeId;
+use ringlog_broker::shard::QuorumRecovery;
+use ringlog_runtime::io::{self, Reactor, ReactorOptions};
+use ringlog_settings::config::BrokerConfig;
 
 use super::confirm::counted;
 use super::layout::id_list;
@@ -12,10 +16,6 @@ use crate::cli::start::ConfigArgs;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::prompt::ask_to_proceed;
 use crate::cli::terminal::signals::FirstSignal;
-use crate::config::BrokerConfig;
-use crate::io::{self, Reactor, ReactorOptions};
-use crate::shard::QuorumRecovery;
-use crate::types::NodeId;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct RecoverArgs {

@@ -6,6 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use clap::Args;
+use ringlog_base::types::{NodeId, Offset, Timestamp, TopicPartition};
+use ringlog_clients::client::{
+    Admin, BrokerFlags, ClientRole, PartitionView, QuorumMember, QuorumView,
+};
 use serde_json::{Value, json};
 
 use super::copy_hold::HOLD_NOTICE;
@@ -15,8 +19,6 @@ use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{or_dash, write_json, write_table};
-use crate::client::{Admin, BrokerFlags, ClientRole, PartitionView, QuorumMember, QuorumView};
-use crate::types::{NodeId, Offset, Timestamp, TopicPartition};
 
 /// Without a quorum leader, the rest of the status is still printed after this time.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);

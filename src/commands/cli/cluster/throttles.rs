@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ringlog_base::types::{KafkaErrorCode, NodeId};
+use ringlog_clients::client::{Admin, ClientError, ConfigEdit, ConfigTarget};
+
 use super::layout::{Layout, Move, Scope};
-use crate::client::{Admin, ClientError, ConfigEdit, ConfigTarget};
-use crate::types::{KafkaErrorCode, NodeId};
 
 const REPLICA_KEYS: [&str; 2] = [
     "leader.replication.throttled.replicas",

@@ -5,10 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use clap::{Args, value_parser};
-
-use crate::config::BrokerConfig;
-use crate::controller::GeneratedCluster;
-use crate::types::NodeId;
+use ringlog_base::types::NodeId;
+use ringlog_control::controller::GeneratedCluster;
+use ringlog_settings::config::BrokerConfig;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct TimePlanArgs {

@@ -7,6 +7,12 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use futures_lite::future::or;
+use ringlog_base::types::{Monotonic, TopicPartition};
+use ringlog_clients::client::{
+    AutoOffsetReset, ClientProperties, ClientRole, Consumer, ConsumerOptions, ListenerResult,
+    RebalanceListener, StartOffset,
+};
+use ringlog_runtime::io::Reactor;
 
 use super::output::{RecordOutput, check_reader};
 use super::{ConsumeArgs, Start, ended_by_signal, outlast_outages};
@@ -14,12 +20,6 @@ use crate::cli::client::session::{self, Session};
 use crate::cli::consume::record_format::RecordFormat;
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::log_output::LogOutput;
-use crate::client::{
-    AutoOffsetReset, ClientProperties, ClientRole, Consumer, ConsumerOptions, ListenerResult,
-    RebalanceListener, StartOffset,
-};
-use crate::io::Reactor;
-use crate::types::{Monotonic, TopicPartition};
 
 /// How often an idle member checks for a signal, a closed pipe and the end of its partitions.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);

@@ -6,9 +6,9 @@ use std::os::fd::AsFd;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, poll};
+use ringlog_clients::client::ConsumerRecord;
 
 use crate::cli::consume::record_format::RecordFormat;
-use crate::client::ConsumerRecord;
 
 /// The most that a writable pipe takes without blocking (`PIPE_BUF`), in bytes.
 const WRITE_SIZE_MAX: usize = 4096;

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use futures_lite::future::or;
+use ringlog_clients::client::{
+    AcknowledgeType, AcknowledgementMode, Admin, ClientProperties, ClientRole, ConfigEdit,
+    ConsumerError, ShareConsumer, ShareConsumerOptions, ShareRecord, StartOffset,
+};
 
 use super::output::{RecordOutput, check_reader};
 use super::{ConsumeArgs, Start, ended_by_signal, outlast_outages};
 use crate::cli::client::session::{self, Session};
 use crate::cli::consume::record_format::RecordFormat;
 use crate::cli::terminal::escapes::escape_control;
-use crate::client::{
-    AcknowledgeType, AcknowledgementMode, Admin, ClientProperties, ClientRole, ConfigEdit,
-    ConsumerError, ShareConsumer, ShareConsumerOptions, ShareRecord, StartOffset,
-};
 
 /// How often an idle member checks for a signal and a closed pipe.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);

@@ -3,13 +3,13 @@
 use std::io::{Result as IoResult, Write};
 
 use anyhow::{Result, bail};
+use ringlog_base::batch::Record;
+use ringlog_base::types::PartitionIndex;
 use serde_json::{Value, json};
 
-use crate::batch::Record;
 use crate::cli::log::bytes_value;
 use crate::cli::terminal::escapes::unescape;
 use crate::cli::terminal::text::write_json;
-use crate::types::PartitionIndex;
 
 /// A format, ready to be printed with.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -165,8 +165,9 @@ fn print_headers(out: &mut impl Write, record: &Record<'_>) -> IoResult<()> {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_base::batch::{BatchBuilder, BatchOptions, BatchView, Header, RecordIter};
+
     use super::*;
-    use crate::batch::{BatchBuilder, BatchOptions, BatchView, Header, RecordIter};
 
     fn printed(format: &RecordFormat, key: Option<&[u8]>, value: Option<&[u8]>) -> String {
         let mut builder = BatchBuilder::new(BatchOptions::default(), 0);

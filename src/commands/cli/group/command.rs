@@ -4,6 +4,7 @@ use std::io::Write;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
+use ringlog_clients::client::{Admin, ClientRole};
 use serde_json::json;
 
 use super::describe::{self, DescribeArgs};
@@ -14,7 +15,6 @@ use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{Failures, or_dash, write_json, write_table};
-use crate::client::{Admin, ClientRole};
 
 const STATES: [&str; 7] = [
     "Empty",

@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
+use ringlog_base::protocol::coordinator_partition;
+use ringlog_base::types::{NodeId, PartitionIndex, TopicPartition};
+use ringlog_clients::client::{
+    Admin, ConfigTarget, GroupDescription, GroupError, GroupMember, PartitionLag, TopicView,
+};
+use ringlog_machines::metadata::{GROUP_METADATA_TOPIC, owner_shard};
+use ringlog_runtime::http::Url;
 use serde_json::{Value, json};
 
 use super::share::{self, Figures};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{Failures, or_dash, write_json, write_table};
-use crate::client::{
-    Admin, ConfigTarget, GroupDescription, GroupError, GroupMember, PartitionLag, TopicView,
-};
-use crate::http::Url;
-use crate::metadata::{GROUP_METADATA_TOPIC, owner_shard};
-use crate::protocol::coordinator_partition;
-use crate::types::{NodeId, PartitionIndex, TopicPartition};
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct DescribeArgs {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow, bail};
+use ringlog_base::types::{PartitionIndex, TopicPartition};
+use ringlog_clients::client::{Admin, ClientError};
 
 use crate::cli::topic::suggestion::with_suggestion;
-use crate::client::{Admin, ClientError};
-use crate::types::{PartitionIndex, TopicPartition};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Selection {

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{ArgGroup, Args};
+use ringlog_base::types::{Offset, Timestamp, TopicPartition, parse_duration};
+use ringlog_clients::client::{Admin, GroupError, GroupOffset, OffsetSpec, PartitionResults};
 use serde_json::json;
 
 use super::partitions::{self, Selection};
@@ -14,8 +16,6 @@ use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{Failures, or_dash, write_json, write_table};
 use crate::cli::time_options::PointInTime;
-use crate::client::{Admin, GroupError, GroupOffset, OffsetSpec, PartitionResults};
-use crate::types::{Offset, Timestamp, TopicPartition, parse_duration};
 
 #[derive(Args, Clone, Debug)]
 #[command(group(ArgGroup::new("scope").required(true)))]

@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
+use ringlog_base::metrics::{SharePartitionMetrics, ShareScrape};
+use ringlog_base::types::TopicPartition;
+use ringlog_broker::profile::find_listeners;
+use ringlog_clients::client::{Admin, GroupDescription, GroupError, PartitionLag};
+use ringlog_runtime::http::{Url, percent_encode};
 use serde_json::{Value, json};
 
 use super::describe::seconds_text;
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::text::{or_dash, write_table};
-use crate::client::{Admin, GroupDescription, GroupError, PartitionLag};
-use crate::http::{Url, percent_encode};
-use crate::metrics::{SharePartitionMetrics, ShareScrape};
-use crate::profile::find_listeners;
-use crate::types::TopicPartition;
 
 /// Describes a group of any type.
 pub(super) async fn describe_any(admin: &Admin, id: &str) -> Result<GroupDescription, GroupError> {

@@ -6,14 +6,14 @@
 use std::io::Write;
 
 use anyhow::Result;
+use ringlog_base::protocol::Api;
+use ringlog_base::protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse};
+use ringlog_clients::client::{BrokerAddress, ClientError, ClientRole, Connection};
 
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
-use crate::client::{BrokerAddress, ClientError, ClientRole, Connection};
-use crate::protocol::Api;
-use crate::protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse};
 
 pub(super) fn run(args: &ServerArgs) -> Result<()> {
     let properties = args.load(&PropertyArgs::default(), &[])?;

@@ -13,11 +13,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ringlog_settings::config::{BrokerConfig, Source};
+use ringlog_storage::log::is_foreign_entry;
 
 use crate::cli::format::{self, FormatArgs};
 use crate::cli::start::{self, ConfigArgs};
-use crate::config::{BrokerConfig, Source};
-use crate::log::is_foreign_entry;
 
 /// The ID that `apache/kafka` uses without `CLUSTER_ID`.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";

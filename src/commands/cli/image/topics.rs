@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{ArgGroup, Args};
+use ringlog_base::types::{KafkaErrorCode, NodeId};
+use ringlog_clients::client::{Admin, ClientRole, ConfigTarget, NewTopic, TopicView};
+use ringlog_settings::config::ConfigSource;
+use ringlog_settings::config::regex::{Dialect, Pattern};
 
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::topic::{all_done, parse_configs};
-use crate::client::{Admin, ClientRole, ConfigTarget, NewTopic, TopicView};
-use crate::config::ConfigSource;
-use crate::config::regex::{Dialect, Pattern};
-use crate::types::{KafkaErrorCode, NodeId};
 
 /// Kafka's tool waits this long for a broker, and set-up containers rely on it.
 const BROKER_WAIT_MAX: Duration = Duration::from_secs(60);

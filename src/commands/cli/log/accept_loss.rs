@@ -5,15 +5,15 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use ringlog_storage::inspect::{Files, JournalContents};
+use ringlog_storage::log::PARTITION_METADATA;
+use ringlog_storage::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
 
 use super::args::AcceptLossArgs;
 use super::disk_files::DiskFiles;
 use super::verify::lock_out_brokers;
 use crate::cli::ownership::OwnerGuard;
 use crate::cli::terminal::output::Output;
-use crate::inspect::{Files, JournalContents};
-use crate::log::PARTITION_METADATA;
-use crate::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
 
 pub(super) fn run(args: &AcceptLossArgs) -> Result<()> {
     let _owner = OwnerGuard::new(&args.directories);

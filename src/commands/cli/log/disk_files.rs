@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Result};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use crate::inspect::{Files, ReadAt};
-use crate::io::DirEntry;
+use ringlog_runtime::io::DirEntry;
+use ringlog_storage::inspect::{Files, ReadAt};
 
 pub(super) struct DiskFiles;
 

@@ -5,6 +5,20 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use ringlog_base::batch::{
+    BatchHeader, BatchView, Codec, ControlRecord, DECOMPRESSED_SIZE_MAX, Decompressor, Record,
+    RecordIter, ScanEnd, TimestampType,
+};
+use ringlog_base::types::Offset;
+use ringlog_machines::metadata::{AnyRecord, CLUSTER_METADATA_TOPIC, may_hold_scram_keys};
+use ringlog_storage::inspect::{
+    BatchWalk, FileKind, Files, JournalContents, StoredBatch, manifest_base_offset,
+    read_small_file, written_at_most,
+};
+use ringlog_storage::log::{extension, parse_segment_name};
+use ringlog_storage::log_state::journal::UNREPLAYED_FILE;
+use ringlog_storage::log_state::journal_link::FrameSet;
+use ringlog_storage::log_state::{RecoveryCheckpoint, SegmentManifest};
 use serde_json::Value;
 
 use super::args::DumpArgs;
@@ -12,21 +26,7 @@ use super::disk_files::DiskFiles;
 use super::line::{Line, Style, bytes_value};
 use super::quorum;
 use super::small_files;
-use crate::batch::{
-    BatchHeader, BatchView, Codec, ControlRecord, DECOMPRESSED_SIZE_MAX, Decompressor, Record,
-    RecordIter, ScanEnd, TimestampType,
-};
 use crate::cli::terminal::output::Output;
-use crate::inspect::{
-    BatchWalk, FileKind, Files, JournalContents, StoredBatch, manifest_base_offset,
-    read_small_file, written_at_most,
-};
-use crate::log::{extension, parse_segment_name};
-use crate::log_state::journal::UNREPLAYED_FILE;
-use crate::log_state::journal_link::FrameSet;
-use crate::log_state::{RecoveryCheckpoint, SegmentManifest};
-use crate::metadata::{AnyRecord, CLUSTER_METADATA_TOPIC, may_hold_scram_keys};
-use crate::types::Offset;
 
 /// Prints every file that is named, and what is known in every directory. What cannot be read as
 /// what it is called is said in its place; in the end it is an error.

@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use ringlog_control::quorum::{FileSummary, summarize_file};
+use ringlog_storage::inspect::{Report, Severity};
+
 use super::line::Line;
-use crate::inspect::{Report, Severity};
-use crate::quorum::{FileSummary, summarize_file};
 
 pub(super) const FILE_NAME: &str = "quorum";
 const DIRECTORY_NAME: &str = "__cluster_metadata-0";

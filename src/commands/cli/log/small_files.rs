@@ -1,14 +1,15 @@
 //! What is in the files beside the segments, a line for each entry.
 
-use super::line::Line;
-use crate::inspect::FileKind;
-use crate::log::end_of_nonzero;
-use crate::log_state::{
+use ringlog_base::types::{Offset, TopicPartition};
+use ringlog_storage::inspect::FileKind;
+use ringlog_storage::log::end_of_nonzero;
+use ringlog_storage::log_state::{
     AbortedTransaction, EpochEntry, FormatError, LeaderEpochCache, MetaProperties,
     OffsetIndexEntry, ProducerEntry, ProducerState, RecoveryCheckpoint, SegmentManifest,
     TimeIndexEntry, decode_offsets, decode_partition_metadata,
 };
-use crate::types::{Offset, TopicPartition};
+
+use super::line::Line;
 
 /// The lines of a file of any kind but segments and our checkpoint.
 pub(super) fn lines(kind: FileKind, bytes: &[u8]) -> Result<Vec<Line>, FormatError> {

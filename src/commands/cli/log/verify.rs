@@ -7,18 +7,18 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use nix::libc;
+use ringlog_base::types::TopicPartition;
+use ringlog_storage::inspect::{
+    FileKind, Files, Finding, PartitionOptions, Report, Severity, Summary, read_small_file,
+    verify_log_directory, verify_partition,
+};
+use ringlog_storage::log_state::decode_offsets;
 
 use super::args::VerifyArgs;
 use super::disk_files::DiskFiles;
 use super::line::{Line, Style};
 use super::quorum;
 use crate::cli::terminal::output::Output;
-use crate::inspect::{
-    FileKind, Files, Finding, PartitionOptions, Report, Severity, Summary, read_small_file,
-    verify_log_directory, verify_partition,
-};
-use crate::log_state::decode_offsets;
-use crate::types::TopicPartition;
 
 const LOCK_FILE: &str = ".lock";
 const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";

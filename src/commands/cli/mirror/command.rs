@@ -2,6 +2,8 @@
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
+use ringlog_base::protocol::mirror::MirrorAction;
+use ringlog_clients::client::{Admin, ClientRole};
 
 use super::create::{self, CreateArgs};
 use super::promote::{self, PromoteArgs};
@@ -10,8 +12,6 @@ use super::status::{self, StatusArgs, unknown};
 use crate::cli::client::properties::WithProperties;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::cluster::tell;
-use crate::client::{Admin, ClientRole};
-use crate::protocol::mirror::MirrorAction;
 
 /// The arguments of `ringlog mirror`.
 #[derive(Args, Clone, Debug)]

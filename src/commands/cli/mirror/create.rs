@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ringlog_base::protocol::mirror::{MirrorAction, MirrorSpec, MirrorStart};
+use ringlog_base::types::Timestamp;
+use ringlog_clients::client::Admin;
+use ringlog_machines::metadata::TopicSelection;
 
 use super::status::{describe, listed};
 use crate::cli::cluster::{counted, parse_rate, tell};
 use crate::cli::time_options::{PointInTime, parse_milliseconds, setting_value};
-use crate::client::Admin;
-use crate::metadata::TopicSelection;
-use crate::protocol::mirror::{MirrorAction, MirrorSpec, MirrorStart};
-use crate::types::Timestamp;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct CreateArgs {

@@ -7,6 +7,9 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use futures_lite::future::or;
+use ringlog_base::protocol::mirror::{MirrorAction, MirrorQuery, MirrorView};
+use ringlog_base::types::{Offset, PartitionIndex};
+use ringlog_clients::client::{Admin, MirrorPromotion};
 
 use super::status::{describe, faults, group_count, listed, name_of, write_mirror};
 use crate::cli::client::session::Session;
@@ -15,9 +18,6 @@ use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::prompt::ask_to_proceed;
 use crate::cli::time_options::parse_milliseconds;
-use crate::client::{Admin, MirrorPromotion};
-use crate::protocol::mirror::{MirrorAction, MirrorQuery, MirrorView};
-use crate::types::{Offset, PartitionIndex};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

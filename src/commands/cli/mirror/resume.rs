@@ -2,11 +2,11 @@
 
 use anyhow::Result;
 use clap::Args;
+use ringlog_base::protocol::mirror::{MirrorAction, ResumedPartitions};
+use ringlog_base::types::PartitionIndex;
+use ringlog_clients::client::Admin;
 
 use crate::cli::cluster::tell;
-use crate::client::Admin;
-use crate::protocol::mirror::{MirrorAction, ResumedPartitions};
-use crate::types::PartitionIndex;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct ResumeArgs {

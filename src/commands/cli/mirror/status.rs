@@ -5,13 +5,13 @@ use std::io::Write;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ringlog_base::protocol::mirror::{MirrorPartitionView, MirrorView};
+use ringlog_clients::client::Admin;
 
 use crate::cli::cluster::{counted, size_text, tell};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{or_dash, write_json, write_table};
-use crate::client::Admin;
-use crate::protocol::mirror::{MirrorPartitionView, MirrorView};
 
 /// The partitions or groups that a sentence names.
 const NAMES_MAX: usize = 5;

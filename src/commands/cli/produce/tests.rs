@@ -1,8 +1,9 @@
+use ringlog_clients::client::Producer;
+use ringlog_clients::client::scripted::broker::{TOPIC, client, with_broker};
+use ringlog_runtime::io::StopSignal;
+
 use super::*;
 use crate::cli::terminal::signals::FirstSignal;
-use crate::client::Producer;
-use crate::client::scripted::broker::{TOPIC, client, with_broker};
-use crate::io::StopSignal;
 
 fn layout(key_delimiter: Option<&str>, empty_is_null: bool) -> Layout {
     Layout {

@@ -5,14 +5,14 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
+use ringlog_broker::profile::{Filter, Followers, Profile, ProfileClient, Stacks};
+use ringlog_runtime::io::StopSignal;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use super::findings::{Failure, Findings};
 use super::sampling::{POLL_INTERVAL, prepare_sampling, wait_for_stacks};
 use crate::cli::client::nodes::{Node, Nodes, in_parallel};
 use crate::cli::terminal::signals::FirstSignal;
-use crate::io::StopSignal;
-use crate::profile::{Filter, Followers, Profile, ProfileClient, Stacks};
 
 fn client(node: &Node, filter: &Filter) -> Result<ProfileClient> {
     let url = node.url.clone().map_err(|reason| anyhow!(reason))?;

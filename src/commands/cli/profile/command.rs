@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
+use ringlog_base::protocol::Api;
+use ringlog_broker::profile::{CPU_TIME_MAX, Filter, WINDOW_TIME_MAX, parse_api};
 
 use super::files::FileArgs;
 use super::{collect, text};
@@ -13,8 +15,6 @@ use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::write_json;
 use crate::cli::time_options::parse_seconds;
-use crate::profile::{CPU_TIME_MAX, Filter, WINDOW_TIME_MAX, parse_api};
-use crate::protocol::Api;
 
 /// The length of a window that samples stacks.
 const SAMPLING_TIME_DEFAULT: Duration = Duration::from_secs(10);

@@ -2,14 +2,14 @@
 
 use std::cmp::Reverse;
 
+use ringlog_base::types::NodeId;
+use ringlog_broker::profile::{
+    ClientReport, Filter, Profile, SlowRequest, SlowRequests, Stacks, Stall, Verdict, Waits,
+};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::cli::client::nodes::{Node, Nodes};
-use crate::profile::{
-    ClientReport, Filter, Profile, SlowRequest, SlowRequests, Stacks, Stall, Verdict, Waits,
-};
-use crate::types::NodeId;
 
 /// These APIs come first.
 pub(super) const DATA_APIS: [&str; 2] = ["Produce", "Fetch"];
@@ -167,8 +167,9 @@ impl Findings {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_broker::profile::Followers;
+
     use super::*;
-    use crate::profile::Followers;
 
     #[test]
     fn the_main_cause_is_the_followers_disk_if_its_delay_fits_the_request() {

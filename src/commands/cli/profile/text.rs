@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::io::{Result, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ringlog_base::metrics::RequestStage;
+use ringlog_base::types::NodeId;
+use ringlog_broker::profile::{Activity, ApiProfile, Cause, Profile, SlowRequest, format_us};
+
 use super::findings::{DATA_APIS, Findings, is_data};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::text::write_table;
-use crate::metrics::RequestStage;
-use crate::profile::{Activity, ApiProfile, Cause, Profile, SlowRequest, format_us};
-use crate::types::NodeId;
 
 pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> Result<()> {
     for failure in findings.failures.iter().filter(|_| findings.is_cluster) {

@@ -4,11 +4,10 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::metrics::RequestStage;
+use ringlog_base::types::{NodeId, Timestamp};
+use ringlog_broker::profile::SlowRequest;
 use serde_json::{Value, json};
-
-use crate::metrics::RequestStage;
-use crate::profile::SlowRequest;
-use crate::types::{NodeId, Timestamp};
 
 const REQUEST_COUNT_MAX: u64 = 200;
 

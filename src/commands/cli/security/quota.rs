@@ -5,6 +5,9 @@ use std::io::Write;
 
 use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args, Subcommand};
+use ringlog_clients::client::{
+    Admin, ClientQuota, ClientRole, QuotaEntity, QuotaFilter, QuotaName,
+};
 use serde_json::{Value, json};
 
 use super::user::user_name;
@@ -13,7 +16,6 @@ use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::cluster::parse_rate;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{write_json, write_table};
-use crate::client::{Admin, ClientQuota, ClientRole, QuotaEntity, QuotaFilter, QuotaName};
 
 const ENTITY: [&str; 6] = [
     "user",

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use ringlog_clients::client::{Admin, Client, ClientRole, ScramMechanism, SecurityAdminError};
 use serde_json::json;
 
 use crate::cli::client::properties::WithProperties;
@@ -13,7 +14,6 @@ use crate::cli::start::security::is_loopback;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::password;
 use crate::cli::terminal::text::{Failures, write_json, write_table};
-use crate::client::{Admin, Client, ClientRole, ScramMechanism, SecurityAdminError};
 
 /// The arguments of `ringlog user`.
 #[derive(Args, Clone, Debug)]

@@ -3,13 +3,13 @@
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
-
-use super::{SimArgs, print_error};
-use crate::cli::terminal::output::Output;
-use crate::sim::{
+use ringlog_simulator::sim::{
     ClusterOptions, ClusterOutcome, OperatorOptions, Tally, run_cluster_seed, run_mirror_seed,
     run_operator_seed,
 };
+
+use super::{SimArgs, print_error};
+use crate::cli::terminal::output::Output;
 
 /// Runs the seeds until one fails.
 pub(super) fn run(args: &SimArgs) -> Result<()> {

@@ -1,6 +1,6 @@
 //! The shortest way to a failure: fewer steps, then fewer faults, as long as it still fails.
 
-use crate::sim::{Fault, FaultSet};
+use ringlog_simulator::sim::{Fault, FaultSet};
 
 /// Attempts at most, each of which plays the seed once.
 const ATTEMPT_COUNT_MAX: usize = 60;

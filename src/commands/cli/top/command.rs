@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
+use ringlog_base::metrics::Activity;
+use ringlog_clients::client::ClientProperties;
 
 use super::cluster::Cluster;
 use super::{plain, terminal};
 use crate::cli::client::nodes::{Node, NodeArgs, discover, in_parallel};
 use crate::cli::terminal::output::Output;
-use crate::client::ClientProperties;
-use crate::metrics::Activity;
 
 /// How often the listener of an unavailable broker is looked for again.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(10);

@@ -2,10 +2,11 @@
 
 use std::io::{Result, Write};
 
+use ringlog_base::metrics::Activity;
+
 use super::cluster::Cluster;
 use super::sections::{Section, Totals, node_text};
 use super::table::{Kind, Table, aligned};
-use crate::metrics::Activity;
 
 /// Rows of the tables of partitions and connections.
 const BUSIEST_ROWS_MAX: usize = 20;

@@ -6,12 +6,12 @@ use ratatui::layout::{Layout, Rect};
 use ratatui::style::{Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Sparkline, Wrap};
+use ringlog_base::metrics::Activity;
 
 use super::cluster::Cluster;
 use super::sections::{Section, Totals, node_text};
 use super::state::{State, VIEWS};
 use super::table::{Cell, Kind, Table, age_text, aligned, number_text, time_text};
-use crate::metrics::Activity;
 
 /// From this width on, the overview has two columns of tables.
 const WIDE_WIDTH: u16 = 150;

@@ -1,12 +1,13 @@
 //! The tables and totals of one response.
 
+use ringlog_base::metrics::{
+    ACTIVITY_INTERVAL, Activity, RequestStage, ShardActivity, StageActivity, TOTAL_STAGE, Traffic,
+};
+use ringlog_base::protocol::Api;
+
 use super::table::Kind::{Bar, Name, Number, Text};
 use super::table::{Cell, Column, Table, age_text, number_text};
 use crate::cli::terminal::escapes::escape_control;
-use crate::metrics::{
-    ACTIVITY_INTERVAL, Activity, RequestStage, ShardActivity, StageActivity, TOTAL_STAGE, Traffic,
-};
-use crate::protocol::Api;
 
 /// A core that is busy for this share of the time is highlighted.
 const BUSY_SHARE: f64 = 0.9;

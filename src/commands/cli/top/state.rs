@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use ratatui::crossterm::event::KeyCode;
+use ringlog_base::metrics::Activity;
 
 use super::sections::{Section, Totals};
 use crate::cli::terminal::escapes::escape_control;
-use crate::metrics::Activity;
 
 /// Intervals that the charts keep: more than a chart has columns.
 const HISTORY_MAX: usize = 512;

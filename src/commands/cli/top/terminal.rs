@@ -18,6 +18,7 @@ use ratatui::crossterm::terminal::{
 };
 use ratatui::crossterm::{cursor, execute};
 use ratatui::{DefaultTerminal, Terminal};
+use ringlog_base::metrics::{ACTIVITY_INTERVAL, Activity};
 use signal_hook::consts::{
     SIGALRM, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2,
 };
@@ -26,7 +27,6 @@ use signal_hook::low_level::emulate_default_handler;
 
 use super::cluster::Cluster;
 use super::screen;
-use crate::metrics::{ACTIVITY_INTERVAL, Activity};
 
 /// Events that wait for the screen. A thread that finds the queue full waits.
 const EVENTS_MAX: usize = 16;

@@ -5,13 +5,13 @@ use std::time::Duration;
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::KeyCode;
+use ringlog_base::metrics::{
+    Activity, ConnectionActivity, CreatorActivity, PartitionActivity, ShardActivity, StageActivity,
+};
 
 use super::state::{State, VIEWS};
 use super::table::{age_text, number_text, time_text};
 use super::{plain, screen, terminal};
-use crate::metrics::{
-    Activity, ConnectionActivity, CreatorActivity, PartitionActivity, ShardActivity, StageActivity,
-};
 
 const URL: &str = "http://127.0.0.1:9640";
 

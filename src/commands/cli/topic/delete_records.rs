@@ -4,11 +4,11 @@ use std::io::Write;
 
 use anyhow::{Context, Result};
 use clap::Args;
+use ringlog_base::types::Offset;
+use ringlog_clients::client::Admin;
 
 use crate::cli::cluster::explain_hold;
 use crate::cli::terminal::output::Output;
-use crate::client::Admin;
-use crate::types::Offset;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct DeleteRecordsArgs {

@@ -5,9 +5,9 @@ use std::io::Write;
 
 use anyhow::Result;
 use clap::Args;
+use ringlog_clients::client::{Admin, ProducerView};
 
 use crate::cli::terminal::output::Output;
-use crate::client::{Admin, ProducerView};
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct DescribeProducersArgs {

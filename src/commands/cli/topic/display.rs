@@ -2,13 +2,13 @@
 
 use std::io::{Result, Write};
 
+use ringlog_base::types::{NodeId, TopicPartition};
+use ringlog_clients::client::{PartitionView, TopicView};
 use serde_json::{Value, json};
 
 use super::offsets::Offsets;
 use super::sizes::Sizes;
 use crate::cli::terminal::text::{or_dash, write_table};
-use crate::client::{PartitionView, TopicView};
-use crate::types::{NodeId, TopicPartition};
 
 const PARTITION_TITLES: [&str; 8] = [
     "TOPIC",

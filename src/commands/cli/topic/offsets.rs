@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::client::{Admin, ClientError, ConfigTarget, OffsetLookup, OffsetSpec, TopicView};
-use crate::types::{KafkaErrorCode, Offset, PartitionIndex};
+use ringlog_base::types::{KafkaErrorCode, Offset, PartitionIndex};
+use ringlog_clients::client::{
+    Admin, ClientError, ConfigTarget, OffsetLookup, OffsetSpec, TopicView,
+};
 
 const TIERING_KEY: &str = "remote.storage.enable";
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::client::{Admin, ClientError};
-use crate::types::{NodeId, TopicPartition};
+use ringlog_base::types::{NodeId, TopicPartition};
+use ringlog_clients::client::{Admin, ClientError};
 
 /// Where each partition's replicas lie and how large they are, by broker.
 #[derive(Default)]

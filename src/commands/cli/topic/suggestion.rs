@@ -1,9 +1,8 @@
 //! Suggests an existing topic when a command fails for a misspelled one.
 
 use anyhow::{Result, anyhow};
-
-use crate::client::{Admin, ClientError};
-use crate::types::KafkaErrorCode;
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_clients::client::{Admin, ClientError};
 
 /// A suggestion differs by at most this many edits, and by at most one for three characters.
 const EDIT_COUNT_MAX: usize = 2;

@@ -4,13 +4,13 @@ use std::io::Write;
 
 use anyhow::{Result, bail};
 use clap::Args;
+use ringlog_clients::client::Admin;
 use serde_json::json;
 
 use super::list::open_json;
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::write_json;
-use crate::client::Admin;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct AbortArgs {

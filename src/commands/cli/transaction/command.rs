@@ -4,6 +4,7 @@ use std::io::Write;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use ringlog_clients::client::{Admin, ClientRole};
 
 use super::abort::{self, AbortArgs};
 use super::describe::{self, DescribeArgs};
@@ -11,7 +12,6 @@ use super::list::{self, ListArgs};
 use crate::cli::client::properties::WithProperties;
 use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::output::Output;
-use crate::client::{Admin, ClientRole};
 
 /// The arguments of `ringlog transaction`.
 #[derive(Args, Clone, Debug)]

@@ -4,14 +4,14 @@ use std::io::Write;
 
 use anyhow::Result;
 use clap::Args;
+use ringlog_base::types::Timestamp;
+use ringlog_clients::client::{Admin, TransactionDescription};
+use ringlog_runtime::io::Reactor;
 use serde_json::{Value, json};
 
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{Failures, or_dash, write_json};
-use crate::client::{Admin, TransactionDescription};
-use crate::io::Reactor;
-use crate::types::Timestamp;
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct DescribeArgs {

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
+use ringlog_clients::client::{Admin, OpenTransaction, TransactionFilter};
 use serde_json::{Value, json};
 
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{write_json, write_table};
 use crate::cli::time_options::parse_milliseconds;
-use crate::client::{Admin, OpenTransaction, TransactionFilter};
 
 const STATES: [&str; 7] = [
     "Empty",

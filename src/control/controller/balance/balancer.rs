@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::protocol::balance::{BalanceView, BrokerLoadView};
+use ringlog_base::types::{Monotonic, NodeId, Withdrawal};
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_settings::config::{BalanceMode, BalanceSettings};
+
 use super::conditions::{BrokerCondition, Conditions, Member};
 use super::history::History;
 use super::report::{DirectoryMove, LoadReport};
 use super::round::Round;
 use super::running::Revision;
 use super::schedule::{Schedule, Start};
-use crate::config::{BalanceMode, BalanceSettings};
 use crate::controller::BrokerHealth;
-use crate::metadata::MetadataImage;
-use crate::protocol::balance::{BalanceView, BrokerLoadView};
-use crate::types::{Monotonic, NodeId, Withdrawal};
 
 /// The longest interval between reports, and between rounds, while partitions move.
 const BUSY_INTERVAL_MAX: Duration = Duration::from_secs(4);

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::types::{DirectoryId, NodeId, Withdrawal};
+use ringlog_settings::config::BalanceSettings;
+
 use super::report::LoadReport;
-use crate::config::BalanceSettings;
 use crate::controller::BrokerHealth;
-use crate::types::{DirectoryId, NodeId, Withdrawal};
 
 /// What a plan assumes. Any change discards the moves that have not started.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

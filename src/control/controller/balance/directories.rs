@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::protocol::balance::MoveView;
+use ringlog_base::types::{MoveReason, NodeId};
+
 use super::history::History;
 use super::report::DirectoryMove;
 use super::round::Round;
 use super::schedule::STARTS_MAX;
-use crate::protocol::balance::MoveView;
-use crate::types::{MoveReason, NodeId};
 
 impl Round {
     fn reported_directory_moves(&self) -> Vec<(NodeId, DirectoryMove)> {

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{DirectoryId, Monotonic, NodeId, TopicId, TopicIdPartition, Withdrawal};
+use ringlog_machines::metadata::{
+    AnyRecord, MetadataDelta, MetadataImage, MetadataRecord, PartitionRecord, TopicRecord,
+};
+use ringlog_settings::config::{BalanceSettings, BrokerConfig};
+
 use super::balancer::Balancer;
 use super::conditions::{BrokerCondition, Conditions};
 use super::report::{DiskLoad, LeaderTraffic, LoadReport, ReplicaLoad};
-use crate::config::{BalanceSettings, BrokerConfig};
-use crate::metadata::{
-    AnyRecord, MetadataDelta, MetadataImage, MetadataRecord, PartitionRecord, TopicRecord,
-};
-use crate::types::{DirectoryId, Monotonic, NodeId, TopicId, TopicIdPartition, Withdrawal};
 
 const PARTITIONS_PER_TOPIC: i32 = 667;
 

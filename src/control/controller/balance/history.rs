@@ -8,10 +8,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringlog_base::types::{DirectoryId, Monotonic, NodeId, TopicId, TopicIdPartition};
+
 use super::planner::Imbalance;
 use super::progress::{Progress, Sizes, Stall};
 use super::report::{DirectoryMove, LeaderTraffic};
-use crate::types::{DirectoryId, Monotonic, NodeId, TopicId, TopicIdPartition};
 
 /// The window stops doubling here, where it covers a daily cycle.
 const WINDOW_MAX: Duration = Duration::from_secs(24 * 3600);

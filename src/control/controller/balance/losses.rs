@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{MoveReason, NodeId, Withdrawal};
+use ringlog_machines::metadata::PartitionImage;
+
 use super::history::History;
 use super::planner::Standing;
 use super::round::Round;
-use crate::metadata::PartitionImage;
-use crate::types::{MoveReason, NodeId, Withdrawal};
 
 /// An offline or stalled log directory of a running broker, with replicas that are out of sync.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::Monotonic;
+use ringlog_base::types::Monotonic;
 
 /// The sizes of a log and of its copy, in bytes.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,8 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::metadata::MetadataImage;
-use crate::types::NodeId;
+use ringlog_base::types::NodeId;
+use ringlog_machines::metadata::MetadataImage;
 
 /// The racks of the registered brokers. A broker without one shares a rack with no other.
 #[derive(Debug)]

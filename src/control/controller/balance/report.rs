@@ -1,9 +1,9 @@
 //! What a broker reports about its disks and replicas. Replicas are JSON arrays, to keep it small.
 
+use ringlog_base::types::{DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition};
 use serde::{Deserialize, Serialize};
 
 use super::progress::Sizes;
-use crate::types::{DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition};
 
 /// The most replicas in one report. A partition that no replica reports is not moved.
 const REPLICA_COUNT_MAX: usize = 100_000;

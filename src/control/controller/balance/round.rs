@@ -3,6 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_base::types::{
+    DirectoryId, Monotonic, MoveReason, NodeId, PartitionIndex, TopicIdPartition, Withdrawal,
+};
+use ringlog_machines::metadata::{MetadataImage, PartitionImage, TopicImage};
+use ringlog_settings::config::{BalanceMode, BalanceSettings};
+
 use super::conditions::{BrokerCondition, Member, disturbance, outage};
 use super::history::{History, Rates};
 use super::losses::FailedDirectory;
@@ -12,12 +18,7 @@ use super::racks::Racks;
 use super::report::ReplicaLoad;
 use super::running::Running;
 use super::schedule::Schedule;
-use crate::config::{BalanceMode, BalanceSettings};
 use crate::controller::cluster::without;
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
-use crate::types::{
-    DirectoryId, Monotonic, MoveReason, NodeId, PartitionIndex, TopicIdPartition, Withdrawal,
-};
 
 /// The partitions that one step reads or schedules.
 const STEP_PARTITIONS_MAX: usize = 128;

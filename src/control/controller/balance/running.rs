@@ -3,11 +3,12 @@
 
 use std::cmp::Reverse;
 
+use ringlog_base::types::{MoveReason, NodeId, TopicIdPartition};
+
 use super::history::History;
 use super::progress::Sizes;
 use super::round::Round;
 use crate::controller::cluster::without;
-use crate::types::{MoveReason, NodeId, TopicIdPartition};
 
 /// A move takes the slot of one that comes later in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

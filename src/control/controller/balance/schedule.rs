@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::balance::{BrokerLoadView, MoveView};
+use ringlog_base::types::{DirectoryId, MoveReason, NodeId, Release, TopicIdPartition};
+
 use super::history::{History, Rates};
 use super::planner::{Mobility, Replica};
 use super::report::DirectoryMove;
 use super::round::Round;
 use super::running::Revision;
 use crate::controller::cluster::without;
-use crate::protocol::balance::{BrokerLoadView, MoveView};
-use crate::types::{DirectoryId, MoveReason, NodeId, Release, TopicIdPartition};
 
 /// The most running moves that are listed, and the most waiting ones.
 const LISTED_MAX: usize = 200;

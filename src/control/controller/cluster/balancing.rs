@@ -5,19 +5,20 @@
 //!
 //! **Invariant:** a reassignment without a reason is an operator's, and is never touched here.
 
+use ringlog_base::protocol::balance::BalanceView;
+use ringlog_base::types::{
+    DirectoryId, Monotonic, MoveReason, NodeId, Release, TopicIdPartition, Withdrawal,
+};
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_settings::config::BalanceSettings;
+
 use super::draft::{Draft, partition_name};
 use super::partition_change::PartitionChange;
 use super::reassignment::without;
 use super::request::{ClusterReply, Rejection};
-use crate::config::BalanceSettings;
 use crate::controller::Controller;
 use crate::controller::balance::racks::Racks;
 use crate::controller::balance::{BrokerCondition, Conditions, Revision, Start, Verdict};
-use crate::metadata::MetadataImage;
-use crate::protocol::balance::BalanceView;
-use crate::types::{
-    DirectoryId, Monotonic, MoveReason, NodeId, Release, TopicIdPartition, Withdrawal,
-};
 
 impl Controller {
     /// Does one short step of planning. Returns whether more are pending.

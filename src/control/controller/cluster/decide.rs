@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ringlog_base::types::{Monotonic, NodeId, Release, TopicId};
+use ringlog_machines::metadata::{
+    AnyRecord, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, FeatureRecord, MetadataRecord,
+};
+use ringlog_settings::config::BrokerConfig;
+
 use super::draft::Draft;
 use super::request::{ClusterDecision, ClusterReply, ClusterRequest, Rejection};
 use super::soft_state::{ClusterSettings, SoftState};
-use crate::config::BrokerConfig;
 use crate::controller::{
     Controller, ControllerRequest, MirrorChange, MirrorRequest, MirrorStep, bootstrap_records_at,
 };
-use crate::metadata::{
-    AnyRecord, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, FeatureRecord, MetadataRecord,
-};
-use crate::types::{Monotonic, NodeId, Release, TopicId};
 
 impl Controller {
     /// Creates the controller of a node in cluster mode, without metadata.

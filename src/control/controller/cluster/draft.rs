@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use ringlog_base::types::{KafkaErrorCode, Monotonic, PartitionIndex, TopicIdPartition};
+use ringlog_machines::metadata::{AnyRecord, MetadataDelta, MetadataImage, PartitionImage};
+
 use super::partition_change::PartitionChange;
 use super::request::{ClusterDecision, ClusterReply, Rejection};
-use crate::metadata::{AnyRecord, MetadataDelta, MetadataImage, PartitionImage};
-use crate::types::{KafkaErrorCode, Monotonic, PartitionIndex, TopicIdPartition};
 
 /// Collects changes, so that later steps of a decision see the earlier ones and each partition gets
 /// at most one record.

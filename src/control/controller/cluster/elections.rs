@@ -3,16 +3,17 @@
 
 use std::cmp::Reverse;
 
+use ringlog_base::types::{
+    KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicIdPartition,
+};
+use ringlog_machines::metadata::{ConfigResource, MetadataImage, PartitionImage};
+use ringlog_settings::config::{Overrides, allows_unclean_election};
+
 use super::draft::{Draft, all_partitions, partition_name};
 use super::partition_change::{NO_LEADER, PartitionChange};
 use super::request::{ClusterReply, Heartbeat, PartitionResult, Rejection};
 use super::soft_state::Report;
-use crate::config::{Overrides, allows_unclean_election};
 use crate::controller::Controller;
-use crate::metadata::{ConfigResource, MetadataImage, PartitionImage};
-use crate::types::{
-    KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicIdPartition,
-};
 
 /// The most automatic preferred elections in one entry, as in Kafka. The next tick continues.
 pub(super) const REBALANCE_ELECTIONS_MAX: usize = 1000;

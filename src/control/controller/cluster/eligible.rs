@@ -5,13 +5,14 @@
 //! other candidates. A sole candidate is compared with all other replicas, because any of them may
 //! have been the last to leave the ISR.
 
+use ringlog_base::types::{Monotonic, NodeId, Offset, TopicIdPartition};
+use ringlog_machines::metadata::MetadataImage;
+
 use super::draft::{Draft, partition_name};
 use super::elections::{LogEnd, most_complete};
 use super::partition_change::{NO_LEADER, PartitionChange};
 use super::request::{LogEvidence, ReplicaFault};
 use crate::controller::Controller;
-use crate::metadata::MetadataImage;
-use crate::types::{Monotonic, NodeId, Offset, TopicIdPartition};
 
 /// The fewest logs whose comparison exposes an older copy.
 const WITNESS_COUNT_MIN: usize = 2;

@@ -3,12 +3,13 @@
 //! **Invariant:** a broker gives way only if others can commit without it, so a fault that
 //! affects all brokers moves nothing.
 
+use ringlog_base::types::{DirectoryId, Monotonic, NodeId};
+use ringlog_machines::metadata::MetadataImage;
+
 use super::draft::{Draft, all_partitions};
 use super::partition_change::PartitionChange;
 use super::request::BrokerHealth;
 use crate::controller::Controller;
-use crate::metadata::MetadataImage;
-use crate::types::{DirectoryId, Monotonic, NodeId};
 
 /// One follower alone cannot tell whether it or its leader is cut off.
 const CUT_OFF_FOLLOWERS_MIN: usize = 2;

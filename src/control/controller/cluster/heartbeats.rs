@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{NodeId, Release};
+use ringlog_machines::metadata::{AnyRecord, BrokerState, ClusterRecord};
+
 use super::draft::{Draft, all_partitions};
 use super::partition_change::NO_LEADER;
 use super::request::{ClusterReply, Heartbeat, Rejection};
 use crate::controller::Controller;
-use crate::metadata::{AnyRecord, BrokerState, ClusterRecord};
-use crate::types::{NodeId, Release};
 
 /// Twice the interval between ticks. A shorter gap never counts as a pause of the controller.
 const PAUSE_MIN: Duration = Duration::from_millis(500);

@@ -1,12 +1,13 @@
 //! The controller's invariants, which tests and simulations check after every entry.
 
+use ringlog_base::types::TopicIdPartition;
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_settings::config::BalanceSettings;
+
 use super::draft::all_partitions;
 use super::reassignment::without;
-use crate::config::BalanceSettings;
 use crate::controller::Controller;
 use crate::controller::racks::Racks;
-use crate::metadata::MetadataImage;
-use crate::types::TopicIdPartition;
 
 fn min_isr(image: &MetadataImage, of: TopicIdPartition) -> usize {
     let replicas = &image.partition(of).expect("exists").replicas;

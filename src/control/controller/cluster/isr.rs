@@ -1,10 +1,11 @@
 //! What brokers report about their replicas: ISR proposals, faults and moves between directories.
 
+use ringlog_base::types::{DirectoryId, NodeId, TopicIdPartition};
+use ringlog_machines::metadata::PartitionImage;
+
 use super::draft::Draft;
 use super::request::{ClusterReply, IsrChange, Rejection, ReplicaFault};
 use crate::controller::Controller;
-use crate::metadata::PartitionImage;
-use crate::types::{DirectoryId, NodeId, TopicIdPartition};
 
 impl Controller {
     pub(super) fn alter_isr(

@@ -1,11 +1,12 @@
 //! The rules for one partition's ISR, ELR, leader and epochs.
 
-use super::request::ReplicaFault;
-use crate::metadata::{
+use ringlog_base::types::{DirectoryId, NodeId, Release, TopicIdPartition};
+use ringlog_machines::metadata::{
     AnyRecord, ClusterRecord, MetadataImage, MetadataRecord, PartitionExtra, PartitionImage,
     PartitionRecord,
 };
-use crate::types::{DirectoryId, NodeId, Release, TopicIdPartition};
+
+use super::request::ReplicaFault;
 
 pub(super) const NO_LEADER: NodeId = -1;
 

@@ -8,11 +8,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use ringlog_base::types::{NodeId, TopicId, Withdrawal};
+use ringlog_machines::metadata::BrokerState;
+
 use crate::controller::directories::DirectoryPlacer;
 use crate::controller::placement::{NO_USABLE_BROKER, Placement, replica_count};
 use crate::controller::{Controller, DirectorySpace};
-use crate::metadata::BrokerState;
-use crate::types::{NodeId, TopicId, Withdrawal};
 
 /// Lower is better.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,15 +3,16 @@
 //! While a reassignment is in progress, the replicas are the target followed by those being
 //! removed. Without `adding` they are the original set, and without `removing` the target.
 
+use ringlog_base::types::{
+    DirectoryId, KafkaErrorCode, MoveReason, NodeId, PartitionIndex, Release, TopicIdPartition,
+};
+use ringlog_machines::metadata::MetadataImage;
+
 use super::draft::Draft;
 use super::partition_change::PartitionChange;
 use super::request::{ClusterReply, PartitionResult, Rejection};
 use crate::controller::Controller;
 use crate::controller::placement::Refusal;
-use crate::metadata::MetadataImage;
-use crate::types::{
-    DirectoryId, KafkaErrorCode, MoveReason, NodeId, PartitionIndex, Release, TopicIdPartition,
-};
 
 /// The most partitions that one request unpins.
 const UNPINNED_COUNT_MAX: usize = 1000;

@@ -1,10 +1,11 @@
 //! Prepares a surviving voter's metadata to found a new quorum.
 
+use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId};
+use ringlog_machines::metadata::{AnyRecord, MetadataRecord, encode_entry};
+
 use super::draft::{Draft, all_partitions, partition_name};
 use super::request::{ClusterReply, Rejection};
 use crate::controller::Controller;
-use crate::metadata::{AnyRecord, MetadataRecord, encode_entry};
-use crate::types::{LeaderEpoch, Monotonic, NodeId};
 
 /// The lost quorum may have held elections that this voter missed, but that logs and clients know.
 const LEADER_EPOCH_GAP: LeaderEpoch = 1000;

@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{DirectoryId, KafkaErrorCode, NodeId, TopicIdPartition};
+use ringlog_machines::metadata::{
+    AnyRecord, BrokerState, BrokerStatus, ClusterRecord, RegisterBroker,
+};
+
 use super::draft::{Draft, all_partitions};
 use super::request::{ClusterReply, Registration, Rejection, ReplicaFault};
 use crate::controller::directories::DirectoryPlacer;
 use crate::controller::{Controller, DirectorySpace};
-use crate::metadata::{AnyRecord, BrokerState, BrokerStatus, ClusterRecord, RegisterBroker};
-use crate::types::{DirectoryId, KafkaErrorCode, NodeId, TopicIdPartition};
 
 /// The most listeners, and the most log directories, of one broker.
 const LIST_SIZE_MAX: usize = 1024;

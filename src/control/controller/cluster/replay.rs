@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringlog_machines::metadata::{
+    AnyRecord, ClusterRecord, MetadataDelta, encode_entry, split_entry,
+};
 
 use crate::controller::Controller;
-use crate::metadata::{AnyRecord, ClusterRecord, MetadataDelta, encode_entry, split_entry};
 
 impl Controller {
     /// Encodes all replicated state. A single node's snapshot converts it to a cluster.

@@ -3,17 +3,17 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::protocol::balance::{BalanceView, WithdrawalChange};
+use ringlog_base::types::{
+    DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Release,
+    TopicIdPartition,
+};
+use ringlog_machines::metadata::{AnyRecord, RegisterBroker};
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{
     AlterConfigs, ControllerRequest, ControllerResponse, DirectoryMove, DirectorySpace, LoadReport,
     MirrorRequest, SecurityRequest, SecurityResult,
-};
-use crate::metadata::{AnyRecord, RegisterBroker};
-use crate::protocol::balance::{BalanceView, WithdrawalChange};
-use crate::types::{
-    DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Release,
-    TopicIdPartition,
 };
 
 /// Any request can also get [`ClusterReply::Rejected`].

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId, Offset, Release, TopicIdPartition};
+
 use super::request::{BrokerHealth, LogEvidence};
 use crate::controller::DirectorySpace;
 use crate::controller::balance::Balancer;
-use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset, Release, TopicIdPartition};
 
 /// The static settings of a cluster's controller.
 #[derive(Clone, Copy, Debug)]

@@ -16,12 +16,13 @@ mod upgrade;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::types::*;
+use ringlog_machines::metadata::*;
+use ringlog_settings::config::BrokerConfig;
+
 use super::draft::all_partitions;
 use super::*;
-use crate::config::BrokerConfig;
 use crate::controller::*;
-use crate::metadata::*;
-use crate::types::*;
 
 /// A controller whose decisions are committed at once. Requests and responses pass through JSON,
 /// records pass through their codec, and the invariants are checked after each entry.

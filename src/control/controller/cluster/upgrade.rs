@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{KafkaErrorCode, NodeId, Release};
+use ringlog_machines::metadata::{AnyRecord, FeatureRecord, MetadataRecord};
+
 use super::draft::Draft;
 use super::request::Rejection;
 use crate::controller::Controller;
-use crate::metadata::{AnyRecord, FeatureRecord, MetadataRecord};
-use crate::types::{KafkaErrorCode, NodeId, Release};
 
 impl Controller {
     /// Sets the feature levels of a new cluster. Call it after [`Controller::activate`].

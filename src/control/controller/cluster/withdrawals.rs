@@ -1,12 +1,13 @@
 //! Starts and ends drains and maintenance, and keeps leaders off brokers in maintenance.
 
+use ringlog_base::protocol::balance::WithdrawalChange;
+use ringlog_base::types::{KafkaErrorCode, NodeId, Release, Withdrawal};
+use ringlog_machines::metadata::{AnyRecord, ClusterRecord, MetadataImage, PartitionImage};
+
 use super::draft::{Draft, all_partitions};
 use super::elections::REBALANCE_ELECTIONS_MAX;
 use super::request::Rejection;
 use crate::controller::Controller;
-use crate::metadata::{AnyRecord, ClusterRecord, MetadataImage, PartitionImage};
-use crate::protocol::balance::WithdrawalChange;
-use crate::types::{KafkaErrorCode, NodeId, Release, Withdrawal};
 
 impl Controller {
     pub(super) fn withdraw(

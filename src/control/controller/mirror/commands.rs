@@ -3,14 +3,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ringlog_base::protocol::MirrorSpec;
+use ringlog_base::types::{KafkaErrorCode, MirrorPhase, Release};
+use ringlog_machines::metadata::{
+    AnyRecord, MirrorImage, MirrorRecord, can_be_mirrored, validate_topic_name,
+};
+use ringlog_settings::config::{Overrides, RESTORED_FROM};
+
 use super::patterns::check_patterns;
 use super::request::{MirrorChange, MirrorRejection, MirrorRequest};
 use super::steps::PARTITIONS_MAX;
-use crate::config::{Overrides, RESTORED_FROM};
 use crate::controller::{Controller, DirectorySpace};
-use crate::metadata::{AnyRecord, MirrorImage, MirrorRecord, can_be_mirrored, validate_topic_name};
-use crate::protocol::MirrorSpec;
-use crate::types::{KafkaErrorCode, MirrorPhase, Release};
 
 const MIRRORS_MAX: usize = 32;
 

@@ -1,9 +1,10 @@
 //! Checks the patterns that select a mirror's topics and groups.
 
+use ringlog_base::protocol::MirrorSpec;
+use ringlog_machines::metadata::mirror_pattern;
+use ringlog_settings::config::regex::{Dialect, Pattern};
+
 use super::request::MirrorRejection;
-use crate::config::regex::{Dialect, Pattern};
-use crate::metadata::mirror_pattern;
-use crate::protocol::MirrorSpec;
 
 /// A pattern that equals the `stored` one may have commas, so that a mirror of release 0.5.0 or
 /// earlier can still be changed and split.

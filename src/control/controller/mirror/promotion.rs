@@ -2,12 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::types::{LeaderEpoch, MirrorPhase, Release, TopicId, TopicIdPartition};
+use ringlog_machines::metadata::{
+    AnyRecord, MetadataRecord, MirrorImage, MirrorRecord, PromotedTopic,
+};
+
 use super::commands::{Decided, successor};
 use super::request::SealedMirror;
 use super::steps::outdated;
 use crate::controller::Controller;
-use crate::metadata::{AnyRecord, MetadataRecord, MirrorImage, MirrorRecord, PromotedTopic};
-use crate::types::{LeaderEpoch, MirrorPhase, Release, TopicId, TopicIdPartition};
 
 /// A faulty source must not use up this cluster's leader epochs.
 const SOURCE_EPOCH_MAX: LeaderEpoch = 1 << 30;

@@ -1,16 +1,16 @@
 //! Requests that change a mirror. They travel between nodes as JSON.
 
-use serde::{Deserialize, Serialize};
-
-use crate::config::Overrides;
-use crate::controller::ClusterReply;
-use crate::metadata::MetadataImage;
-use crate::protocol::MirrorSpec;
-use crate::security::acl::Acl;
-use crate::types::{
+use ringlog_base::protocol::MirrorSpec;
+use ringlog_base::types::{
     KafkaErrorCode, LeaderEpoch, MirrorStop, Offset, Release, SourceCommit, Timestamp, TopicId,
     TopicIdPartition,
 };
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_settings::config::Overrides;
+use ringlog_settings::security::acl::Acl;
+use serde::{Deserialize, Serialize};
+
+use crate::controller::ClusterReply;
 
 /// A repetition has no further effect.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -1,10 +1,11 @@
 //! Pauses mirrors after a restore, and resumes them with an operator's waivers.
 
+use ringlog_base::types::{MirrorPhase, MirrorStop, Release, Timestamp, TopicId, TopicIdPartition};
+use ringlog_machines::metadata::{AnyRecord, MirrorImage, MirrorRecord, MirroredTopic};
+
 use super::commands::{Decided, successor};
 use super::request::MirrorRejection;
 use crate::controller::Controller;
-use crate::metadata::{AnyRecord, MirrorImage, MirrorRecord, MirroredTopic};
-use crate::types::{MirrorPhase, MirrorStop, Release, Timestamp, TopicId, TopicIdPartition};
 
 impl Controller {
     /// Returns a record for each of a mirror's topics that `edit` changes.

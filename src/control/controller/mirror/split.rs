@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::metadata::{AnyRecord, MirrorImage, MirrorRecord, mirror_pattern};
+use ringlog_settings::security::acl::{Acl, PatternType, ResourceType};
+
 use super::commands::{Decided, check_mirror_spec, successor};
 use super::patterns::reject_comma_list;
 use super::request::MirrorRejection;
 use crate::controller::Controller;
-use crate::metadata::{AnyRecord, MirrorImage, MirrorRecord, mirror_pattern};
-use crate::security::acl::{Acl, PatternType, ResourceType};
-use crate::types::KafkaErrorCode;
 
 /// The bytes of the names that a mirror remembers to have split off.
 const SPLIT_NAMES_SIZE_MAX: usize = 512 << 10;

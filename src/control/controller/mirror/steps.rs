@@ -4,20 +4,21 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::commands::{Decided, successor};
-use super::request::{MirrorRejection, MirrorStep};
-use crate::config::Overrides;
-use crate::controller::{
-    AlterResource, ConfigChange, ConfigOperation, Controller, DirectorySpace, GrownTopic, NewTopic,
-    SecurityRequest,
+use ringlog_base::types::{
+    KafkaErrorCode, MirrorPhase, PartitionIndex, Release, TopicId, TopicIdPartition, Withdrawal,
 };
-use crate::metadata::{
+use ringlog_machines::metadata::{
     AnyRecord, ConfigResourceType, MirrorImage, MirrorRecord, MirroredTopic, SecurityRecord,
     TopicImage,
 };
-use crate::security::acl::Acl;
-use crate::types::{
-    KafkaErrorCode, MirrorPhase, PartitionIndex, Release, TopicId, TopicIdPartition, Withdrawal,
+use ringlog_settings::config::Overrides;
+use ringlog_settings::security::acl::Acl;
+
+use super::commands::{Decided, successor};
+use super::request::{MirrorRejection, MirrorStep};
+use crate::controller::{
+    AlterResource, ConfigChange, ConfigOperation, Controller, DirectorySpace, GrownTopic, NewTopic,
+    SecurityRequest,
 };
 
 /// A promotion changes all of a mirror's partitions in one entry of the metadata log.

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ringlog_runtime::io::sim::{FaultPlan, Random};
+
 use super::cluster::Cluster;
-use crate::io::sim::{FaultPlan, Random};
 
 fn disturb(cluster: &mut Cluster, random: &mut Random) {
     let count = cluster.members.len() as u64;

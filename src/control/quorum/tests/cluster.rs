@@ -10,15 +10,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
+use ringlog_base::types::{DirectoryId, NodeId};
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
+use ringlog_settings::config::{BrokerConfig, QuorumVoter};
 
-use crate::config::{BrokerConfig, QuorumVoter};
-use crate::io::Reactor;
-use crate::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
 use crate::quorum::error::ApplicationError;
 use crate::quorum::{
     Application, Quorum, QuorumDescription, QuorumError, QuorumOptions, QuorumReply, QuorumRequest,
 };
-use crate::types::{DirectoryId, NodeId};
 
 pub(super) const PORT: u16 = 9093;
 pub(super) const SECOND: Duration = Duration::from_secs(1);

@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_runtime::io::sim::DiskFault;
 
 use super::cluster::{Cluster, SECOND};
-use crate::io::sim::DiskFault;
 use crate::quorum::QuorumError;
 
 #[test]

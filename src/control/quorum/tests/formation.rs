@@ -4,13 +4,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::types::DirectoryId;
+use ringlog_settings::config::InitialVoters;
+use ringlog_storage::log_state::FirstQuorum;
 
 use super::cluster::{Cluster, PORT, SECOND, encode};
-use crate::config::InitialVoters;
-use crate::log_state::FirstQuorum;
 use crate::quorum::error::NodeError;
 use crate::quorum::{Quorum, QuorumReply, QuorumRequest};
-use crate::types::DirectoryId;
 
 fn check_founding(cluster: &Cluster, node: usize) -> Result<(), NodeError> {
     let (member, options) = (

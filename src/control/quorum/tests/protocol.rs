@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use bytes::{Bytes, BytesMut};
 use raft::eraftpb::{Entry, Message, MessageType};
+use ringlog_runtime::io::sim::{MachineId, Random};
 
 use super::cluster::{Cluster, PORT, SECOND};
-use crate::io::sim::{MachineId, Random};
 use crate::quorum::codec;
 use crate::quorum::connection::{PREAMBLE, WHOLE, frame};
 use crate::quorum::membership::{Identity, Membership};

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use ringlog_runtime::io::WRITE_UNIT;
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::cluster::{Cluster, SECOND};
-use crate::io::WRITE_UNIT;
-use crate::io::sim::DiskFault;
 
 /// A stopped sole voter with three entries, and its file.
 fn stopped_voter() -> (Cluster, Vec<u8>) {

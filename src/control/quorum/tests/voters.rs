@@ -1,8 +1,9 @@
 //! AddVoter and RemoveVoter.
 
+use ringlog_base::types::DirectoryId;
+
 use super::cluster::{Cluster, PORT, SECOND};
 use crate::quorum::{QuorumReply, QuorumRequest};
-use crate::types::DirectoryId;
 
 fn add(cluster: &Cluster, node: usize) -> QuorumRequest {
     QuorumRequest::AddVoter {

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
+use ringlog_clients::client::ClientProperties;
 
 use crate::cli::terminal::escapes::escape_control;
-use crate::client::ClientProperties;
 
 /// The largest properties file that is read, in bytes.
 const FILE_SIZE_MAX: u64 = 1 << 20;

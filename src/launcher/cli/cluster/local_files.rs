@@ -11,12 +11,12 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use ringlog_base::types::NodeId;
+use ringlog_settings::config::{Settings, properties};
 
 use super::local_security::{CLIENT_PROPERTIES_FILE, CREDENTIALS_FILE, Security};
 use crate::cli::format::random_cluster_id;
 use crate::cli::start::load_file;
-use crate::config::{Settings, properties};
-use crate::types::NodeId;
 
 pub const NODE_COUNT_MAX: i64 = 16;
 const NODE_COUNT_DEFAULT: u8 = 3;

@@ -7,12 +7,12 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use ringlog_base::types::NodeId;
+use ringlog_settings::config::jaas::LoginModule;
+use ringlog_settings::security::tls::generate::{Authority, Subject, Validity};
 
 use super::local_files::{PRIVATE, PUBLIC, escaped, replace};
 use crate::cli::format::random_cluster_id;
-use crate::config::jaas::LoginModule;
-use crate::security::tls::generate::{Authority, Subject, Validity};
-use crate::types::NodeId;
 
 pub(crate) const CLIENT_PROPERTIES_FILE: &str = "client.properties";
 /// The input of `format --add-scram`, kept for nodes whose data is removed.
@@ -107,8 +107,9 @@ fn path_value(path: &Path) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_settings::config::properties;
+
     use super::*;
-    use crate::config::properties;
 
     #[test]
     fn a_path_is_written_in_ascii_and_read_back_unchanged() {

@@ -1,8 +1,8 @@
 //! `--release-version` and `--feature`, which are validated as in Kafka 4.4. The metadata version
 //! and `ringlog.version` choose the release whose feature levels the first metadata gets.
 
-use crate::protocol::{FEATURES, Feature, METADATA_VERSION, RINGLOG_VERSION};
-use crate::types::Release;
+use ringlog_base::protocol::{FEATURES, Feature, METADATA_VERSION, RINGLOG_VERSION};
+use ringlog_base::types::Release;
 
 const VALUE_SIZE_MAX: usize = 128;
 

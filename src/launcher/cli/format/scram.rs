@@ -8,12 +8,11 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::config::decode_properties;
-use crate::controller::SECURITY_NAME_SIZE_MAX;
-use crate::metadata::SecurityRecord;
-use crate::security::files;
-use crate::security::scram::{
+use ringlog_control::controller::SECURITY_NAME_SIZE_MAX;
+use ringlog_machines::metadata::SecurityRecord;
+use ringlog_settings::config::decode_properties;
+use ringlog_settings::security::files;
+use ringlog_settings::security::scram::{
     ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism, random_salt, salted_password,
 };
 

@@ -4,8 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-
-use crate::profile::{ProfileClient, Stacks, WindowId};
+use ringlog_broker::profile::{ProfileClient, Stacks, WindowId};
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

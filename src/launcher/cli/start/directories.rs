@@ -7,11 +7,11 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use nix::libc;
+use ringlog_base::types::Release;
+use ringlog_settings::config::{BrokerConfig, StoreLocation};
+use ringlog_storage::log_state::{data_format_version, writing_release};
 
 use super::read_file;
-use crate::config::{BrokerConfig, StoreLocation};
-use crate::log_state::{data_format_version, writing_release};
-use crate::types::Release;
 
 /// Rejects log directories and a directory store in a service's private `/tmp` or `/var/tmp`.
 pub(super) fn check_persistent(config: &BrokerConfig) -> Result<()> {

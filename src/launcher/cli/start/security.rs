@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use crate::config::{BrokerConfig, SecurityProtocol};
+use ringlog_settings::config::{BrokerConfig, SecurityProtocol};
 
 struct Listener {
     name: String,

@@ -8,12 +8,12 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use ringlog_broker::server::BrokerInfo;
+use ringlog_broker::shard::{StartupProgress, StartupState};
+use ringlog_runtime::io::StopSignal;
 
 use crate::cli::systemd::{NOTIFY_SOCKET, notify};
 use crate::cli::terminal::escapes::escape_control;
-use crate::io::StopSignal;
-use crate::server::BrokerInfo;
-use crate::shard::{StartupProgress, StartupState};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 

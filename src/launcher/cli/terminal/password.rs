@@ -8,11 +8,11 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::errno::Errno;
 use nix::libc;
+use ringlog_settings::config::decode_properties;
 
 use super::log_output::LogOutput;
 use super::prompt::wait_for_input;
 use super::signals::FirstSignal;
-use crate::config::decode_properties;
 
 /// The limit for a password's file or line, in bytes. It is also the kernel's limit for a line on a
 /// terminal.

@@ -12,9 +12,8 @@ use std::time::{Duration, Instant};
 
 use nix::libc::c_int;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use ringlog_runtime::io::StopSignal;
 use signal_hook::low_level;
-
-use crate::io::StopSignal;
 
 pub const SECOND_SIGNAL_AFTER: Duration = Duration::from_secs(1);
 

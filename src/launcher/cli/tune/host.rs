@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow};
+use ringlog_broker::server::{CpuLayout, HostCpus};
+use ringlog_settings::config::BrokerConfig;
 
 use super::command::Profile;
 use super::storage::{self, Disk, LogDir};
 use super::tree::{Tree, name_of, unexpected};
-use crate::config::BrokerConfig;
-use crate::server::{CpuLayout, HostCpus};
 
 pub(super) const CPU_DIRECTORY: &str = "/sys/devices/system/cpu";
 const NODE_DIRECTORY: &str = "/sys/devices/system/node";

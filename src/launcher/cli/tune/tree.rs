@@ -181,8 +181,9 @@ fn parse_cpus(text: &str) -> Option<Vec<usize>> {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_broker::server::cpu_list_text;
+
     use super::*;
-    use crate::server::cpu_list_text;
 
     #[test]
     fn cpu_lists_survive_formatting_and_invalid_ones_are_rejected() {

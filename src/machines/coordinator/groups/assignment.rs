@@ -10,11 +10,12 @@
 
 use std::time::Duration;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::Monotonic;
+
 use super::context::{Context, own};
 use super::group::Membership;
 use super::{consumer, share, streams};
-use crate::protocol::StrBytes;
-use crate::types::Monotonic;
 
 /// An effect: a group waits for the driver to begin its assignment.
 #[derive(Debug)]

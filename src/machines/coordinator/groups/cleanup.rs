@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_base::protocol::StrBytes;
+
 use super::context::Context;
 use super::group::{Group, Membership};
 use super::offsets::Committed;
-use crate::protocol::StrBytes;
 
 /// The version of a group that has had no step since it was loaded.
 pub(super) const LOADED: u64 = 0;

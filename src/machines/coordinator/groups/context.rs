@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicId};
+use ringlog_settings::config::{GroupSettings, Overrides};
+
 use super::limits::{MEMBERS_SIZE_MAX, STRING_SIZE_MAX};
 use super::request::GroupResponse;
 use super::share::DeletedEpochs;
-use crate::config::{GroupSettings, Overrides};
 use crate::coordinator::machine::{Failure, Now, Output, Record, Token};
 use crate::coordinator::memory::MemoryShare;
 pub(super) use crate::coordinator::wire::own;
 use crate::metadata::MetadataImage;
-use crate::protocol::StrBytes;
-use crate::types::{KafkaErrorCode, Monotonic, TopicId};
 
 /// The shortest time between two warnings about the memory limit.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);

@@ -4,6 +4,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::metrics::{GroupMetrics, GroupScrape};
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, ProducerId, TopicIdPartition};
+use ringlog_settings::config::GroupSettings;
+
 use super::assignment::AssignmentJob;
 use super::cleanup::{Cleanup, LOADED};
 use super::context::{Context, Shared, memory_exhausted, own};
@@ -14,15 +20,10 @@ use super::offsets::Offsets;
 use super::request::{Client, GroupCall, GroupRequest, GroupResponse};
 use super::share::{ShareFailures, ShareGroup};
 use super::{classic, consumer, share, streams};
-use crate::batch::TransactionMarker;
-use crate::config::GroupSettings;
 use crate::coordinator::machine::{Failure, Now, Output, StateMachine, Token, WORK_PER_SLICE};
 use crate::coordinator::memory::MemoryShare;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::metrics::{GroupMetrics, GroupScrape};
-use crate::protocol::StrBytes;
 use crate::purgatory::{TimerId, TimingWheel};
-use crate::types::{KafkaErrorCode, Monotonic, Offset, ProducerId, TopicIdPartition};
 
 /// The bytes of a group's estimated memory that cost one unit of work to scan.
 const SCANNED_BYTES_PER_WORK: usize = 256;

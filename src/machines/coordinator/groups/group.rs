@@ -2,6 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::consumer_protocol::PROTOCOL_TYPE;
+use ringlog_base::protocol::latest::OffsetCommitRequest;
+use ringlog_base::protocol::messages::GroupId;
+use ringlog_base::protocol::messages::list_groups_response::ListedGroup;
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+
 use super::classic::{ClassicGroup, State};
 use super::consumer::{ConsumerGroup, not_a_consumer_group};
 use super::context::Context;
@@ -10,12 +17,6 @@ use super::request::Client;
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
 use crate::coordinator::machine::Failure;
-use crate::protocol::StrBytes;
-use crate::protocol::consumer_protocol::PROTOCOL_TYPE;
-use crate::protocol::latest::OffsetCommitRequest;
-use crate::protocol::messages::GroupId;
-use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::types::{KafkaErrorCode, TopicId};
 
 /// A group that only stores offsets is an empty classic group without a protocol type.
 #[derive(Debug)]

@@ -3,6 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{Monotonic, ProducerId};
+use ringlog_settings::config::GroupSettings;
+
 use super::classic::ClassicGroup;
 use super::consumer::{ConsumerGroup, StoredConsumerGroup};
 use super::context::{Shared, own};
@@ -13,12 +17,9 @@ use super::records::{self, Key, Subject};
 use super::request::GroupResponse;
 use super::share::{DeletedEpochs, ShareGroup, StoredShareGroup};
 use super::streams::StoredStreamsGroup;
-use crate::config::GroupSettings;
 use crate::coordinator::machine::{Loader, Now, Output, StoredRecord, Unreadable, WORK_PER_SLICE};
 use crate::coordinator::memory::{MemoryBudget, MemoryShare};
 use crate::metadata::MetadataImage;
-use crate::protocol::StrBytes;
-use crate::types::{Monotonic, ProducerId};
 
 /// The latest value of each key of one group.
 #[derive(Default)]

@@ -6,6 +6,14 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE, Subscription};
+use ringlog_base::protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, JoinGroupRequest,
+    LeaveGroupRequest, LeaveGroupResponse,
+};
+use ringlog_base::types::KafkaErrorCode;
+
 use super::classic::{self, ClassicGroup, ClassicMember, State};
 use super::consumer::{
     self, ClassicMetadata, ConsumerGroup, ConsumerMember, Current, MemberMetadata, Partitions,
@@ -16,13 +24,6 @@ use super::records;
 use super::request::Client;
 use crate::coordinator::machine::{Failure, Token};
 use crate::metadata::MetadataImage;
-use crate::protocol::StrBytes;
-use crate::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE, Subscription};
-use crate::protocol::messages::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, JoinGroupRequest,
-    LeaveGroupRequest, LeaveGroupResponse,
-};
-use crate::types::KafkaErrorCode;
 
 impl Membership {
     /// Unless this fails, it responds to `token` now or later.

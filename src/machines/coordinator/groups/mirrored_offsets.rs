@@ -1,13 +1,14 @@
 //! Offsets that a mirror copies from its source.
 
+use ringlog_base::protocol::mirror::{MirroredOffset, UncopiedOffset};
+use ringlog_base::types::{KafkaErrorCode, Timestamp};
+
 use super::context::{Context, own};
 use super::group::{Group, Membership};
 use super::offsets::Committed;
 use super::records;
 use crate::coordinator::machine::Failure;
 use crate::metadata::MetadataImage;
-use crate::protocol::mirror::{MirroredOffset, UncopiedOffset};
-use crate::types::{KafkaErrorCode, Timestamp};
 
 /// An unchanged offset is rewritten at this age, so that it does not expire before the source's.
 const REFRESH_AGE_MS: Timestamp = 3_600_000;

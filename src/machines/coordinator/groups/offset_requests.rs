@@ -1,5 +1,21 @@
 //! OffsetCommit, TxnOffsetCommit, OffsetFetch and OffsetDelete for one group.
 
+use ringlog_base::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
+use ringlog_base::protocol::latest::offset_commit_response::{
+    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
+};
+use ringlog_base::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::latest::offset_fetch_response::{
+    OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
+};
+use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
+use ringlog_base::protocol::messages::offset_delete_response::{
+    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
+};
+use ringlog_base::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
+use ringlog_base::protocol::{from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, ProducerId, TopicId};
+
 use super::context::{Context, own};
 use super::group::Group;
 use super::limits::COMMIT_SIZE_MAX;
@@ -7,21 +23,6 @@ use super::offsets::{Committed, Offsets};
 use super::records;
 use crate::coordinator::machine::Failure;
 use crate::metadata::MetadataImage;
-use crate::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
-use crate::protocol::latest::offset_commit_response::{
-    OffsetCommitResponsePartition, OffsetCommitResponseTopic,
-};
-use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::latest::offset_fetch_response::{
-    OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
-};
-use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
-use crate::protocol::messages::offset_delete_response::{
-    OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
-};
-use crate::protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse, TopicName};
-use crate::protocol::{from_uuid, to_uuid};
-use crate::types::{KafkaErrorCode, ProducerId, TopicId};
 
 /// The bytes of an offset record without its group ID, topic and metadata.
 const RECORD_OVERHEAD: usize = 64;

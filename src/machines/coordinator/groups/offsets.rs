@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId};
+
 use super::context::{Context, own};
 use super::limits::{OFFSET_SIZE, STRING_SIZE, TOPIC_OFFSETS_SIZE};
 use super::pending_offsets::PendingOffsets;
 use super::records::Subject;
-use crate::protocol::StrBytes;
-use crate::types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Committed {

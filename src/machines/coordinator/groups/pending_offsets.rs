@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::ProducerId;
+
 use super::context::own;
 use super::limits::{PENDING_OFFSET_SIZE, STRING_SIZE, TOPIC_OFFSETS_SIZE};
 use super::offsets::Committed;
-use crate::protocol::StrBytes;
-use crate::types::ProducerId;
 
 #[derive(PartialEq, Eq, Debug)]
 struct Pending {

@@ -4,27 +4,32 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::assignment::AssignmentDue;
-use super::share::{ShareFailures, ShareTask};
-use super::streams::StreamsHeartbeat;
-use crate::batch::TransactionMarker;
-use crate::metadata::MetadataImage;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
-use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
-use crate::protocol::latest::{StreamsGroupHeartbeatRequest, streams_group_describe_response};
-use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::protocol::messages::{
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
+use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
+use ringlog_base::protocol::latest::{
+    StreamsGroupHeartbeatRequest, streams_group_describe_response,
+};
+use ringlog_base::protocol::messages::list_groups_response::ListedGroup;
+use ringlog_base::protocol::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeartbeatRequest,
     JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
     OffsetDeleteRequest, OffsetDeleteResponse, ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse,
     consumer_group_describe_response, describe_groups_response, share_group_describe_response,
 };
-use crate::protocol::mirror::{MirroredOffset, UncopiedOffset};
-use crate::security::acl::{AclOperation, Requester, ResourceType, StandardAuthorizer};
-use crate::types::{Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicIdPartition};
+use ringlog_base::protocol::mirror::{MirroredOffset, UncopiedOffset};
+use ringlog_base::types::{
+    Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicId, TopicIdPartition,
+};
+use ringlog_settings::security::acl::{AclOperation, Requester, ResourceType, StandardAuthorizer};
+
+use super::assignment::AssignmentDue;
+use super::share::{ShareFailures, ShareTask};
+use super::streams::StreamsHeartbeat;
+use crate::metadata::MetadataImage;
 
 /// Who sent a request, and in which version of its API.
 #[derive(Clone, Debug)]

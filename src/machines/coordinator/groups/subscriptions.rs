@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use ringlog_base::protocol::StrBytes;
+
 use super::limits::{STRING_SIZE, SUBSCRIBED_TOPIC_SIZE};
-use crate::protocol::StrBytes;
 
 /// Sorted, without duplicates, and cheap to clone.
 #[derive(Clone, Default, Eq, PartialOrd, Ord, Debug)]

@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, Offset};
+use ringlog_settings::config::ShareSettings;
+
 use super::record::{self, Snapshot};
 use super::request::{
     SharePartitionKey, ShareStateCall, ShareStateRequest, ShareStateResponse, StateOutcome,
     unknown_partition,
 };
 use super::state::{ShareState, StateBatch, merge};
-use crate::config::ShareSettings;
 use crate::coordinator::machine::{Failure, Now, Output, Record, StateMachine, Token};
 use crate::coordinator::memory::MemoryShare;
 use crate::coordinator::wire::{STRING_SIZE_MAX, own};
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, Offset};
 
 /// The state batches of one share partition.
 pub(super) const BATCHES_MAX: usize = 20_000;

@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_base::types::{Offset, ProducerId};
+use ringlog_settings::config::ShareSettings;
+
 use super::coordinator::{Entry, Log, ShareCoordinator};
 use super::record::{self, Change};
 use super::request::{SharePartitionKey, ShareStateResponse};
 use super::state::merge;
-use crate::config::ShareSettings;
 use crate::coordinator::machine::{Loader, Now, Output, StoredRecord, Unreadable};
 use crate::coordinator::memory::MemoryBudget;
 use crate::metadata::MetadataImage;
-use crate::types::{Offset, ProducerId};
 
 /// Unlike other loaders, it needs every record in order: the topic is pruned, not compacted.
 pub struct ShareLoader {

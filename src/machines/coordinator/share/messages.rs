@@ -1,14 +1,14 @@
 //! Converts between the share coordinator's calls and the five share-state APIs, in both roles.
 
 use kafka_protocol::protocol::Request;
+use ringlog_base::protocol::latest::{self, write_share_group_state_request};
+use ringlog_base::protocol::messages::{self, read_share_group_state_response};
+use ringlog_base::protocol::{StrBytes, from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, PartitionIndex, TopicId};
 
 use super::request::{ShareStateCall, StateOutcome};
 use super::state::{ShareState, StateBatch};
 use crate::coordinator::machine::Failure;
-use crate::protocol::latest::{self, write_share_group_state_request};
-use crate::protocol::messages::{self, read_share_group_state_response};
-use crate::protocol::{StrBytes, from_uuid, to_uuid};
-use crate::types::{KafkaErrorCode, PartitionIndex, TopicId};
 
 /// The topics and partitions of a message, in its order.
 pub type ByTopic<T> = Vec<(TopicId, Vec<(PartitionIndex, T)>)>;

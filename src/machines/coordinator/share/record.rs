@@ -1,10 +1,11 @@
 //! Kafka's record formats for `__share_group_state`: ShareSnapshot and ShareUpdate, version 0.
 
+use ringlog_base::types::{ByteReader, Timestamp, TopicId, TopicIdPartition};
+
 use super::request::SharePartitionKey;
 use super::state::{ShareState, StateBatch};
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::types::{ByteReader, Timestamp, TopicId, TopicIdPartition};
 
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;

@@ -2,11 +2,12 @@
 
 use std::fmt;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset, TopicId, TopicIdPartition};
+
 use super::state::ShareState;
 use crate::coordinator::machine::Failure;
 use crate::coordinator::wire::own;
-use crate::protocol::StrBytes;
-use crate::types::{KafkaErrorCode, LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
 /// Identifies a share partition. It displays as Kafka's coordinator key, `group:topicId:partition`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -1,6 +1,6 @@
 //! The stored state of a share partition, and how changes merge into it.
 
-use crate::types::{LeaderEpoch, Offset};
+use ringlog_base::types::{LeaderEpoch, Offset};
 
 /// Consecutive records with the same delivery state and delivery count.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

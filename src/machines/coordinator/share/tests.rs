@@ -5,18 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fastrand::Rng;
+use ringlog_base::types::{
+    DirectoryId, KafkaErrorCode, Monotonic, Offset, TopicId, TopicIdPartition,
+};
+use ringlog_settings::config::{BrokerConfig, ShareSettings};
 
 use super::coordinator::BATCHES_MAX;
 use super::record::{self, Change, Snapshot};
 use super::state::merge;
 use super::*;
-use crate::config::{BrokerConfig, ShareSettings};
 use crate::coordinator::MemoryBudget;
 use crate::coordinator::machine::{Loader, Now, Output, Record, StateMachine, StoredRecord};
 use crate::metadata::{
     MetadataDelta, MetadataImage, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
-use crate::types::{DirectoryId, KafkaErrorCode, Monotonic, Offset, TopicId, TopicIdPartition};
 
 const T: TopicId = TopicId([1; 16]);
 

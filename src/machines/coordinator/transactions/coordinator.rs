@@ -4,20 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::describe_transactions_response::{
+    TopicData, TransactionState,
+};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, PartitionIndex, ProducerId};
+use ringlog_settings::config::TransactionSettings;
+
 use super::record::record;
 use super::request::{
     Decision, Partitions, Producer, Summary, TransactionCall, TransactionRequest,
     TransactionResponse,
 };
 use super::transaction::{EPOCH_MAX, Refusal, State, Transaction};
-use crate::config::TransactionSettings;
 use crate::coordinator::machine::{Now, Output, StateMachine, Token};
 use crate::coordinator::memory::MemoryShare;
 use crate::coordinator::wire::own;
 use crate::metadata::{MetadataDelta, MetadataImage};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::describe_transactions_response::{TopicData, TransactionState};
-use crate::types::{KafkaErrorCode, Monotonic, PartitionIndex, ProducerId};
 
 /// For this long after a decision, requests wait for its markers instead of being rejected.
 pub(super) const HOLD_TIME: Duration = Duration::from_secs(1);

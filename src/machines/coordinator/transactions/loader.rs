@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use ringlog_base::types::ProducerId;
+use ringlog_settings::config::TransactionSettings;
+
 use super::coordinator::{Entry, Loaded, TransactionCoordinator, id_size};
 use super::record::{parse_key, parse_value};
 use super::request::TransactionResponse;
-use crate::config::TransactionSettings;
 use crate::coordinator::machine::{Loader, Now, Output, StoredRecord, Unreadable};
 use crate::coordinator::memory::MemoryBudget;
 use crate::coordinator::wire::own;
 use crate::metadata::MetadataImage;
-use crate::types::ProducerId;
 
 pub struct TransactionLoader {
     settings: Arc<TransactionSettings>,

@@ -2,11 +2,12 @@
 //!
 //! Ringlog reads value versions 0 and 1, and writes version 1.
 
+use ringlog_base::types::ByteReader;
+
 use super::request::{Partitions, Producer};
 use super::transaction::{EPOCH_MAX, State, Transaction};
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::types::ByteReader;
 
 const KEY_TYPE: i16 = 0;
 const VALUE_VERSION: i16 = 1;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::protocol::StrBytes;
-use crate::protocol::messages::describe_transactions_response::TransactionState;
-use crate::types::{PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::describe_transactions_response::TransactionState;
+use ringlog_base::types::{PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 
 /// Partitions by topic name.
 pub type Partitions = BTreeMap<StrBytes, BTreeSet<PartitionIndex>>;

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+use ringlog_settings::config::BrokerConfig;
+
 use super::coordinator::HOLD_TIME;
 use super::record::{parse_value, record};
 use super::transaction::{EPOCH_MAX, State, Transaction};
 use super::*;
-use crate::config::BrokerConfig;
 use crate::coordinator::MemoryBudget;
 use crate::coordinator::machine::{Loader, Now, Output, Record, StateMachine, StoredRecord, Token};
-use crate::protocol::StrBytes;
-use crate::types::{KafkaErrorCode, Monotonic};
 
 type Outcome = Result<Producer, KafkaErrorCode>;
 
@@ -395,7 +396,7 @@ fn a_transaction_that_begins_after_the_abort_check_is_not_aborted() {
 #[test]
 fn the_default_limit_of_8_gib_admits_a_million_ids() {
     let mut config = BrokerConfig::default();
-    crate::config::MemoryBudget::apply(&mut config, Some(8 << 30), 2);
+    ringlog_settings::config::MemoryBudget::apply(&mut config, Some(8 << 30), 2);
     let budget = MemoryBudget::new(config.transaction_settings().memory_bytes);
     let mut harness = Harness::new(&[]);
     harness.load_idle_ids(1);

@@ -1,8 +1,9 @@
 //! The state of one transactional ID, and its transitions. A transition that fails changes nothing.
 
+use ringlog_base::types::{KafkaErrorCode, ProducerEpoch, ProducerId, Timestamp};
+
 use super::request::{Partitions, Producer};
 use crate::coordinator::wire::own;
-use crate::types::{KafkaErrorCode, ProducerEpoch, ProducerId, Timestamp};
 
 /// The highest epoch that a producer receives. The one above is left for its last marker.
 pub(super) const EPOCH_MAX: ProducerEpoch = ProducerEpoch::MAX - 1;

@@ -4,10 +4,10 @@
 //! snapshot has the same layout.
 
 use bytes::Bytes;
+use ringlog_base::types::{ByteReader, DirectoryId, MoveReason, TopicIdPartition, Withdrawal};
 
 use super::{FRAME_VERSION, Reader, RecordError, Writer};
 use crate::metadata::{AnyRecord, BrokerState, BrokerStatus, ClusterRecord, PartitionExtra};
-use crate::types::{ByteReader, DirectoryId, MoveReason, TopicIdPartition, Withdrawal};
 
 const REGISTER: u64 = 9;
 const BROKER_STATE: u64 = 10;
@@ -263,7 +263,7 @@ mod tests {
     #[test]
     fn a_partitions_extra_state_has_the_lowest_version_that_holds_it() {
         let of = TopicIdPartition {
-            topic_id: crate::types::TopicId([7; 16]),
+            topic_id: ringlog_base::types::TopicId([7; 16]),
             partition: 1,
         };
         for (unclean_epoch, move_reason, version, last) in [

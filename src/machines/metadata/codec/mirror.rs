@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use ringlog_base::protocol::MirrorSpec;
+use ringlog_base::types::{ByteReader, MirrorPhase, MirrorStop, SourceCommit, TopicIdPartition};
+
 use super::{Reader, RecordError, Writer};
 use crate::metadata::{MirrorImage, MirrorRecord, MirroredTopic, PromotedTopic};
-use crate::protocol::MirrorSpec;
-use crate::types::{ByteReader, MirrorPhase, MirrorStop, SourceCommit, TopicIdPartition};
 
 pub(super) const MIRROR: u64 = 23;
 const REMOVE_MIRROR: u64 = 24;
@@ -293,10 +294,13 @@ impl Reader<'_> {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_base::types::TopicId;
+    use ringlog_settings::security::acl::{
+        Acl, AclOperation, PatternType, Permission, ResourceType,
+    };
+
     use super::*;
     use crate::metadata::AnyRecord;
-    use crate::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
-    use crate::types::TopicId;
 
     const PARTITION: TopicIdPartition = TopicIdPartition {
         topic_id: TopicId([7; 16]),

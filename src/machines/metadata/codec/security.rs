@@ -1,10 +1,11 @@
 //! The bytes of the records for ACLs, SCRAM credentials and client quotas.
 
+use ringlog_base::types::ByteReader;
+use ringlog_settings::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
+
 use super::{Reader, RecordError, Writer};
 use crate::metadata::{EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord};
-use crate::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
-use crate::security::scram::{ScramCredential, ScramMechanism};
-use crate::types::ByteReader;
 
 const ACL: u64 = 15;
 const REMOVE_ACL: u64 = 16;

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use ringlog_base::types::{
+    DirectoryId, LeaderEpoch, NodeId, PartitionIndex, Release, TopicId, TopicIdPartition,
+    Withdrawal,
+};
+
 use super::{ApplyError, MetadataImage, only_forward};
 use crate::metadata::{
     AnyRecord, BrokerState, BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, ClusterRecord,
     ConfigResource, MetadataDelta, MetadataRecord, PartitionExtra, RegisterBroker,
-};
-use crate::types::{
-    DirectoryId, LeaderEpoch, NodeId, PartitionIndex, Release, TopicId, TopicIdPartition,
-    Withdrawal,
 };
 
 /// The number of deleted topics whose IDs are kept.

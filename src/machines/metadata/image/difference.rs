@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_base::types::{PartitionIndex, TopicIdPartition};
+
 use super::MetadataImage;
 use crate::metadata::{ConfigResource, ConfigResourceType, MetadataDelta};
-use crate::types::{PartitionIndex, TopicIdPartition};
 
 impl MetadataDelta {
     /// Returns what changed from `old` to `new`, without comparing the parts that they share. A

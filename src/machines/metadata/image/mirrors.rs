@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use ringlog_base::types::{LeaderEpoch, MirrorPhase, SourceCommit, TopicId, TopicIdPartition};
+use ringlog_settings::security::acl::Acl;
+use ringlog_storage::log_state::ProducerReset;
+
 use super::{ApplyError, MetadataImage, TopicImage};
-use crate::log_state::ProducerReset;
 use crate::metadata::{
     ConfigResource, MetadataDelta, MirrorImage, MirrorRecord, MirroredTopic, PromotedTopic,
 };
-use crate::security::acl::Acl;
-use crate::types::{LeaderEpoch, MirrorPhase, SourceCommit, TopicId, TopicIdPartition};
 
 /// The commits of all promotions that are kept. Replay drops the oldest, so this is part of the
 /// format.

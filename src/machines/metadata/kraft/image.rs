@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::batch::{
+    BatchIter, BatchView, ControlRecord, CrcCheck, Decompressor, Record as BatchRecord, RecordIter,
+    ScanEnd,
+};
+use ringlog_base::types::{NodeId, Offset, PartitionIndex, ProducerId, TopicId};
 use serde::Deserialize;
 
 use super::record::{KraftError, Partition, PartitionChange, Record, decode_voters};
 use super::security::KraftSecurity;
-use crate::batch::{
-    BatchIter, BatchView, ControlRecord, CrcCheck, Decompressor, Record as BatchRecord, RecordIter,
-    ScanEnd,
-};
-use crate::types::{NodeId, Offset, PartitionIndex, ProducerId, TopicId};
 
 /// Largest payload of a batch when decompressed; Kafka does not compress these.
 const RECORDS_SIZE_MAX: usize = 64 << 20;

@@ -1,7 +1,8 @@
 //! The fields of a flexible message, none longer than the bytes that are there.
 
+use ringlog_base::types::{ByteReader, ReadFault};
+
 use super::record::KraftError;
-use crate::types::{ByteReader, ReadFault};
 
 /// The rest of a message.
 #[derive(Clone, Copy)]

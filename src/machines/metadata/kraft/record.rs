@@ -1,8 +1,9 @@
 //! One record of Kafka's metadata.
 
+use ringlog_base::types::{ByteReader, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId};
+
 use super::reader::Reader;
 use super::security::SecurityChange;
-use crate::types::{ByteReader, LeaderEpoch, NodeId, PartitionIndex, ProducerId, TopicId};
 
 const FRAME_VERSION: u32 = 1;
 
@@ -37,7 +38,7 @@ pub enum KraftError {
     #[error("records are missing starting at offset {0}")]
     Missing(i64),
     #[error("corrupt batch: {0}")]
-    Batch(crate::batch::BatchError),
+    Batch(ringlog_base::batch::BatchError),
     #[error("a metadata transaction begins or ends out of order")]
     Transaction,
 }

@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::types::ByteReader;
+use ringlog_settings::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
+
 use super::reader::Reader;
 use super::record::KraftError;
 use super::translate::NotTranslatable;
 use crate::metadata::{
     EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord, canonical_address,
 };
-use crate::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
-use crate::security::scram::{ScramCredential, ScramMechanism};
-use crate::types::ByteReader;
 
 // Kafka's record types.
 const TOKEN: u32 = 10;

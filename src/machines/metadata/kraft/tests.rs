@@ -1,9 +1,10 @@
+use ringlog_base::batch::{BatchBuilder, BatchOptions, ControlRecord, LeaderChange, control_batch};
+use ringlog_base::types::{DirectoryId, TopicId};
+use ringlog_settings::security::scram::ScramMechanism;
+
 use super::record::{Partition, PartitionChange, Record};
 use super::*;
-use crate::batch::{BatchBuilder, BatchOptions, ControlRecord, LeaderChange, control_batch};
 use crate::metadata::{AnyRecord, ConfigResource, MetadataDelta, MetadataImage};
-use crate::security::scram::ScramMechanism;
-use crate::types::{DirectoryId, TopicId};
 
 /// Of Kafka 4.1.1: see tests/data/README.md.
 const LOG: &[u8] = include_bytes!(

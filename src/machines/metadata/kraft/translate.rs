@@ -1,14 +1,15 @@
 //! Kafka's metadata in our own, or why it cannot be carried over completely.
 
+use ringlog_base::types::{DirectoryId, NodeId, PartitionIndex, TopicId};
+use ringlog_settings::config::group_overrides;
+
 use super::image::{KraftImage, TOPIC_RESOURCE, Topic};
 use super::record::Partition;
-use crate::config::group_overrides;
 use crate::metadata::{
     AnyRecord, CLUSTER_METADATA_TOPIC, ConfigRecord, ConfigResource, GROUP_RESOURCE_TYPE,
     GroupConfigRecord, MetadataDelta, MetadataImage, MetadataRecord, PartitionRecord,
     ProducerIdsRecord, TopicRecord,
 };
-use crate::types::{DirectoryId, NodeId, PartitionIndex, TopicId};
 
 /// `ConfigResource.Type` of brokers, and the numbers of what we do not have.
 const BROKER_RESOURCE: i8 = 4;

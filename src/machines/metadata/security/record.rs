@@ -4,13 +4,13 @@ use std::fmt;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ringlog_settings::security::acl::Acl;
+use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::quotas::{QuotaEntity, QuotaKind, QuotaLimit};
 use crate::metadata::AnyRecord;
-use crate::security::acl::Acl;
-use crate::security::scram::{ScramCredential, ScramMechanism};
 
 /// Replaying a record twice has the effect of replaying it once. `Debug` and `Display` show no
 /// keys.

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog_settings::security::acl::Acls;
+use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
+
 use super::quotas::ClientQuotas;
 use super::record::SecurityRecord;
-use crate::security::acl::Acls;
-use crate::security::scram::{ScramCredential, ScramMechanism};
 
 /// Each user's credentials. No user is without one.
 pub(crate) type ScramCredentials =

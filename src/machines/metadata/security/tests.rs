@@ -1,7 +1,8 @@
+use ringlog_settings::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
+use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
+
 use super::*;
 use crate::metadata::{AnyRecord, MetadataDelta, MetadataImage, may_hold_scram_keys};
-use crate::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
-use crate::security::scram::{ScramCredential, ScramMechanism};
 
 fn quota(user: &EntityName, client_id: &EntityName, limit: Option<f64>) -> SecurityRecord {
     SecurityRecord::Quota {

@@ -1,5 +1,6 @@
+use ringlog_base::batch::{BatchBuilder, BatchOptions, gap_batch};
+
 use super::*;
-use crate::batch::{BatchBuilder, BatchOptions, gap_batch};
 
 const TRUNCATED: CopyFault = CopyFault::Stop(MirrorStop::Truncated);
 

@@ -1,7 +1,8 @@
 //! Tests of the gate: the races between writes, enlistments and markers.
 
+use ringlog_base::types::KafkaErrorCode;
+
 use super::*;
-use crate::types::KafkaErrorCode;
 
 const PRODUCER: ProducerId = 7;
 

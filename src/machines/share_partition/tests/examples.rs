@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicId, TopicIdPartition};
+
 use crate::share_partition::sessions::PARTITIONS_PER_SESSION_MAX;
 use crate::share_partition::{
     Acquisition, Limits, Lock, SessionKey, SessionRequest, SharePartition, ShareSessions,
     StoredState, parse_acknowledgements,
 };
-use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicId, TopicIdPartition};
 
 /// Returns a share partition in which holder 1 has acquired `batches`, and the acquired ranges.
 fn holding(batches: &[(Offset, Offset)], batch_size: i64) -> (SharePartition, Vec<Range<Offset>>) {

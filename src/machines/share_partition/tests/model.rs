@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use fastrand::Rng;
+use ringlog_base::metrics::ShareCounts;
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset};
 
-use crate::metrics::ShareCounts;
 use crate::share_partition::state::WINDOW_FACTOR;
 use crate::share_partition::{
     Acquisition, Holder, Limits, Lock, RecordState, SessionEnd, SharePartition, StoredRange,
     StoredState, parse_acknowledgements,
 };
-use crate::types::{KafkaErrorCode, Monotonic, Offset};
 
 const LIMITS: Limits = Limits {
     delivery_count_max: 4,

@@ -10,10 +10,11 @@ use std::io::Result;
 use std::ops::Range;
 use std::path::Path;
 
+use ringlog_base::metrics::{Distribution, ShardCounter};
+
 use super::{Disk, File, FileSide, IoClass};
 use crate::io::reactor::Side;
 use crate::io::{Task, sim, uring};
-use crate::metrics::{Distribution, ShardCounter};
 
 /// A file that one shard reads through the page cache. Dropping it revokes its slices.
 pub struct CachedFile {

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringlog_base::types::ShardId;
+
 use super::{Handle, ProcessId};
-use crate::types::ShardId;
 
 /// Each shard has a core of its own. Times are virtual nanoseconds.
 #[derive(Default)]

@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 
+use ringlog_base::types::ShardId;
+
 use super::ProcessId;
 use super::random::Random;
-use crate::types::ShardId;
 
 pub(super) type TaskFuture = Pin<Box<dyn Future<Output = ()>>>;
 

@@ -8,13 +8,14 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ringlog_base::types::{Monotonic, ShardId, Timestamp};
+
 use super::events::TimerKey;
 use super::executor::{Executor, TaskFuture, TaskOwner};
 use super::random::Random;
 use super::world::SharedWorld;
 use super::{MachineId, ProcessId};
 use crate::io::{Descriptors, Semaphore};
-use crate::types::{Monotonic, ShardId, Timestamp};
 
 /// The simulated side of a [`Reactor`](crate::io::Reactor).
 #[derive(Clone)]

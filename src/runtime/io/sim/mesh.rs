@@ -5,10 +5,11 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
+use ringlog_base::types::ShardId;
+
 use super::Handle;
 use super::events::Event;
 use super::world::World;
-use crate::types::ShardId;
 
 /// Messages that a ring between two shards takes before the sender's outbox does.
 const RING_MESSAGE_COUNT_MAX: usize = 128;

@@ -8,6 +8,8 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{Monotonic, ShardId};
+
 use super::executor::{Executor, TaskKey};
 use super::faults::{DiskFault, FailRule, FaultCounts, FaultPlan};
 use super::network::{Network, PortFault};
@@ -18,7 +20,6 @@ use super::world::{Drift, Process, ProcessState, SharedWorld, World};
 use super::{Handle, MachineId, ProcessId};
 use crate::io::reactor::Side;
 use crate::io::{DiskFacts, Reactor};
-use crate::types::{Monotonic, ShardId};
 
 /// Virtual nanoseconds that one poll of a task takes, at most.
 const POLL_DURATION_MAX: u64 = 2_048;

@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ringlog_base::types::ShardId;
 
 use super::*;
 use crate::io::{IoClass, Mesh, MeshBuilder, OpenOptions, Reactor};
-use crate::types::ShardId;
 
 const HERE: MachineId = MachineId::FIRST;
 

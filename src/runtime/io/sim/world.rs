@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use ringlog_base::types::{ShardId, Timestamp};
+
 use super::cpu::Cpus;
 use super::disk::{Completion, Conditions, DiskOperation, DiskState};
 use super::events::{Event, Events};
@@ -13,7 +15,6 @@ use super::options::SimOptions;
 use super::random::Random;
 use super::trace::{Step, Trace};
 use super::{MachineId, ProcessId};
-use crate::types::{ShardId, Timestamp};
 
 /// What the wall clock says when a world begins: 2023-11-14T22:13:20Z.
 pub(super) const WALL_CLOCK_BASE: Timestamp = 1_700_000_000_000;

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use ringlog_settings::config::{StoreLocation, StoreSettings};
+
 use super::ObjectStore;
 use super::directory::DirectoryStore;
 use super::lanes::{BlockingStore, LaneLimits, Lanes};
 use super::s3::{ATTEMPTS_MAX, Environment, S3Store};
-use crate::config::{StoreLocation, StoreSettings};
 
 /// Returns the store without any I/O. Its requests report what is wrong with the settings.
 pub fn open(settings: &StoreSettings) -> ObjectStore {

@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_settings::config::{StoreLocation, StoreSettings};
 
 use super::lanes::Outcome;
 use super::{KeyPage, Lane, ObjectStore, StoreError, StoreErrorKind, StoreRequest, StoreResponse};
-use crate::config::{StoreLocation, StoreSettings};
 use crate::io::{Reactor, ReactorOptions, Shards};
 
 /// The limit for anything that must happen.

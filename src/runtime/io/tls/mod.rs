@@ -15,7 +15,8 @@ mod session;
 mod tests;
 mod transfer;
 
-use crate::security::tls::errors;
 pub use errors::{Role as TlsRole, explain as explain_tls_error};
+use ringlog_settings::security::tls::errors;
+
 pub(super) use handshake::Established;
 pub(super) use transfer::{DetachedSession, TlsCloser, TlsReader, TlsWriter};

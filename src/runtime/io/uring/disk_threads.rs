@@ -206,8 +206,9 @@ fn probe_dsync() -> bool {
 mod tests {
     use std::os::unix::fs::FileExt;
 
+    use ringlog_settings::config::IoDriver;
+
     use super::*;
-    use crate::config::IoDriver;
     use crate::io::reactor::Side;
     use crate::io::{DriverOptions, ReactorOptions, WRITE_UNIT, start_with_driver};
 

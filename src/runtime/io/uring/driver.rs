@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use io_uring::opcode;
 use io_uring::types::Timespec;
+use ringlog_base::types::Monotonic;
 
 use super::idle::{self, SleepRate};
 use super::poller::Poller;
@@ -18,7 +19,6 @@ use super::polling::Polling;
 use super::ring::{Awaited, Operation, Ring};
 use super::timers::Timers;
 use super::wakes::Wakes;
-use crate::types::Monotonic;
 
 /// While tasks keep each other runnable, the ring and the timers are served at this interval.
 const BUSY_INTERVAL: Duration = Duration::from_micros(200);

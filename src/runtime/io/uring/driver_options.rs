@@ -1,8 +1,9 @@
 //! The choice between io_uring and epoll.
 
+use ringlog_settings::config::{BrokerConfig, IoDriver};
+
 use super::thread_limit::WorkerLimits;
 use super::workers::WORKERS_MAX;
-use crate::config::{BrokerConfig, IoDriver};
 
 /// The driver that shards start on.
 #[derive(Clone, Copy)]

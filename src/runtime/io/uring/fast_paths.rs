@@ -6,9 +6,9 @@ use std::ptr::null_mut;
 use io_uring::IoUring;
 use nix::errno::Errno;
 use nix::libc;
+use ringlog_settings::config::IoDriver;
 
 use super::memory::uses_huge_pages_of;
-use crate::config::IoDriver;
 use crate::io::SendCall;
 
 const HUGE_PAGES: &str = "/sys/kernel/mm/transparent_hugepage/enabled";

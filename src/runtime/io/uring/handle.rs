@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::libc;
 use nix::sys::utsname::uname;
+use ringlog_base::types::{Monotonic, ShardId, Timestamp};
 
 use super::disk_threads::DiskThreads;
 use super::driver::Driver;
@@ -24,7 +25,6 @@ use super::tasks::Tasks;
 use super::threads::Threads;
 use super::worker_share::WorkerShare;
 use crate::io::{Notify, ReactorLoad, ReactorOptions, Semaphore};
-use crate::types::{Monotonic, ShardId, Timestamp};
 
 /// How often an ending shard looks whether its last operations are over.
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_micros(100);

@@ -11,9 +11,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
+use ringlog_base::types::{Monotonic, ShardId};
+
 use super::cgroups::Cgroups;
 use super::wakes::locked;
-use crate::types::{Monotonic, ShardId};
 
 /// Covers the longest profiling window.
 const TICK_COUNT_MAX: usize = 20 << 10;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::Monotonic;
+use ringlog_base::types::Monotonic;
 
 pub(super) const WINDOW: Duration = Duration::from_millis(250);
 

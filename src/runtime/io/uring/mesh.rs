@@ -13,10 +13,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
+use ringlog_base::types::ShardId;
+
 use super::handle::Handle;
 use super::wakes::locked;
 use crate::io::Notify;
-use crate::types::ShardId;
 
 /// Messages that a shard takes from its channel before its other tasks run.
 const TURN_MESSAGE_COUNT_MAX: usize = 1024;

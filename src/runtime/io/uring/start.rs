@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 use futures_lite::future::BoxedLocal;
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement};
+use ringlog_base::types::ShardId;
+use ringlog_settings::config::IoDriver;
 
 use super::disk_threads::DiskThreads;
 use super::driver::Driver;
@@ -27,10 +29,8 @@ use super::tasks::{GlommioTasks, Tasks};
 use super::thread_limit::WorkerLimits;
 use super::threads::Threads;
 use super::workers::set_own_worker_limit;
-use crate::config::IoDriver;
 use crate::io::reactor::Side;
 use crate::io::{Reactor, ReactorOptions};
-use crate::types::ShardId;
 
 /// The size of glommio's buffer pool for small reads; the smallest that it accepts.
 const READ_POOL_SIZE: usize = 64 << 10;

@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use nix::libc;
 use nix::poll::PollFlags;
+use ringlog_base::types::Monotonic;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::handle::Handle;
@@ -24,7 +25,6 @@ use super::socket_times;
 use super::watchdog::Watched;
 use crate::io::SentBytes;
 use crate::io::net::ReadTarget;
-use crate::types::Monotonic;
 
 /// A buffer with less free space than this, and than was asked for, is filled through the shard's
 /// scratch memory. It then grows only by what has arrived, and an idle connection keeps none.

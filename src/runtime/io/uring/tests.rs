@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_lite::future::poll_once;
+use ringlog_base::types::ShardId;
 use socket2::{Domain, Socket, Type};
 
 use super::{ShardError, StartError, start};
 use crate::io::{FileSystem, IoClass, OpenOptions, Reactor, ReactorOptions, WRITE_UNIT};
-use crate::types::ShardId;
 
 /// Returns whether io_uring works. If not, it announces the test as skipped, which CI forbids.
 pub(super) fn has_io_uring() -> bool {

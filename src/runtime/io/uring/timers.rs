@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use crate::types::Monotonic;
+use ringlog_base::types::Monotonic;
 
 /// A deadline, and a number that orders equal ones.
 type Key = (Monotonic, u64);

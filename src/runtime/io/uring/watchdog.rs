@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use nix::libc;
 use nix::sys::socket::{Shutdown, shutdown};
+use ringlog_base::types::Monotonic;
 use socket2::Socket;
 
 use super::host_watch::{HostTick, HostWatch};
@@ -22,7 +23,6 @@ use super::wakes::{Wakes, locked};
 use crate::io::net::ListenerSide;
 use crate::io::reactor::Side;
 use crate::io::{Accepted, Listener, Mailbox, Reactor};
-use crate::types::Monotonic;
 
 const TICK: Duration = Duration::from_millis(250);
 

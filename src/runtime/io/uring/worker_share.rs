@@ -16,8 +16,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+
 use crate::io::{Permit, Semaphore};
-use crate::types::Monotonic;
 
 /// A disk counts as responsive for this long after it has completed a transfer.
 const RESPONSIVE_TIME: Duration = Duration::from_millis(10);

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
+use ringlog_base::types::{Lease, LeasePool};
+
 use crate::config::coordinators::memory::scale_defaults;
 use crate::config::{BrokerConfig, FULL_BUDGET_SHARDS_MAX, Value};
-use crate::types::{Lease, LeasePool};
 
 const MIB: u64 = 1 << 20;
 

@@ -5,6 +5,8 @@
 
 use std::net::IpAddr;
 
+use ringlog_base::types::NodeId;
+
 use super::initial_voters::InitialVoters;
 use super::{
     AUTO_JOIN, BOOTSTRAP_SERVERS, CONTROLLER_NAMES, ClusterConfig, INTER_BROKER_NAME, OwnListeners,
@@ -15,7 +17,6 @@ use crate::config::broker::listener;
 use crate::config::error::ConfigErrors;
 use crate::config::security::check::{self as security_check, INTER_BROKER_PROTOCOL};
 use crate::config::settings::Settings;
-use crate::types::NodeId;
 
 type Checked = Result<(), ConfigErrors>;
 

@@ -6,10 +6,10 @@ use std::fmt;
 use base64::Engine;
 use base64::alphabet::URL_SAFE;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use ringlog_base::types::{DirectoryId, NodeId};
 
 use super::check::is_unroutable;
 use super::{QuorumVoter, voter};
-use crate::types::{DirectoryId, NodeId};
 
 /// The largest metadata quorum.
 pub const VOTER_COUNT_MAX: usize = 64;

@@ -1,8 +1,9 @@
 //! Replication settings that can change at run time: throttles and unclean leader election.
 
+use ringlog_base::types::{NodeId, PartitionIndex};
+
 use crate::config::broker::dynamic::{DynamicBrokerConfig, Overrides};
 use crate::config::settings::Settings;
-use crate::types::{NodeId, PartitionIndex};
 
 /// A broker's throttles in bytes per second. `None` is unlimited, and a limit is at least 1.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]

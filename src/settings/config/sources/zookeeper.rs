@@ -1,10 +1,11 @@
 //! The warning for a file that was written for a ZooKeeper-based cluster.
 
+use ringlog_base::types::NodeId;
+
 use crate::config::broker::listener::{HostPort, Listener};
 use crate::config::cluster::{ClusterConfig, OwnListeners, is_loopback};
 use crate::config::error::{Place, printable};
 use crate::config::settings::Settings;
-use crate::types::NodeId;
 
 pub(in crate::config) const KEY: &str = "zookeeper.connect";
 

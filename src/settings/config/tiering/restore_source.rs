@@ -4,9 +4,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use ringlog_base::types::TopicId;
 use serde::{Deserialize, Serialize};
-
-use crate::types::TopicId;
 
 pub const RESTORED_FROM: &str = "remote.storage.restored.from";
 

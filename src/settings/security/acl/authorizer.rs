@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use ringlog_base::types::{AclOperation, PatternType, Permission, ResourceType};
+
 use super::binding::{CLUSTER_NAME, WILDCARD, WILDCARD_PRINCIPAL};
 use super::store::{Acls, Rule, Rules};
 use crate::config::AuthorizerConfig;
-use crate::types::{AclOperation, PatternType, Permission, ResourceType};
 
 /// The resource that Kafka's `authorizeByResourceType` tries first. That check admits super users,
 /// wildcard ACLs and `allow.everyone.if.no.acl.found`.

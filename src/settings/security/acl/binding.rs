@@ -2,9 +2,8 @@
 
 use std::fmt;
 
+use ringlog_base::types::{AclOperation, PatternType, Permission, ResourceType};
 use serde::{Deserialize, Serialize};
-
-use crate::types::{AclOperation, PatternType, Permission, ResourceType};
 
 /// The name of the only resource of type [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";

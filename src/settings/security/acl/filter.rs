@@ -1,9 +1,9 @@
 //! The filters of DescribeAcls and DeleteAcls.
 
+use ringlog_base::types::{AclOperation, PatternType, Permission, ResourceType};
 use serde::{Deserialize, Serialize};
 
 use super::binding::{Acl, WILDCARD};
-use crate::types::{AclOperation, PatternType, Permission, ResourceType};
 
 /// How a filter selects patterns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

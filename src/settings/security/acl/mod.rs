@@ -11,7 +11,8 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-pub use crate::types::{AclOperation, PatternType, Permission, ResourceType};
+pub use ringlog_base::types::{AclOperation, PatternType, Permission, ResourceType};
+
 pub use address_range::AddressRange;
 pub use authorizer::{Requester, StandardAuthorizer};
 pub use binding::{Acl, CLUSTER_NAME};

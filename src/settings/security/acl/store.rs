@@ -5,10 +5,11 @@ use std::net::IpAddr;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
+use ringlog_base::types::{AclOperation, PatternType, Permission, ResourceType};
+
 use super::address_range::AddressRange;
 use super::binding::{Acl, WILDCARD};
 use super::filter::{AclFilter, PatternFilter};
-use crate::types::{AclOperation, PatternType, Permission, ResourceType};
 
 /// The part of an ACL that follows its pattern and principal.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

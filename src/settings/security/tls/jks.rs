@@ -10,10 +10,10 @@
 //! ```
 
 use ring::digest::{Context, Digest, SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN};
+use ringlog_base::types::{ByteReader, ReadFault};
 
 use super::der;
 use super::password::{Password, PasswordError};
-use crate::types::{ByteReader, ReadFault};
 
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::types::Offset;
+use ringlog_base::types::Offset;
 
 /// Something in a log file that is not as it was written.
 #[derive(Clone, Debug)]

@@ -11,10 +11,11 @@ mod tests;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use ringlog_base::types::Offset;
+
 use super::damage::{Damage, Damages};
 use super::invariant::{Invariant, Violation};
 use super::records::{Guarantee, Record};
-use crate::types::Offset;
 
 /// What a fact survives.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -1,9 +1,10 @@
 //! What was sent. A record says in its value who sent it, as which and when; the rest follows from
 //! that, its key and headers, too, so that a reader can tell a damaged one.
 
+use ringlog_base::batch::{self, Header, TimestampType};
+use ringlog_base::types::Timestamp;
+
 use super::invariant::{Invariant, Violation};
-use crate::batch::{self, Header, TimestampType};
-use crate::types::Timestamp;
 
 /// What a producer may expect of each of its records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

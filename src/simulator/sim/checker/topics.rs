@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{Offset, PartitionIndex, TopicId};
+
 use super::invariant::{Invariant, Violation};
 use super::partition::{PartitionChecker, Survives};
 use super::records::{Guarantee, Record};
-use crate::types::{Offset, PartitionIndex, TopicId};
 
 /// Where a topic is in its life, as far as clients were told.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

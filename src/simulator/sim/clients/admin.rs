@@ -2,13 +2,14 @@
 //! unknown is repeated until it is known; what was sent before may still be carried out after that,
 //! as long as the broker lives, so that the name is left alone until the next one.
 
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+use ringlog_clients::client::{Admin, ClientError, OffsetSpec};
+
 use super::cast::Cast;
 use super::{growth, settings};
-use crate::client::{Admin, ClientError, OffsetSpec};
 use crate::sim::checker::{Invariant, NameState, Seen, TopicListing};
 use crate::sim::scenario::TopicPlan;
 use crate::sim::tally::State;
-use crate::types::{KafkaErrorCode, TopicId};
 
 /// Longest pause between two calls, ms.
 const PAUSE_MS_MAX: u64 = 25;

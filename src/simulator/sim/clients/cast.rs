@@ -4,9 +4,10 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_clients::client::{Client, ClientOptions};
+use ringlog_runtime::io::Reactor;
+
 use super::{admin, groups, interrupter, lane, producer, reader};
-use crate::client::{Client, ClientOptions};
-use crate::io::Reactor;
 use crate::sim::compaction;
 use crate::sim::ledger::Ledger;
 
@@ -118,7 +119,7 @@ fn started(
     cast: &Cast,
     what: &'static str,
     client: impl Future<Output = ()> + 'static,
-) -> crate::io::Task<()> {
+) -> ringlog_runtime::io::Task<()> {
     let ledger = Rc::clone(&cast.ledger);
     ledger.client_begins(what);
     cast.reactor.spawn(async move {

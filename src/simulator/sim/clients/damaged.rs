@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use super::cast::Cast;
-use crate::client::{
+use ringlog_base::types::{Offset, PartitionIndex, TopicId};
+use ringlog_clients::client::{
     Admin, Client, ClientError, FetchOptions, FetchedPartition, Fetcher, OffsetReset, OffsetSpec,
     StartOffset,
 };
+
+use super::cast::Cast;
 use crate::sim::checker::Invariant;
-use crate::types::{Offset, PartitionIndex, TopicId};
 
 /// How long a read may take before it counts as failed: what is offline a client asks for for ever.
 const READ_TIME_MAX: Duration = Duration::from_secs(2);

@@ -1,10 +1,11 @@
 //! Partitions added while everybody writes and reads.
 
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_clients::client::{Admin, ClientError};
+
 use super::cast::Cast;
-use crate::client::{Admin, ClientError};
 use crate::sim::checker::Invariant;
 use crate::sim::tally::State;
-use crate::types::KafkaErrorCode;
 
 /// Partitions of a topic, at most: a world stays small.
 pub(super) const PARTITION_COUNT_MAX: usize = 6;

@@ -3,14 +3,15 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::cast::Cast;
-use super::{admin, damaged, groups, lookups};
-use crate::client::{
+use ringlog_base::types::{LeaderEpoch, Offset, Timestamp, TopicId};
+use ringlog_clients::client::{
     Admin, Client, ClientError, FetchOptions, FetchedPartition, Fetcher, OffsetReset, OffsetSpec,
     StartOffset,
 };
+
+use super::cast::Cast;
+use super::{admin, damaged, groups, lookups};
 use crate::sim::checker::{Invariant, Lifecycle};
-use crate::types::{LeaderEpoch, Offset, Timestamp, TopicId};
 
 /// How often it is looked whether what was acknowledged can be read yet, and how long apart.
 const LOOKS_MAX: u32 = 50;

@@ -5,17 +5,17 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchBuilder, BatchOptions, Producer};
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::messages::{FetchRequest, InitProducerIdRequest, ProduceRequest};
+use ringlog_base::protocol::to_uuid;
+use ringlog_base::types::{KafkaErrorCode, Offset, PartitionIndex, ProducerId, Timestamp, TopicId};
 
 use super::cast::Cast;
-use crate::batch::{BatchBuilder, BatchOptions, Producer};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::{FetchRequest, InitProducerIdRequest, ProduceRequest};
-use crate::protocol::to_uuid;
 use crate::sim::checker::{Guarantee, Invariant, Lifecycle, Record, Seen, Survives, Violation};
 use crate::sim::tally::State;
 use crate::sim::wire::{Lost, Wire};
-use crate::types::{KafkaErrorCode, Offset, PartitionIndex, ProducerId, Timestamp, TopicId};
 
 /// Batches that a broker remembers of a producer, and requests in flight at most.
 const BATCHES_REMEMBERED: usize = 5;

@@ -1,17 +1,18 @@
 //! Offsets that the broker finds by something else, held against what was read.
 
-use super::cast::Cast;
-use super::inspector::Read;
-use crate::client::{Admin, ClientError, OffsetSpec};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::offset_for_leader_epoch_request::{
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use crate::protocol::messages::{OffsetForLeaderEpochRequest, TopicName};
+use ringlog_base::protocol::messages::{OffsetForLeaderEpochRequest, TopicName};
+use ringlog_base::types::{PartitionIndex, TopicId};
+use ringlog_clients::client::{Admin, ClientError, OffsetSpec};
+
+use super::cast::Cast;
+use super::inspector::Read;
 use crate::sim::checker::Invariant;
 use crate::sim::tiering::TieringEvent;
 use crate::sim::wire::Wire;
-use crate::types::{PartitionIndex, TopicId};
 
 const OFFSET_FOR_LEADER_EPOCH_VERSION: i16 = 4;
 

@@ -3,9 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ringlog_base::batch::{Codec, Compression};
+use ringlog_clients::client::{Acks, Delivery, Producer, ProducerOptions, ProducerRecord};
+
 use super::cast::Cast;
-use crate::batch::{Codec, Compression};
-use crate::client::{Acks, Delivery, Producer, ProducerOptions, ProducerRecord};
 use crate::sim::checker::{Guarantee, NameState, Record, Seen, Survives};
 use crate::sim::tally::State;
 

@@ -4,12 +4,15 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, PartitionIndex, TopicId};
+use ringlog_clients::client::{
+    Client, ClientError, FetchOptions, Fetcher, OffsetReset, StartOffset,
+};
+
 use super::cast::Cast;
-use crate::client::{Client, ClientError, FetchOptions, Fetcher, OffsetReset, StartOffset};
 use crate::sim::checker::{Invariant, KnownBounds, NameState, Survives};
 use crate::sim::tally::State;
 use crate::sim::tiering::Store;
-use crate::types::{KafkaErrorCode, PartitionIndex, TopicId};
 
 /// Longest pause before another assignment, ms.
 const PAUSE_MS_MAX: u64 = 10;

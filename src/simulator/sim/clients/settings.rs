@@ -2,14 +2,15 @@
 //! promised is noted before it is sent; what it promises, when it is acknowledged. One whose fate
 //! is unknown may be carried out at any time, whatever its topic's name stands for then.
 
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_clients::client::{Admin, ClientError, ConfigEdit, ConfigTarget};
+
 use super::cast::Cast;
-use crate::client::{Admin, ClientError, ConfigEdit, ConfigTarget};
 use crate::sim::checker::Invariant;
 use crate::sim::ledger::Ledger;
 use crate::sim::scenario::{RETENTION_BYTES_MIN, RETENTION_MS_MIN};
 use crate::sim::tally::State;
 use crate::sim::tiering::TieringEvent;
-use crate::types::KafkaErrorCode;
 
 const CODECS: [&str; 6] = ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
 const TIMESTAMP_TYPES: [&str; 2] = ["CreateTime", "LogAppendTime"];

@@ -4,14 +4,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::batch::HEADER_SIZE;
+use ringlog_base::types::{NodeId, TopicIdPartition};
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::checker::DataLoss;
 use super::event::Event;
 use super::nodes::{Cluster, Corruption, Ending};
 use super::plan::LOG_DIRECTORY;
-use crate::batch::HEADER_SIZE;
-use crate::io::sim::DiskFault;
 use crate::sim::segments::Replica;
-use crate::types::{NodeId, TopicIdPartition};
 
 /// How long a fault waits for the cluster to recover before it is skipped.
 const RECOVERY_WAIT: Duration = Duration::from_secs(4);

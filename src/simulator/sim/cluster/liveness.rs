@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use ringlog_base::types::{Monotonic, NodeId, Offset, TopicIdPartition};
+use ringlog_broker::shard::transactions::MARKER_TIMEOUT;
+use ringlog_runtime::io::sim::{DiskFault, FaultPlan, PortFault};
+
 use super::checker::{PartitionHistory, Verdict};
 use super::event::Event;
 use super::faults::DiskErrors;
 use super::nodes::{Cluster, Ending};
 use super::plan::LOG_DIRECTORY;
 use super::shared::Activity;
-use crate::io::sim::{DiskFault, FaultPlan, PortFault};
-use crate::shard::transactions::MARKER_TIMEOUT;
 use crate::sim::tiering::TieringEvent;
-use crate::types::{Monotonic, NodeId, Offset, TopicIdPartition};
 
 /// How long the other nodes may take to replace the faulty one, and then the clients to succeed.
 const RESUME_TIME_MAX: Duration = Duration::from_secs(15);

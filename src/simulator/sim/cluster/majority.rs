@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::{LeaderEpoch, NodeId, TopicIdPartition};
+
 use super::event::Event;
 use super::nodes::{Cluster, Ending};
-use crate::types::{LeaderEpoch, NodeId, TopicIdPartition};
 
 /// How long the majority may take to start and to elect the leaders.
 const ELECTION_TIME_MAX: Duration = Duration::from_secs(15);

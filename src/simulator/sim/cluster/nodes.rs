@@ -8,16 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ringlog_base::types::{Monotonic, NodeId};
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_broker::shard::{BrokenReplication, Shard, ShardError};
+use ringlog_runtime::io::StopSignal;
+use ringlog_runtime::io::sim::{MachineId, ProcessId, Simulation};
+
 use super::checker::DataLoss;
 use super::clients::Link;
 use super::old_format::imitate_old_format;
 use super::shared::Shared;
-use crate::io::StopSignal;
-use crate::io::sim::{MachineId, ProcessId, Simulation};
-use crate::server::{BrokerPlan, run_shard};
-use crate::shard::{BrokenReplication, Shard, ShardError};
 use crate::sim::shard_moves::ShardMoves;
-use crate::types::{Monotonic, NodeId};
 
 /// Simulator steps between two looks at the nodes' states and the faults' deadlines.
 const STEPS_PER_ROUND: u64 = 16;

@@ -1,8 +1,7 @@
 //! Imitates a source with an old message format, which a simulated Ringlog cannot store.
 
 use bytes::Bytes;
-
-use crate::batch::{BatchIter, CrcCheck, HEAD_SIZE, NO_TIMESTAMP};
+use ringlog_base::batch::{BatchIter, CrcCheck, HEAD_SIZE, NO_TIMESTAMP};
 
 /// Gives magic 0 to the batches without timestamps.
 pub(super) fn imitate_old_format(records: &[u8]) -> Bytes {

@@ -5,13 +5,16 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use ringlog_base::types::NodeId;
+use ringlog_machines::metadata::{
+    GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
+};
+use ringlog_runtime::io::sim::{FaultPlan, MachineId, Random, Simulation};
+use ringlog_settings::config::BrokerConfig;
+
 use super::event::Event;
-use crate::config::BrokerConfig;
-use crate::io::sim::{FaultPlan, MachineId, Random, Simulation};
-use crate::metadata::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use crate::sim::tiering::{LocalRetention, draw_broker_settings, is_tiered_seed};
 use crate::sim::transactions::{Policy, TransactionPlan};
-use crate::types::NodeId;
 
 pub(super) const LOG_DIRECTORY: &str = "/data/ringlog";
 pub(super) const SECOND_DIRECTORY: &str = "/second/ringlog";

@@ -3,15 +3,16 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ringlog_base::types::{DirectoryId, NodeId, Offset, TopicIdPartition};
+use ringlog_machines::metadata::SHARE_GROUP_STATE_TOPIC;
+use ringlog_storage::log_state::MetaProperties;
+
 use super::checker::{PartitionHistory, Verdict};
 use super::clients::{describe_voters, elect_unclean};
 use super::event::Event;
 use super::nodes::Cluster;
 use super::plan::{Cleanup, LOG_DIRECTORY};
-use crate::log_state::MetaProperties;
-use crate::metadata::SHARE_GROUP_STATE_TOPIC;
 use crate::sim::segments::Replica;
-use crate::types::{DirectoryId, NodeId, Offset, TopicIdPartition};
 
 /// How long the healed cluster may take to meet one condition.
 pub(super) const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);

@@ -3,6 +3,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_broker::shard::BrokenReplication;
+use ringlog_runtime::io::sim::{FaultPlan, ProcessId, SimOptions, Simulation};
+
 use super::clients::{read_everything, run_workload};
 use super::event::Event;
 use super::nodes::{Cluster, Ending};
@@ -10,8 +13,6 @@ use super::plan::Plan;
 use super::recovery::RECOVERY_TIME_MAX;
 use super::shared::Shared;
 use super::transactions::Transactions;
-use crate::io::sim::{FaultPlan, ProcessId, SimOptions, Simulation};
-use crate::shard::BrokenReplication;
 use crate::sim::Tally;
 use crate::sim::tiering::Store;
 

@@ -3,15 +3,16 @@
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::types::{PartitionIndex, TopicIdPartition};
+use ringlog_broker::shard::ImageLog;
+use ringlog_runtime::io::sim::Random;
+
 use super::checker::{MetadataChecker, RecordChecker, Verdict};
 use super::event::Event;
 use super::plan::Plan;
-use crate::io::sim::Random;
-use crate::shard::ImageLog;
 use crate::sim::Tally;
 use crate::sim::checker::GroupHistory;
 use crate::sim::tiering::Store;
-use crate::types::{PartitionIndex, TopicIdPartition};
 
 /// Work that must continue while one node has a fault.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -3,6 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::BrokerId;
+use ringlog_base::types::{NodeId, TopicIdPartition};
+use ringlog_broker::shard::BrokenReplication;
+
 use super::checker::{PartitionRecords, SentRecord};
 use super::clients::reassign;
 use super::event::Event;
@@ -10,9 +14,6 @@ use super::nodes::{Cluster, Ending};
 use super::plan::{LOG_DIRECTORY, Plan, SECOND_DIRECTORY};
 use super::run::run_script;
 use super::{ClusterOptions, run_cluster_seed};
-use crate::protocol::messages::BrokerId;
-use crate::shard::BrokenReplication;
-use crate::types::{NodeId, TopicIdPartition};
 
 const SEED_COUNT_MAX: u64 = 60;
 

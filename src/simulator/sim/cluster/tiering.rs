@@ -1,8 +1,9 @@
 //! The conditions that tiered partitions must meet after the faults.
 
+use ringlog_machines::metadata::TRANSACTION_STATE_TOPIC;
+
 use super::checker::Verdict;
 use super::nodes::Cluster;
-use crate::metadata::TRANSACTION_STATE_TOPIC;
 use crate::sim::tiering::{Store, TieringEvent, check_follower};
 
 impl Cluster {

@@ -3,15 +3,16 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use ringlog_base::types::{LeaderEpoch, NodeId, TopicIdPartition};
+use ringlog_machines::metadata::SHARE_GROUP_STATE_TOPIC;
+use ringlog_runtime::io::sim::ProcessId;
+
 use super::nodes::Cluster;
 use super::recovery::RECOVERY_TIME_MAX;
 use super::shared::{Activity, Shared};
-use crate::io::sim::ProcessId;
-use crate::metadata::SHARE_GROUP_STATE_TOPIC;
 use crate::sim::tiering::Store;
 use crate::sim::transactions::{Host, Partition, World, inspect, run_workload};
 use crate::sim::{Tally, Violation};
-use crate::types::{LeaderEpoch, NodeId, TopicIdPartition};
 
 pub(super) struct Transactions {
     world: Rc<World>,

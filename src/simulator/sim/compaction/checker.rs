@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::types::Offset;
+
 use crate::sim::checker::{Invariant, Violation};
-use crate::types::Offset;
 
 /// A record that the client has sent. Its `id` is unique.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -3,17 +3,18 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use super::checker::{Checker, Entry};
-use super::setup::TOPIC;
-use crate::batch::{Codec, Decompressor, Header, Record};
-use crate::client::{
+use ringlog_base::batch::{Codec, Decompressor, Header, Record};
+use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_clients::client::{
     Acks, Admin, Client, ClientError, FetchOptions, Fetcher, NewTopic, Producer, ProducerOptions,
     ProducerRecord, StartOffset,
 };
+
+use super::checker::{Checker, Entry};
+use super::setup::TOPIC;
 use crate::sim::checker::Invariant;
 use crate::sim::clients::Cast;
 use crate::sim::tally::State;
-use crate::types::{KafkaErrorCode, Offset};
 
 /// Only keys from the second half get tombstones, so the first half must always have a value.
 const KEY_COUNT: u64 = 24;

@@ -1,6 +1,7 @@
 //! The cleaner's settings in a seed, and crashes that are aimed at a running pass.
 
-use crate::io::sim::{MachineId, Random, Simulation};
+use ringlog_runtime::io::sim::{MachineId, Random, Simulation};
+
 use crate::sim::ledger::Ledger;
 use crate::sim::tally::State;
 

@@ -1,9 +1,10 @@
 //! The checks of the compacted topic pass on a correct broker and fail on a broken one.
 
+use ringlog_runtime::io::sim::{SimOptions, Simulation};
+use ringlog_storage::log::BrokenCleaning;
+
 use super::checker::{Checker, Entry};
 use super::draw_settings;
-use crate::io::sim::{SimOptions, Simulation};
-use crate::log::BrokenCleaning;
 use crate::sim::lives::Driver;
 use crate::sim::{Invariant, Outcome, SeedOptions, Tally};
 

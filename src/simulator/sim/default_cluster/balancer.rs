@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use ringlog_base::protocol::balance::{BalanceView, TAG, WithdrawalChange};
+use ringlog_base::protocol::messages::*;
+use ringlog_base::types::Withdrawal;
+use ringlog_runtime::io::sim::{DiskFault, PortFault};
+
 use super::rig::{PRODUCE_VERSION, Rig, SECOND, production};
-use crate::io::sim::{DiskFault, PortFault};
-use crate::protocol::balance::{BalanceView, TAG, WithdrawalChange};
-use crate::protocol::messages::*;
-use crate::types::Withdrawal;
 
 const SETTINGS: [&str; 3] = [
     "cluster.balance.interval.ms=1000",

@@ -1,8 +1,9 @@
 //! The allowance of other brokers beyond the connection limits.
 
+use ringlog_base::protocol::messages::ApiVersionsRequest;
+use ringlog_runtime::io::sim::{MachineId, ProcessId};
+
 use super::rig::{Rig, SECOND, connect};
-use crate::io::sim::{MachineId, ProcessId};
-use crate::protocol::messages::ApiVersionsRequest;
 
 /// Keeps `count` connections to node 1 open until the process is killed.
 fn occupy(rig: &Rig, from: MachineId, count: usize) -> ProcessId {

@@ -1,9 +1,10 @@
 //! Blocked ports, and brokers that cannot open new connections.
 
+use ringlog_base::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use ringlog_base::protocol::messages::*;
+use ringlog_runtime::io::sim::PortFault;
+
 use super::rig::{Rig, SECOND};
-use crate::io::sim::PortFault;
-use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use crate::protocol::messages::*;
 use crate::sim::wire::{text, topic_name};
 
 const ALL: &[i32] = &[1, 2, 3];

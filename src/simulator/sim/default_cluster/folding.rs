@@ -5,19 +5,20 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::rig::{PRODUCE_VERSION, Rig, SECOND, connect, creation};
-use crate::batch::{BatchBuilder, BatchOptions};
-use crate::io::Reactor;
-use crate::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
-use crate::protocol::messages::create_topics_request::CreatableTopicConfig;
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ringlog_base::batch::{BatchBuilder, BatchOptions};
+use ringlog_base::protocol::messages::create_topics_request::CreatableTopicConfig;
+use ringlog_base::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::*;
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::messages::*;
+use ringlog_base::types::NodeId;
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
+
+use super::rig::{PRODUCE_VERSION, Rig, SECOND, connect, creation};
 use crate::sim::tiering::Store;
 use crate::sim::wire::{Wire, text, topic_name};
-use crate::types::NodeId;
 
 const IN_FLIGHT_MAX: u32 = 5;
 /// A record with this timestamp rolls a segment whose records have the timestamp 0.

@@ -2,16 +2,17 @@
 
 use std::path::Path;
 
-use super::rig::{Rig, SECOND, creation};
-use super::warnings::warnings_during;
-use crate::io::sim::DiskFault;
-use crate::protocol::messages::alter_partition_reassignments_request::{
+use ringlog_base::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use crate::protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use crate::protocol::messages::*;
+use ringlog_base::protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use ringlog_base::protocol::messages::*;
+use ringlog_base::types::NodeId;
+use ringlog_runtime::io::sim::DiskFault;
+
+use super::rig::{Rig, SECOND, creation};
+use super::warnings::warnings_during;
 use crate::sim::wire::{text, topic_name};
-use crate::types::NodeId;
 
 const SETTINGS: &[&str] = &["offsets.topic.num.partitions=1"];
 const LIST: &str = "/data/ringlog-partitions";

@@ -1,8 +1,9 @@
 //! Metadata changes while a slow disk creates or deletes the logs of a large topic.
 
+use ringlog_base::protocol::messages::DeleteTopicsRequest;
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::rig::{Rig, SECOND, creation};
-use crate::io::sim::DiskFault;
-use crate::protocol::messages::DeleteTopicsRequest;
 use crate::sim::wire::topic_name;
 
 const LARGE_COUNT: i32 = 1_000;

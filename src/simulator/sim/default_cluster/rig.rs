@@ -7,21 +7,21 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::Request;
-
-use crate::batch::{BatchBuilder, BatchOptions};
-use crate::config::BrokerConfig;
-use crate::io::sim::{MachineId, PortFault, ProcessId, SimOptions, Simulation};
-use crate::io::{Reactor, StopSignal};
-use crate::protocol::messages::create_topics_request::{
+use ringlog_base::batch::{BatchBuilder, BatchOptions};
+use ringlog_base::protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic,
 };
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::*;
-use crate::server::{BrokerPlan, run_shard};
-use crate::shard::{RandomMoves, Shard};
+use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::messages::*;
+use ringlog_base::types::NodeId;
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_broker::shard::{RandomMoves, Shard};
+use ringlog_runtime::io::sim::{MachineId, PortFault, ProcessId, SimOptions, Simulation};
+use ringlog_runtime::io::{Reactor, StopSignal};
+use ringlog_settings::config::BrokerConfig;
+
 use crate::sim::wire::{Wire, topic_name};
-use crate::types::NodeId;
 
 pub(super) const PRODUCE_VERSION: i16 = 9;
 pub(super) const SECOND: Duration = Duration::from_secs(1);

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_clients::client::{BrokerAddress, ClientOptions, Connection};
+use ringlog_runtime::io::sim::{DiskFault, MachineId, PortFault};
+
 use super::rig::{PRODUCE_VERSION, Rig, SECOND, production};
-use crate::client::{BrokerAddress, ClientOptions, Connection};
-use crate::io::sim::{DiskFault, MachineId, PortFault};
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use crate::sim::wire::topic_name;
 
 const ALL: &[i32] = &[1, 2, 3];

@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
+use ringlog_base::types::ShardId;
+use ringlog_runtime::io::sim::{MachineId, PortFault};
+
 use super::rig::{PRODUCE_VERSION, Rig, SECOND, connect, production};
-use crate::io::sim::{MachineId, PortFault};
-use crate::types::ShardId;
 
 const ALL: &[i32] = &[1, 2, 3];
 const FIXED: &str = "replica.push.adaptive.enable=false";

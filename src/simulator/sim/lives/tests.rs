@@ -43,7 +43,7 @@ fn operations_count_only_while_a_broker_serves() {
 
 #[test]
 fn a_journal_that_loses_acknowledged_records_is_caught() {
-    use crate::log::BrokenJournal;
+    use ringlog_storage::log::BrokenJournal;
 
     for broken in [BrokenJournal::SkipsFlush, BrokenJournal::ReplaysNothing] {
         let is_caught = |seed| {

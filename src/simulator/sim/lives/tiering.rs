@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{PartitionIndex, TopicId, TopicIdPartition};
+use ringlog_clients::client::{Admin, ClientError, ConfigTarget};
+
 use super::{BROKER, Driver, Life, STEP_COUNT_MAX, WAIT_MAX};
-use crate::client::{Admin, ClientError, ConfigTarget};
 use crate::sim::checker::Invariant;
 use crate::sim::clients::Cast;
 use crate::sim::segments::Replica;
 use crate::sim::tiering::{LocalRetention, Store, TieringEvent};
 use crate::sim::transactions::Host;
-use crate::types::{PartitionIndex, TopicId, TopicIdPartition};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -141,7 +142,7 @@ async fn describe(cast: &Cast) -> Result<Vec<TieredTopic>, ClientError> {
         let retention = if let Some(plan) = &ledger.scenario.transactions {
             let topic = plan.topic(&name);
             // A transaction that the coordinator has lost holds back the last stable offset.
-            let state = (crate::metadata::TRANSACTION_STATE_TOPIC, 0);
+            let state = (ringlog_machines::metadata::TRANSACTION_STATE_TOPIC, 0);
             partitions.retain(|&index| {
                 topic.is_some_and(|it| !ledger.may_lose((it.name, index)))
                     && !ledger.may_lose(state)

@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use crate::io::Reactor;
+use ringlog_base::types::{LeaderEpoch, NodeId};
+use ringlog_runtime::io::Reactor;
+
 use crate::sim::Violation;
 use crate::sim::ledger::Ledger;
 use crate::sim::tiering::Store;
 use crate::sim::transactions::{Host, Partition, World, run_workload};
-use crate::types::{LeaderEpoch, NodeId};
 
 pub(super) async fn run_clients(reactor: Reactor, ledger: Rc<Ledger>, world: Rc<World>) {
     const NAME: &str = "transactional clients";

@@ -6,14 +6,15 @@ use std::rc::Rc;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_broker::shard::{Broken, ShardError};
+use ringlog_runtime::io::StopSignal;
+use ringlog_runtime::io::sim::{MachineId, ProcessId, Random, Simulation};
+use ringlog_settings::config::BrokerConfig;
+use ringlog_storage::log::{BrokenJournal, Landmarks};
+
 use super::client::{PORT, Partition};
 use super::event::Event;
-use crate::config::BrokerConfig;
-use crate::io::StopSignal;
-use crate::io::sim::{MachineId, ProcessId, Random, Simulation};
-use crate::log::{BrokenJournal, Landmarks};
-use crate::server::{BrokerPlan, run_shard};
-use crate::shard::{Broken, ShardError};
 use crate::sim::Tally;
 use crate::sim::scenario::draw_journal_settings;
 use crate::sim::shard_moves::ShardMoves;

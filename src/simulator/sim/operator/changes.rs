@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use ringlog_storage::log_state::journal::{Ring, UNREPLAYED_FILE, parse_ring_name};
+
 use super::broker::World;
 use super::client::Partition;
 use super::event::Event;
 use super::files::Tree;
 use super::run::Verdict;
-use crate::log_state::journal::{Ring, UNREPLAYED_FILE, parse_ring_name};
 
 fn is_journal(name: &str) -> bool {
     parse_ring_name(name).is_some()

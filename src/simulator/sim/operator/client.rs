@@ -5,14 +5,16 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use kafka_protocol::protocol::Request;
+use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck, RecordIter};
+use ringlog_base::protocol::messages::create_topics_request::{
+    CreatableTopic, CreatableTopicConfig,
+};
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
+use ringlog_runtime::io::Reactor;
 
 use super::broker::MACHINE;
-use crate::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck, RecordIter};
-use crate::io::Reactor;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest};
 use crate::sim::wire::{Wire, text, topic_name};
 
 pub(super) const PORT: u16 = 9092;

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use ringlog_storage::log::RESERVE_FILE;
+use ringlog_storage::log_state::journal::{JournalHeader, parse_ring_name};
+
 use super::broker::{MACHINE, World};
 use super::run::Verdict;
-use crate::log::RESERVE_FILE;
-use crate::log_state::journal::{JournalHeader, parse_ring_name};
 
 /// Files and their contents, by their paths below a directory.
 pub(super) type Tree = Vec<(PathBuf, Vec<u8>)>;

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_runtime::io::sim::{SimOptions, Simulation};
+use ringlog_storage::log::{BrokenJournal, DamageReport, Landmark};
+
 use super::broker::{Broker, MACHINE, World};
 use super::client::{Partition, RecordId, ids_in};
 use super::event::Event;
 use super::files::Tree;
-use crate::io::sim::{SimOptions, Simulation};
-use crate::log::{BrokenJournal, DamageReport, Landmark};
 use crate::sim::shard_moves::ShardMoves;
 use crate::sim::{ClusterOutcome, Tally};
 

@@ -1,7 +1,8 @@
 //! A sample of seeds, and proof that the checks fail when rule 15 is broken.
 
+use ringlog_storage::log::BrokenJournal;
+
 use super::{OperatorOptions, run_operator_seed};
-use crate::log::BrokenJournal;
 
 fn violation(seed: u64, broken: Option<BrokenJournal>) -> Option<String> {
     let options = OperatorOptions {

@@ -7,22 +7,24 @@ use std::time::Duration;
 use futures_lite::future::zip;
 use kafka_protocol::messages::{ShareFetchRequest, share_fetch_request as share};
 use kafka_protocol::protocol::Request;
+use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
+use ringlog_base::protocol::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic,
+};
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::messages::*;
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_broker::shard::Shard;
+use ringlog_runtime::io::sim::{SimOptions, Simulation};
+use ringlog_runtime::io::{Reactor, ReactorOptions, StopSignal};
+use ringlog_settings::config::BrokerConfig;
 use uuid::Uuid;
 
 use super::*;
-use crate::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
-use crate::config::BrokerConfig;
-use crate::io::sim::{SimOptions, Simulation};
-use crate::io::{Reactor, ReactorOptions, StopSignal};
-use crate::protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic,
-};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::*;
-use crate::server::{BrokerPlan, run_shard};
-use crate::shard::Shard;
 use crate::sim::wire::{Wire, text, topic_name};
 use crate::sim::{ClusterOptions, SeedOptions, run_cluster_seed, run_seed, run_transaction_seed};
 
@@ -355,9 +357,10 @@ fn clients_notice_no_move_between_real_threads() {
         let report = Arc::new(move |result| ready.send(result).unwrap());
         let plan =
             BrokerPlan::new(config, 2, stop.clone(), report).with_random_moves(Some(moves.clone()));
-        let broker = crate::io::start(options(2), move |it| run_shard(it, plan.clone())).unwrap();
+        let broker =
+            ringlog_runtime::io::start(options(2), move |it| run_shard(it, plan.clone())).unwrap();
         let address = started.recv().unwrap().unwrap().address;
-        let clients = crate::io::start(options(1), move |it| run_clients(it, address, 1))
+        let clients = ringlog_runtime::io::start(options(1), move |it| run_clients(it, address, 1))
             .unwrap()
             .join();
         stop.set();

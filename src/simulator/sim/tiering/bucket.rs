@@ -10,17 +10,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use bytes::Bytes;
+use ringlog_base::types::{Offset, PartitionIndex, TopicId};
+use ringlog_runtime::io::sim::Random;
+use ringlog_runtime::io::store::{
+    DELETED_KEYS_MAX, KeyPage, StoreError, StoreErrorKind, StoreRequest, StoreResponse,
+};
+use ringlog_storage::remote::{Manifest, ManifestName, PartitionKeys, RemoteSegment, Term};
 
 use super::event::{Counts, Event};
 use super::layout::{self, Object};
 use super::plan::URL;
-use crate::io::sim::Random;
-use crate::io::store::{
-    DELETED_KEYS_MAX, KeyPage, StoreError, StoreErrorKind, StoreRequest, StoreResponse,
-};
-use crate::remote::{Manifest, ManifestName, PartitionKeys, RemoteSegment, Term};
 use crate::sim::{Invariant, Violation};
-use crate::types::{Offset, PartitionIndex, TopicId};
 
 /// The upload of segment data, counted from 1, that a broken store loses.
 const LOST_UPLOAD: u64 = 2;

@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::types::TopicIdPartition;
+use ringlog_storage::remote::{Manifest, SegmentId, SegmentIndex, parse_gap, topic_directory};
+
 use super::bucket::Bucket;
 use super::layout::{self, Object};
 use super::plan::LocalRetention;
 use super::store::Store;
-use crate::remote::{Manifest, SegmentId, SegmentIndex, parse_gap, topic_directory};
 use crate::sim::segments::{Replica, Segment};
-use crate::types::TopicIdPartition;
 
 /// The error says which condition does not hold yet.
 type Pending = Result<(), String>;

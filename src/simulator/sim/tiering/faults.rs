@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use ringlog_base::types::NodeId;
+use ringlog_runtime::io::sim::Random;
+use ringlog_runtime::io::store::StoreErrorKind;
+
 use super::event::Event;
-use crate::io::sim::Random;
-use crate::io::store::StoreErrorKind;
-use crate::types::NodeId;
 
 /// How many times longer a request takes while the store is slow.
 const SLOW_FACTOR: u64 = 50;

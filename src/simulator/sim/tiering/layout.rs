@@ -1,9 +1,9 @@
-//! Takes the keys of [`crate::remote`] apart.
+//! Takes the keys of [`ringlog_storage::remote`] apart.
 
-use crate::io::store::StoreRequest;
-use crate::remote::deletion::TOMBSTONES;
-use crate::remote::{LEASES, ManifestName, SegmentId, Term, parse_gap};
-use crate::types::{PartitionIndex, TopicId};
+use ringlog_base::types::{PartitionIndex, TopicId};
+use ringlog_runtime::io::store::StoreRequest;
+use ringlog_storage::remote::deletion::TOMBSTONES;
+use ringlog_storage::remote::{LEASES, ManifestName, SegmentId, Term, parse_gap};
 
 /// The kind of an object.
 #[derive(Clone, Copy, Debug)]

@@ -14,27 +14,31 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
-
-use super::{Store, draw_broker_settings, layout};
-use crate::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
-use crate::config::BrokerConfig;
-use crate::io::StopSignal;
-use crate::io::sim::{MachineId, ProcessId, Random, SimOptions, Simulation};
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use crate::protocol::messages::delete_records_request::{
+use ringlog_base::batch::{BatchBuilder, BatchIter, BatchOptions, CrcCheck};
+use ringlog_base::protocol::messages::create_topics_request::{
+    CreatableTopic, CreatableTopicConfig,
+};
+use ringlog_base::protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::messages::{
     CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest,
     ListOffsetsRequest, ProduceRequest,
 };
-use crate::server::{BrokerPlan, run_shard};
-use crate::shard::ShardError;
+use ringlog_base::types::Offset;
+use ringlog_broker::server::{BrokerPlan, run_shard};
+use ringlog_broker::shard::ShardError;
+use ringlog_runtime::io::StopSignal;
+use ringlog_runtime::io::sim::{MachineId, ProcessId, Random, SimOptions, Simulation};
+use ringlog_settings::config::BrokerConfig;
+
+use super::{Store, draw_broker_settings, layout};
 use crate::sim::wire::{Wire, text, topic_name};
-use crate::types::Offset;
 
 const MACHINE: MachineId = MachineId::FIRST;
 const ACTION_COUNT: usize = 4;

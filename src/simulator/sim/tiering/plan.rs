@@ -1,6 +1,6 @@
 //! Which seeds have tiered topics, and their settings.
 
-use crate::io::sim::Random;
+use ringlog_runtime::io::sim::Random;
 
 pub(super) const URL: &str = "s3://simulated/ringlog";
 

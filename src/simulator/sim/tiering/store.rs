@@ -8,20 +8,20 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use ringlog_base::types::{NodeId, Offset, PartitionIndex, TopicId};
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, Random, Simulation};
+use ringlog_runtime::io::store::{
+    Lane, ObjectStore, Pending, StoreBackend, StoreError, StoreErrorKind, StoreRequest,
+    StoreResponse,
+};
 
 use super::bucket::{Bucket, Writer};
 use super::event::Event;
 use super::faults::{Condition, Effect, Failure, Faults};
 use super::layout;
 use super::plan::URL;
-use crate::io::Reactor;
-use crate::io::sim::{MachineId, Random, Simulation};
-use crate::io::store::{
-    Lane, ObjectStore, Pending, StoreBackend, StoreError, StoreErrorKind, StoreRequest,
-    StoreResponse,
-};
 use crate::sim::{Tally, Violation};
-use crate::types::{NodeId, Offset, PartitionIndex, TopicId};
 
 /// Further writes that would be held back never take effect.
 const LATE_WRITE_COUNT_MAX: usize = 32;

@@ -1,15 +1,17 @@
 //! Shows that the simulations reach remote data, and that the checks notice a broken store.
 
 use bytes::Bytes;
+use ringlog_base::types::TopicId;
+use ringlog_runtime::io::sim::Random;
+use ringlog_runtime::io::store::StoreRequest;
+use ringlog_storage::remote::{
+    Manifest, ManifestName, PartitionKeys, SegmentId, Term, topic_directory,
+};
 
 use super::bucket::{BrokenStore, Bucket};
 use super::is_tiered_seed;
-use crate::io::sim::Random;
-use crate::io::store::StoreRequest;
-use crate::remote::{Manifest, ManifestName, PartitionKeys, SegmentId, Term, topic_directory};
 use crate::sim::lives::Driver;
 use crate::sim::{Invariant, SeedOptions, Violation};
-use crate::types::TopicId;
 
 const SEED_COUNT_MAX: usize = 20;
 const STEPS: u64 = 200;

@@ -2,18 +2,21 @@
 
 use std::rc::Rc;
 
+use ringlog_base::batch::{
+    BatchIter, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, Record, RecordIter,
+};
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::types::Offset;
+
 use super::event::Event;
 use super::history::{RecordId, Verdict};
 use super::link::{Link, Target};
 use super::plan::{DEAD_LETTER_TOPIC, Policy};
 use super::reader::identify;
 use super::world::{Partition, World};
-use crate::batch::{BatchIter, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, Record, RecordIter};
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use crate::sim::Invariant;
 use crate::sim::wire::topic_name;
-use crate::types::Offset;
 
 const PARTITION: Partition = (DEAD_LETTER_TOPIC, 0);
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::Offset;
+
 use super::history::{RecordId, Verdict};
 use super::world::Partition;
 use crate::sim::Invariant;
-use crate::types::Offset;
 
 /// `group.share.delivery.count.limit`.
 pub(super) const DELIVERY_COUNT_MAX: i16 = 10;

@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use ringlog_base::types::{Offset, ProducerId};
+
 use super::plan::Policy;
 use super::world::Partition;
 use crate::sim::{Invariant, Violation};
-use crate::types::{Offset, ProducerId};
 
 pub(super) type Verdict = Result<(), Violation>;
 

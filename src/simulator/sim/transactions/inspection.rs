@@ -3,18 +3,19 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::{DescribeTransactionsRequest, TransactionalId};
+use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
+use ringlog_runtime::io::Reactor;
+
 use super::event::Event;
 use super::link::{Link, Target};
 use super::plan::{GROUP_COUNT, ID_COUNT, transactional_id};
 use super::reader::{Bound, fetch_offset, list_offset, read};
 use super::worker::Worker;
 use super::world::{Partition, World};
-use crate::io::Reactor;
-use crate::metadata::GROUP_METADATA_TOPIC;
-use crate::protocol::messages::{DescribeTransactionsRequest, TransactionalId};
 use crate::sim::Invariant;
 use crate::sim::wire::text;
-use crate::types::{KafkaErrorCode, Offset};
 
 /// Much longer than any transaction's timeout, and shorter than the drivers' own limits.
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(40);

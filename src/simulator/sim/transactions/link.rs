@@ -5,15 +5,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
+use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_base::protocol::messages::{FindCoordinatorRequest, MetadataRequest};
+use ringlog_base::types::{KafkaErrorCode, NodeId};
+use ringlog_runtime::io::Reactor;
 
 use super::plan::{SHARE_GROUP, group_id, transactional_id};
 use super::world::{Partition, World};
-use crate::io::Reactor;
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use crate::sim::Invariant;
 use crate::sim::wire::{Connections, text, topic_name};
-use crate::types::{KafkaErrorCode, NodeId};
 
 /// The timeout in requests. It is shorter than the wait for their responses.
 pub(super) const TIMEOUT_MS: i32 = 1_000;

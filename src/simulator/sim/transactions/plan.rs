@@ -1,7 +1,8 @@
 //! The transactional topics, IDs and broker settings of a seed.
 
+use ringlog_runtime::io::sim::Random;
+
 use super::deliveries::DELIVERY_COUNT_MAX;
-use crate::io::sim::Random;
 use crate::sim::compaction;
 use crate::sim::tiering::LocalRetention;
 

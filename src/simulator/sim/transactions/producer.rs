@@ -2,14 +2,15 @@
 
 use std::rc::Rc;
 
+use ringlog_base::protocol::messages::ProduceRequest;
+use ringlog_base::types::NodeId;
+
 use super::event::Event;
 use super::history::TransactionNumber;
 use super::link::{Link, Target};
 use super::plan::{GROUP_COUNT, Policy};
 use super::session::{Batch, Failure, Session, new_batch, produce_code};
-use crate::protocol::messages::ProduceRequest;
 use crate::sim::Invariant;
-use crate::types::NodeId;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Intent {

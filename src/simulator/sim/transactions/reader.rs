@@ -3,24 +3,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use ringlog_base::batch::{BatchIter, ControlRecord, CrcCheck, RecordIter};
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::protocol::messages::fetch_response::PartitionData;
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use ringlog_base::protocol::messages::{
+    BrokerId, FetchRequest, GroupId, ListOffsetsRequest, OffsetFetchRequest,
+};
+use ringlog_base::types::{KafkaErrorCode, NodeId, Offset};
+
 use super::event::Event;
 use super::history::{OffsetKey, RecordId};
 use super::link::{Link, Target};
 use super::plan::{GROUP_COUNT, ID_COUNT, KEPT_TOPIC, Policy, group_id};
 use super::session::value_of;
 use super::world::{Partition, World};
-use crate::batch::{BatchIter, ControlRecord, CrcCheck, RecordIter};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::fetch_response::PartitionData;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use crate::protocol::messages::{
-    BrokerId, FetchRequest, GroupId, ListOffsetsRequest, OffsetFetchRequest,
-};
 use crate::sim::Invariant;
 use crate::sim::tiering::TieringEvent;
 use crate::sim::wire::{text, topic_name};
-use crate::types::{KafkaErrorCode, NodeId, Offset};
 
 const READ_COMMITTED: i8 = 1;
 

@@ -3,27 +3,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::protocol::Request;
+use ringlog_base::batch::{BatchBuilder, BatchOptions, Producer};
+use ringlog_base::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::messages::txn_offset_commit_request::{
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
+};
+use ringlog_base::protocol::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, GroupId,
+    InitProducerIdRequest, ProduceRequest, ProduceResponse, ProducerId, TransactionalId,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+};
+use ringlog_base::types::{KafkaErrorCode, NodeId, Offset};
+use ringlog_runtime::io::Task;
 
 use super::event::Event;
 use super::history::{Identity, RecordId, TransactionNumber};
 use super::link::{Link, TIMEOUT_MS, Target};
 use super::plan::{KEPT_TOPIC, Policy, group_id, transactional_id};
 use super::world::Partition;
-use crate::batch::{BatchBuilder, BatchOptions, Producer};
-use crate::io::Task;
-use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
-use crate::protocol::messages::{
-    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, GroupId,
-    InitProducerIdRequest, ProduceRequest, ProduceResponse, ProducerId, TransactionalId,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
-};
 use crate::sim::Invariant;
 use crate::sim::wire::{text, topic_name};
-use crate::types::{KafkaErrorCode, NodeId, Offset};
 
 const KEY_COUNT: u64 = 12;
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::Offset;
+use ringlog_broker::shard::{Broken, BrokenPromise};
+
 use super::history::{History, Identity, Verdict};
 use super::plan::Policy;
 use super::world::Partition;
-use crate::shard::{Broken, BrokenPromise};
 use crate::sim::lives::{Driver, Workload};
 use crate::sim::{Invariant, SeedOptions};
-use crate::types::Offset;
 
 const FIRST: Partition = ("kept", 0);
 const SECOND: Partition = ("kept", 1);

@@ -13,6 +13,8 @@ use kafka_protocol::messages::{
     ShareFetchRequest, ShareGroupHeartbeatRequest, share_acknowledge_request as acknowledge,
     share_fetch_request as fetch,
 };
+use ringlog_base::batch::{BatchIter, CrcCheck, RecordIter};
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 use uuid::Uuid;
 
 use super::dead_letters::DeadLetters;
@@ -23,10 +25,8 @@ use super::link::{Link, Target};
 use super::plan::{DEAD_LETTER_TOPIC, Policy, SHARE_GROUP};
 use super::reader::identify;
 use super::world::Partition;
-use crate::batch::{BatchIter, CrcCheck, RecordIter};
 use crate::sim::tiering::TieringEvent;
 use crate::sim::wire::{text, topic_name};
-use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// The fetches of one attempt to drain the queue.

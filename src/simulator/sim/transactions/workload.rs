@@ -2,15 +2,18 @@
 
 use std::rc::Rc;
 
+use ringlog_base::protocol::messages::CreateTopicsRequest;
+use ringlog_base::protocol::messages::create_topics_request::{
+    CreatableTopic, CreatableTopicConfig,
+};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_runtime::io::Reactor;
+
 use super::link::{Link, TIMEOUT_MS};
 use super::plan::{ID_COUNT, Topic};
 use super::world::World;
 use super::{producer, reader, worker};
-use crate::io::Reactor;
-use crate::protocol::messages::CreateTopicsRequest;
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use crate::sim::wire::{text, topic_name};
-use crate::types::KafkaErrorCode;
 
 const READER_COUNT: usize = 2;
 const WORKER_COUNT: usize = 3;

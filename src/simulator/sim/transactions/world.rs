@@ -4,16 +4,19 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use ringlog_base::protocol::coordinator_partition;
+use ringlog_base::types::{LeaderEpoch, NodeId, Offset, PartitionIndex};
+use ringlog_machines::metadata::{
+    GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC,
+};
+use ringlog_runtime::io::sim::Random;
+
 use super::deliveries::Deliveries;
 use super::event::Event;
 use super::history::{History, Verdict};
 use super::plan::{Policy, TransactionPlan, group_id, transactional_id};
-use crate::io::sim::Random;
-use crate::metadata::{GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
-use crate::protocol::coordinator_partition;
 use crate::sim::tiering::{Store, TieringEvent};
 use crate::sim::{Tally, Violation};
-use crate::types::{LeaderEpoch, NodeId, Offset, PartitionIndex};
 
 /// A topic's name and a partition index.
 pub(in crate::sim) type Partition = (&'static str, PartitionIndex);

@@ -9,13 +9,14 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
 
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::Semaphore;
+
 use super::aborted_files;
-use crate::io::Semaphore;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::{Log, LogError};
 use crate::log_state::{AbortSummary, AbortedTransaction};
-use crate::types::Offset;
 
 /// A segment rolls at this many aborted transactions, which take 2 MiB of memory.
 pub(in crate::log) const ABORTED_PER_SEGMENT_MAX: usize = 1 << 16;

@@ -4,14 +4,15 @@ use std::cell::RefCell;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use crate::io::OpenOptions;
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::OpenOptions;
+
 use crate::log::recovery::cut::remove_files;
 use crate::log::recovery::replay::SegmentScan;
 use crate::log::segment::{extension, segment_path};
 use crate::log::segment_index::SegmentIndex;
 use crate::log::{LogDirectory, LogError};
 use crate::log_state::{AbortedTransaction, LogState, ProducerState, SNAPSHOT_SIZE_MAX};
-use crate::types::Offset;
 
 /// A segment is smaller than 4 GiB, and an entry is less than a quarter of its transaction's size.
 pub(in crate::log) const FILE_SIZE_MAX: usize = 1 << 30;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringlog_base::types::Offset;
+
 use super::aborted::AbortIndex;
 use super::aborted_files;
 use crate::log::LogError;
@@ -11,7 +13,6 @@ use crate::log::recovery::cut::remove_files;
 use crate::log::recovery::open::Opening;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log_state::{AbortSummary, AbortedTransaction, RecoveryCheckpoint};
-use crate::types::Offset;
 
 type Segments = BTreeMap<Offset, Rc<Segment>>;
 

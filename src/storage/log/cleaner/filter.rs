@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use super::key_map::KeyMap;
-use super::markers::Markers;
-use super::transactions::Transactions;
-use crate::batch::{
+use ringlog_base::batch::{
     BatchError, BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, Record, RecordIter,
     write_placeholder, write_retained,
 };
-use crate::types::{Offset, Timestamp};
+use ringlog_base::types::{Offset, Timestamp};
+
+use super::key_map::KeyMap;
+use super::markers::Markers;
+use super::transactions::Transactions;
 
 /// The position of a corrupt batch within its slice, and what is wrong with it.
 pub(super) type Fault = (usize, BatchError);

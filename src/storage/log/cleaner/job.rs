@@ -4,12 +4,13 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Monotonic, Offset};
+use ringlog_settings::config::{CleanerConfig, CompactionConfig};
+
 use super::resources::{BrokenCleaning, CleanerResources};
-use crate::config::{CleanerConfig, CompactionConfig};
 use crate::log::LogError;
 use crate::log::log::LogInner;
-use crate::metrics::ShardCounter;
-use crate::types::{Monotonic, Offset};
 
 /// A throttled pass notices cancellation and a new rate within this time.
 const PAUSE_MAX: Duration = Duration::from_millis(100);

@@ -13,8 +13,9 @@
 
 use std::hash::{Hasher, SipHasher};
 
+use ringlog_base::types::Offset;
+
 use super::resources::PassShare;
-use crate::types::Offset;
 
 /// The size that a table grows to, unless the budget would need more than [`TABLE_COUNT_MAX`].
 const TABLE_SIZE: usize = 128 << 10;

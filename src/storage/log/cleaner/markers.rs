@@ -7,9 +7,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::batch::BatchHeader;
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::{ProducerEpoch, ProducerId};
+
 use crate::log_state::ProducerState;
-use crate::types::{ProducerEpoch, ProducerId};
 
 pub(super) struct Markers {
     /// The producers whose next marker is needed.

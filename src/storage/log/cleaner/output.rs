@@ -4,19 +4,20 @@ use std::io::{Error, ErrorKind};
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck, empty_batch};
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Offset, Timestamp};
+use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
+
 use super::filter::{Retained, earliest};
 use super::job::Job;
 use super::resources::BrokenCleaning;
 use super::swap::CLEANED;
-use crate::batch::{BatchHeader, BatchIter, CrcCheck, empty_batch};
-use crate::io::{File, IoClass, WRITE_UNIT};
 use crate::log::LogError;
 use crate::log::aborts::aborted::{ABORTED_PER_SEGMENT_MAX, Entries};
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::{NO_TIMESTAMP, SegmentIndex};
 use crate::log_state::{AbortedTransaction, BatchDigest, SegmentManifest};
-use crate::metrics::ShardCounter;
-use crate::types::{Offset, Timestamp};
 
 /// One write. A flush never waits long behind it.
 const WRITE_SIZE: usize = 256 << 10;

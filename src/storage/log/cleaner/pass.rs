@@ -2,6 +2,10 @@
 
 use std::rc::Rc;
 
+use ringlog_base::batch::Decompressor;
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Offset, Timestamp};
+
 use super::filter::{Fault, Filter};
 use super::input::{Input, Slice};
 use super::job::{CleanRequest, Job};
@@ -12,13 +16,10 @@ use super::plan::{self, Plan};
 use super::resources::BrokenCleaning;
 use super::swap;
 use super::transactions::Transactions;
-use crate::batch::Decompressor;
 use crate::log::aborts::{aborted, aborted_files};
 use crate::log::recovery::checkpoint;
 use crate::log::segment::Segment;
 use crate::log::{Log, LogError};
-use crate::metrics::ShardCounter;
-use crate::types::{Offset, Timestamp};
 
 /// What a pass did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -2,15 +2,16 @@
 
 use std::rc::Rc;
 
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::{Offset, Timestamp};
+
 use super::job::Job;
-use crate::batch::BatchHeader;
 use crate::log::log::LogInner;
 use crate::log::read::reader::{self, Turn};
 use crate::log::read::time_lookup;
 use crate::log::segment::Segment;
 use crate::log::write::roll;
 use crate::log::{Log, LogError, ReadRequest, stop};
-use crate::types::{Offset, Timestamp};
 
 pub(super) struct Plan {
     /// The segments that the pass may rewrite, oldest first.

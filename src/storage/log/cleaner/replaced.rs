@@ -4,7 +4,9 @@
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
-use crate::io::{OpenOptions, Permit};
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::{OpenOptions, Permit};
+
 use crate::log::log::LogInner;
 use crate::log::read::reader::{self, Turn};
 use crate::log::recovery::open::SMALL_FILE_SIZE_MAX;
@@ -12,7 +14,6 @@ use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::SegmentIndex;
 use crate::log::segment_state::{Phase, Presence};
 use crate::log::{Log, LogError, ReadBatches, ReadRequest};
-use crate::types::Offset;
 
 /// A replaced segment and the new names of its files.
 #[derive(Clone)]

@@ -5,13 +5,14 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
 
+use ringlog_base::types::{Offset, Timestamp};
+use ringlog_runtime::io::{Permit, Semaphore};
+
 use super::replaced::Replaced;
-use crate::io::{Permit, Semaphore};
 use crate::log::Log;
 use crate::log::detach::SegmentTable;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
-use crate::types::{Offset, Timestamp};
 
 /// Swaps whose offset ranges are remembered. A response older than these counts as changed.
 const SWAP_COUNT_MAX: usize = 256;

@@ -15,6 +15,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use ringlog_base::types::Offset;
+
 use super::input::check_in_use;
 use super::job::Job;
 use super::output::{self, Cleaned};
@@ -26,7 +28,6 @@ use crate::log::retention::log_start;
 use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::{LogDirectory, LogError};
-use crate::types::Offset;
 
 /// Added to the names of a cleaned segment's files until they are swapped in.
 pub(crate) const CLEANED: &str = "cleaned";

@@ -4,16 +4,17 @@
 
 use std::collections::BTreeMap;
 
-use super::job::Job;
-use crate::batch::{
+use ringlog_base::batch::{
     BatchError, BatchHeader, BatchIter, BatchView, ControlRecord, CrcCheck, Decompressor,
     RecordIter,
 };
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Offset, ProducerId};
+
+use super::job::Job;
 use crate::log::read::reader::{self, Turn};
 use crate::log::segment::{extension, segment_path};
 use crate::log::{COLD_READ_SIZE_MIN, LogError, ReadRequest};
-use crate::metrics::ShardCounter;
-use crate::types::{Offset, ProducerId};
 
 /// Aborted transactions that one pass tracks. Later ones are left to the next pass.
 const ABORTED_COUNT_MAX: usize = 100_000;

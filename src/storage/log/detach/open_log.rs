@@ -5,9 +5,11 @@ use std::mem::take;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use ringlog_base::types::{Offset, TopicId, TopicPartition};
+use ringlog_runtime::io::{DetachedFile, File, Semaphore};
+
 use super::segments::DetachedSegment;
 use super::{SegmentTable, copied_cells};
-use crate::io::{DetachedFile, File, Semaphore};
 use crate::log::cleaner::DetachedCleaner;
 use crate::log::journal::placement::Placement;
 use crate::log::log::{Core, LogInner};
@@ -21,7 +23,6 @@ use crate::log::write::tail::Tail;
 use crate::log::write::zero_ahead::Rate;
 use crate::log::{Log, LogConfig, LogDirectory, OnProgress, OpenLog};
 use crate::log_state::{LogState, ProducerReset};
-use crate::types::{Offset, TopicId, TopicPartition};
 
 copied_cells! {
     ReplicationCells of ReplicationState {

@@ -4,15 +4,16 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringlog_base::types::{Offset, Timestamp};
+use ringlog_runtime::io::{CachedFile, DetachedCachedFile, Notify};
+
 use super::copied_cells;
-use crate::io::{CachedFile, DetachedCachedFile, Notify};
 use crate::log::aborts::aborted::{AbortIndex, DetachedAborts};
 use crate::log::segment::{Covered, Segment};
 use crate::log::segment_state::SegmentState;
 use crate::log::write::allocate_ahead::Allocation;
 use crate::log::{LogDirectory, zero_copy};
 use crate::log_state::SegmentManifest;
-use crate::types::{Offset, Timestamp};
 
 copied_cells! {
     SegmentCells of Segment {

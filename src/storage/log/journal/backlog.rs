@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use ringlog_base::types::TopicIdPartition;
+use ringlog_settings::config::BrokerConfig;
 
 use super::Route;
-use crate::config::BrokerConfig;
 use crate::log_state::journal_link::{FrameSet, JournalId, RetiredJournal};
-use crate::types::TopicIdPartition;
 
 /// A rule of the journal that a simulation breaks, so that its checks can be seen to fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -7,6 +7,7 @@ use std::io::Error;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ringlog_base::types::{Offset, TopicIdPartition};
 
 use super::backlog::{BrokenJournal, Shared};
 use crate::log::recovery::open::Opening;
@@ -14,7 +15,6 @@ use crate::log::replica::future::is_future_name;
 use crate::log::{LogError, MixedCheck, OpenError};
 use crate::log_state::journal::{UNREPLAYED_FILE, continuing_batches};
 use crate::log_state::journal_link::{FrameSet, JournalId, JournalLink, RetiredJournal};
-use crate::types::{Offset, TopicIdPartition};
 
 /// What a log that is being opened has outside its segments.
 #[derive(Default)]

@@ -11,12 +11,14 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::metrics::Distribution;
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::{IoClass, Notify, Urgency, WriteBuffer};
 
 use super::backlog::BrokenJournal;
 use super::coverage::Run;
 use super::placement;
 use super::rings::Journal;
-use crate::io::{IoClass, Notify, Urgency, WriteBuffer};
 use crate::log::log::LogInner;
 use crate::log::segment::{align_down, align_up};
 use crate::log::space::space_wait::is_out_of_space;
@@ -24,8 +26,6 @@ use crate::log::write::tail::CachedBatch;
 use crate::log::write::writer::WRITE_SIZE_MAX;
 use crate::log::{LogDirectory, LogError};
 use crate::log_state::journal::{FRAME_HEADER_SIZE, Ring, frame_header, frame_size};
-use crate::metrics::Distribution;
-use crate::types::Monotonic;
 
 /// A group takes at most this fraction of the ring.
 const GROUP_DIVISOR: u64 = 4;

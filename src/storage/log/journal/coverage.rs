@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::types::Offset;
+use ringlog_base::types::Offset;
 
 /// Consecutive bytes of a log, counted since it was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -11,13 +11,14 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{Lease, ShardId, TopicIdPartition};
+use ringlog_runtime::io::{FileSystem, Semaphore};
+
 use super::backlog::{BrokenJournal, Journals};
 use super::rings::Journal;
 use super::routing::{DiskRoute, Route, Router};
-use crate::io::{FileSystem, Semaphore};
 use crate::log::recovery::checkpoint;
 use crate::log::{LogDirectory, LogError};
-use crate::types::{Lease, ShardId, TopicIdPartition};
 
 /// The rings of all shards take at most this fraction of the file system each.
 const DISK_DIVISOR: u64 = 64;

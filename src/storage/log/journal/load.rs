@@ -5,8 +5,8 @@ use std::io::{Error, ErrorKind};
 use std::path::Path;
 
 use bytes::Bytes;
+use ringlog_runtime::io::{DirEntry, File, IoClass, WRITE_UNIT};
 
-use crate::io::{DirEntry, File, IoClass, WRITE_UNIT};
 use crate::log::{LogDirectory, LogError};
 use crate::log_state::journal::{
     FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, parse_ring_name, split_batches,

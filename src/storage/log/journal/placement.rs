@@ -2,6 +2,9 @@
 
 use std::rc::Rc;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Monotonic, Offset};
+
 use super::backlog::BrokenJournal;
 use super::coverage::{Coverage, Run};
 use super::rings::Journal;
@@ -11,8 +14,6 @@ use crate::log::log::{Core, LogInner};
 use crate::log::write::tail::CachedBatch;
 use crate::log::write::{completion, writer};
 use crate::log::{Log, LogError};
-use crate::metrics::ShardCounter;
-use crate::types::{Monotonic, Offset};
 
 /// After [`Log::hurry_write`], this many more bytes are hurried too: the next `acks=1` batch would
 /// wait for them.

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_base::types::{Offset, TopicIdPartition};
 
 use super::backlog::BrokenJournal;
 use super::claim::Claim;
 use super::coverage::Run;
-use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint;
 use crate::log::recovery::cut::remove_files;
@@ -17,7 +18,6 @@ use crate::log::replica::replication::append_batches;
 use crate::log::{LogDirectory, LogError, RecoveryReport, discontinuity};
 use crate::log_state::journal::{UNREPLAYED_FILE, order_batches};
 use crate::log_state::journal_link::JournalLink;
-use crate::types::{Offset, TopicIdPartition};
 
 impl LogDirectory {
     /// Keeps the journal's batches for the log in `path`, which could not be opened.

@@ -12,9 +12,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ringlog_base::types::{Offset, PartitionIndex, TopicIdPartition};
+use ringlog_runtime::io::{DirEntry, OpenOptions};
 
 use super::backlog::{BrokenJournal, Entry};
-use crate::io::{DirEntry, OpenOptions};
 use crate::log::recovery::cut::remove_files;
 use crate::log::recovery::open::PARTITION_METADATA;
 use crate::log::{CHECKPOINT_FILE, LogDirectory, LogError};
@@ -25,7 +26,6 @@ use crate::log_state::journal::{
 use crate::log_state::journal_link::{
     FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
 };
-use crate::types::{Offset, PartitionIndex, TopicIdPartition};
 
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;
 

@@ -4,8 +4,9 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+
 use crate::log::segment::{align_down, align_up};
-use crate::types::Monotonic;
 
 /// A ring is prepared in steps between these fractions of its size.
 const STEP_DIVISOR_MAX: u64 = 128;

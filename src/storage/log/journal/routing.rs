@@ -7,9 +7,10 @@ use std::cell::{Cell, RefCell};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+
 pub use crate::log::write::policy::route::Route;
 use crate::log::write::policy::route::{Choice, Load};
-use crate::types::Monotonic;
 
 /// Smaller batches always take the journal, because a segment write is padded to whole units.
 pub(super) const MEDIUM_SIZE_MIN: usize = 8 << 10;

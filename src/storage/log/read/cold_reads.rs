@@ -5,11 +5,12 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::{Disk, Reactor, Semaphore};
+
 use super::open_files::DirectFiles;
 use super::reader::AheadData;
-use crate::io::{Disk, Reactor, Semaphore};
 use crate::log::zero_copy::CachedFiles;
-use crate::types::Monotonic;
 
 /// Bytes being read from disk for clients at a time, per directory and shard. The device is given
 /// less at a time (`ReactorOptions`).

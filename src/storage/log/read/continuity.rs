@@ -7,13 +7,14 @@
 //! A cleaned segment has gaps. There the batch after a gap counts only once the next header shows
 //! that it ends in time, so that a corrupt base offset cannot make a consumer skip records.
 
-use crate::batch::{BatchHeader, BatchView, HEADER_SIZE};
+use ringlog_base::batch::{BatchHeader, BatchView, HEADER_SIZE};
+use ringlog_base::types::Offset;
+
 use crate::log::BrokenRule;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::segment_index::IndexStart;
 use crate::log_state::SegmentManifest;
-use crate::types::Offset;
 
 /// What is known of the next batch in a segment, going forward.
 #[derive(Clone, Copy, Debug)]

@@ -5,8 +5,9 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use ringlog_base::metrics::{ShardCounter, ShardMetrics};
+
 use crate::log::LogError;
-use crate::metrics::{ShardCounter, ShardMetrics};
 
 /// Places that are remembered, per directory and shard. A disk that has more of them is lost, and
 /// its log need not grow for it.

@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 
+use ringlog_base::types::{Lease, LeasePool};
+
 use crate::log::LogDirectory;
 use crate::log::segment::Segment;
-use crate::types::{Lease, LeasePool};
 
 /// The file descriptors of one read path.
 pub(in crate::log) struct FileBudget {

@@ -4,9 +4,10 @@
 //! Every batch begins at most `index.interval.bytes` after an index entry. The sizes are only
 //! hints: a wrong index costs further reads, and changes no record.
 
+use ringlog_base::batch::HEADER_SIZE;
+
 use super::read_types::ReadRequest;
 use super::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN};
-use crate::batch::HEADER_SIZE;
 use crate::log::Log;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;

@@ -1,8 +1,7 @@
 //! What readers ask for and get.
 
 use bytes::Bytes;
-
-use crate::types::{LeaderEpoch, Offset, Timestamp};
+use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
 
 /// A read of whole batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

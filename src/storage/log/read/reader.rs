@@ -12,17 +12,17 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::{File, IoClass, OpenOptions, Permit, Semaphore, Task};
 
 use super::continuity::Continuity;
 use super::read_types::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 use super::{read_size, sealed_index};
-use crate::batch::{BatchHeader, HEADER_SIZE};
-use crate::io::{File, IoClass, OpenOptions, Permit, Semaphore, Task};
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
 use crate::log::segment_index::IndexStart;
 use crate::log::{Landmark, LogError};
-use crate::types::Offset;
 
 /// Bytes that [`Log::read_cold`](crate::log::Log::read_cold) returns at most, but for a first
 /// batch that is larger.

@@ -10,9 +10,10 @@ use std::cell::RefCell;
 use std::io::ErrorKind;
 use std::rc::Rc;
 
+use ringlog_base::batch::BatchHeader;
+
 use super::read_types::ReadRequest;
 use super::reader::{self, Turn};
-use crate::batch::BatchHeader;
 use crate::log::LogError;
 use crate::log::index_files::IndexFiles;
 use crate::log::log::LogInner;

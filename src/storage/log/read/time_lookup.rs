@@ -3,18 +3,19 @@
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
-use super::read_types::{ReadRequest, TimestampOffset};
-use super::reader::{Turn, read_cold};
-use super::sealed_index;
-use crate::batch::{
+use ringlog_base::batch::{
     BatchError, BatchIter, BatchView, Codec, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, Record,
     RecordIter,
 };
+use ringlog_base::types::{Offset, Timestamp};
+
+use super::read_types::{ReadRequest, TimestampOffset};
+use super::reader::{Turn, read_cold};
+use super::sealed_index;
 use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::{IndexedTime, NO_TIMESTAMP, SegmentIndex};
-use crate::types::{Offset, Timestamp};
 
 /// Bytes read at a time while looking for a record.
 const LOOKUP_READ_SIZE: usize = 128 << 10;

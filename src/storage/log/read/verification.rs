@@ -9,19 +9,20 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{Offset, Timestamp};
+use ringlog_runtime::io::{File, IoClass};
+
 use super::continuity::Continuity;
 use super::reader;
 use super::sealed_index;
 use super::time_lookup;
-use crate::batch::{BatchHeader, HEADER_SIZE};
-use crate::io::{File, IoClass};
 use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::{IndexStart, NO_TIMESTAMP};
 use crate::log_state::BatchDigest;
-use crate::metrics::ShardCounter;
-use crate::types::{Offset, Timestamp};
 
 /// One read, but for a batch that is larger: little enough that no flush waits long behind it.
 const READ_SIZE: u64 = 128 << 10;

@@ -9,11 +9,13 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_base::types::{Offset, TopicId};
+use ringlog_runtime::io::{File, IoClass, OpenOptions, Reactor};
+
 use super::checkpoint::{CHECKPOINT_FILE, file_contents};
 use super::open::PARTITION_METADATA;
 use super::replay::SegmentScan;
-use crate::batch::{BatchHeader, HEADER_SIZE};
-use crate::io::{File, IoClass, OpenOptions, Reactor};
 use crate::log::LogError;
 use crate::log::segment::{extension, parse_segment_name, segment_path};
 use crate::log::segment_index::{NO_TIMESTAMP, SegmentIndex};
@@ -22,7 +24,6 @@ use crate::log_state::{
     AbortSummary, AbortedTransaction, LeaderEpochCache, LogState, ProducerState,
     RecoveryCheckpoint, decode_partition_metadata,
 };
-use crate::types::{Offset, TopicId};
 
 /// Largest index, snapshot or small file that is read.
 const FILE_SIZE_MAX: usize = 256 << 20;

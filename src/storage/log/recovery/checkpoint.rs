@@ -8,7 +8,9 @@ use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use crate::io::{Boxed, File, IoClass, OpenOptions, Semaphore, WRITE_UNIT};
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::{Boxed, File, IoClass, OpenOptions, Semaphore, WRITE_UNIT};
+
 use crate::log::aborts::aborted::{self, Unsaved};
 use crate::log::journal::link::LinkState;
 use crate::log::log::LogInner;
@@ -16,8 +18,6 @@ use crate::log::segment::{Segment, align_down, extension, segment_path};
 use crate::log::{BrokenRule, Landmark, LogConfig, LogDirectory, LogError};
 use crate::log_state::journal_link::JournalLink;
 use crate::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
-use crate::types::Offset;
-
 pub(in crate::log) use detach::DetachedCheckpoint;
 pub(in crate::log) use schedule::{IN_FLIGHT_MAX, Schedule, run};
 
@@ -270,7 +270,7 @@ impl CheckpointFile {
     }
 
     /// Waits for a running checkpoint and keeps others from starting.
-    pub(in crate::log) async fn pause(&self) -> crate::io::Permit {
+    pub(in crate::log) async fn pause(&self) -> ringlog_runtime::io::Permit {
         self.running.acquire(1).await
     }
 }

@@ -3,7 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::io::{Disk, File, IoClass, WRITE_UNIT};
+use ringlog_runtime::io::{Disk, File, IoClass, WRITE_UNIT};
+
 use crate::log::LogError;
 use crate::log::segment::{align_down, align_up};
 use crate::log::space::space_wait::is_out_of_space;

@@ -2,6 +2,8 @@
 
 use std::cell::RefCell;
 
+use ringlog_base::types::Offset;
+
 use super::cut::{cut_file, zero_behind};
 use super::judgement::{Judgement, Unflushed};
 use super::open::Opening;
@@ -10,7 +12,6 @@ use super::replay::{ScanStop, SegmentScan};
 use super::written_mark;
 use crate::log::segment::{align_up, extension, segment_path};
 use crate::log::{BrokenRule, DamageReport, Landmark, LogError};
-use crate::types::Offset;
 
 /// Where the valid batches of a scanned segment end.
 pub(super) struct SegmentEnd<'a> {

@@ -9,6 +9,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::{Boxed, File, IoClass};
+
 use super::checkpoint::{self, CHECKPOINT_FILE, CheckpointFile};
 use super::cut::remove_files;
 use super::log_end::SegmentEnd;
@@ -17,7 +20,6 @@ use super::recovery_start::{OpenCheckpoint, Start};
 use super::replay::{ScanStop, SegmentScan};
 use super::scan::Scan;
 use super::written_mark;
-use crate::io::{Boxed, File, IoClass};
 use crate::log::aborts::aborted_recovery;
 use crate::log::index_files::IndexFiles;
 use crate::log::journal::{self, claim::Claim};
@@ -36,7 +38,6 @@ use crate::log_state::{
     LogState, ProducerReset, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
     encode_partition_metadata,
 };
-use crate::types::Offset;
 
 /// Largest small file that is read.
 pub(in crate::log) const SMALL_FILE_SIZE_MAX: usize = 64 << 20;

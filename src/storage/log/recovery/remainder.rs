@@ -1,8 +1,8 @@
 //! What lies behind the end of a segment's valid batches: torn writes, and in a recycled file the
 //! batches of the segment that had it before.
 
-use crate::batch::BatchHeader;
-use crate::types::Offset;
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::Offset;
 
 /// Bytes of a header up to and with the magic.
 pub const MAGIC_END: usize = 17;

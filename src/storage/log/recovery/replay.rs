@@ -3,19 +3,20 @@
 use std::cell::RefCell;
 use std::path::Path;
 
-use super::mixed::{MixedCheck, Origin, StoredHeader};
-use super::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
-use crate::batch::{
+use ringlog_base::batch::{
     BatchError, BatchHeader, BatchIter, BatchView, CRC_START, ControlRecord, CrcCheck,
     DECOMPRESSED_SIZE_MAX, Decompressor, HEADER_SIZE, LOG_OVERHEAD, RecordIter, ScanEnd,
 };
-use crate::io::{File, IoClass, Reactor};
+use ringlog_base::types::{Offset, Timestamp};
+use ringlog_runtime::io::{File, IoClass, Reactor};
+
+use super::mixed::{MixedCheck, Origin, StoredHeader};
+use super::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
 use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::segment_index::SegmentIndex;
 use crate::log_state::{AbortedTransaction, LogState, ProducerBatch, ProducerReset};
-use crate::types::{Offset, Timestamp};
 
 /// One read of the scan.
 const SCAN_READ_SIZE: u64 = 1 << 20;

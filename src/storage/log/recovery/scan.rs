@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use ringlog_base::types::Offset;
+
 use super::checkpoint::CHECKPOINT_FILE;
 use super::mixed::MixedCheck;
 use super::open_error::OpenError;
@@ -9,7 +11,6 @@ use super::replay::ScanStop;
 use crate::log::LogError;
 use crate::log::segment_index::SegmentIndex;
 use crate::log_state::{AbortedTransaction, LogState};
-use crate::types::Offset;
 
 /// Where the scan is, and what it may not cut.
 pub(super) struct Scan {

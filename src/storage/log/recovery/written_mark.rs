@@ -14,9 +14,10 @@
 //! - The segment overwrites the mark when it gets there, so a nearly full file may have none.
 //! - The mark names its segment, so that one from an earlier use of the file is ignored.
 
-use crate::io::{File, IoClass, WRITE_UNIT};
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
+
 use crate::log::LogError;
-use crate::types::Offset;
 
 const MAGIC: &[u8; 8] = b"RINGLOGW";
 /// The magic, the base offset, the mark's position, the end, and the CRC32C of these.

@@ -4,11 +4,12 @@ use std::collections::VecDeque;
 use std::io::Result;
 use std::path::Path;
 
-use crate::batch::{BatchIter, CrcCheck, ScanEnd};
-use crate::io::{Disk, File, IoClass, OpenOptions};
+use ringlog_base::batch::{BatchIter, CrcCheck, ScanEnd};
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions};
+
 use crate::log::LogDirectory;
 use crate::log::segment::{extension, parse_segment_name, segment_path};
-use crate::types::Offset;
 
 const READ_SIZE: usize = 1 << 20;
 

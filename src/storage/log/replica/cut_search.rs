@@ -12,9 +12,11 @@
 use std::path::Path;
 use std::rc::Rc;
 
+use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_base::types::{Offset, ProducerId};
+use ringlog_runtime::io::{File, IoClass, OpenOptions};
+
 use super::truncation::Cut;
-use crate::batch::{BatchHeader, HEADER_SIZE};
-use crate::io::{File, IoClass, OpenOptions};
 use crate::log::LogError;
 use crate::log::aborts::aborted::{self, AbortIndex};
 use crate::log::log::LogInner;
@@ -22,7 +24,6 @@ use crate::log::recovery::replay::SegmentScan;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
 use crate::log::segment_index::SegmentIndex;
 use crate::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
-use crate::types::{Offset, ProducerId};
 
 /// The first stretch that is replayed. Each further one is four times as long.
 const STRETCH_SIZE_MIN: u64 = 64 << 10;

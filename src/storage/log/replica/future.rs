@@ -14,15 +14,15 @@ use std::io::{Error, ErrorKind};
 use std::rc::Rc;
 
 use bytes::Bytes;
+use ringlog_base::batch::{NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
+use ringlog_base::types::{Offset, TopicIdPartition, TopicPartition};
 
 use super::quarantine::{identified_name, parse_identified_name};
-use crate::batch::{NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
 use crate::log::recovery::open;
 use crate::log::retention::removal::Target;
 use crate::log::{
     DELETED_SUFFIX, Log, LogDirectory, LogError, OpenLog, ReadRequest, ReplicateError, stop,
 };
-use crate::types::{Offset, TopicIdPartition, TopicPartition};
 
 /// Kafka's suffix for the directory of a copy.
 pub(in crate::log) const FUTURE_SUFFIX: &str = "-future";

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
+use ringlog_base::types::{Offset, TopicId, TopicPartition};
+
 use crate::log::log::LogInner;
 use crate::log::{Log, LogDirectory, LogError};
 use crate::log_state::encode_offsets;
-use crate::types::{Offset, TopicId, TopicPartition};
 
 pub(in crate::log) const REPLICATION_CHECKPOINT: &str = "replication-offset-checkpoint";
 

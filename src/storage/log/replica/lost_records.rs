@@ -5,12 +5,13 @@
 
 use std::path::PathBuf;
 
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::{LeaderEpoch, Offset, TopicId};
+
 use super::quarantine::identified_name;
-use crate::batch::BatchHeader;
 use crate::log::read::reader::{Turn, read_cold};
 use crate::log::segment::{extension, segment_path};
 use crate::log::{Log, LogError, ReadRequest};
-use crate::types::{LeaderEpoch, Offset, TopicId};
 
 /// The size of one file, unless a single batch is larger.
 const FILE_SIZE_MAX: usize = 4 << 20;

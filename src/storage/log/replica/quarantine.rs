@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use ringlog_base::types::{FILE_NAME_SIZE_MAX, TopicId, TopicIdPartition, TopicPartition};
+
 use crate::log::{DELETED_SUFFIX, LogDirectory, LogError, move_by_entry};
-use crate::types::{FILE_NAME_SIZE_MAX, TopicId, TopicIdPartition, TopicPartition};
 
 pub(in crate::log) const QUARANTINE_SUFFIX: &str = "-corrupt";
 

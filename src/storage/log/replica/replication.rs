@@ -10,12 +10,13 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 use bytes::Bytes;
-
-use crate::batch::{
+use ringlog_base::batch::{
     BatchError, BatchIter, BatchView, CrcCheck, Decompressor, HEAD_SIZE, NO_LEADER_EPOCH,
     NO_TIMESTAMP, ScanEnd, empty_batch, gap_batch,
 };
-use crate::io::Semaphore;
+use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
+use ringlog_runtime::io::Semaphore;
+
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint;
 use crate::log::recovery::mixed::can_tear_into_gap;
@@ -24,7 +25,6 @@ use crate::log::write::roll::{self, RELATIVE_OFFSET_MAX};
 use crate::log::write::transactional;
 use crate::log::{AppendPlan, BorrowedBatch, Log, LogError, replay_with_aborts};
 use crate::log_state::ProducerReset;
-use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// The most offsets that one call may advance. Each 2^31 of a gap cost a segment.
 const SPAN_MAX: i64 = 1 << 41;

@@ -11,8 +11,10 @@
 
 use std::rc::Rc;
 
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::{Boxed, File, IoClass, Permit, WRITE_UNIT};
+
 use super::cut_search::find_cut;
-use crate::io::{Boxed, File, IoClass, Permit, WRITE_UNIT};
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint;
 use crate::log::recovery::cut::{cut_file, remove_files};
@@ -23,7 +25,6 @@ use crate::log::write::committer::FlushPhase;
 use crate::log::write::{roll, zero_ahead};
 use crate::log::{BrokenRule, LogError, stop, zero_copy};
 use crate::log_state::LogState;
-use crate::types::Offset;
 
 /// The extension of a copy that is not complete yet. Recovery removes files that end in `deleted`.
 const COPY_EXTENSION: &str = "copy.deleted";

@@ -5,9 +5,10 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use ringlog_base::types::TopicPartition;
+
 use crate::log::segment::{STRAY_SUFFIX, extension, parse_segment_name};
 use crate::log::{LogDirectory, LogError};
-use crate::types::TopicPartition;
 
 impl LogDirectory {
     /// Durably moves them into a new `-stray` directory. The log may be open.

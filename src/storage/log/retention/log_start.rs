@@ -15,6 +15,8 @@
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use ringlog_base::types::{Offset, Timestamp};
+
 use super::removal::Target;
 use crate::log::log::LogInner;
 use crate::log::read::reader::{Turn, read_cold};
@@ -23,7 +25,6 @@ use crate::log::recovery::checkpoint;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::write::roll;
 use crate::log::{BrokenRule, LogDirectory, LogError, ReadRequest};
-use crate::types::{Offset, Timestamp};
 
 /// Segments whose files are renamed in one go.
 const RENAMED_TOGETHER_MAX: usize = 16;

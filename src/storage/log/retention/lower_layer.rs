@@ -9,7 +9,8 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use crate::io::Disk;
+use ringlog_runtime::io::Disk;
+
 use crate::log::{LogError, PARTITION_METADATA};
 
 /// Moves the entries of `from` into `to` and removes `from`. Can be repeated after a crash. The

@@ -15,12 +15,13 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::io::{File, Notify, OpenOptions};
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::{File, Notify, OpenOptions};
+
 use crate::log::detach::SegmentTable;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::{BrokenRule, LogDirectory, LogError, zero_copy};
-use crate::types::Monotonic;
 
 /// A file is shrunk by so much at a time before its name goes. A flush waits for what was freed
 /// before it.

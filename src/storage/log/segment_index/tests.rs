@@ -1,5 +1,6 @@
+use ringlog_base::batch::{BatchIter, CrcCheck};
+
 use super::*;
-use crate::batch::{BatchIter, CrcCheck};
 
 /// A segment of Kafka 4.1.1 (`log.index.interval.bytes=500`) with its indexes as sealed on roll.
 macro_rules! kafkas {

@@ -8,10 +8,10 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::types::Monotonic;
 
 use super::space_budget::{SpaceBudget, SpaceLevel};
 use crate::log::{Log, LogDirectory, LogError};
-use crate::types::Monotonic;
 
 /// Name of the reserve file in a log directory.
 pub const RESERVE_FILE: &str = ".ringlog-reserve";

@@ -20,7 +20,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const RETRIES_MAX: u32 = 20;
 
 /// Returns whether the system rejected an operation for lack of space. An error from one of the
-/// syncs in [`Disk::write_file`](crate::io::Disk::write_file) has no system code and is excluded.
+/// syncs in [`Disk::write_file`](ringlog_runtime::io::Disk::write_file) has no system code and is
+/// excluded.
 pub(in crate::log) fn is_out_of_space(error: &Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
 }

@@ -3,7 +3,8 @@
 
 use std::rc::Rc;
 
-use crate::io::File;
+use ringlog_runtime::io::File;
+
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_up};
 use crate::log::segment_state::Preparation;

@@ -1,7 +1,8 @@
 //! Logs that Kafka wrote, with what its compaction leaves: taken over, read, recovered, damaged.
 
+use ringlog_base::batch::HEADER_SIZE;
+
 use super::*;
-use crate::batch::HEADER_SIZE;
 use crate::log_state::{ProducerState, encode_partition_metadata};
 
 /// Batches of one record, by their offsets: some are missing, before and at the active segment too.

@@ -1,8 +1,9 @@
 //! Blocks that are allocated ahead of large writes.
 
+use ringlog_base::metrics::ShardCounter;
+
 use super::space::{MIB, SETTLE, leave_free, open_managed, recovered_end, segments_of};
 use super::*;
-use crate::metrics::ShardCounter;
 
 const BATCH_SIZE: usize = 250_000;
 

@@ -2,10 +2,11 @@
 
 use std::cell::{Cell, RefCell};
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{LeasePool, ShardId};
+use ringlog_settings::config::SharedBudget;
+
 use super::*;
-use crate::config::SharedBudget;
-use crate::metrics::ShardCounter;
-use crate::types::{LeasePool, ShardId};
 
 const BATCH_SIZE: usize = 64 << 10;
 

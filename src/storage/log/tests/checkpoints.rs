@@ -1,8 +1,9 @@
 //! Checkpoints that say what the segments do not have.
 
+use ringlog_runtime::io::sim::DiskFault;
+use ringlog_runtime::io::{IoClass, OpenOptions};
+
 use super::*;
-use crate::io::sim::DiskFault;
-use crate::io::{IoClass, OpenOptions};
 use crate::log_state::RecoveryCheckpoint;
 
 fn log_path(name: &str) -> PathBuf {

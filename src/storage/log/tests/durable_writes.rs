@@ -1,8 +1,9 @@
 //! Segment writes with `RWF_DSYNC`.
 
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::space::{MIB, SETTLE, leave_free, open_managed, recovered_end, segments_of};
 use super::*;
-use crate::io::sim::DiskFault;
 
 const BATCH_SIZE: usize = 100_000;
 
@@ -75,8 +76,10 @@ fn without_dsync_a_write_waits_until_a_thin_volume_has_space() {
     let world = Rc::clone(&sim);
     run(&sim, async move |reactor| {
         let (directory, log) = open_managed(&reactor, segments_of(64 * MIB)).await;
-        let config =
-            crate::config::BrokerConfig::load(None, &["shard.write.dsync.enable=false".to_owned()]);
+        let config = ringlog_settings::config::BrokerConfig::load(
+            None,
+            &["shard.write.dsync.enable=false".to_owned()],
+        );
         directory.configure_flushes(&config.unwrap().io_budgets());
         warm(&reactor, &log).await;
         world.set_disk_capacity(MachineId::FIRST, 0);

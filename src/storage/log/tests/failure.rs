@@ -1,8 +1,9 @@
 //! A directory that has failed, as several shards see it. Here they share one reactor.
 
+use ringlog_runtime::io::sim::DiskFault;
+use ringlog_runtime::io::{IoClass, OpenOptions};
+
 use super::*;
-use crate::io::sim::DiskFault;
-use crate::io::{IoClass, OpenOptions};
 
 /// The same directory as another shard opens it.
 async fn open_again(reactor: &Reactor, fault: &DirectoryFault) -> LogDirectory {

@@ -1,8 +1,9 @@
 //! Raising a directory's format version.
 
+use ringlog_base::types::DirectoryId;
+
 use super::*;
 use crate::log_state::{MetaProperties, format_version};
-use crate::types::DirectoryId;
 
 const META_PROPERTIES: &str = "/data/meta.properties";
 

@@ -1,10 +1,11 @@
 //! Damaged indexes of sealed segments: they cost nobody a record, neither a reader nor by
 //! retention.
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_runtime::io::sim::Simulation;
+
 use super::*;
-use crate::io::sim::Simulation;
 use crate::log::VerifyPace;
-use crate::metrics::ShardCounter;
 
 const HOUR_MS: i64 = 3_600_000;
 

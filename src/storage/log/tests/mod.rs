@@ -30,15 +30,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE, Producer};
+use ringlog_base::types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
+use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
 use super::recovery::checkpoint;
 use super::write::roll;
 use super::*;
-use crate::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE, Producer};
-use crate::io::Reactor;
-use crate::io::sim::{MachineId, SimOptions, Simulation};
 use crate::log_state::ProducerBatch;
-use crate::types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 
 const DIRECTORY: &str = "/data";
 

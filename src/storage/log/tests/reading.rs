@@ -1,6 +1,7 @@
+use ringlog_base::batch::Codec;
+use ringlog_base::metrics::ShardCounter;
+
 use super::*;
-use crate::batch::Codec;
-use crate::metrics::ShardCounter;
 
 /// What one read asks for: less than the log has, in many.
 const SIZE_MAX: usize = 128 << 10;

@@ -1,11 +1,12 @@
 //! Recovery of the recycled files that a crash of release 0.5.0 or earlier leaves.
 
+use ringlog_base::batch::CRC_START;
+use ringlog_base::metrics::ShardCounter;
+
 use super::journal::fixture::{acknowledged, start};
 use super::torn_sectors::{contents, replicate, split_at, stored, torn};
 use super::*;
-use crate::batch::CRC_START;
 use crate::log::recovery::written_mark;
-use crate::metrics::ShardCounter;
 
 const BASE_OFFSET: Offset = 5_000;
 

@@ -1,8 +1,9 @@
 //! Logs on a disk that is low on space or full.
 
+use ringlog_runtime::io::sim::DiskFault;
+use ringlog_runtime::io::{FileSystem, IoClass, OpenOptions};
+
 use super::*;
-use crate::io::sim::DiskFault;
-use crate::io::{FileSystem, IoClass, OpenOptions};
 use crate::log::space::space_budget::ShardSpace;
 
 pub(super) const MIB: u64 = 1 << 20;

@@ -1,8 +1,9 @@
 //! Whichever sectors of a write reach the disk, recovery accepts only what was appended.
 
+use ringlog_base::batch::{CRC_START, HEADER_SIZE};
+use ringlog_runtime::io::SECTOR_SIZE;
+
 use super::*;
-use crate::batch::{CRC_START, HEADER_SIZE};
-use crate::io::SECTOR_SIZE;
 
 /// Returns a batch of `size` bytes, as a leader stores it. Its value repeats `pattern`.
 pub(super) fn stored(offset: Offset, epoch: LeaderEpoch, size: usize, pattern: &[u8]) -> Vec<u8> {

@@ -2,9 +2,10 @@
 
 use std::cell::Cell;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::*;
-use crate::io::sim::DiskFault;
-use crate::metrics::ShardCounter;
 
 /// A write of the largest size at a time.
 const WINDOW: usize = 1 << 20;

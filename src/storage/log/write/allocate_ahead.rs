@@ -11,8 +11,9 @@
 use std::io::ErrorKind;
 use std::rc::Rc;
 
+use ringlog_runtime::io::{File, FileSystem};
+
 use super::zero_ahead;
-use crate::io::{File, FileSystem};
 use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, align_up};

@@ -1,10 +1,10 @@
 //! What is appended, and how far an append has come.
 
 use bytes::Bytes;
+use ringlog_base::batch::{HEAD_SIZE, ValidatedBatch};
+use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
 
-use crate::batch::{HEAD_SIZE, ValidatedBatch};
 use crate::log::LogError;
-use crate::types::{LeaderEpoch, Offset, Timestamp};
 
 /// What must be known of a batch before its offsets are: whether it still fits into the segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::types::ShardId;
+use ringlog_base::types::ShardId;
 
 /// A shard advances the clock in steps of this size, so that cores rarely share a write.
 const PUBLISHED_SIZE_MIN: u64 = 256 << 10;

@@ -8,17 +8,18 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use ringlog_base::metrics::Distribution;
+use ringlog_base::types::{Monotonic, Offset};
+use ringlog_runtime::io::{Notify, OneshotSender, Semaphore, oneshot};
+use ringlog_settings::config::IoBudgets;
+
 use super::disk_budget::DiskBudget;
 use super::write_window::WindowShare;
-use crate::config::IoBudgets;
-use crate::io::{Notify, OneshotSender, Semaphore, oneshot};
 use crate::log::journal::placement;
 use crate::log::log::{Core, LogInner};
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_state::Unflushed;
 use crate::log::{BrokenRule, LogDirectory, LogError};
-use crate::metrics::Distribution;
-use crate::types::{Monotonic, Offset};
 
 /// Syncs of single files in flight at most, per directory and shard.
 const FILE_SYNCS_IN_FLIGHT_MAX: usize = 16;

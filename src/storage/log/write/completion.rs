@@ -3,12 +3,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::Offset;
+
 use super::write_kind::WriteKind;
 use super::write_window::WindowShare;
 use super::writer::Plan;
 use crate::log::journal::placement;
 use crate::log::log::{Core, LogInner};
-use crate::types::Offset;
 
 /// Records a successful write. Writes complete in any order.
 pub(super) fn completed(log: &Rc<LogInner>, plan: &Plan, share: WindowShare) {

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-use crate::config::{FULL_BUDGET_SHARDS_MAX, IoBudgets};
-use crate::io::SharedSemaphore;
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::SharedSemaphore;
+use ringlog_settings::config::{FULL_BUDGET_SHARDS_MAX, IoBudgets};
+
 use crate::log::LogDirectory;
-use crate::types::Monotonic;
 
 /// The value of `rested_at` during a flush.
 const FLUSHING: u64 = u64::MAX;
@@ -90,8 +91,9 @@ impl LogDirectory {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use ringlog_settings::config::BrokerConfig;
+
     use super::*;
-    use crate::config::BrokerConfig;
 
     pub(in crate::log::write) fn of_64_shards(overrides: &[&str]) -> Arc<DiskBudget> {
         let overrides: Vec<String> = overrides.iter().map(|&it| it.to_owned()).collect();

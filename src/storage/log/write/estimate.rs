@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use crate::types::Monotonic;
+use ringlog_base::types::Monotonic;
 
 /// How long a measurement holds at most.
 const PERIOD: Duration = Duration::from_secs(30);

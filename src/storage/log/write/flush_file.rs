@@ -3,10 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::io::{DeviceFlush, Disk, DiskFacts, FileSystem, WRITE_UNIT};
+use ringlog_base::types::ShardId;
+use ringlog_runtime::io::{DeviceFlush, Disk, DiskFacts, FileSystem, WRITE_UNIT};
+
 use crate::log::failed_flush::note_failed_flush;
 use crate::log::{DirectoryOptions, LogError};
-use crate::types::ShardId;
 
 /// The file whose fdatasync flushes the device (rule 5); the shard follows. One per log directory
 /// and shard: several at once could not replace the same.

@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::io::{Reactor, ReceiveBuffer};
-use crate::types::TopicIdPartition;
+use ringlog_base::types::TopicIdPartition;
+use ringlog_runtime::io::{Reactor, ReceiveBuffer};
 
 /// For a smaller batch, a read of its own costs about as much as the copy.
 pub const PREDICTED_SIZE_MIN: usize = 48 << 10;
@@ -93,8 +93,9 @@ impl Positions {
 
 #[cfg(test)]
 mod tests {
+    use ringlog_runtime::io::sim::Random;
+
     use super::*;
-    use crate::io::sim::Random;
 
     #[test]
     fn predictions_recover_from_any_surprise_while_the_pipeline_stays_full() {

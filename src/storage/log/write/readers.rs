@@ -4,9 +4,10 @@ use std::any::Any;
 use std::sync::Weak;
 use std::time::Duration;
 
+use ringlog_base::types::{Monotonic, Offset};
+
 use crate::log::Log;
 use crate::log::log::LogInner;
-use crate::types::{Monotonic, Offset};
 
 /// A log follows at most this many readers. Others grow the cache only by missing it.
 const READERS_MAX: usize = 16;

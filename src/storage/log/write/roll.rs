@@ -4,10 +4,13 @@
 use std::path::Path;
 use std::rc::Rc;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::Timestamp;
+use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
+
 use super::committer::FlushPhase;
 use super::writer::WRITE_SIZE_MAX;
 use super::zero_ahead;
-use crate::io::{File, IoClass, WRITE_UNIT};
 use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log::index_files::IndexFiles;
 use crate::log::log::LogInner;
@@ -16,8 +19,6 @@ use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::NO_TIMESTAMP;
 use crate::log::segment_state::SegmentState;
 use crate::log::{AppendPlan, BrokenRule, Landmark, LogError};
-use crate::metrics::ShardCounter;
-use crate::types::Timestamp;
 
 /// Largest last offset less base offset of a segment: index entries hold it in 32 bits.
 pub(in crate::log) const RELATIVE_OFFSET_MAX: i64 = i32::MAX as i64;

@@ -5,15 +5,15 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use ringlog_base::batch::HEAD_SIZE;
+use ringlog_base::types::{Offset, prefetch};
+use ringlog_runtime::io::BufferFiller;
 
 use super::append_types::BorrowedBatch;
 use super::positions::PREDICTED_SIZE_MIN;
 use super::readers::Readers;
-use crate::batch::HEAD_SIZE;
-use crate::io::BufferFiller;
 use crate::log::read::read_types::{ReadBatches, ReadRequest, ReadSource, Rest};
 use crate::log::segment::Segment;
-use crate::types::{Offset, prefetch};
 
 /// A body up to this size is copied into a chunk: a slice of it would pin its request's frame,
 /// which may be far larger, and a response would have two pieces for few bytes.

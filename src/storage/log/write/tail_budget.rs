@@ -23,12 +23,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 
 use bytes::Bytes;
+use ringlog_base::types::{Lease, ShardId};
+use ringlog_settings::config::SharedBudget;
 
 use super::byte_clock::ByteClock;
 use super::readers;
-use crate::config::SharedBudget;
 use crate::log::log::LogInner;
-use crate::types::{Lease, ShardId};
 
 /// A shard leases its equal share in this many steps. Quiet shards are checked as many times while
 /// the node's cache is filled once.

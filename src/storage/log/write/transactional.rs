@@ -2,7 +2,8 @@
 
 use std::rc::Rc;
 
-use crate::batch::{BatchHeader, BatchView, Decompressor, HEAD_SIZE, HEADER_SIZE};
+use ringlog_base::batch::{BatchHeader, BatchView, Decompressor, HEAD_SIZE, HEADER_SIZE};
+
 use crate::log::BorrowedBatch;
 use crate::log::aborts::aborted;
 use crate::log::log::LogInner;

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::io::Reactor;
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::Reactor;
+
 use crate::log::Log;
 use crate::log::log::Core;
-use crate::types::Monotonic;
 
 /// A shard publishes its part when it has changed by this many bytes, so that appends on different
 /// cores rarely write to the same memory.

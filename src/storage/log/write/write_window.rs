@@ -12,15 +12,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
+
 use super::disk_budget::DiskBudget;
 use super::estimate::{Awaited, DiskEstimate, Periods};
 use super::policy::{self, HELD_TIME_BESIDE_SMALL, Pressure};
 use super::writer::WRITE_SIZE_MAX;
-use crate::config::FULL_BUDGET_SHARDS_MAX;
 use crate::log::LogDirectory;
 use crate::log::log::LogInner;
 use crate::log::segment::align_down;
-use crate::types::Monotonic;
 
 /// So long after a small write that had to wait, another is expected.
 const SMALL_WRITES_EXPECTED: Duration = Duration::from_secs(1);

@@ -12,19 +12,19 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::metrics::Distribution;
+use ringlog_runtime::io::{BufferFiller, File, IoClass, Task, Urgency, WRITE_UNIT, WriteBuffer};
 
 use super::committer::FlushPhase;
 use super::completion::completed;
 use super::estimate::Awaited;
 use super::write_kind::WriteKind;
 use super::write_window::{SMALL_LOG_WRITES, SMALL_WRITE_SIZE_MAX, WindowShare};
-use crate::io::{BufferFiller, File, IoClass, Task, Urgency, WRITE_UNIT, WriteBuffer};
 use crate::log::journal::placement;
 use crate::log::landmark::WritePath;
 use crate::log::log::{Core, LogInner};
 use crate::log::segment::{Segment, align_down, align_up, extension, segment_path};
 use crate::log::{BrokenRule, LogError};
-use crate::metrics::Distribution;
 
 /// Bytes of one write at most: beyond 1 MiB the device gains nothing.
 pub(in crate::log) const WRITE_SIZE_MAX: u64 = 1 << 20;

@@ -12,13 +12,14 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::IoClass;
+
 use super::allocate_ahead;
-use crate::io::IoClass;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, align_up, extension, segment_path};
 use crate::log::segment_state::Preparation;
 use crate::log::{BrokenRule, LogError};
-use crate::types::Monotonic;
 
 /// Bounds of how far ahead is zeroed: the recent rate times [`HORIZON`], within these. A slow log
 /// is zeroed for a longer time, since a step costs a flush, whatever its size.

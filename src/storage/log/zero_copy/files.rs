@@ -4,13 +4,14 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::{CachedFile, FileStamp, Semaphore};
+
 use super::runs::VerifiedRuns;
-use crate::io::{CachedFile, FileStamp, Semaphore};
 use crate::log::LogDirectory;
 use crate::log::log::LogInner;
 use crate::log::read::open_files::FileBudget;
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::types::Monotonic;
 
 /// Verified runs that are remembered per directory and shard: about 16 MiB for 32 GiB of records.
 const RUN_COUNT_MAX: usize = 256 << 10;

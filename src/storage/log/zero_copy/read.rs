@@ -4,18 +4,18 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use ringlog_base::batch::HEADER_SIZE;
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::{FileSlice, IoClass};
 
 use super::files::{self, CachedSegment};
 use super::runs::{self, BATCH_SIZE_MAX, Run};
 use super::scan::{ScanStart, scan};
-use crate::batch::HEADER_SIZE;
-use crate::io::{FileSlice, IoClass};
 use crate::log::log::LogInner;
 use crate::log::read::continuity::Continuity;
 use crate::log::read::{reader, sealed_index};
 use crate::log::segment::Segment;
 use crate::log::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Landmark, Log, ReadOutcome, ReadRequest};
-use crate::types::Offset;
 
 /// Bytes of one partition in a response, when they are already verified and resident.
 const HIT_SIZE_MAX: usize = 8 << 20;

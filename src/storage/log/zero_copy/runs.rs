@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use ringlog_base::types::Offset;
+
 use crate::log::ReadRequest;
-use crate::types::Offset;
 
 /// A run ends with the batch that crosses a multiple of this size. Readers that start at different
 /// offsets therefore reach the same boundaries and share one verification.

@@ -1,9 +1,10 @@
 //! Verifying the batches in a buffer. Runs off the reactor.
 
+use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
+use ringlog_base::types::Offset;
+
 use super::runs::Run;
-use crate::batch::{BatchHeader, HEADER_SIZE};
 use crate::log::read::continuity::Continuity;
-use crate::types::Offset;
 
 /// The valid batches at the start of a buffer.
 pub(super) struct Scan {

@@ -106,7 +106,7 @@ fn a_corrupt_frame_of_the_largest_size_hides_no_other() {
 /// Frames of one size lie where those of the previous lap did.
 #[test]
 fn no_mixture_of_two_laps_forms_a_frame() {
-    use crate::batch::{BatchBuilder, BatchOptions, HEAD_SIZE};
+    use ringlog_base::batch::{BatchBuilder, BatchOptions, HEAD_SIZE};
 
     let batch = |offset, epoch, fill| {
         let mut builder = BatchBuilder::new(BatchOptions::default(), 0);

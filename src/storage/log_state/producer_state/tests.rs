@@ -1,9 +1,9 @@
 use std::time::Duration;
 
 use proptest::prelude::*;
+use ringlog_base::types::KafkaErrorCode;
 
 use super::*;
-use crate::types::KafkaErrorCode;
 
 fn batch(producer_epoch: ProducerEpoch, base_sequence: i32, count: i32) -> ProducerBatch {
     ProducerBatch {

@@ -1,8 +1,9 @@
 //! The last stable offset, and its place in a checkpoint.
 
+use ringlog_base::types::KafkaErrorCode;
+
 use super::*;
 use crate::log_state::{LogState, ProducerBatch, RecoveryCheckpoint, SequenceVerdict};
-use crate::types::KafkaErrorCode;
 
 fn batch(producer_id: ProducerId, producer_epoch: i16, base_sequence: i32) -> ProducerBatch {
     ProducerBatch {

@@ -1,11 +1,12 @@
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::ProduceRequest;
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::{Header, Parsed, StrBytes, encode_request_frame, to_uuid};
+use ringlog_runtime::io::WRITE_UNIT;
+use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
+
 use super::*;
-use crate::io::WRITE_UNIT;
-use crate::io::sim::{MachineId, SimOptions, Simulation};
-use crate::protocol::messages::ProduceRequest;
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::{Header, Parsed, StrBytes, encode_request_frame, to_uuid};
 
 const TOPIC_ID: TopicId = TopicId([7; 16]);
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use ringlog_base::types::{ShardId, TopicIdPartition};
+
 use super::Reason;
-use crate::types::{ShardId, TopicIdPartition};
 
 /// Each wait is this many times as long as the last.
 const GROWTH_FACTOR: u64 = 4;

@@ -7,8 +7,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::types::{ShardId, TopicId};
+
 use super::{FOLDED_COUNT_GOAL, Load, Move, PERCENT, PartitionLoad, Sample};
-use crate::types::{ShardId, TopicId};
 
 /// Folding fills a shard up to this load, which leaves capacity for bursts and failovers.
 const TARGET_LOAD: Load = 30 * PERCENT;

@@ -6,9 +6,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
+use ringlog_base::types::{ShardId, TopicIdPartition};
+
 use super::backoff::{Backoffs, Decision};
 use super::{Load, Mode, Move, PERCENT, PartitionLoad, Plan, Reason, Sample};
-use crate::types::{ShardId, TopicIdPartition};
 
 pub(super) const WINDOW_SIZE: usize = 10;
 /// The samples of a window in which a move must have been worthwhile.

@@ -1,8 +1,9 @@
 //! The policy against a model of a node. The model's loads are thousandths of a core.
 
+use ringlog_base::types::TopicId;
+
 use super::relief::WINDOW_SIZE;
 use super::*;
-use crate::types::TopicId;
 
 const UNIT: Load = PERCENT / 10;
 

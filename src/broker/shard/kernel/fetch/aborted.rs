@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 
+use ringlog_base::types::Offset;
+use ringlog_storage::log::Log;
+use ringlog_storage::log_state::AbortedTransaction;
+
 use super::query::PartitionRead;
-use crate::log::Log;
-use crate::log_state::AbortedTransaction;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
-use crate::types::Offset;
 
 /// Records that must not be returned without their aborted transactions.
 pub(super) struct AbortLookup {

@@ -2,12 +2,13 @@
 
 use std::rc::Rc;
 
+use ringlog_base::types::{KafkaErrorCode, NodeId, Offset};
+use ringlog_machines::partition::{FollowerFetch, Isolation};
+
 use super::query::{FetchReader, PartitionQuery, PartitionRead};
-use crate::partition::{FollowerFetch, Isolation};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::{Replica, divergence};
 use crate::shard::kernel::replication::push::sender::offer_lane;
-use crate::types::{KafkaErrorCode, NodeId, Offset};
 
 pub(super) struct Access {
     /// The result without records.

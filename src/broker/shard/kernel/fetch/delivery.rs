@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchIter, CrcCheck};
+use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_storage::log::{ReadOutcome, ReadRequest};
 
 use super::query::PartitionRead;
 use super::ranges::copied;
-use crate::batch::{BatchIter, CrcCheck};
-use crate::log::{ReadOutcome, ReadRequest};
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{KafkaErrorCode, Offset};
 
 /// The most delivered bytes that wait for one connection, and that one response takes.
 pub(crate) const DELIVERED_SIZE_MAX: usize = 32 << 10;

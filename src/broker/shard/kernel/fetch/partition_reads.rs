@@ -9,6 +9,14 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_lite::future;
+use ringlog_base::metrics::{ShardCounter, TrafficCounter};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
+use ringlog_machines::partition::Isolation;
+use ringlog_runtime::io::{Notify, Task};
+use ringlog_storage::log::{
+    COLD_READ_SIZE, COLD_READ_SIZE_MIN, FileRecords, Log, LogError, ReadBatches, ReadOutcome,
+    ReadRequest, ReadSource, Rest, Turn,
+};
 
 use super::aborted::AbortLookup;
 use super::access::{Access, access};
@@ -18,19 +26,11 @@ use super::query::{
 use super::ranges::{COPIED_SIZE_MAX, copied};
 use super::split_batches::{self, BatchKey};
 use super::watch::WatcherHandle;
-use crate::io::{Notify, Task};
-use crate::log::{
-    COLD_READ_SIZE, COLD_READ_SIZE_MIN, FileRecords, Log, LogError, ReadBatches, ReadOutcome,
-    ReadRequest, ReadSource, Rest, Turn,
-};
-use crate::metrics::{ShardCounter, TrafficCounter};
-use crate::partition::Isolation;
 use crate::shard::kernel::broken_promise::{self, BrokenPromise};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 
 /// The state of one partition after everything that needs no waiting.
 enum Started {

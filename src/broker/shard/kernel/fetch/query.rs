@@ -5,14 +5,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use ringlog_machines::partition::Isolation;
+use ringlog_storage::log::FileRecords;
+use ringlog_storage::log_state::AbortedTransaction;
 
 use super::watch::Slot;
-use crate::log::FileRecords;
-use crate::log_state::AbortedTransaction;
-use crate::partition::Isolation;
 use crate::shard::kernel::items::DivergingEpoch;
 use crate::shard::kernel::replication::push::access::FollowerAccess;
-use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// A read of partitions that one shard owns.
 pub(crate) struct FetchQuery {

@@ -9,15 +9,15 @@ use std::future::Future;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_storage::log::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 
 use super::partition_reads::{Source, count_bytes, read_in_turn};
 use super::query::{DeferredRange, RangeChunk, RangeQuery};
 use super::split_batches::{self, BatchKey};
-use crate::log::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::KafkaErrorCode;
 
 /// Up to this size, bytes, what is returned is a copy: a slice keeps all that was read with it.
 pub(in crate::shard) const COPIED_SIZE_MAX: usize = 64 << 10;
@@ -72,7 +72,7 @@ async fn read(
         size_max: range.skipped_size + size_max.min(range.size),
         end_bound: range.end_offset,
     };
-    let failed = |error: crate::log::LogError| error.kafka_code();
+    let failed = |error: ringlog_storage::log::LogError| error.kafka_code();
     let changed_since = || {
         let offsets = range.offset..range.end_offset;
         let generation = range.generation;

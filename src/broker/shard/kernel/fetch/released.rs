@@ -7,21 +7,21 @@ use std::future::Future;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::protocol::messages::fetch_request::FetchTopic;
+use ringlog_base::types::{ErrorCode, Offset, ShardId};
+use ringlog_machines::fetch_session::{FetchContext, PartitionAnswer};
+use ringlog_machines::partition::Isolation;
 
 use super::query::{
     DeferredRange, DirectReads, DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead,
     RangeChunk, RangeQuery,
 };
 use super::watch::{Slot, Watcher};
-use crate::fetch_session::{FetchContext, PartitionAnswer};
-use crate::partition::Isolation;
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::FetchTopic;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::items::{
     DivergingEpoch, FetchItem, FetchLimits, RangeItem, RangeRead, RecordsRange,
 };
-use crate::types::{ErrorCode, Offset, ShardId};
 
 /// What a read of one partition gave.
 #[derive(Clone, Debug)]

@@ -4,20 +4,22 @@
 
 use std::rc::Rc;
 
-use crate::fetch_session::{
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::protocol::messages::fetch_request::FetchTopic;
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::fetch_session::{
     FINAL_EPOCH, FetchContext, FetchSession, INITIAL_EPOCH, PartitionAnswer,
 };
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::FetchTopic;
+
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::KafkaErrorCode;
 
 impl Shard {
     /// Begins a Fetch request, see [`SessionCache::begin_request`]. A request without a session
     /// costs nothing.
     ///
-    /// [`SessionCache::begin_request`]: crate::fetch_session::SessionCache::begin_request
+    /// [`SessionCache::begin_request`]:
+    /// ringlog_machines::fetch_session::SessionCache::begin_request
     pub(crate) async fn begin_fetch_request(
         &self,
         is_follower: bool,

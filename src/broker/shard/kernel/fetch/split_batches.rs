@@ -4,10 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{Offset, TopicIdPartition};
+use ringlog_storage::log::{COLD_READ_SIZE, ReadBatches, ReadSource};
+
 use super::query::DeferredRange;
-use crate::log::{COLD_READ_SIZE, ReadBatches, ReadSource};
 use crate::shard::kernel::core::Core;
-use crate::types::{Offset, TopicIdPartition};
 
 /// A shard keeps this many bytes, or one larger batch. Further batches are read for each chunk.
 const SIZE_MAX: usize = 16 << 20;

@@ -4,18 +4,19 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringlog_base::metrics::{ShardCounter, ShardGauge, ShardMetrics};
+use ringlog_base::types::{Lease, Monotonic, ShardId};
+use ringlog_machines::fetch_session::SessionCache;
+use ringlog_runtime::io::{Notify, Reactor};
+
 use super::partition_reads;
 use super::query::{FetchQuery, PartitionRead};
 use super::split_batches::SplitBatches;
 use super::subscription::Subscriptions;
 use super::watch::Watcher;
-use crate::fetch_session::SessionCache;
-use crate::io::{Notify, Reactor};
-use crate::metrics::{ShardCounter, ShardGauge, ShardMetrics};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::gauges::gauge;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{Lease, Monotonic, ShardId};
 
 /// Sessions that each shard reserves for followers.
 const FOLLOWER_SESSION_COUNT_MAX: usize = 256;

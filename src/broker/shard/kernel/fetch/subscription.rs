@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{
+    KafkaErrorCode, LeaderEpoch, Monotonic, Offset, ShardId, TopicId, TopicIdPartition,
+};
+use ringlog_machines::metadata::MetadataImage;
+
 use super::delivery::{self, DELIVERED_SIZE_MAX, Delivery};
 use super::query::{FetchQuery, FetchReader, PartitionQuery, PartitionRead};
 use super::watch::{Mark, Slot, Watcher};
-use crate::metadata::MetadataImage;
-use crate::metrics::ShardCounter;
 use crate::shard::kernel::core::Shard;
-use crate::types::{
-    KafkaErrorCode, LeaderEpoch, Monotonic, Offset, ShardId, TopicId, TopicIdPartition,
-};
 
 /// Bytes of all subscriptions that a shard keeps between requests.
 const KEPT_SIZE_MAX: usize = 16 << 20;

@@ -9,12 +9,13 @@
 use std::cell::{Cell, RefCell};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use ringlog_base::types::{Offset, ShardId};
+use ringlog_runtime::io::Notify;
+use ringlog_storage::log::Log;
+
 use super::delivery::Delivery;
-use crate::io::Notify;
-use crate::log::Log;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{Offset, ShardId};
 
 /// Abandoned watches are removed when a replica has this many more than twice its live ones.
 const ABANDONED_COUNT_MAX: usize = 4;

@@ -3,15 +3,16 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::controller::{
+use ringlog_base::types::{KafkaErrorCode, ShardId, TopicId};
+use ringlog_control::controller::{
     AlterConfigs, ClusterReply, ClusterRequest, ConfigAlteration, ControllerRequest,
     ControllerResponse, CreatePartitions, CreateTopics, DeleteTopics, PartitionCreation,
     TopicCreation, TopicDeletion,
 };
-use crate::io::OneshotReceiver;
-use crate::metadata::{MetadataDelta, MetadataImage};
+use ringlog_machines::metadata::{MetadataDelta, MetadataImage};
+use ringlog_runtime::io::OneshotReceiver;
+
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{KafkaErrorCode, ShardId, TopicId};
 
 pub(in crate::shard) type Decided = Result<ClusterReply, KafkaErrorCode>;
 

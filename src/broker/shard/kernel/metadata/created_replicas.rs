@@ -21,13 +21,14 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use ringlog_base::types::{ShardId, TopicId, TopicIdPartition};
+use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataImage};
+use ringlog_runtime::io::OpenOptions;
+use ringlog_storage::log::{LogDirectory, LogError};
+
 use super::replica_list::{self, Creation, ReplicaList};
-use crate::io::OpenOptions;
-use crate::log::{LogDirectory, LogError};
-use crate::metadata::{CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataImage};
 use crate::shard::kernel::calls::{ShardMoves, command};
 use crate::shard::kernel::core::Core;
-use crate::types::{ShardId, TopicId, TopicIdPartition};
 
 /// In the first log directory.
 const FILE: &str = "ringlog-partitions";

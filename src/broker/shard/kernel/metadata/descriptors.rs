@@ -1,8 +1,9 @@
 //! Partitions leave descriptors to others: a log that cannot open its next segment is a log
 //! directory that has failed, and a broker that nobody can connect to deletes no topics.
 
-use crate::io::{Descriptors, Reactor};
-use crate::metadata::MetadataImage;
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_runtime::io::{Descriptors, Reactor};
+
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 

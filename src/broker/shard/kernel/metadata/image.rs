@@ -9,22 +9,23 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::types::{DirectoryId, ShardId, TopicId, TopicIdPartition, TopicPartition};
+use ringlog_control::controller::LogsAhead;
+use ringlog_machines::metadata::{
+    ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, TopicImage, is_internal_topic,
+};
+use ringlog_runtime::io::Task;
+use ringlog_settings::config::{AckClass, BrokerConfig, Overrides, TopicSettings};
+use ringlog_storage::log::{LogConfig, LogError};
+
 use super::log_work::{self, Removal, briefly};
 use super::opening::all_opened;
 use super::partition_file::is_of_another;
 use super::state::ResolvedTopic;
-use crate::config::{AckClass, BrokerConfig, Overrides, TopicSettings};
-use crate::controller::LogsAhead;
-use crate::io::Task;
-use crate::log::{LogConfig, LogError};
-use crate::metadata::{
-    ConfigResource, ConfigResourceType, MetadataDelta, MetadataImage, TopicImage, is_internal_topic,
-};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::replicas::produce::retire;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{DirectoryId, ShardId, TopicId, TopicIdPartition, TopicPartition};
 
 /// What happens to the directory of a partition that leaves this node.
 #[derive(Clone, Copy, PartialEq, Eq)]

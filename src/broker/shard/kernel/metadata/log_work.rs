@@ -12,10 +12,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::types::{TopicId, TopicIdPartition, TopicPartition};
+use ringlog_machines::metadata::TopicImage;
 
-use crate::metadata::TopicImage;
 use crate::shard::kernel::core::Core;
-use crate::types::{TopicId, TopicIdPartition, TopicPartition};
 
 /// How long a change waits for its logs if other changes wait too, and if none does.
 const WAIT_MIN: Duration = Duration::from_millis(250);

@@ -5,25 +5,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::image::log_config;
-use super::log_work;
-use crate::config::TopicSettings;
-use crate::controller::ReplicaFault;
-use crate::io::{Notify, Permit, Semaphore, Task};
-use crate::log::{
+use ringlog_base::metrics::BackgroundWork;
+use ringlog_base::types::{DirectoryId, TopicIdPartition, TopicPartition};
+use ringlog_control::controller::ReplicaFault;
+use ringlog_machines::metadata::{MetadataImage, is_internal_topic};
+use ringlog_machines::partition::Event;
+use ringlog_runtime::io::{Notify, Permit, Semaphore, Task};
+use ringlog_settings::config::TopicSettings;
+use ringlog_storage::log::{
     CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OnProgress, OpenError,
     OpenLog, RecoveryReport,
 };
-use crate::log_state::ProducerReset;
-use crate::metadata::{MetadataImage, is_internal_topic};
-use crate::metrics::BackgroundWork;
-use crate::partition::Event;
+use ringlog_storage::log_state::ProducerReset;
+
+use super::image::log_config;
+use super::log_work;
 use crate::shard::kernel::broken_promise::{self, BrokenPromise};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::directories::with_remedy;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{DirectoryId, TopicIdPartition, TopicPartition};
 
 /// Logs that one shard opens, and so recovers, at the same time.
 const LOGS_OPENING_MAX: usize = 32;

@@ -7,10 +7,11 @@
 use std::cell::RefCell;
 use std::ops::Range;
 
-use crate::controller::{ControllerRequest, ControllerResponse};
-use crate::io::{OneshotSender, oneshot};
+use ringlog_base::types::{KafkaErrorCode, ProducerId};
+use ringlog_control::controller::{ControllerRequest, ControllerResponse};
+use ringlog_runtime::io::{OneshotSender, oneshot};
+
 use crate::shard::kernel::core::Shard;
-use crate::types::{KafkaErrorCode, ProducerId};
 
 /// The ids that a shard has left, and who waits for more.
 ///

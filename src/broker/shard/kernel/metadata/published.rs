@@ -2,10 +2,11 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig};
+
 use super::created_replicas::CreatedReplicas;
 use super::log_work::LogWork;
-use crate::config::{BrokerConfig, DynamicBrokerConfig};
-use crate::metadata::MetadataImage;
 
 /// What clients are told, the same on all shards at every moment: else a client that asks two
 /// shards would see a change go back. A shard has a new image a little earlier: once it is here,

@@ -8,12 +8,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::types::{DirectoryId, TopicIdPartition, TopicPartition};
+use ringlog_machines::metadata::{MetadataDelta, MetadataImage};
+use ringlog_runtime::io::Task;
+
 use super::image::Disposal;
 use super::log_work::Removal;
-use crate::io::Task;
-use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::shard::kernel::core::Core;
-use crate::types::{DirectoryId, TopicIdPartition, TopicPartition};
 
 impl Core {
     /// Starts to delete the replicas that the shard's image assigns to this node and `next` does

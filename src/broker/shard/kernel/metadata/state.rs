@@ -4,15 +4,16 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ringlog_base::types::{DirectoryId, LeaderEpoch, NodeId, TopicId, TopicIdPartition};
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_runtime::io::Semaphore;
+use ringlog_settings::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig, TopicSettings};
+
 use super::opening::Opening;
 use super::producer_ids::ProducerIds;
 use super::published::Published;
-use crate::config::{BrokerConfig, DynamicBrokerConfig, TopicConfig, TopicSettings};
-use crate::io::Semaphore;
-use crate::metadata::MetadataImage;
 use crate::shard::kernel::broken_promise::BrokenPromise;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{DirectoryId, LeaderEpoch, NodeId, TopicId, TopicIdPartition};
 
 pub(in crate::shard) struct MetadataState {
     /// Shared by all shards.

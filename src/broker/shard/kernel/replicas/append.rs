@@ -4,16 +4,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchHeader, HEAD_SIZE, ValidatedBatch};
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
+use ringlog_machines::partition::Acks;
+use ringlog_storage::log::{AppendPlan, BorrowedBatch, Log};
+use ringlog_storage::log_state::TransactionStatus;
 
 use super::replica::{ProduceResult, Replica};
-use crate::batch::{BatchHeader, HEAD_SIZE, ValidatedBatch};
-use crate::log::{AppendPlan, BorrowedBatch, Log};
-use crate::log_state::TransactionStatus;
-use crate::metrics::ShardCounter;
-use crate::partition::Acks;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::hanging_disk::HANGS_AFTER;
-use crate::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
 
 /// Says that nothing was stored, which REQUEST_TIMED_OUT does not: after a timeout, librdkafka
 /// treats an out-of-order error for the next batch as fatal.

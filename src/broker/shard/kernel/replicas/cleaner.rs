@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::metrics::{ShardCounter, ShardGauge};
+use ringlog_base::types::{Monotonic, TopicId, TopicIdPartition};
+use ringlog_machines::partition::Isolation;
+use ringlog_runtime::io::Notify;
+use ringlog_settings::config::{CleanerConfig, CompactionConfig, Settings};
+use ringlog_storage::log::{CleanReport, CleanRequest, CleanerResources, LogDirectory, LogError};
+
 use super::replica::Replica;
-use crate::config::{CleanerConfig, CompactionConfig, Settings};
-use crate::io::Notify;
-use crate::log::{CleanReport, CleanRequest, CleanerResources, LogDirectory, LogError};
-use crate::metrics::{ShardCounter, ShardGauge};
-use crate::partition::Isolation;
 use crate::shard::kernel::core::Core;
-use crate::types::{Monotonic, TopicId, TopicIdPartition};
 
 /// The wait after a partition's first failure. It doubles with each further one, up to the maximum.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);

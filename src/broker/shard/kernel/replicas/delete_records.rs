@@ -5,13 +5,14 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, Offset};
+
 use super::replica::Replica;
 use crate::shard::kernel::broken_promise::BrokenPromise;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::items::DeleteRecordsItem;
-use crate::types::{KafkaErrorCode, Offset};
 
 /// Kafka's default `request.timeout.ms`.
 pub(in crate::shard) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,12 +5,13 @@ use std::future::Future;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::log_state::ProducerEntry;
-use crate::protocol::RemoteLog;
+use ringlog_base::protocol::RemoteLog;
+use ringlog_base::types::{KafkaErrorCode, Offset, TopicIdPartition, TopicPartition};
+use ringlog_storage::log_state::ProducerEntry;
+
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::directories::LogDirState;
-use crate::types::{KafkaErrorCode, Offset, TopicIdPartition, TopicPartition};
 
 /// A log and what it takes.
 #[derive(Clone, PartialEq, Eq, Debug)]

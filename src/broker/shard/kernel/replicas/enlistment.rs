@@ -3,12 +3,13 @@
 
 use std::rc::Rc;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{KafkaErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
+use ringlog_machines::partition::{Admission, TransactionGate, Verdict};
+use ringlog_storage::log_state::TransactionStatus;
+
 use super::replica::Replica;
-use crate::log_state::TransactionStatus;
-use crate::partition::{Admission, TransactionGate, Verdict};
-use crate::protocol::StrBytes;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{KafkaErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
 
 pub(super) type Gate = TransactionGate<Box<dyn TransactionalWrite>>;
 

@@ -1,10 +1,11 @@
 //! Measures how long a follower takes to store fetched records, for the profile.
 
+use ringlog_base::metrics::RequestStage;
+use ringlog_base::types::{LeaderEpoch, Monotonic, Offset};
+use ringlog_settings::config::AckClass;
+
 use super::replica::Replica;
-use crate::config::AckClass;
-use crate::metrics::RequestStage;
 use crate::shard::kernel::core::Core;
-use crate::types::{LeaderEpoch, Monotonic, Offset};
 
 /// Records that are appended and not yet stored. A follower measures one such write at a time.
 #[derive(Clone, Copy)]

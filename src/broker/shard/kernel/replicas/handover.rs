@@ -13,19 +13,20 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
+use ringlog_base::protocol::to_uuid;
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use ringlog_clients::client::Connection;
+use ringlog_machines::partition::Uncommitted;
+use ringlog_runtime::io::Reactor;
+
 use super::append::Completion;
 use super::replica::{ProduceResult, Replica};
-use crate::batch::BatchHeader;
-use crate::client::Connection;
-use crate::io::Reactor;
-use crate::partition::Uncommitted;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::to_uuid;
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::links::{LinkCall, Links};
-use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// By default, a silent follower that holds back the new leader is fenced within this time.
 pub(super) const HANDOVER_TIME_MAX: Duration = Duration::from_secs(10);

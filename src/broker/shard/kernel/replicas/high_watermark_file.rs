@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::log::ReplicationOffsets;
+use ringlog_storage::log::ReplicationOffsets;
+
 use crate::shard::kernel::core::Core;
 
 /// Whether each shard's high watermarks have changed since a write. Reading them wakes no shard.

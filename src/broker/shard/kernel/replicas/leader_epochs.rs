@@ -3,10 +3,11 @@
 use std::future::Future;
 use std::rc::Rc;
 
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset};
+
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::items::EpochEndItem;
-use crate::types::{KafkaErrorCode, LeaderEpoch, Offset};
 
 /// The largest epoch of a log that is not above the one that was asked for, and where it ended;
 /// `None` when the log knows of no such.

@@ -4,15 +4,16 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::log::{Log, TimestampOffset};
-use crate::partition::{OffsetPlan, OffsetSpec};
+use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp};
+use ringlog_machines::partition::{OffsetPlan, OffsetSpec};
+use ringlog_storage::log::{Log, TimestampOffset};
+
 use crate::shard::kernel::broken_promise::BrokenPromise;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::kernel::history::HistoryOffset;
 use crate::shard::kernel::items::{ListOffsetsItem, OffsetResult};
-use crate::types::{KafkaErrorCode, Offset, Timestamp};
 
 /// A lookup of one partition. The public [`OffsetSpec`] cannot gain a variant for KIP-1023.
 #[derive(Clone, Debug)]

@@ -5,14 +5,15 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::types::{KafkaErrorCode, Monotonic, ProducerId, TopicIdPartition};
+use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
+use ringlog_storage::log_state::TransactionStatus;
+
 use super::append::{Append, Completion, Origin};
 use super::replica::{ProduceResult, Replica};
-use crate::batch::TransactionMarker;
-use crate::log_state::TransactionStatus;
-use crate::metadata::GROUP_METADATA_TOPIC;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{KafkaErrorCode, Monotonic, ProducerId, TopicIdPartition};
 
 impl Shard {
     /// Appends a marker to a partition that this node leads, and resolves when the high watermark

@@ -5,13 +5,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::types::{DirectoryId, TopicIdPartition};
+use ringlog_control::controller::{ClusterReply, ClusterRequest, ControllerRequest};
+use ringlog_storage::log::{
+    COLD_READ_SIZE, Chunk, FutureLog, Log, LogDirectory, LogError, ReplicateError,
+};
 
 use super::moves::Move;
-use crate::controller::{ClusterReply, ClusterRequest, ControllerRequest};
-use crate::log::{COLD_READ_SIZE, Chunk, FutureLog, Log, LogDirectory, LogError, ReplicateError};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::replication::throttle::CopyLimit;
-use crate::types::{DirectoryId, TopicIdPartition};
 
 /// The most bytes that may be left to copy when the replica is closed.
 const BACKLOG_SIZE_MAX: u64 = 4 << 20;

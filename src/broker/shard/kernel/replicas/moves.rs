@@ -6,14 +6,15 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{DirectoryId, KafkaErrorCode, TopicIdPartition};
+use ringlog_control::controller::DirectoryMove;
+use ringlog_runtime::io::{Notify, Semaphore};
+use ringlog_storage::log::{FutureLog, Log, LogDirectory};
+
 use super::describe::LogSize;
 use super::mover;
-use crate::controller::DirectoryMove;
-use crate::io::{Notify, Semaphore};
-use crate::log::{FutureLog, Log, LogDirectory};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{DirectoryId, KafkaErrorCode, TopicIdPartition};
 
 /// Moves of one shard that copy at the same time. The others wait with an empty copy.
 const COPYING_COUNT_MAX: usize = 4;

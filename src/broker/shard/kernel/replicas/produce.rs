@@ -8,18 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::metrics::{RequestStage, StageClock};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, ShardId};
+use ringlog_machines::partition::{Acks, Event};
+use ringlog_storage::log::COPIED_BODY_SIZE_MAX;
 
 use super::append::{Append, BatchRef, Completion, Origin};
 use super::enlistment::Transaction;
 use super::produce_entry::{EntryState, ProduceEntries, ProduceEntry};
 use super::replica::{ProduceResult, Replica};
 use super::transactional_batch::TransactionalBatch;
-use crate::log::COPIED_BODY_SIZE_MAX;
-use crate::metrics::{RequestStage, StageClock};
-use crate::partition::{Acks, Event};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, ShardId};
 
 /// A request waits at least so long for its leader's own disk, whatever its timeout: Kafka's
 /// timeout is for the other replicas, and what the leader's flush takes is not counted there.

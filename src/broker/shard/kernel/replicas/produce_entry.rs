@@ -6,12 +6,12 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchHeader, ValidatedBatch};
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 
 use super::append::BatchRef;
 use super::replica::ProduceResult;
-use crate::batch::{BatchHeader, ValidatedBatch};
 use crate::shard::kernel::items::ProduceItem;
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 /// The partitions of a request, in its order.
 pub(crate) struct ProduceEntries {

@@ -1,9 +1,10 @@
 //! The rules that a topic's settings impose on produced batches.
 
-use crate::batch::{Codec, Compression, DECOMPRESSED_SIZE_MAX, ProduceLimits};
-use crate::config::{StoredCompression, TopicConfig};
+use ringlog_base::batch::{Codec, Compression, DECOMPRESSED_SIZE_MAX, ProduceLimits};
+use ringlog_base::types::Timestamp;
+use ringlog_settings::config::{StoredCompression, TopicConfig};
+
 use crate::shard::kernel::metadata::state::TopicView;
-use crate::types::Timestamp;
 
 impl TopicView {
     pub(crate) fn produce_limits(&self, produce_version: i16, now: Timestamp) -> ProduceLimits {
@@ -14,9 +15,11 @@ impl TopicView {
             decompressed_size_max: DECOMPRESSED_SIZE_MAX,
             compression: compression(config),
             timestamp_type: match config.message_timestamp_type {
-                crate::config::TimestampType::CreateTime => crate::batch::TimestampType::CreateTime,
-                crate::config::TimestampType::LogAppendTime => {
-                    crate::batch::TimestampType::LogAppendTime
+                ringlog_settings::config::TimestampType::CreateTime => {
+                    ringlog_base::batch::TimestampType::CreateTime
+                }
+                ringlog_settings::config::TimestampType::LogAppendTime => {
+                    ringlog_base::batch::TimestampType::LogAppendTime
                 }
             },
             timestamp_before_max_ms: config.message_timestamp_before_max_ms,

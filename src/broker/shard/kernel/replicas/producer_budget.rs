@@ -9,10 +9,11 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::metrics::{ShardCounter, ShardGauge};
+use ringlog_base::metrics::{ShardCounter, ShardGauge};
+use ringlog_base::types::{Monotonic, ShardId};
+
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::gauges::gauge;
-use crate::types::{Monotonic, ShardId};
 
 /// The default budget is the shards' request memory, which follows the node's, but at least this.
 const DEFAULT_SIZE_MIN: usize = 256 << 20;

@@ -4,8 +4,9 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::metrics::ShardCounter;
+
 use super::replica::Replica;
-use crate::metrics::ShardCounter;
 use crate::shard::kernel::core::Core;
 
 /// Looks at this shard's partitions every `producer.id.expiration.check.interval.ms`, until the

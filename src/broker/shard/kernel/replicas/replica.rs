@@ -6,22 +6,25 @@ use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use ringlog_base::batch::{BatchHeader, Producer, TimestampType};
+use ringlog_base::metrics::{ShardCounter, TrafficCounter};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition, prefetch};
+use ringlog_machines::metadata::PartitionImage;
+pub(crate) use ringlog_machines::partition::ProduceResult;
+use ringlog_machines::partition::{
+    Acks, BatchSummary, Event, Isolation, Leader, LeaderEffect, LeaderPolicy, Progress, Ticket,
+};
+use ringlog_runtime::io::Notify;
+use ringlog_settings::config::{AckClass, TopicSettings};
+use ringlog_storage::log::{Log, LogError, LogProgress};
+use ringlog_storage::log_state::{LogState, ProducerBatch};
+
 use super::append::{Append, BatchRef, Completion, Origin};
 use super::enlistment::Gate;
 use super::follower_write::FollowerWrite;
 use super::refused_producers::RefusedProducers;
 use super::role::Role;
 use super::tickets::Tickets;
-use crate::batch::{BatchHeader, Producer, TimestampType};
-use crate::config::{AckClass, TopicSettings};
-use crate::io::Notify;
-use crate::log::{Log, LogError, LogProgress};
-use crate::log_state::{LogState, ProducerBatch};
-use crate::metadata::PartitionImage;
-use crate::metrics::{ShardCounter, TrafficCounter};
-use crate::partition::{
-    Acks, BatchSummary, Event, Isolation, Leader, LeaderEffect, LeaderPolicy, Progress, Ticket,
-};
 use crate::shard::kernel::broken_promise;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::fetch::delivery::FetchedDeliveries;
@@ -32,9 +35,6 @@ use crate::shard::kernel::history::History;
 use crate::shard::kernel::items::DivergingEpoch;
 use crate::shard::kernel::replication::push::follower::IncomingLane;
 use crate::shard::kernel::replication::push::sender::OutgoingLanes;
-use crate::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition, prefetch};
-
-pub(crate) use crate::partition::ProduceResult;
 
 /// The recipient of a waiting batch's result.
 pub(super) struct Recipient {

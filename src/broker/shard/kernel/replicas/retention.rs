@@ -3,9 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_runtime::io::{Reactor, Semaphore};
+use ringlog_storage::log::LogError;
+
 use super::replica::Replica;
-use crate::io::{Reactor, Semaphore};
-use crate::log::LogError;
 use crate::shard::kernel::calls::ShardMoves;
 use crate::shard::kernel::core::Core;
 

@@ -7,15 +7,18 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId, Offset, TopicIdPartition};
+use ringlog_machines::metadata::{MetadataImage, PartitionImage};
+use ringlog_machines::partition::{
+    Assignment, Event, Follower, FollowerFetch, Leader, LeaderPolicy,
+};
+use ringlog_settings::config::{AckClass, Throttled, TopicSettings};
+use ringlog_storage::log::Log;
+
 use super::replica::{Replica, ends};
-use crate::config::{AckClass, Throttled, TopicSettings};
-use crate::log::Log;
-use crate::metadata::{MetadataImage, PartitionImage};
-use crate::metrics::ShardCounter;
-use crate::partition::{Assignment, Event, Follower, FollowerFetch, Leader, LeaderPolicy};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::BrokenReplication;
-use crate::types::{LeaderEpoch, Monotonic, NodeId, Offset, TopicIdPartition};
 
 pub(in crate::shard) struct Role {
     /// `None` while the replica leads, which it always does on a single node.

@@ -9,10 +9,11 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{Monotonic, Offset, TopicIdPartition};
+
 use super::replica::Replica;
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{Monotonic, Offset, TopicIdPartition};
 
 /// While requests wait for memory, a disk counts as hung after this time without progress.
 const HANGS_UNDER_PRESSURE_AFTER: Duration = Duration::from_secs(1);

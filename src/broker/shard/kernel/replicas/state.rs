@@ -5,16 +5,17 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::{Arc, PoisonError, RwLock};
 
+use ringlog_base::metrics::{Baseline, Traffic};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
+use ringlog_machines::partition::LeaderEffect;
+use ringlog_runtime::io::Notify;
+
 use super::handover::Handovers;
 use super::moves::Moves;
 use super::partition_map::PartitionMap;
 use super::producer_budget::{ProducerBudget, ProducerUsage};
 use super::replica::Replica;
-use crate::io::Notify;
-use crate::metrics::{Baseline, Traffic};
-use crate::partition::LeaderEffect;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
 
 /// The offline partitions of all shards, because any shard responds to Metadata requests.
 pub(in crate::shard) type OfflinePartitions = Arc<RwLock<BTreeSet<TopicIdPartition>>>;

@@ -4,15 +4,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringlog_base::types::{KafkaErrorCode, ProducerEpoch, ProducerId};
+use ringlog_storage::log_state::TransactionStatus;
 
 use super::append::{Completion, Origin};
 use super::enlistment::{Transaction, TransactionalWrite};
 use super::produce::{OWN_DISK_TIME_MIN, ProduceCall};
 use super::produce_entry::ProduceBatch;
 use super::replica::{ProduceResult, Replica};
-use crate::log_state::TransactionStatus;
 use crate::shard::kernel::core::Core;
-use crate::types::{KafkaErrorCode, ProducerEpoch, ProducerId};
 
 pub(super) struct TransactionalBatch {
     pub(super) transaction: Arc<Transaction>,

@@ -3,7 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::log::{LogError, VerifyPace};
+use ringlog_storage::log::{LogError, VerifyPace};
+
 use crate::shard::kernel::core::Core;
 
 /// The first pass begins no later than this after the start: a broker that has just come up has

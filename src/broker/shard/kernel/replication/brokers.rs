@@ -11,14 +11,14 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::types::{NodeId, ShardId};
+use ringlog_clients::client::Connection;
+use ringlog_runtime::io::Notify;
 
 use super::fetcher::{self, backoff};
 use super::push::sender;
 use super::standing::StandingConnection;
-use crate::client::Connection;
-use crate::io::Notify;
 use crate::shard::kernel::core::Core;
-use crate::types::{NodeId, ShardId};
 
 /// Pings also keep the state of firewalls and address translators alive.
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(60);

@@ -1,9 +1,10 @@
 //! A shard's part in the node's health checks: it reports on its replicas, and follows what shard 0
 //! concludes from all reports.
 
+use ringlog_base::types::{DirectoryId, NodeId, TopicIdPartition};
+
 use super::brokers::SilentBroker;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{DirectoryId, NodeId, TopicIdPartition};
 
 /// What shard 0 has concluded about the node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -6,9 +6,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::controller::ClusterRequest;
+use ringlog_base::types::{DirectoryId, TopicIdPartition};
+use ringlog_control::controller::ClusterRequest;
+
 use crate::shard::kernel::core::Core;
-use crate::types::{DirectoryId, TopicIdPartition};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const REPLICAS_PER_REQUEST_MAX: usize = 5000;

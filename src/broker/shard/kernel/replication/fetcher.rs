@@ -10,25 +10,25 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::protocol::messages::fetch_request::ReplicaState;
+use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
+use ringlog_base::protocol::{Api, from_uuid};
+use ringlog_base::types::{
+    KafkaErrorCode, Monotonic, MoveReason, NodeId, Offset, RecentBytes, TopicIdPartition,
+};
+use ringlog_clients::client::replica_session::{Position, Session};
+use ringlog_clients::client::{ClientError, Connection};
+use ringlog_machines::partition::JOIN_TIME_MAX;
+use ringlog_runtime::io::Notify;
 
 use super::brokers::Broker;
 use super::response::{self, Fetched};
 use super::standing::StandingConnection;
 use super::state::BrokenReplication;
 use super::throttle::{CopyLimit, Reservation};
-use crate::client::replica_session::{Position, Session};
-use crate::client::{ClientError, Connection};
-use crate::io::Notify;
-use crate::partition::JOIN_TIME_MAX;
-use crate::protocol::messages::fetch_request::ReplicaState;
-use crate::protocol::messages::{FetchRequest, FetchResponse};
-use crate::protocol::{Api, from_uuid};
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{
-    KafkaErrorCode, Monotonic, MoveReason, NodeId, Offset, RecentBytes, TopicIdPartition,
-};
 
 /// The first version of Fetch with the follower's broker epoch, and the last that followers use.
 const FETCH_VERSION_MIN: i16 = 15;

@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::controller::{ClusterRequest, IsrChange};
-use crate::io::Notify;
+use ringlog_base::types::TopicIdPartition;
+use ringlog_control::controller::{ClusterRequest, IsrChange};
+use ringlog_runtime::io::Notify;
+
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::TopicIdPartition;
 
 const CHANGES_PER_REQUEST_MAX: usize = 5000;
 

@@ -2,10 +2,11 @@
 
 use std::rc::Rc;
 
-use crate::config::TopicSettings;
+use ringlog_base::types::TopicIdPartition;
+use ringlog_settings::config::TopicSettings;
+
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::TopicIdPartition;
 
 impl Core {
     /// Gives one replica its role, and loads its coordinator if it has become a leader.

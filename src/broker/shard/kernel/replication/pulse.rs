@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use crate::io::{Notified, Notify};
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::{Notified, Notify};
+
 use crate::shard::kernel::core::Core;
-use crate::types::Monotonic;
 
 /// The longest time between two health checks of a shard, unless shard 0 has stalled.
 pub(in crate::shard) const PULSE_INTERVAL_MAX: Duration = Duration::from_secs(1);

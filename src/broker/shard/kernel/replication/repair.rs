@@ -11,13 +11,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::controller::{ClusterReply, ClusterRequest, ReplicaFault};
-use crate::io::{Notify, Semaphore};
-use crate::log::{LogDirectory, RecoveryReport};
-use crate::metadata::MetadataImage;
+use ringlog_base::types::{TopicIdPartition, TopicPartition};
+use ringlog_control::controller::{ClusterReply, ClusterRequest, ReplicaFault};
+use ringlog_machines::metadata::MetadataImage;
+use ringlog_runtime::io::{Notify, Semaphore};
+use ringlog_storage::log::{LogDirectory, RecoveryReport};
+
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{TopicIdPartition, TopicPartition};
 
 const FAULTS_PER_REQUEST_MAX: usize = 5000;
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);

@@ -5,19 +5,19 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 
 use bytes::Bytes;
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::protocol::messages::fetch_response::PartitionData;
+use ringlog_base::protocol::replication_stream::PushedOffsets;
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset};
+use ringlog_clients::client::replica_session::Position;
+use ringlog_machines::partition::truncation_point;
+use ringlog_storage::log::{LogError, ReplicateError};
+use ringlog_storage::log_state::ProducerState;
 
 use super::fetcher::Followed;
-use crate::batch::BatchHeader;
-use crate::client::replica_session::Position;
-use crate::log::{LogError, ReplicateError};
-use crate::log_state::ProducerState;
-use crate::metrics::ShardCounter;
-use crate::partition::truncation_point;
-use crate::protocol::messages::fetch_response::PartitionData;
-use crate::protocol::replication_stream::PushedOffsets;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::types::{KafkaErrorCode, LeaderEpoch, Offset};
 
 /// Why a follower did not apply its part of a response. It fetches again after a pause.
 #[derive(Debug, thiserror::Error)]

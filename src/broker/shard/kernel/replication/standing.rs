@@ -6,13 +6,13 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::protocol::messages::ApiVersionsRequest;
+use ringlog_base::types::{Monotonic, NodeId};
+use ringlog_clients::client::{ClientError, Connection};
 
 use super::pulse::{self, PULSE_INTERVAL_MAX, Schedule};
-use crate::client::{ClientError, Connection};
-use crate::protocol::messages::ApiVersionsRequest;
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Core;
-use crate::types::{Monotonic, NodeId};
 
 /// Pings at this interval or a longer one may be late, so they need no timer.
 const RARE_PING_INTERVAL_MIN: Duration = PULSE_INTERVAL_MAX.saturating_mul(10);

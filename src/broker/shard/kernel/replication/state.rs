@@ -5,6 +5,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::metrics::{ShardGauge, ShardMetrics};
+use ringlog_base::types::{NodeId, ShardId};
+use ringlog_runtime::io::Notify;
+use ringlog_settings::config::{BrokerConfig, ClusterConfig, ReplicationRates};
 
 use super::brokers::{self, Brokers, PeerAddresses};
 use super::condition::NodeCondition;
@@ -18,12 +22,8 @@ use super::push::window::WindowPool;
 use super::repair::{self, Repairs};
 use super::status::RecordedEnds;
 use super::throttle::Throttles;
-use crate::config::{BrokerConfig, ClusterConfig, ReplicationRates};
-use crate::io::Notify;
-use crate::metrics::{ShardGauge, ShardMetrics};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::gauges::gauge;
-use crate::types::{NodeId, ShardId};
 
 /// The longest pause between two checks of followers' lag and of logs' faults, on a shard
 /// with appends.

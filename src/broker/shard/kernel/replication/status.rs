@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::controller::{LogEndReport, LogEvidence};
-use crate::metadata::MetadataImage;
+use ringlog_base::types::{NodeId, Offset, TopicIdPartition};
+use ringlog_control::controller::{LogEndReport, LogEvidence};
+use ringlog_machines::metadata::MetadataImage;
+
 use crate::shard::kernel::core::{Core, Shard};
-use crate::types::{NodeId, Offset, TopicIdPartition};
 
 /// The state of one open replica.
 pub(crate) struct ReplicaStatus {

@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+
 use super::pace::Pace;
-use crate::types::Monotonic;
 
 /// One transfer is limited to a second's bytes divided by this, so that the rate is even.
 const TRANSFERS_PER_SECOND: u64 = 4;

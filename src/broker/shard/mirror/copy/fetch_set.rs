@@ -6,12 +6,13 @@ use std::mem::take;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::types::{LeaderEpoch, Monotonic, TopicIdPartition};
+use ringlog_clients::client::replica_session::{Position, Session};
+
 use super::link::RESPONSE_SIZE_MAX;
 use super::partition::PartitionCopy;
-use crate::client::replica_session::{Position, Session};
-use crate::protocol::messages::FetchRequest;
 use crate::shard::kernel::core::Core;
-use crate::types::{LeaderEpoch, Monotonic, TopicIdPartition};
 
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 

@@ -5,20 +5,24 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::fetch_response::PartitionData;
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::{
+    FetchRequest, FetchResponse, ListOffsetsRequest, TopicName,
+};
+use ringlog_base::protocol::{Api, StrBytes, from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Timestamp, TopicId, TopicIdPartition};
+use ringlog_clients::client::replica_session::{Position, Session};
+use ringlog_clients::client::{BrokerAddress, Client, Connection};
 use uuid::Uuid;
 
 use super::fetch_set::{FetchSet, Members};
 use super::locator::Source;
 use super::partition::{PartitionCopy, Setback};
-use crate::client::replica_session::{Position, Session};
-use crate::client::{BrokerAddress, Client, Connection};
-use crate::protocol::messages::fetch_response::PartitionData;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, TopicName};
-use crate::protocol::{Api, StrBytes, from_uuid, to_uuid};
 use crate::shard::kernel::core::Core;
 use crate::shard::mirror::source::{FETCH_BY_NAME, fetch_version};
-use crate::types::{KafkaErrorCode, LeaderEpoch, Timestamp, TopicId, TopicIdPartition};
 
 /// The records in one response, unless its first batch is larger.
 pub(super) const RESPONSE_SIZE_MAX: usize = 4 << 20;

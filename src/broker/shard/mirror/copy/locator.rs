@@ -5,18 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, MirrorStop, TopicId};
+use ringlog_clients::client::{BrokerAddress, Client, ClusterView};
+use ringlog_control::controller::MirrorStep;
+use ringlog_machines::metadata::MirrorImage;
+
 use super::link::Link;
 use super::partition::{PartitionCopy, Setback};
 use super::registry::Copies;
-use crate::client::{BrokerAddress, Client, ClusterView};
-use crate::controller::MirrorStep;
-use crate::metadata::MirrorImage;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replication::throttle::Throttle;
 use crate::shard::mirror::commands::submit_mirror_step;
 use crate::shard::mirror::source::source_client;
-use crate::types::{KafkaErrorCode, LeaderEpoch, MirrorStop, TopicId};
 
 /// The shortest time between two lookups.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(100);

@@ -8,25 +8,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchHeader, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
+use ringlog_base::protocol::messages::fetch_response::PartitionData;
+use ringlog_base::types::{
+    CopyState, CopyStatus, KafkaErrorCode, LeaderEpoch, MirrorPhase, MirrorStop, Monotonic, Offset,
+    Timestamp, TopicId, TopicIdPartition, TopicPartition,
+};
+use ringlog_clients::client::{Backoff, ClientError};
+use ringlog_machines::metadata::{MetadataImage, MirrorImage, MirroredTopic};
+use ringlog_machines::partition::{CopyFault, CopyStep, GapPolicy, MirrorCursor, SourceFetch};
+use ringlog_runtime::io::Task;
+use ringlog_storage::log::ReplicateError;
 
 use super::registry::Copies;
-use crate::batch::{BatchHeader, NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
-use crate::client::{Backoff, ClientError};
-use crate::io::Task;
-use crate::log::ReplicateError;
-use crate::metadata::{MetadataImage, MirrorImage, MirroredTopic};
-use crate::partition::{CopyFault, CopyStep, GapPolicy, MirrorCursor, SourceFetch};
-use crate::protocol::messages::fetch_response::PartitionData;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::replication::BrokenReplication;
 use crate::shard::mirror::round::REPORTED_MAX;
 use crate::shard::mirror::source::SourceError;
-use crate::types::{
-    CopyState, CopyStatus, KafkaErrorCode, LeaderEpoch, MirrorPhase, MirrorStop, Monotonic, Offset,
-    Timestamp, TopicId, TopicIdPartition, TopicPartition,
-};
 
 /// A partition does not fetch while its share of these bytes awaits the high watermark.
 const UNCOMMITTED_SIZE_MAX: usize = 32 << 20;

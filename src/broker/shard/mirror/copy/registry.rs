@@ -7,15 +7,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::types::{CopyStatus, MirrorPhase, TopicIdPartition};
+use ringlog_machines::metadata::{MetadataImage, MirrorImage};
+use ringlog_runtime::io::Notify;
 
 use super::locator::Source;
 use super::partition::PartitionCopy;
-use crate::io::Notify;
-use crate::metadata::{MetadataImage, MirrorImage};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replication::throttle::Throttle;
-use crate::types::{CopyStatus, MirrorPhase, TopicIdPartition};
 
 /// A replica can also start to lead without new metadata, for example after a move.
 const REVIEW_INTERVAL: Duration = Duration::from_millis(250);

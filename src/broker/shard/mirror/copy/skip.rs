@@ -9,13 +9,14 @@
 
 use std::rc::Rc;
 
+use ringlog_base::types::{MirrorPhase, Offset, Timestamp};
+use ringlog_machines::metadata::MetadataImage;
+
 use super::partition::{PartitionCopy, Setback};
 use super::upkeep::STORE_WAIT_MAX;
-use crate::metadata::MetadataImage;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::delete_records::raise_start;
 use crate::shard::mirror::rules;
-use crate::types::{MirrorPhase, Offset, Timestamp};
 
 impl PartitionCopy {
     fn is_catching_up(&self, image: &MetadataImage) -> bool {

@@ -3,16 +3,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::{MirrorPhase, Offset, Release};
+use ringlog_machines::partition::MirrorCursor;
+use ringlog_storage::log::{LogError, ReadRequest};
+
 use super::partition::{PartitionCopy, Setback};
-use crate::batch::BatchHeader;
-use crate::log::{LogError, ReadRequest};
-use crate::partition::MirrorCursor;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::replicas::delete_records::raise_start;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::mirror::commands::stop_mirroring;
 use crate::shard::mirror::rules;
-use crate::types::{MirrorPhase, Offset, Release};
 
 /// How long a new log start waits for the object store.
 pub(super) const STORE_WAIT_MAX: Duration = Duration::from_secs(5);

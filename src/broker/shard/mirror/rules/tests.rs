@@ -1,7 +1,8 @@
+use ringlog_base::batch::{BatchIter, CrcCheck};
+use ringlog_base::types::{CopyState, TopicId};
+use ringlog_storage::log_state::ProducerBatch;
+
 use super::*;
-use crate::batch::{BatchIter, CrcCheck};
-use crate::log_state::ProducerBatch;
-use crate::types::{CopyState, TopicId};
 
 fn ends(ends: &[Offset]) -> Ends {
     let keys = (0..).map(|it| TopicPartition::new("t", it));

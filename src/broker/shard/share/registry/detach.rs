@@ -3,13 +3,14 @@
 use std::mem::take;
 use std::rc::Rc;
 
+use ringlog_base::types::{LeaderEpoch, TopicIdPartition};
+use ringlog_machines::coordinator::share::SharePartitionKey;
+use ringlog_machines::share_partition::SharePartition;
+
 use super::{Groups, Hosted, HostedState, Shares, insert, unload};
-use crate::coordinator::share::SharePartitionKey;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::share::dead_letters::WriterState;
-use crate::share_partition::SharePartition;
-use crate::types::{LeaderEpoch, TopicIdPartition};
 
 pub(in crate::shard::share) struct DetachedShares(Vec<DetachedShare>);
 

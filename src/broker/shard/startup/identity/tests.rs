@@ -1,5 +1,6 @@
+use ringlog_machines::metadata::{MetadataDelta, MetadataRecord, PartitionRecord, TopicRecord};
+
 use super::*;
-use crate::metadata::{MetadataDelta, MetadataRecord, PartitionRecord, TopicRecord};
 
 const EVENTS: TopicId = TopicId([0x5a; 16]);
 const DELETED: TopicId = TopicId([0xc3; 16]);

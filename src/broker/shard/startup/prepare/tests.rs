@@ -1,7 +1,8 @@
 //! Starts on a simulated disk.
 
+use ringlog_runtime::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
+
 use super::*;
-use crate::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
 
 const MIB: u64 = 1 << 20;
 

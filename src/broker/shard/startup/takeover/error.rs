@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use crate::log::{AdoptionError, LogError};
-use crate::metadata::kraft::NotTranslatable;
+use ringlog_machines::metadata::kraft::NotTranslatable;
+use ringlog_storage::log::{AdoptionError, LogError};
+
 use crate::shard::kernel::error::ShardError;
 
 /// Why a directory was not taken over.

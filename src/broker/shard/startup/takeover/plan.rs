@@ -5,16 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use ringlog_base::types::{Offset, TopicPartition};
+use ringlog_control::controller::bootstrap_records;
+use ringlog_machines::metadata::kraft::{KraftError, KraftImage, translate};
+use ringlog_machines::metadata::{AnyRecord, ConfigResource, MetadataImage, MetadataRecord};
+use ringlog_runtime::io::{DirEntry, Disk, IoClass, OpenOptions, Reactor};
+use ringlog_settings::config::{BrokerConfig, TopicConfig, is_tiered};
+use ringlog_storage::log::{KafkasLog, examine, extension, is_foreign_entry, parse_segment_name};
+use ringlog_storage::log_state::{MetaProperties, RecoveryCheckpoint, decode_offsets};
+
 use super::TakeOverError;
 use super::steps::{KAFKAS_META_PROPERTIES, KAFKAS_METADATA_LOG, METADATA_LOG};
-use crate::config::{BrokerConfig, TopicConfig, is_tiered};
-use crate::controller::bootstrap_records;
-use crate::io::{DirEntry, Disk, IoClass, OpenOptions, Reactor};
-use crate::log::{KafkasLog, examine, extension, is_foreign_entry, parse_segment_name};
-use crate::log_state::{MetaProperties, RecoveryCheckpoint, decode_offsets};
-use crate::metadata::kraft::{KraftError, KraftImage, translate};
-use crate::metadata::{AnyRecord, ConfigResource, MetadataImage, MetadataRecord};
-use crate::types::{Offset, TopicPartition};
 
 pub(super) const META_PROPERTIES: &str = "meta.properties";
 const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
@@ -191,7 +192,7 @@ fn check_directories(entries: &[DirEntry], image: &MetadataImage) -> Result<(), 
 /// All partitions with their topics' ids.
 fn partitions(
     image: &MetadataImage,
-) -> impl Iterator<Item = (TopicPartition, crate::types::TopicId)> {
+) -> impl Iterator<Item = (TopicPartition, ringlog_base::types::TopicId)> {
     image.topics().flat_map(|topic| {
         let indexes = (0..).take(topic.partitions.len());
         indexes.map(|index| {

@@ -3,12 +3,13 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::TakeOverError;
-use super::plan::{META_PROPERTIES, Plan, read_identity};
-use crate::io::{Disk, Reactor};
-use crate::log::{
+use ringlog_runtime::io::{Disk, Reactor};
+use ringlog_storage::log::{
     CHECKPOINT_FILE, DirectoryOptions, LogDirectory, TailBudget, adopt, move_by_entry,
 };
+
+use super::TakeOverError;
+use super::plan::{META_PROPERTIES, Plan, read_identity};
 use crate::shard::kernel::error::ShardError;
 use crate::shard::single_node::metadata_log::MetadataLog;
 

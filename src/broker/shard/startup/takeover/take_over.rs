@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
+use ringlog_runtime::io::Reactor;
+use ringlog_settings::config::BrokerConfig;
+
 use super::plan::{self, Plan};
 use super::{TakeOverError, steps, trust};
-use crate::config::BrokerConfig;
-use crate::io::Reactor;
 
 /// Takes over the directory, which the caller has locked.
 pub(in crate::shard) async fn take_over(

@@ -3,10 +3,11 @@
 
 use std::path::Path;
 
+use ringlog_runtime::io::Reactor;
+use ringlog_storage::log::{check_failed_flush, note_failed_flush};
+
 use super::TakeOverError;
 use super::steps::{ASIDE, KAFKAS_METADATA_LOG, METADATA_LOG};
-use crate::io::Reactor;
-use crate::log::{check_failed_flush, note_failed_flush};
 
 /// An attempt before this one has left no note: for the directory, or for the metadata log that it
 /// made inside of Kafka's.

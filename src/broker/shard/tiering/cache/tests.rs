@@ -1,7 +1,8 @@
 //! How shards share the memory of remote reads.
 
+use ringlog_storage::remote::Term;
+
 use super::*;
-use crate::remote::Term;
 
 const BLOCK_SIZE: usize = 4 << 20;
 const START: Monotonic = Monotonic(0);

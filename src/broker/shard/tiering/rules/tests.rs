@@ -1,5 +1,6 @@
+use ringlog_storage::remote::SegmentId;
+
 use super::*;
-use crate::remote::SegmentId;
 
 /// Segments of ten offsets and 100 bytes, all of leader epoch 1.
 fn manifest(offsets: Range<Offset>) -> Manifest {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::types::{Offset, TopicIdPartition, TopicPartition};
+use ringlog_base::types::{Offset, TopicIdPartition, TopicPartition};
 
 /// The type for acquired offsets at which the log has no record for the application.
 pub(super) const GAP: i8 = 0;

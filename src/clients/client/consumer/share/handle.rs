@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use ringlog_base::types::{Monotonic, NodeId, TopicPartition};
 
 use super::acknowledgements::{AcknowledgeType, Run};
 use super::membership;
@@ -16,7 +17,6 @@ use super::session::{Partitions, Session};
 use super::state::Shared;
 use crate::client::consumer::ConsumerError;
 use crate::client::routing::Client;
-use crate::types::{Monotonic, NodeId, TopicPartition};
 
 /// The least time between the metadata requests for partitions without a known leader.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(250);

@@ -5,15 +5,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future::or;
+use ringlog_base::protocol::from_uuid;
+use ringlog_base::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 
 use super::state::Shared;
 use crate::client::admin::topic_name;
 use crate::client::consumer::error::{AttemptError, ConsumerError};
 use crate::client::consumer::topics::INTERVAL_MIN;
 use crate::client::coordinator::Coordinator;
-use crate::protocol::from_uuid;
-use crate::protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;

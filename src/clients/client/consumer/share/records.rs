@@ -5,14 +5,15 @@ use std::fmt;
 use std::ops::Deref;
 use std::rc::Rc;
 
+use ringlog_base::batch::{CrcCheck, Decompressor};
+use ringlog_base::protocol::latest::share_fetch_response::PartitionData;
+use ringlog_base::types::{Offset, TopicIdPartition, TopicPartition};
+
 use super::acknowledgements::{AcknowledgeType, GAP, Run};
 use super::session::Session;
-use crate::batch::{CrcCheck, Decompressor};
 use crate::client::consumer::record::{ConsumerRecord, Cursor};
 use crate::client::error::CallError;
 use crate::client::fetcher::FetchedPartition;
-use crate::protocol::latest::share_fetch_response::PartitionData;
-use crate::types::{Offset, TopicIdPartition, TopicPartition};
 
 /// A record that a [`ShareConsumer`](super::ShareConsumer) holds until it is acknowledged or its
 /// lock expires. It dereferences to its [`ConsumerRecord`].
@@ -118,10 +119,11 @@ pub(super) fn extract(
 
 #[cfg(test)]
 mod tests {
+    use ringlog_base::batch::{BatchBuilder, BatchOptions};
+    use ringlog_base::protocol::latest::share_fetch_response::AcquiredRecords;
+    use ringlog_base::types::TopicId;
+
     use super::*;
-    use crate::batch::{BatchBuilder, BatchOptions};
-    use crate::protocol::latest::share_fetch_response::AcquiredRecords;
-    use crate::types::TopicId;
 
     const RELEASE: i8 = AcknowledgeType::Release as i8;
 

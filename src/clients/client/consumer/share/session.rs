@@ -4,25 +4,28 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use ringlog_base::batch::{CrcCheck, Decompressor};
+use ringlog_base::protocol::latest::share_acknowledge_request::{
+    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
+};
+use ringlog_base::protocol::latest::share_fetch_request::{
+    AcknowledgementBatch as FetchBatch, FetchPartition, FetchTopic, ForgottenTopic,
+};
+use ringlog_base::protocol::latest::{
+    ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse,
+};
+use ringlog_base::protocol::{from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, NodeId, TopicIdPartition, TopicPartition};
+use ringlog_runtime::io::Notify;
+
 use super::acknowledgements::{Acknowledgements, Run, Runs};
 use super::options::AcquireMode;
 use super::records::{ShareRecord, Source, extract};
 use super::state::Shared;
-use crate::batch::{CrcCheck, Decompressor};
 use crate::client::admin::millis;
 use crate::client::connection::Connection;
 use crate::client::consumer::error::{AttemptError, ConsumerError};
 use crate::client::error::CallError;
-use crate::io::Notify;
-use crate::protocol::latest::share_acknowledge_request::{
-    AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
-};
-use crate::protocol::latest::share_fetch_request::{
-    AcknowledgementBatch as FetchBatch, FetchPartition, FetchTopic, ForgottenTopic,
-};
-use crate::protocol::latest::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
-use crate::protocol::{from_uuid, to_uuid};
-use crate::types::{KafkaErrorCode, NodeId, TopicIdPartition, TopicPartition};
 
 const OPEN_EPOCH: i32 = 0;
 const CLOSE_EPOCH: i32 = -1;

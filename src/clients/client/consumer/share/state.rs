@@ -6,14 +6,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::GroupId;
+use ringlog_base::types::{TopicId, TopicIdPartition, TopicPartition};
+use ringlog_runtime::io::{Notify, Reactor};
+
 use super::options::ShareConsumerOptions;
 use super::records::ShareRecord;
 use crate::client::consumer::ConsumerError;
 use crate::client::routing::Client;
-use crate::io::{Notify, Reactor};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::GroupId;
-use crate::types::{TopicId, TopicIdPartition, TopicPartition};
 
 pub(super) struct Shared {
     pub(super) client: Client,

@@ -5,17 +5,20 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::compare::Chunk;
-use super::findings::{Obstacle, Reason};
-use crate::client::{Client, ClientError, Connection};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::fetch_response::PartitionData;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::{FetchRequest, ListOffsetsRequest, TopicName};
-use crate::protocol::{Api, to_uuid};
-use crate::types::{
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::protocol::messages::fetch_response::PartitionData;
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::{FetchRequest, ListOffsetsRequest, TopicName};
+use ringlog_base::protocol::{Api, to_uuid};
+use ringlog_base::types::{
     KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, TopicId,
 };
+use ringlog_clients::client::{Client, ClientError, Connection};
+
+use super::compare::Chunk;
+use super::findings::{Obstacle, Reason};
 
 /// A larger batch is still returned whole.
 const FETCH_SIZE_MAX: u64 = 1 << 20;

@@ -9,6 +9,8 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use futures_lite::future::or;
+use ringlog_base::types::TopicPartition;
+use ringlog_clients::client::{Admin, Client, ClientRole, TopicView};
 
 use super::brokers::Brokers;
 use super::findings::Status;
@@ -22,8 +24,6 @@ use crate::cli::cluster::throttles::parse_rate;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::write_json;
 use crate::cli::topic::suggestion::with_suggestion;
-use crate::client::{Admin, Client, ClientRole, TopicView};
-use crate::types::TopicPartition;
 
 /// The time between progress lines doubles from the first limit to the second.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_secs(1);

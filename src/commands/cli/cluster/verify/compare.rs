@@ -6,12 +6,13 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use super::findings::{Findings, Obstacle, Reason, RecordCopy};
-use crate::batch::{
+use ringlog_base::batch::{
     BatchError, BatchHeader, BatchIter, BatchView, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor,
     Record, RecordIter, ScanEnd,
 };
-use crate::types::{NodeId, Offset};
+use ringlog_base::types::{NodeId, Offset};
+
+use super::findings::{Findings, Obstacle, Reason, RecordCopy};
 
 /// The valid batches of one Fetch response.
 #[derive(Default)]

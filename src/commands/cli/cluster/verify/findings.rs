@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use ringlog_base::types::{LeaderEpoch, NodeId, Offset, ProducerId, Timestamp};
 use serde::Serialize;
-
-use crate::types::{LeaderEpoch, NodeId, Offset, ProducerId, Timestamp};
 
 /// The ranges that are listed for one partition. Later differences are only counted.
 pub(super) const DIFFERENCE_COUNT_MAX: usize = 100;

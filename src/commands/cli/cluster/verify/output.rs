@@ -2,6 +2,7 @@
 
 use std::io::{Result, Write};
 
+use ringlog_base::types::{Offset, Timestamp, TopicPartition, date_time_text};
 use serde_json::{Value, json};
 
 use super::findings::{Difference, Status};
@@ -10,7 +11,6 @@ use crate::cli::cluster::confirm::counted;
 use crate::cli::cluster::layout::id_list;
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::text::{or_dash, write_table};
-use crate::types::{Offset, Timestamp, TopicPartition, date_time_text};
 
 pub(super) fn to_json(key: &TopicPartition, report: &Report) -> Value {
     let findings = &report.findings;

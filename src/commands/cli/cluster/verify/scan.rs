@@ -6,14 +6,14 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::types::{Monotonic, NodeId, Offset};
+use ringlog_clients::client::{Admin, Client, PartitionView, TopicView};
 
 use super::brokers::{Bounds, Brokers, Failure, Read, Target};
 use super::compare::{Chunk, compare};
 use super::findings::{Findings, Obstacle, Reason};
-use crate::client::{Admin, Client, PartitionView, TopicView};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::TopicName;
-use crate::types::{Monotonic, NodeId, Offset};
 
 /// How long a replica that has joined the ISR can go unnoticed.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(5);

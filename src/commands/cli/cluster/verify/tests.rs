@@ -3,15 +3,16 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use super::compare::{Chunk, compare};
-use super::findings::{DIFFERENCE_COUNT_MAX, Findings, Reason, Status};
-use crate::batch::{
+use ringlog_base::batch::{
     BatchBuilder, BatchOptions, BatchView, CRC_START, Codec, DECOMPRESSED_SIZE_MAX, Decompressor,
     HEADER_SIZE, Header, Producer, RecordIter, checksum, empty_batch, write_placeholder,
     write_retained,
 };
-use crate::io::sim::Random;
-use crate::types::{NodeId, Offset};
+use ringlog_base::types::{NodeId, Offset};
+use ringlog_runtime::io::sim::Random;
+
+use super::compare::{Chunk, compare};
+use super::findings::{DIFFERENCE_COUNT_MAX, Findings, Reason, Status};
 
 const PRODUCER: Producer = Producer {
     id: 7,

@@ -5,6 +5,7 @@ use std::io::Write;
 
 use anyhow::{Result, ensure};
 use clap::{ArgGroup, Args, Subcommand};
+use ringlog_clients::client::{AclBinding, Admin, ClientRole};
 use serde_json::{Value, json};
 
 use super::selection::{Pattern, Selection, principal};
@@ -13,7 +14,6 @@ use crate::cli::client::session::{self, ServerArgs, Session};
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::prompt::ask_to_proceed;
 use crate::cli::terminal::text::{Failures, write_json, write_table};
-use crate::client::{AclBinding, Admin, ClientRole};
 
 /// The arguments of `ringlog acl`.
 #[derive(Args, Clone, Debug)]

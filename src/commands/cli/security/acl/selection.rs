@@ -5,13 +5,13 @@ use std::net::IpAddr;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Args, ValueEnum};
-
-use crate::cli::terminal::escapes::escape_control;
-use crate::client::{
+use ringlog_clients::client::{
     AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
     AclResourceType,
 };
-use crate::security::acl::AddressRange;
+use ringlog_settings::security::acl::AddressRange;
+
+use crate::cli::terminal::escapes::escape_control;
 
 const WILDCARD: &str = "*";
 

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
+use ringlog_base::types::TopicId;
+use ringlog_settings::config::{STORE_URL, StoreLocation, StoreSettings};
 
 use crate::cli::start::ConfigArgs;
 use crate::cli::topic::topic_id;
-use crate::config::{STORE_URL, StoreLocation, StoreSettings};
-use crate::types::TopicId;
 
 #[derive(Args, Clone, Debug, Default)]
 pub(in crate::cli) struct RestoreArgs {

@@ -6,6 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use ringlog_base::types::{KafkaErrorCode, Offset, TopicId};
+use ringlog_clients::client::{Admin, ClientProperties, ClientRole, ConfigTarget, OffsetLookup};
+use ringlog_settings::config::{RESTORED_FROM, StoreLocation};
+use ringlog_storage::remote::catalog::StoredTopic;
 use serde_json::json;
 
 use super::arguments::RestoreArgs;
@@ -16,10 +20,6 @@ use crate::cli::client::session::{self, Session};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::{write_json, write_table};
-use crate::client::{Admin, ClientProperties, ClientRole, ConfigTarget, OffsetLookup};
-use crate::config::{RESTORED_FROM, StoreLocation};
-use crate::remote::catalog::StoredTopic;
-use crate::types::{KafkaErrorCode, Offset, TopicId};
 
 /// How long the leaders may take to read their manifests.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);

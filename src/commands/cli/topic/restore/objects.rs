@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use ringlog_runtime::io::Reactor;
+use ringlog_settings::config::StoreSettings;
+use ringlog_storage::remote::catalog::StoredTopic;
+use ringlog_storage::remote::{PartitionKeys, RemoteError, Store, find_fault};
 
 use super::stored::with_store;
-use crate::config::StoreSettings;
-use crate::io::Reactor;
-use crate::remote::catalog::StoredTopic;
-use crate::remote::{PartitionKeys, RemoteError, Store, find_fault};
 
 /// Segments that are checked at the same time.
 const CONCURRENT_COUNT_MAX: usize = 16;

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Result, anyhow, bail, ensure};
+use ringlog_base::types::{NodeId, PartitionIndex, Timestamp, TopicId};
+use ringlog_clients::client::NewTopic;
+use ringlog_control::controller::RECORDS_PER_REQUEST_MAX;
+use ringlog_settings::config::{
+    DISABLE_COUNT, Lender, Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RestoreSource,
+    STORE_URL, Settings, StoreLocation, TopicSettings, VALUE_SIZE_MAX,
+};
+use ringlog_storage::remote::catalog::StoredTopic;
+use ringlog_storage::remote::{Limits, topic_directory};
 
 use super::arguments::RestoreArgs;
 use super::stored::offsets;
 use crate::cli::topic::parse_configs;
-use crate::client::NewTopic;
-use crate::config::{
-    DISABLE_COUNT, Lender, Overrides, REMOTE_STORAGE_ENABLE, RESTORED_FROM, RestoreSource,
-    STORE_URL, Settings, StoreLocation, TopicSettings, VALUE_SIZE_MAX,
-};
-use crate::controller::RECORDS_PER_REQUEST_MAX;
-use crate::remote::catalog::StoredTopic;
-use crate::remote::{Limits, topic_directory};
-use crate::types::{NodeId, PartitionIndex, Timestamp, TopicId};
 
 /// These name the brokers of the old cluster.
 const DROPPED_KEYS: [&str; 2] = [

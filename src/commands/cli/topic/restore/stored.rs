@@ -4,15 +4,15 @@ use std::io::Write;
 use std::ops::Range;
 
 use anyhow::{Context, Result, bail};
+use ringlog_base::types::{Offset, PartitionIndex, TopicId};
+use ringlog_runtime::io::{Reactor, preflight_client, start, store};
+use ringlog_settings::config::{StoreLocation, StoreSettings};
+use ringlog_storage::remote::catalog::{Catalog, StoredTopic, find_topics};
+use ringlog_storage::remote::{Manifest, RemoteError, Store};
 use serde_json::{Value, json};
 
 use crate::cli::client::session::reactor_options;
 use crate::cli::terminal::text::{write_json, write_table};
-use crate::config::{StoreLocation, StoreSettings};
-use crate::io::{Reactor, preflight_client, start, store};
-use crate::remote::catalog::{Catalog, StoredTopic, find_topics};
-use crate::remote::{Manifest, RemoteError, Store};
-use crate::types::{Offset, PartitionIndex, TopicId};
 
 /// Returns the store's topics, or those called `name`, in the order of their names. It needs no
 /// cluster.

@@ -1,11 +1,12 @@
 //! Tests of the plan of a restore.
 
+use ringlog_base::types::{Timestamp, TopicId};
+use ringlog_settings::config::{Overrides, RESTORED_FROM};
+use ringlog_storage::remote::catalog::StoredTopic;
+use ringlog_storage::remote::{Manifest, RemoteSegment, SegmentId, Term, TopicDescription};
+
 use super::arguments::RestoreArgs;
 use super::plan::{Brokers, Plan, check_store};
-use crate::config::{Overrides, RESTORED_FROM};
-use crate::remote::catalog::StoredTopic;
-use crate::remote::{Manifest, RemoteSegment, SegmentId, Term, TopicDescription};
-use crate::types::{Timestamp, TopicId};
 
 const DIRECTORY: &str = "t.AQEBAQEBAQEBAQEBAQEBAQ";
 const UNIQUE: TopicId = TopicId([2; 16]);

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use ringlog_base::types::{NodeId, TopicPartition};
+
 use super::leaders;
-use crate::types::{NodeId, TopicPartition};
 
 #[derive(Clone, Debug)]
 pub struct Broker {

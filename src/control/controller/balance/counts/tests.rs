@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use ringlog_base::types::{NodeId, TopicPartition};
 
 use super::{Broker, Goal, Partition, plan};
-use crate::types::{NodeId, TopicPartition};
 
 const BALANCE: Goal = Goal::Balance { factor_min: 1 };
 

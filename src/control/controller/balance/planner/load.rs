@@ -8,9 +8,10 @@
 //! The passes first keep each topic spread evenly, because topics peak at different times. They
 //! repeat without that rule if the load is still uneven.
 
+use ringlog_base::types::{MoveReason, NodeId};
+
 use super::model::{Broker, Planner, Standing};
 use super::passes::Pass;
-use crate::types::{MoveReason, NodeId};
 
 /// Bytes, and bytes per second.
 pub(crate) type Load = [f64; 2];

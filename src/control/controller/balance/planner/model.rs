@@ -4,10 +4,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
+use ringlog_base::types::{MoveReason, NodeId};
+use ringlog_settings::config::BalanceSettings;
+
 use super::load::{Load, Scale};
 use super::passes::Pass;
-use crate::config::BalanceSettings;
-use crate::types::{MoveReason, NodeId};
 
 /// The share of a disk that optional moves leave free below its limit.
 const DISK_MARGIN: f64 = 0.05;

@@ -2,9 +2,10 @@
 
 use std::cmp::Reverse;
 
+use ringlog_base::types::MoveReason;
+
 use super::load::dot;
 use super::model::{Mobility, Planner, Standing};
-use crate::types::MoveReason;
 
 /// The pairs of a partition and a broker that one step may look at.
 const STEP_WORK_MAX: usize = 4096;

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fastrand::Rng;
+use ringlog_base::types::MoveReason;
+use ringlog_settings::config::{BalanceMode, BalanceSettings};
 
 use super::*;
-use crate::config::{BalanceMode, BalanceSettings};
-use crate::types::MoveReason;
 
 const FREE: Mobility = Mobility::UpTo(MoveReason::Load);
 

@@ -5,8 +5,9 @@ mod random;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::protocol::balance::{BalanceView, WithdrawalChange};
+
 use super::*;
-use crate::protocol::balance::{BalanceView, WithdrawalChange};
 
 const SIZE: u64 = 1000;
 
@@ -482,7 +483,7 @@ fn maintenance_moves_leaders_and_suspends_the_replacement() {
 fn nothing_is_stored_before_the_upgrade_is_finalized() {
     let mut it = Loaded::new("auto", 4);
     let feature = FeatureRecord {
-        name: crate::protocol::RINGLOG_VERSION.into(),
+        name: ringlog_base::protocol::RINGLOG_VERSION.into(),
         level: 0,
     };
     let entry = encode_entry(&[AnyRecord::Base(MetadataRecord::Feature(feature))]);

@@ -1,7 +1,8 @@
 //! Decisions about mirrors.
 
+use ringlog_base::protocol::MirrorSpec;
+
 use super::*;
-use crate::protocol::MirrorSpec;
 
 const OUTDATED: Result<bool, KafkaErrorCode> = Err(KafkaErrorCode::OPERATION_NOT_ATTEMPTED);
 const INVALID: Result<bool, KafkaErrorCode> = Err(KafkaErrorCode::INVALID_REQUEST);

@@ -1,6 +1,9 @@
+use ringlog_settings::security::acl::{
+    Acl, AclFilter, AclOperation, PatternType, Permission, ResourceType,
+};
+use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
+
 use super::*;
-use crate::security::acl::{Acl, AclFilter, AclOperation, PatternType, Permission, ResourceType};
-use crate::security::scram::{ScramCredential, ScramMechanism};
 
 fn acl(name: &str) -> SecurityRecord {
     SecurityRecord::AddAcl(Acl {

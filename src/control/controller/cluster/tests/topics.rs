@@ -173,7 +173,7 @@ fn the_transaction_state_topic_fits_the_brokers_but_keeps_its_min_isr() {
         [(1, &[][..], 1, "2"), (5, &[], 3, "2"), (5, &strict, 3, "5")]
     {
         let mut cluster = Cluster::with(brokers, settings);
-        let name = crate::metadata::TRANSACTION_STATE_TOPIC.to_owned();
+        let name = ringlog_machines::metadata::TRANSACTION_STATE_TOPIC.to_owned();
         let request = ControllerRequest::AutoCreateTopics(vec![(name, TopicId([7; 16]))]);
         let reply = cluster.send(ClusterRequest::Base(request));
         let ClusterReply::Base(ControllerResponse::CreateTopics(results)) = reply else {

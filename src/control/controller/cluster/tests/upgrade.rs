@@ -1,7 +1,8 @@
 //! Finalization of an upgrade.
 
+use ringlog_base::types::Release;
+
 use super::*;
-use crate::types::Release;
 
 #[test]
 fn every_broker_voter_and_observer_must_run_this_release() {
@@ -21,10 +22,10 @@ fn a_topic_borrows_segments_only_if_every_node_runs_this_release() {
     cluster.send(ClusterRequest::Tick);
     cluster.restart(1, &[]);
     let id = TopicId([1; 16]);
-    let configs = crate::config::Overrides::from([
+    let configs = ringlog_settings::config::Overrides::from([
         ("remote.storage.enable".to_owned(), "true".to_owned()),
         (
-            crate::config::RESTORED_FROM.to_owned(),
+            ringlog_settings::config::RESTORED_FROM.to_owned(),
             format!("u.{id}:1:5:t.{id}@1"),
         ),
     ]);

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
+use ringlog_broker::server::cpu_list_text;
+
 use crate::cli::tune::command::Profile;
 use crate::cli::tune::finding::{Advice, Change, Finding};
 use crate::cli::tune::host::{CPU_DIRECTORY, Host};
 use crate::cli::tune::tree::{Tree, unexpected};
-use crate::server::cpu_list_text;
 
 const GOVERNOR: &str = "performance";
 

@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use ringlog_runtime::io::{Caveat, FileSystem, FileSystemSetup, KernelFiles, MountEntry};
+
 use crate::cli::tune::finding::{Advice, Finding};
 use crate::cli::tune::host::Host;
 use crate::cli::tune::storage::{LogDir, Mount};
 use crate::cli::tune::tree::{Tree, name_of};
-use crate::io::{Caveat, FileSystem, FileSystemSetup, KernelFiles, MountEntry};
 
 impl KernelFiles for Tree {
     fn text(&self, path: &str) -> Option<String> {

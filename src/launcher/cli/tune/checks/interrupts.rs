@@ -9,11 +9,12 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use ringlog_broker::server::cpu_list_text;
+
 use crate::cli::tune::command::Profile;
 use crate::cli::tune::finding::{Advice, Change, Finding};
 use crate::cli::tune::host::{Cpus, Device, Host};
 use crate::cli::tune::tree::Tree;
-use crate::server::cpu_list_text;
 
 /// Parts of the names of interrupts that carry no data.
 const CONTROL_NAMES: [&str; 6] = ["-config", "async", "ctrl", "misc", "mgmnt", "mbx"];

@@ -3,12 +3,13 @@
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
+use ringlog_runtime::io::{check_io_uring, locked_memory_wanted};
+use ringlog_settings::config::IoDriver;
+
 use super::setting::sysctl;
 use crate::cli::tune::finding::{Advice, Finding};
 use crate::cli::tune::host::Host;
 use crate::cli::tune::tree::{Tree, unexpected};
-use crate::config::IoDriver;
-use crate::io::{check_io_uring, locked_memory_wanted};
 
 /// Enough for 25,000 partitions and about 45,000 connections (docs/resources.md).
 const OPEN_FILES_MIN: u64 = 100_000;

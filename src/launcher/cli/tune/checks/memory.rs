@@ -2,11 +2,12 @@
 
 use std::path::Path;
 
+use ringlog_runtime::io::uses_huge_pages_of;
+
 use super::setting::{compare, sysctl_within};
 use crate::cli::tune::finding::{Advice, Finding};
 use crate::cli::tune::host::Host;
 use crate::cli::tune::tree::{Tree, unexpected};
-use crate::io::uses_huge_pages_of;
 
 const HUGE_PAGES: &str = "/sys/kernel/mm/transparent_hugepage";
 const HUGE_PAGE_MODES: [&str; 5] = ["always", "defer", "defer+madvise", "madvise", "never"];

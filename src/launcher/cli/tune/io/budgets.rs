@@ -73,8 +73,9 @@ fn of_directory(disk: &Measurement, profile: Profile, shards: u64, workers: u64)
 
 #[cfg(test)]
 mod tests {
+    use ringlog_settings::config::BrokerConfig;
+
     use super::*;
-    use crate::config::BrokerConfig;
 
     fn disk(write_mb: u64, read_mb: u64, commit_us: u64) -> Measurement {
         Measurement {

@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
+use ringlog_broker::server::CpuLayout;
+use ringlog_runtime::io::{self, ReactorOptions, StopSignal};
+use ringlog_settings::config::{BrokerConfig, Source};
 use serde_json::json;
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 
@@ -20,9 +23,6 @@ use crate::cli::terminal::signals::FirstSignal;
 use crate::cli::terminal::text::write_json;
 use crate::cli::time_options::parse_seconds;
 use crate::cli::tune::command::Profile;
-use crate::config::{BrokerConfig, Source};
-use crate::io::{self, ReactorOptions, StopSignal};
-use crate::server::CpuLayout;
 
 const SECONDS: std::ops::RangeInclusive<f64> = 0.1..=3600.0;
 const FAREWELL: &str = "ringlog: exiting immediately after a second signal\n";

@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, ensure};
+use ringlog_settings::config::{decode_properties, properties};
 
 use super::budgets::KEYS;
 use crate::cli::start::read_file;
 use crate::cli::tune::replace::replace_file;
-use crate::config::{decode_properties, properties};
 
 pub(super) const BEGIN: &str = "# BEGIN I/O budgets, replaced by `ringlog tune io --write`";
 pub(super) const END: &str = "# END I/O budgets";

@@ -9,10 +9,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use ringlog_runtime::io::{File, FileLock, IoClass, Reactor, StopSignal, WRITE_UNIT};
 use serde::Serialize;
 
 use crate::cli::disk_probe::{self, APPEND_SIZE, AppendLimits};
-use crate::io::{File, FileLock, IoClass, Reactor, StopSignal, WRITE_UNIT};
 
 /// The files that are written or read concurrently, like as many busy partitions.
 const FILE_COUNT: usize = 16;

@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::consumer_protocol::Subscription;
+use ringlog_base::protocol::messages::describe_groups_response::{
+    DescribedGroup, DescribedGroupMember,
+};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, Timestamp};
+
 use super::member::ClassicMember;
 use crate::coordinator::groups::context::Context;
 use crate::coordinator::groups::limits::STRING_SIZE;
 use crate::coordinator::groups::records::{self, Subject};
-use crate::protocol::StrBytes;
-use crate::protocol::consumer_protocol::Subscription;
-use crate::protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
-use crate::types::{KafkaErrorCode, Monotonic, Timestamp};
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(in crate::coordinator::groups) enum State {

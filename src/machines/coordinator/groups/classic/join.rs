@@ -1,16 +1,17 @@
 //! JoinGroup for a classic group.
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::join_group_response::JoinGroupResponseMember;
+use ringlog_base::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_settings::config::GroupSettings;
+
 use super::group::{ClassicGroup, State};
 use super::member::ClassicMember;
-use crate::config::GroupSettings;
 use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::limits::{PROTOCOLS_MAX, STRING_SIZE};
 use crate::coordinator::groups::request::Client;
 use crate::coordinator::machine::{Failure, Token};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
-use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
-use crate::types::KafkaErrorCode;
 
 /// From this version, a static leader that rejoins is told to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_VERSION_MIN: i16 = 9;

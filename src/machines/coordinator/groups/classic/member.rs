@@ -1,14 +1,14 @@
 //! A member of a classic group.
 
 use bytes::Bytes;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::JoinGroupRequest;
+use ringlog_base::types::Monotonic;
 
 use crate::coordinator::groups::context::own;
 use crate::coordinator::groups::limits::{MEMBER_SIZE, STRING_SIZE};
 use crate::coordinator::groups::request::Client;
 use crate::coordinator::machine::Token;
-use crate::protocol::StrBytes;
-use crate::protocol::messages::JoinGroupRequest;
-use crate::types::Monotonic;
 
 /// An assignment strategy that a member offers, with its subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]

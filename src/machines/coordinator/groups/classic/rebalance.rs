@@ -1,14 +1,14 @@
 //! The two phases of a classic rebalance.
 
 use bytes::Bytes;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
+use ringlog_base::types::KafkaErrorCode;
 
 use super::group::{ClassicGroup, InitialDelay, State};
 use super::member::ClassicMember;
 use crate::coordinator::groups::context::Context;
 use crate::coordinator::machine::{Failure, Token};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::{SyncGroupRequest, SyncGroupResponse};
-use crate::types::KafkaErrorCode;
 
 impl ClassicGroup {
     /// Starts a rebalance, or completes the current one if it waits for no more members.

@@ -1,12 +1,13 @@
 //! The sessions of classic members: heartbeats, commits, leaving and timeouts.
 
+use ringlog_base::protocol::latest::OffsetCommitRequest;
+use ringlog_base::protocol::messages::leave_group_request::MemberIdentity;
+use ringlog_base::protocol::messages::leave_group_response::MemberResponse;
+use ringlog_base::protocol::messages::{HeartbeatRequest, LeaveGroupRequest, LeaveGroupResponse};
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+
 use super::group::{ClassicGroup, State};
 use crate::coordinator::groups::context::Context;
-use crate::protocol::latest::OffsetCommitRequest;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::leave_group_response::MemberResponse;
-use crate::protocol::messages::{HeartbeatRequest, LeaveGroupRequest, LeaveGroupResponse};
-use crate::types::{KafkaErrorCode, Monotonic};
 
 /// Builds the response from the outcome of each member.
 pub(in crate::coordinator::groups) fn leave_response(

@@ -4,6 +4,13 @@
 //! REBALANCE_IN_PROGRESS makes one rejoin, and its JoinGroup request reports what it still owns.
 
 use bytes::Bytes;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE, Subscription};
+use ringlog_base::protocol::messages::leave_group_request::MemberIdentity;
+use ringlog_base::protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
+};
+use ringlog_base::types::KafkaErrorCode;
 
 use super::group::ConsumerGroup;
 use super::member::{ClassicMetadata, ConsumerMember, MemberMetadata, MemberState};
@@ -13,13 +20,6 @@ use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::request::Client;
 use crate::coordinator::machine::Failure;
 use crate::metadata::MetadataImage;
-use crate::protocol::StrBytes;
-use crate::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE, Subscription};
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
-};
-use crate::types::KafkaErrorCode;
 
 impl ClassicMetadata {
     /// Encodes an assignment in the version of the member's subscription.

@@ -1,14 +1,15 @@
 //! A consumer group as ConsumerGroupDescribe shows it.
 
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::messages::consumer_group_describe_response::{
+    Assignment, DescribedGroup, Member, TopicPartitions,
+};
+use ringlog_base::protocol::to_uuid;
+
 use super::group::ConsumerGroup;
 use super::partitions::Partitions;
 use crate::coordinator::groups::context::{Context, own};
 use crate::metadata::MetadataImage;
-use crate::protocol::messages::TopicName;
-use crate::protocol::messages::consumer_group_describe_response::{
-    Assignment, DescribedGroup, Member, TopicPartitions,
-};
-use crate::protocol::to_uuid;
 
 impl ConsumerGroup {
     pub(in crate::coordinator::groups) fn describe(&self, context: &Context<'_>) -> DescribedGroup {

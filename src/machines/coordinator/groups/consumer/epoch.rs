@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ringlog_base::protocol::StrBytes;
+
 use super::group::ConsumerGroup;
 use crate::coordinator::compile_pattern;
 use crate::coordinator::groups::context::{Context, own};
@@ -10,7 +12,6 @@ use crate::coordinator::groups::records::{Subject, consumer as record};
 use crate::coordinator::groups::request::Subscriber;
 use crate::coordinator::groups::subscriptions::TopicNames;
 use crate::metadata::{MetadataImage, TopicImage};
-use crate::protocol::StrBytes;
 
 /// One step matches stale expressions against this many topic names, but at least one expression.
 /// Each expression has a member, so one round of heartbeats reaches all.

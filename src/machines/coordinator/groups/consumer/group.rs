@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+
 use super::member::{ConsumerMember, Current, MemberMetadata, MemberState};
 use super::partitions::Partition;
 use crate::coordinator::groups::assignment::Schedule;
@@ -11,8 +14,6 @@ use crate::coordinator::groups::records::{Subject, consumer as record};
 use crate::coordinator::groups::request::Subscriber;
 use crate::coordinator::groups::subscriptions::{Subscriptions, TopicNames};
 use crate::coordinator::machine::Failure;
-use crate::protocol::StrBytes;
-use crate::types::{KafkaErrorCode, Monotonic};
 
 #[derive(Default, Debug)]
 pub(in crate::coordinator::groups) struct ConsumerGroup {

@@ -2,23 +2,26 @@
 
 use std::time::Duration;
 
+use ringlog_base::protocol::latest::OffsetCommitRequest;
+use ringlog_base::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
+use ringlog_base::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::messages::consumer_group_heartbeat_response::{
+    Assignment, TopicPartitions,
+};
+use ringlog_base::protocol::messages::{
+    ConsumerGroupHeartbeatRequest as Request, ConsumerGroupHeartbeatResponse as Response,
+};
+use ringlog_base::protocol::{StrBytes, from_uuid, to_uuid};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_settings::config::GroupSettings;
+
 use super::group::ConsumerGroup;
 use super::member::{Current, LEAVE_EPOCH, MemberMetadata, STATIC_LEAVE_EPOCH};
 use super::partitions::Partitions;
-use crate::config::GroupSettings;
 use crate::coordinator::compile_pattern;
 use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::request::Client;
 use crate::coordinator::machine::Failure;
-use crate::protocol::latest::OffsetCommitRequest;
-use crate::protocol::latest::offset_commit_request::OffsetCommitRequestTopic;
-use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
-use crate::protocol::messages::{
-    ConsumerGroupHeartbeatRequest as Request, ConsumerGroupHeartbeatResponse as Response,
-};
-use crate::protocol::{StrBytes, from_uuid, to_uuid};
-use crate::types::KafkaErrorCode;
 
 /// Checks what does not depend on the group, with Kafka's messages.
 pub(in crate::coordinator::groups) fn validate_heartbeat(

@@ -1,11 +1,12 @@
 //! A member of a consumer group. Its three parts are stored as three records.
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::Monotonic;
+
 use super::partitions::{Partition, Partitions};
 use crate::coordinator::groups::classic::Protocol;
 use crate::coordinator::groups::limits::{MEMBER_SIZE, PARTITION_SIZE, STRING_SIZE};
 use crate::coordinator::groups::subscriptions::TopicNames;
-use crate::protocol::StrBytes;
-use crate::types::Monotonic;
 
 /// The epoch with which a member leaves its group.
 pub(super) const LEAVE_EPOCH: i32 = -1;

@@ -1,8 +1,9 @@
 //! Sets of partitions, by topic ID.
 
+use ringlog_base::protocol::consumer_protocol::TopicPartitions;
+use ringlog_base::types::TopicId;
+
 use crate::metadata::MetadataImage;
-use crate::protocol::consumer_protocol::TopicPartitions;
-use crate::types::TopicId;
 
 pub(in crate::coordinator::groups) type Partition = (TopicId, i32);
 

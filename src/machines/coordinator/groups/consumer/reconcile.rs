@@ -1,10 +1,11 @@
 //! Moves one member towards its target assignment.
 
+use ringlog_base::protocol::StrBytes;
+
 use super::group::ConsumerGroup;
 use super::member::{ConsumerMember, Current, MemberState};
 use super::partitions::Partitions;
 use crate::coordinator::groups::context::Context;
-use crate::protocol::StrBytes;
 
 /// Whether a member may still consume any of these partitions. `owned` is what it has reported in
 /// this request, if anything.

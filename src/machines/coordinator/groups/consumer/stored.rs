@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+
 use super::group::ConsumerGroup;
 use super::member::{ConsumerMember, Current, MemberMetadata};
 use super::partitions::Partitions;
@@ -9,7 +11,6 @@ use crate::coordinator::groups::context::own;
 use crate::coordinator::groups::records::{Subject, consumer as record};
 use crate::coordinator::groups::subscriptions::{Subscriptions, TopicNames};
 use crate::coordinator::machine::Unreadable;
-use crate::protocol::StrBytes;
 
 /// The latest value of each key.
 #[derive(Default)]

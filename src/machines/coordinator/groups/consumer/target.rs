@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::assignor;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::TopicId;
+use ringlog_settings::config::{GroupSettings, ServerAssignor};
+
 use super::group::ConsumerGroup;
 use super::member::MemberMetadata;
 use super::partitions::Partitions;
-use crate::assignor;
-use crate::config::{GroupSettings, ServerAssignor};
 use crate::coordinator::groups::assignment::MemberKey;
 use crate::coordinator::groups::context::Context;
 use crate::coordinator::groups::records::consumer as record;
 use crate::coordinator::groups::subscriptions::TopicNames;
 use crate::metadata::TopicImage;
-use crate::protocol::StrBytes;
-use crate::types::TopicId;
 
 /// The topics of one member. A topic can be in both lists.
 #[derive(PartialEq, Eq)]

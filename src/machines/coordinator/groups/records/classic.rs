@@ -1,10 +1,11 @@
 //! GroupMetadataValue, versions 0-4: a classic group with all its members.
 
+use ringlog_base::types::ByteReader;
+
 use super::key::Subject;
 use crate::coordinator::groups::classic::{ClassicGroup, ClassicMember, Protocol, State};
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::types::ByteReader;
 
 const LATEST: i16 = 4;
 const WRITTEN: i16 = 3;

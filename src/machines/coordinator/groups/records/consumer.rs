@@ -1,5 +1,8 @@
 //! The records of KIP-848 groups. Each value has one version, which is flexible.
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{ByteReader, Timestamp, TopicId};
+
 use super::key::Subject;
 use crate::coordinator::groups::classic::Protocol;
 use crate::coordinator::groups::consumer::{
@@ -8,8 +11,6 @@ use crate::coordinator::groups::consumer::{
 use crate::coordinator::groups::subscriptions::TopicNames;
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::protocol::StrBytes;
-use crate::types::{ByteReader, Timestamp, TopicId};
 
 pub(super) fn writer() -> Writer {
     Writer::new(0, true)

@@ -1,8 +1,9 @@
 //! The keys of group records.
 
+use ringlog_base::types::ByteReader;
+
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::types::ByteReader;
 
 /// What a record of a group describes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,10 +1,11 @@
 //! OffsetCommitValue, versions 0-4.
 
+use ringlog_base::types::{ByteReader, TopicId};
+
 use super::key::Subject;
 use crate::coordinator::groups::offsets::Committed;
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::types::{ByteReader, TopicId};
 
 const LATEST: i16 = 4;
 

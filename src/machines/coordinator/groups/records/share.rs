@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::types::{ByteReader, TopicId};
+
 use super::consumer::{read_partitions, reader, write_partitions, writer};
 use super::key::Subject;
 use crate::coordinator::groups::consumer::Partitions;
 use crate::coordinator::groups::share::{Assigned, Subscription, TopicState, Topics};
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::types::{ByteReader, TopicId};
 
 pub(in crate::coordinator::groups) fn group_epoch(group_id: &str, epoch: i32) -> Record {
     let mut value = writer();

@@ -2,6 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request::{
+    CopartitionGroup, KeyValue, Subtopology, TopicInfo, Topology,
+};
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::types::{ByteReader, Timestamp};
+
 use super::consumer::{reader, writer};
 use super::key::Subject;
 use crate::coordinator::groups::streams::{
@@ -9,12 +16,6 @@ use crate::coordinator::groups::streams::{
 };
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
-use crate::protocol::StrBytes;
-use crate::protocol::latest::streams_group_heartbeat_request::{
-    CopartitionGroup, KeyValue, Subtopology, TopicInfo, Topology,
-};
-use crate::protocol::messages::TopicName;
-use crate::types::{ByteReader, Timestamp};
 
 /// The byte before a nullable structure.
 const PRESENT: u8 = 1;

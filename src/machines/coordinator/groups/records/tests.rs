@@ -1,9 +1,10 @@
 //! The record formats against bytes written by Kafka 4.1.1's classes.
 
+use ringlog_base::types::TopicId;
+
 use super::{Key, Subject, classic, consumer, offset, share};
 use crate::coordinator::groups::consumer::MemberState;
 use crate::coordinator::machine::Record;
-use crate::types::TopicId;
 
 const OFFSET_KEY: &str = "000100016700017400000002";
 const OFFSET_1: &str = "0001000000000000002a00016d00000000000003e800000000000007d0";

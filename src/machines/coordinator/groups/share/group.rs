@@ -2,6 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::protocol::messages::share_group_describe_response::{
+    Assignment, DescribedGroup, Member, TopicPartitions,
+};
+use ringlog_base::protocol::{StrBytes, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+
 use super::tasks::{Task, Topics};
 use crate::coordinator::groups::assignment::Schedule;
 use crate::coordinator::groups::consumer::{Partitions, not_a_consumer_group};
@@ -13,12 +20,6 @@ use crate::coordinator::groups::records::{Subject, share as record};
 use crate::coordinator::groups::request::{Client, GroupCall, GroupRequest, GroupResponse};
 use crate::coordinator::groups::subscriptions::{Subscriptions, TopicNames};
 use crate::coordinator::machine::{Failure, Token};
-use crate::protocol::messages::TopicName;
-use crate::protocol::messages::share_group_describe_response::{
-    Assignment, DescribedGroup, Member, TopicPartitions,
-};
-use crate::protocol::{StrBytes, to_uuid};
-use crate::types::{KafkaErrorCode, Monotonic};
 
 /// What a member has told the coordinator.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]

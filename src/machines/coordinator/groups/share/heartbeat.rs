@@ -1,17 +1,20 @@
 //! ShareGroupHeartbeat.
 
+use ringlog_base::protocol::messages::share_group_heartbeat_response::{
+    Assignment, TopicPartitions,
+};
+use ringlog_base::protocol::messages::{
+    ShareGroupHeartbeatRequest as Request, ShareGroupHeartbeatResponse as Response,
+};
+use ringlog_base::protocol::{StrBytes, to_uuid};
+use ringlog_base::types::KafkaErrorCode;
+
 use super::group::{Assigned, ShareGroup, ShareMember, Subscription};
 use crate::coordinator::groups::consumer::Partitions;
 use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::records::share as record;
 use crate::coordinator::groups::request::Client;
 use crate::coordinator::machine::Failure;
-use crate::protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
-use crate::protocol::messages::{
-    ShareGroupHeartbeatRequest as Request, ShareGroupHeartbeatResponse as Response,
-};
-use crate::protocol::{StrBytes, to_uuid};
-use crate::types::KafkaErrorCode;
 
 const LEAVE_EPOCH: i32 = -1;
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+
 use super::group::{Assigned, ShareGroup, ShareMember, Subscription};
 use super::tasks::Topics;
 use crate::coordinator::groups::consumer::{Partitions, set_or_remove};
@@ -9,7 +11,6 @@ use crate::coordinator::groups::context::own;
 use crate::coordinator::groups::records::{Subject, consumer, share as record};
 use crate::coordinator::groups::subscriptions::Subscriptions;
 use crate::coordinator::machine::Unreadable;
-use crate::protocol::StrBytes;
 
 /// The latest value of each key.
 #[derive(Default)]

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{PartitionIndex, TopicId};
+
 use super::assignor;
 use super::group::ShareGroup;
 use crate::coordinator::groups::consumer::Partitions;
 use crate::coordinator::groups::context::Context;
 use crate::coordinator::groups::records::share as record;
 use crate::coordinator::groups::subscriptions::TopicNames;
-use crate::protocol::StrBytes;
-use crate::types::{PartitionIndex, TopicId};
 
 pub(in crate::coordinator::groups) struct TargetJob {
     epoch: i32,

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::{KafkaErrorCode, Offset, PartitionIndex, TopicId, TopicIdPartition};
+
 use super::group::ShareGroup;
 use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::limits::{PARTITION_SIZE, SHARE_TOPIC_SIZE, WAITING_REQUESTS_MAX};
@@ -10,8 +13,6 @@ use crate::coordinator::groups::records::{Subject, share as record};
 use crate::coordinator::groups::request::{Client, GroupCall, GroupRequest};
 use crate::coordinator::machine::{Failure, Token};
 use crate::coordinator::share::{ShareStateCall, unknown_partition};
-use crate::protocol::StrBytes;
-use crate::types::{KafkaErrorCode, Offset, PartitionIndex, TopicId, TopicIdPartition};
 
 /// The pause before failed background work is repeated.
 const RETRY_INTERVAL_MS: i32 = 2000;

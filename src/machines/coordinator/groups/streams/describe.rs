@@ -1,15 +1,16 @@
 //! StreamsGroupDescribe.
 
-use super::group::StreamsGroup;
-use super::member::{Role, StreamsMember, TaskOffsets, Tasks};
-use crate::config::STREAMS_ASSIGNOR;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::streams_group_describe_response::{
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::streams_group_describe_response::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member, Subtopology, TaskIds, TaskOffset,
     TopicInfo, Topology,
 };
-use crate::protocol::latest::streams_group_heartbeat_request as request;
-use crate::protocol::messages::TopicName;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request as request;
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_settings::config::STREAMS_ASSIGNOR;
+
+use super::group::StreamsGroup;
+use super::member::{Role, StreamsMember, TaskOffsets, Tasks};
 
 impl StreamsGroup {
     pub(in crate::coordinator::groups) fn describe(&self) -> Box<DescribedGroup> {

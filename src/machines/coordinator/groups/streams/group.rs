@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request::Topology;
+use ringlog_base::types::{KafkaErrorCode, Monotonic};
+use ringlog_settings::config::StreamsSettings;
+
 use super::layout::Layout;
 use super::member::{Current, MemberState, StreamsMember};
 use super::topology;
-use crate::config::StreamsSettings;
 use crate::coordinator::groups::assignment::Schedule;
 use crate::coordinator::groups::context::Context;
 use crate::coordinator::groups::records::{Subject, streams as record};
 use crate::coordinator::machine::Failure;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::streams_group_heartbeat_request::Topology;
-use crate::types::{KafkaErrorCode, Monotonic};
 
 /// The group epoch and the target epoch before the first member joins.
 pub(super) const INITIAL_EPOCH: i32 = 1;

@@ -1,5 +1,10 @@
 //! StreamsGroupHeartbeat. A request passes every check before it changes the group.
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::StreamsGroupHeartbeatRequest as Request;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request::TaskOffset;
+use ringlog_base::types::KafkaErrorCode;
+
 use super::group::{StreamsGroup, not_a_streams_group, settings};
 use super::member::{
     Current, MemberMetadata, Role, STATIC_LEAVE_EPOCH, StreamsMember, TaskOffsets, Tasks,
@@ -12,10 +17,6 @@ use crate::coordinator::groups::group::Membership;
 use crate::coordinator::groups::records::streams as record;
 use crate::coordinator::groups::request::Client;
 use crate::coordinator::machine::Failure;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::StreamsGroupHeartbeatRequest as Request;
-use crate::protocol::latest::streams_group_heartbeat_request::TaskOffset;
-use crate::types::KafkaErrorCode;
 
 /// The bytes of a topology's estimated memory that cost one unit of work to validate and compare.
 const TOPOLOGY_BYTES_PER_WORK: usize = 64;

@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request::{
+    CopartitionGroup, Subtopology, Topology,
+};
+use ringlog_base::types::KafkaErrorCode;
+
 use super::response::StatusCode;
 use super::topology::{inputs, internal_topics};
 use crate::coordinator::groups::limits::INPUT_PARTITIONS_MAX;
 use crate::coordinator::machine::Failure;
 use crate::metadata::MetadataImage;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::streams_group_heartbeat_request::{
-    CopartitionGroup, Subtopology, Topology,
-};
-use crate::types::KafkaErrorCode;
 
 /// The topics that a status names before it only counts them.
 const NAMED_TOPICS_MAX: usize = 3;

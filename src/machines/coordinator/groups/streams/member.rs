@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::types::Monotonic;
+
 use crate::coordinator::groups::limits::{MEMBER_SIZE, STRING_SIZE, TASK_SIZE};
-use crate::protocol::StrBytes;
-use crate::types::Monotonic;
 
 /// The epoch of a static member that has left and keeps its tasks until its session ends.
 pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::latest::OffsetCommitRequest;
+use ringlog_base::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::types::KafkaErrorCode;
+
 use super::group::StreamsGroup;
 use super::topology::inputs;
-use crate::protocol::latest::OffsetCommitRequest;
-use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::types::KafkaErrorCode;
 
 impl StreamsGroup {
     /// Accepts an older epoch for tasks that the member has had since then. A commit that races

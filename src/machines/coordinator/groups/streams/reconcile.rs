@@ -2,10 +2,11 @@
 //!
 //! A task that only changes its role stays with the member, which therefore keeps its state open.
 
+use ringlog_base::protocol::StrBytes;
+
 use super::group::StreamsGroup;
 use super::member::{Current, MemberState, Role, Tasks};
 use crate::coordinator::groups::context::Context;
-use crate::protocol::StrBytes;
 
 /// Whether a member may still run a task that it must revoke. `owned` is what it reported, if
 /// anything. After a lost response, it can have the task in an earlier role.

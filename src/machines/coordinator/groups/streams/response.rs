@@ -2,21 +2,22 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::StreamsGroupHeartbeatResponse as Response;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request::TopicInfo;
+use ringlog_base::protocol::latest::streams_group_heartbeat_response::{
+    Endpoint, EndpointToPartitions, Status, TaskIds, TopicPartition,
+};
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_settings::config::StreamsSettings;
+
 use super::group::{StreamsGroup, settings};
 use super::layout::partition_count;
 use super::member::{Role, Tasks};
 use super::topology;
-use crate::config::StreamsSettings;
 use crate::coordinator::groups::context::Context;
 use crate::coordinator::groups::request::Client;
 use crate::metadata::MetadataImage;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::StreamsGroupHeartbeatResponse as Response;
-use crate::protocol::latest::streams_group_heartbeat_request::TopicInfo;
-use crate::protocol::latest::streams_group_heartbeat_response::{
-    Endpoint, EndpointToPartitions, Status, TaskIds, TopicPartition,
-};
-use crate::protocol::messages::TopicName;
 
 /// How often members report their task offsets. Kafka's key for it is internal.
 const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request::Topology;
+
 use super::group::{GroupEpoch, INITIAL_EPOCH, StreamsGroup};
 use super::member::{Current, MemberMetadata, StreamsMember, Tasks};
 use crate::coordinator::groups::consumer::set_or_remove;
 use crate::coordinator::groups::records::{Subject, streams as record};
 use crate::coordinator::machine::Unreadable;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::streams_group_heartbeat_request::Topology;
 
 /// The latest value of each key.
 #[derive(Default)]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::StrBytes;
+
 use super::assignor;
 use super::group::{GroupEpoch, StreamsGroup, settings};
 use super::layout::Layout;
@@ -13,7 +15,6 @@ use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::limits::STRING_SIZE_MAX;
 use crate::coordinator::groups::records::streams as record;
 use crate::coordinator::machine::Failure;
-use crate::protocol::StrBytes;
 
 /// The work of placing one task.
 const TASK_WORK: usize = 16;

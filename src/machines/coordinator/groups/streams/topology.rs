@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request::{
+    Subtopology, TopicInfo, Topology,
+};
+
 use crate::coordinator::groups::limits::STRING_SIZE;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
 
 /// Returns the topics that the tasks of a subtopology consume.
 pub(super) fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &StrBytes> {

@@ -2,6 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::latest::StreamsGroupHeartbeatRequest as Request;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request::{Subtopology, Topology};
+use ringlog_base::types::{KafkaErrorCode, Release};
+
 use super::member::STATIC_LEAVE_EPOCH;
 use super::topology;
 use crate::coordinator::groups::limits::{
@@ -9,10 +14,6 @@ use crate::coordinator::groups::limits::{
 };
 use crate::coordinator::machine::Failure;
 use crate::metadata::MetadataImage;
-use crate::protocol::StrBytes;
-use crate::protocol::latest::StreamsGroupHeartbeatRequest as Request;
-use crate::protocol::latest::streams_group_heartbeat_request::{Subtopology, Topology};
-use crate::types::{KafkaErrorCode, Release};
 
 pub(in crate::coordinator::groups) fn validate_heartbeat(
     image: &MetadataImage,

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::GroupScrape;
+use ringlog_base::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
+use ringlog_base::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+use ringlog_settings::config::BrokerConfig;
+
 use super::harness::*;
-use crate::config::BrokerConfig;
 use crate::coordinator::groups::{GroupCall, GroupCoordinator, GroupLoader};
 use crate::coordinator::machine::{Loader, StateMachine, StoredRecord, WORK_PER_SLICE};
 use crate::coordinator::{MemoryBudget, Runtime};
-use crate::metrics::GroupScrape;
-use crate::protocol::latest::offset_fetch_request::OffsetFetchRequestGroup;
-use crate::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
-use crate::types::{KafkaErrorCode, TopicId};
 
 const LIMIT: &str = "group.coordinator.memory.bytes=1048576";
 const WIDE: TopicId = TopicId([2; 16]);
@@ -101,7 +102,7 @@ fn members_get_the_reserve_while_loaded_groups_exceed_the_limit() {
 #[test]
 fn the_default_limit_of_8_gib_admits_100_000_groups_of_50_offsets() {
     let mut config = BrokerConfig::default();
-    crate::config::MemoryBudget::apply(&mut config, Some(8 << 30), 2);
+    ringlog_settings::config::MemoryBudget::apply(&mut config, Some(8 << 30), 2);
     let budget = MemoryBudget::new(config.group_settings().memory_size_max);
     let size_of_ten = crowded(&[], 9).coordinator.memory_size();
     assert!(budget.share().admits_entry(10_000 * size_of_ten));

@@ -1,10 +1,11 @@
 //! Classic groups: rebalances, timeouts, static members and limits.
 
+use ringlog_base::protocol::messages::{JoinGroupResponse, LeaveGroupResponse, SyncGroupResponse};
+use ringlog_base::types::KafkaErrorCode;
+
 use super::harness::*;
 use crate::coordinator::StateMachine;
 use crate::coordinator::groups::GroupCall;
-use crate::protocol::messages::{JoinGroupResponse, LeaveGroupResponse, SyncGroupResponse};
-use crate::types::KafkaErrorCode;
 
 #[test]
 fn a_second_member_causes_a_rebalance_that_survives_a_restart() {

@@ -1,9 +1,10 @@
 //! KIP-848 groups, and migration between the protocols.
 
+use ringlog_base::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+
 use super::harness::*;
 use crate::coordinator::groups::GroupCall;
-use crate::protocol::messages::{JoinGroupResponse, SyncGroupResponse};
-use crate::types::{KafkaErrorCode, TopicId};
 
 const ALL: [i32; 4] = [0, 1, 2, 3];
 const SESSION_MS: i32 = 45_000;

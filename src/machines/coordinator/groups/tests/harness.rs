@@ -5,8 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::protocol::consumer_protocol::{Assignment, Subscription};
+use ringlog_base::protocol::latest::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
+use ringlog_base::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use ringlog_base::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ringlog_base::protocol::messages::leave_group_request::MemberIdentity;
+use ringlog_base::protocol::messages::list_groups_response::ListedGroup;
+use ringlog_base::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ringlog_base::protocol::messages::*;
+use ringlog_base::protocol::{StrBytes, to_uuid};
+use ringlog_base::types::{DirectoryId, KafkaErrorCode, Monotonic, TopicId};
+use ringlog_settings::config::{BrokerConfig, GroupSettings};
 
-use crate::config::{BrokerConfig, GroupSettings};
 use crate::coordinator::groups::group::Group;
 use crate::coordinator::groups::{
     AssignmentJob, Client, GroupCall, GroupCoordinator, GroupLoader, GroupRequest, GroupResponse,
@@ -17,19 +30,6 @@ use crate::coordinator::{Failure, MemoryBudget};
 use crate::metadata::{
     MetadataDelta, MetadataImage, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
-use crate::protocol::consumer_protocol::{Assignment, Subscription};
-use crate::protocol::latest::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
-use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::list_groups_response::ListedGroup;
-use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use crate::protocol::messages::*;
-use crate::protocol::{StrBytes, to_uuid};
-use crate::types::{DirectoryId, KafkaErrorCode, Monotonic, TopicId};
 
 pub(super) const SESSION_MS: i32 = 10_000;
 pub(super) const REBALANCE_MS: i32 = 30_000;

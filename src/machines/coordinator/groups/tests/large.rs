@@ -1,11 +1,12 @@
 //! Consumer groups whose assignments are batched, and computed by the driver.
 
+use ringlog_base::protocol::messages::TopicName;
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+
 use super::harness::*;
 use crate::coordinator::StateMachine;
 use crate::coordinator::groups::GroupCall;
 use crate::coordinator::groups::group::Membership;
-use crate::protocol::messages::TopicName;
-use crate::types::{KafkaErrorCode, TopicId};
 
 const ALL: [i32; 4] = [0, 1, 2, 3];
 

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::HeartbeatRequest;
 
 use super::harness::*;
 use crate::coordinator::StateMachine;
 use crate::coordinator::groups::group::Membership;
 use crate::coordinator::groups::{GroupCall, GroupCoordinator};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::HeartbeatRequest;
 
 /// The IDs, generations and instance IDs of the members, and one that is not a member.
 fn members(it: &Harness, random: &mut Rng) -> Vec<(StrBytes, i32, Option<StrBytes>)> {

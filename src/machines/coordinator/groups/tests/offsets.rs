@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use ringlog_base::protocol::messages::LeaveGroupResponse;
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+
 use super::harness::*;
 use crate::coordinator::machine::{Loader, Output, StateMachine, StoredRecord};
-use crate::protocol::messages::LeaveGroupResponse;
-use crate::types::{KafkaErrorCode, TopicId};
 
 const RETENTION: [&str; 2] = [
     "offsets.retention.minutes=1",

@@ -3,6 +3,10 @@
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
+use ringlog_base::protocol::messages::{
+    GroupId, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicName,
+};
+use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 use super::harness::*;
 use crate::coordinator::StateMachine;
@@ -10,10 +14,6 @@ use crate::coordinator::groups::group::Membership;
 use crate::coordinator::groups::share::ShareGroup;
 use crate::coordinator::groups::{GroupCall, GroupCoordinator, ShareFailures};
 use crate::coordinator::share::ShareStateCall;
-use crate::protocol::messages::{
-    GroupId, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicName,
-};
-use crate::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 
 const U: TopicId = TopicId([2; 16]);
 

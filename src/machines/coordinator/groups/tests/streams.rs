@@ -4,6 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
+use ringlog_base::protocol::latest::streams_group_heartbeat_request::{
+    Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
+};
+use ringlog_base::protocol::latest::{
+    StreamsGroupHeartbeatRequest as Request, StreamsGroupHeartbeatResponse as Response,
+};
+use ringlog_base::protocol::messages::{GroupId, TopicName};
+use ringlog_base::types::{KafkaErrorCode, TopicId};
 
 use super::harness::*;
 use crate::coordinator::groups::group::Membership;
@@ -12,14 +20,6 @@ use crate::coordinator::groups::streams::StreamsGroup;
 use crate::coordinator::groups::{GroupCall, GroupCoordinator, StreamsHeartbeat};
 use crate::coordinator::machine::{Record, StateMachine};
 use crate::metadata::{FeatureRecord, MetadataRecord};
-use crate::protocol::latest::streams_group_heartbeat_request::{
-    Subtopology, TaskIds, TaskOffset, TopicInfo, Topology,
-};
-use crate::protocol::latest::{
-    StreamsGroupHeartbeatRequest as Request, StreamsGroupHeartbeatResponse as Response,
-};
-use crate::protocol::messages::{GroupId, TopicName};
-use crate::types::{KafkaErrorCode, TopicId};
 
 fn harness(options: &[&str]) -> Harness {
     let prompt = [

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use super::harness::*;
-use crate::batch::TransactionMarker;
-use crate::coordinator::groups::GroupCall;
-use crate::coordinator::machine::{Loader, Output, StateMachine, StoredRecord};
-use crate::protocol::latest::offset_fetch_request::{
+use ringlog_base::batch::TransactionMarker;
+use ringlog_base::protocol::latest::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
-use crate::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
-use crate::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
-use crate::types::{KafkaErrorCode, ProducerId, TopicId};
+use ringlog_base::protocol::latest::offset_fetch_response::OffsetFetchResponseTopics;
+use ringlog_base::protocol::latest::{OffsetCommitRequest, OffsetCommitResponse};
+use ringlog_base::types::{KafkaErrorCode, ProducerId, TopicId};
+
+use super::harness::*;
+use crate::coordinator::groups::GroupCall;
+use crate::coordinator::machine::{Loader, Output, StateMachine, StoredRecord};
 
 impl Harness {
     fn commit_in(&mut self, producer_id: ProducerId, request: OffsetCommitRequest) -> Outcome<()> {

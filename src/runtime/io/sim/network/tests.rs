@@ -6,10 +6,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ringlog_base::types::ShardId;
 
 use super::super::{FaultPlan, MachineId, ProcessId, SimOptions, Simulation};
 use crate::io::{Accepted, MeshBuilder, Reactor, Stream};
-use crate::types::ShardId;
 
 const HERE: MachineId = MachineId::FIRST;
 const TIMEOUT: Duration = Duration::from_secs(1);

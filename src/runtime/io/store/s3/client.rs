@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use ringlog_settings::config::{StoreSettings, decode_properties};
 use rusty_s3::{Bucket, UrlStyle};
 use ureq::config::Config;
 use ureq::http::Uri;
@@ -18,7 +19,6 @@ use ureq::{Agent, Proxy, ProxyProtocol};
 use super::environment::{Environment, Profile, read_file};
 use super::errors::rejected;
 use super::socket::SocketConnector;
-use crate::config::{StoreSettings, decode_properties};
 use crate::io::store::StoreError;
 use crate::io::store::lanes::locked;
 

@@ -5,11 +5,11 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::{Path, PathBuf};
 
+use ringlog_settings::config::{StoreSettings, decode_properties};
 use rusty_s3::Credentials;
 
 use super::errors::rejected;
 use super::roles::Role;
-use crate::config::{StoreSettings, decode_properties};
 use crate::io::store::StoreError;
 
 /// The largest shared file or CA bundle.

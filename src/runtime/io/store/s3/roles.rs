@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use ringlog_settings::config::{StoreSettings, decode_properties};
 use rusty_s3::credentials::Ec2SecurityCredentialsMetadataResponse as CredentialsDocument;
 use ureq::http::{Response, Uri};
 use ureq::{Agent, Body, RequestBuilder};
@@ -13,7 +14,6 @@ use super::client::{aws_endpoint, is_loopback, new_agent};
 use super::environment::{Environment, Profile, read_file};
 use super::errors::{ErrorResponse, broken, element, rejected, unavailable};
 use super::renewal::Temporary;
-use crate::config::{StoreSettings, decode_properties};
 use crate::io::store::StoreError;
 
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use ringlog_settings::config::StoreSettings;
 use rusty_s3::Credentials;
 use rusty_s3::actions::{ListObjectsV2Response, ObjectIdentifier};
 
@@ -12,7 +13,6 @@ use super::client::Client;
 use super::environment::{Environment, Source};
 use super::errors::{rejected, unavailable};
 use super::renewal::Renewal;
-use crate::config::StoreSettings;
 use crate::io::store::buffers::Buffers;
 use crate::io::store::lanes::{BlockingStore, Outcome, is_valid_key, locked};
 use crate::io::store::progress::Progress;

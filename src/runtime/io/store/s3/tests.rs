@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+use ringlog_settings::config::{StoreLocation, StoreSettings};
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 
 use super::{ATTEMPTS_MAX, Environment, S3Store};
-use crate::config::{StoreLocation, StoreSettings};
 use crate::io::store::StoreErrorKind::{Corrupt, Rejected, Unavailable};
 use crate::io::store::StoreRequest;
 use crate::io::store::lanes::BlockingStore;

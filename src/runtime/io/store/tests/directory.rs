@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use ringlog_settings::config::StoreLocation;
 
 use super::{Caller, DEADLINE, assert_conforms, assert_fails, settings};
-use crate::config::StoreLocation;
 use crate::io::store::StoreErrorKind::{NotFound, Unavailable};
 use crate::io::store::directory::{DirectoryStore, TEMPORARY_PREFIX};
 use crate::io::store::lanes::{BlockingStore, LaneLimits, Lanes};

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{Offset, PartitionIndex, TopicId};
+
 use super::history::{Fate, Tick, Window};
 use crate::sim::checker::{Invariant, Violation};
-use crate::types::{Offset, PartitionIndex, TopicId};
 
 /// A topic name and a partition.
 pub(in crate::sim) type OffsetKey = (String, PartitionIndex);

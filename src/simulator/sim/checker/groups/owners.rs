@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{PartitionIndex, TopicId};
+
 use super::history::{Tick, Window};
 use crate::sim::checker::{Invariant, Violation};
-use crate::types::{PartitionIndex, TopicId};
 
 /// A member's handle to one period of ownership.
 #[derive(Clone, Copy, Debug)]

@@ -1,11 +1,11 @@
 //! Each group check fails on a wrong history and passes on the nearest correct one.
 
+use ringlog_base::protocol::from_uuid;
+use ringlog_base::types::{Offset, TopicId};
 use uuid::Uuid;
 
 use super::{Fate, GroupHistory, Lease, Membership, TopicIds, Window, check_fenced_commit};
-use crate::protocol::from_uuid;
 use crate::sim::checker::Invariant;
-use crate::types::{Offset, TopicId};
 
 fn topic() -> TopicId {
     from_uuid(Uuid::from_u128(7))

@@ -1,17 +1,18 @@
 //! The group administrator: configures `__consumer_offsets`, and resets and deletes offsets.
 
+use ringlog_base::protocol::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
+use ringlog_base::protocol::messages::{DeleteGroupsRequest, OffsetDeleteRequest};
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_clients::client::{Admin, ClientError, ConfigEdit, ConfigTarget};
+
 use super::link::{Link, topic_name};
 use super::offsets::{self, Commit, all_keys, by_topic};
 use super::roster::Roster;
-use crate::client::{Admin, ClientError, ConfigEdit, ConfigTarget};
-use crate::protocol::messages::offset_delete_request::{
-    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-};
-use crate::protocol::messages::{DeleteGroupsRequest, OffsetDeleteRequest};
 use crate::sim::checker::{Fate, Invariant, OffsetKey};
 use crate::sim::group_plan::OFFSETS_TOPIC;
 use crate::sim::tally::State;
-use crate::types::KafkaErrorCode;
 
 /// The usual pause between two operations, in milliseconds.
 const PAUSE_MS: u64 = 120;

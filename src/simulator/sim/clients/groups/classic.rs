@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringlog_base::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE, Subscription};
+use ringlog_base::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ringlog_base::protocol::messages::leave_group_request::MemberIdentity;
+use ringlog_base::protocol::messages::{
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
+};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicId};
 
 use super::leader::{self, COOPERATIVE, RANGE, ROUND_ROBIN};
 use super::link::text;
 use super::member::{Fence, Member, Topic};
 use super::offsets::by_topic;
-use crate::protocol::consumer_protocol::{Assignment, PROTOCOL_TYPE, Subscription};
-use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use crate::protocol::messages::leave_group_request::MemberIdentity;
-use crate::protocol::messages::{
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
-};
 use crate::sim::checker::{Invariant, OffsetKey, Window};
 use crate::sim::group_plan::{Protocols, REBALANCE_TIMEOUT_MS, SESSION_TIMEOUT_MS};
 use crate::sim::tally::State;
-use crate::types::{KafkaErrorCode, Monotonic, TopicId};
 
 /// The subscribed topics with their IDs and partition counts.
 type Metadata = Vec<(String, Option<(TopicId, i32)>)>;

@@ -2,15 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringlog_base::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use ringlog_base::protocol::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
+use ringlog_base::protocol::{from_uuid, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, TopicId};
+
 use super::link::{text, topic_name};
 use super::member::{Fence, Member, Partition, Topic};
-use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use crate::protocol::{from_uuid, to_uuid};
 use crate::sim::checker::Window;
 use crate::sim::group_plan::{HEARTBEAT_INTERVAL_MS, REBALANCE_TIMEOUT_MS};
 use crate::sim::tally::State;
-use crate::types::{KafkaErrorCode, TopicId};
 
 const LEAVE_EPOCH: i32 = -1;
 const STATIC_LEAVE_EPOCH: i32 = -2;

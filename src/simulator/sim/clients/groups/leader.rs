@@ -3,11 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use ringlog_base::assignor::{self, Member};
+use ringlog_base::protocol::consumer_protocol::{Assignment, Subscription};
+use ringlog_base::protocol::messages::JoinGroupResponse;
+use ringlog_base::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+
 use super::link::Link;
-use crate::assignor::{self, Member};
-use crate::protocol::consumer_protocol::{Assignment, Subscription};
-use crate::protocol::messages::JoinGroupResponse;
-use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use crate::sim::checker::{Invariant, Violation};
 
 pub(super) const RANGE: &str = "range";

@@ -4,15 +4,15 @@ use std::cell::RefMut;
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::{FindCoordinatorRequest, GroupId, TopicName};
+use ringlog_base::types::{KafkaErrorCode, TopicId};
 
-use crate::protocol::StrBytes;
-use crate::protocol::messages::{FindCoordinatorRequest, GroupId, TopicName};
 use crate::sim::checker::{GroupChecker, Invariant, Lifecycle, Tick, Violation, Window};
 use crate::sim::clients::cast::Cast;
 use crate::sim::group_plan::GroupPlan;
 use crate::sim::tally::State;
 use crate::sim::wire::{ANSWER_TIME_MAX, Wire};
-use crate::types::{KafkaErrorCode, TopicId};
 
 /// The shortest pause before a retry, in milliseconds.
 const BACKOFF_MS: u64 = 10;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use kafka_protocol::protocol::Request;
+use ringlog_base::types::{KafkaErrorCode, PartitionIndex, TopicId};
 
 use super::link::Link;
 use super::offsets::{self, Commit};
@@ -11,7 +12,6 @@ use super::roster::Roster;
 use crate::sim::checker::{Fate, Lease, Membership, OffsetKey, Window, check_fenced_commit};
 use crate::sim::group_plan::{HEARTBEAT_INTERVAL_MS, LASTING_TOPIC, Protocols, SESSION_TIMEOUT_MS};
 use crate::sim::tally::State;
-use crate::types::{KafkaErrorCode, PartitionIndex, TopicId};
 
 /// A topic as an assignment identifies it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -2,19 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use super::link::{Link, text, topic_name};
-use crate::protocol::StrBytes;
-use crate::protocol::messages::offset_commit_request::{
+use ringlog_base::protocol::StrBytes;
+use ringlog_base::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use crate::protocol::messages::offset_fetch_request::{
+use ringlog_base::protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
-use crate::protocol::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
+use ringlog_base::protocol::messages::{
+    OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse,
+};
+use ringlog_base::types::{KafkaErrorCode, Offset};
+
+use super::link::{Link, text, topic_name};
 use crate::sim::checker::{Fate, Invariant, Membership, OffsetKey, Tick, TopicIds, Window};
 use crate::sim::clients::growth::PARTITION_COUNT_MAX;
 use crate::sim::tally::State;
-use crate::types::{KafkaErrorCode, Offset};
 
 /// Lists every partition that a group may commit to.
 pub(super) fn all_keys(link: &Link) -> Vec<OffsetKey> {

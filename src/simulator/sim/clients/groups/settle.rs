@@ -3,18 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ringlog_base::protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
+use ringlog_base::types::TopicId;
+use ringlog_clients::client::{
+    Admin, Client, ClientError, FetchOptions, Fetcher, OffsetSpec, StartOffset,
+};
+
 use super::link::Link;
 use super::member::{MemberView, Topic};
 use super::offsets;
 use super::roster::Roster;
-use crate::client::{Admin, Client, ClientError, FetchOptions, Fetcher, OffsetSpec, StartOffset};
-use crate::protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 use crate::sim::checker::Invariant;
 use crate::sim::clients::admin::list;
 use crate::sim::clients::cast::Cast;
 use crate::sim::group_plan::{OFFSETS_TOPIC, SESSION_TIMEOUT_MS};
 use crate::sim::tally::State;
-use crate::types::TopicId;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(SESSION_TIMEOUT_MS / 2);
 

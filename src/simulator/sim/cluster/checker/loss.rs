@@ -11,8 +11,9 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::types::NodeId;
+
 use crate::sim::cluster::plan::TopicPlan;
-use crate::types::NodeId;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::sim::cluster) enum DataLoss {

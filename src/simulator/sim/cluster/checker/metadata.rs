@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Verdict;
-use super::loss::LossRules;
-use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
-use crate::sim::cluster::event::Event;
-use crate::sim::cluster::plan::{Plan, TopicPlan};
-use crate::types::{
+use ringlog_base::types::{
     DirectoryId, LeaderEpoch, MoveReason, NodeId, ShardId, TopicId, TopicIdPartition,
 };
+use ringlog_machines::metadata::{MetadataImage, PartitionImage, TopicImage};
+
+use super::Verdict;
+use super::loss::LossRules;
+use crate::sim::cluster::event::Event;
+use crate::sim::cluster::plan::{Plan, TopicPlan};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::sim::cluster) struct PartitionState {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicIdPartition};
+use ringlog_base::types::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicIdPartition};
 
 /// The error describes a violated invariant.
 pub(in crate::sim::cluster) type Verdict = Result<(), String>;

@@ -1,33 +1,38 @@
 //! The administrator: topics, reassignments, drains, maintenance, elections and DeleteRecords.
 
-use super::link::{Link, TIMEOUT_MS, text, topic_name};
-use crate::metadata::CLUSTER_METADATA_TOPIC;
-use crate::protocol::balance::{BalanceView, TAG, WithdrawalChange};
-use crate::protocol::messages::alter_partition_reassignments_request::{
+use ringlog_base::protocol::balance::{BalanceView, TAG, WithdrawalChange};
+use ringlog_base::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use crate::protocol::messages::alter_replica_log_dirs_request::{
+use ringlog_base::protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
-use crate::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use crate::protocol::messages::delete_records_request::{
+use ringlog_base::protocol::messages::create_topics_request::{
+    CreatableTopic, CreatableTopicConfig,
+};
+use ringlog_base::protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
-use crate::protocol::messages::delete_topics_request::DeleteTopicState;
-use crate::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use crate::protocol::messages::elect_leaders_request::TopicPartitions;
-use crate::protocol::messages::incremental_alter_configs_request::{
+use ringlog_base::protocol::messages::delete_topics_request::DeleteTopicState;
+use ringlog_base::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use ringlog_base::protocol::messages::elect_leaders_request::TopicPartitions;
+use ringlog_base::protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, CreateTopicsRequest,
     DeleteRecordsRequest, DeleteTopicsRequest, DescribeQuorumRequest, ElectLeadersRequest,
     IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
 };
-use crate::protocol::to_uuid;
+use ringlog_base::protocol::to_uuid;
+use ringlog_base::types::{
+    DirectoryId, KafkaErrorCode, NodeId, Offset, PartitionIndex, Withdrawal,
+};
+use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
+
+use super::link::{Link, TIMEOUT_MS, text, topic_name};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Cleanup, TopicPlan};
-use crate::types::{DirectoryId, KafkaErrorCode, NodeId, Offset, PartitionIndex, Withdrawal};
 
 const BROKER_RESOURCE: i8 = 4;
 

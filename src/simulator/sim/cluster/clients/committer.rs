@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::link::{Link, text, topic_name};
-use crate::protocol::coordinator_partition;
-use crate::protocol::messages::offset_commit_request::{
+use ringlog_base::protocol::coordinator_partition;
+use ringlog_base::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use crate::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use crate::protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest};
+use ringlog_base::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
+use ringlog_base::protocol::messages::{GroupId, OffsetCommitRequest, OffsetFetchRequest};
+use ringlog_base::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
+
+use super::link::{Link, text, topic_name};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::shared::Activity;
-use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 struct Committer {
     link: Link,

@@ -3,20 +3,23 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringlog_base::batch::{BatchIter, BatchView, CrcCheck, RecordIter, ScanEnd};
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::protocol::messages::fetch_response::PartitionData;
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
+use ringlog_base::protocol::to_uuid;
+use ringlog_base::types::{KafkaErrorCode, NodeId, Offset, TopicIdPartition};
+
 use super::link::{Link, Route, topic_name};
 use super::record;
-use crate::batch::{BatchIter, BatchView, CrcCheck, RecordIter, ScanEnd};
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::fetch_response::PartitionData;
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest};
-use crate::protocol::to_uuid;
 use crate::sim::cluster::checker::{PartitionRecords, Verdict};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Cleanup, TopicPlan};
 use crate::sim::cluster::shared::Shared;
 use crate::sim::tiering::TieringEvent;
-use crate::types::{KafkaErrorCode, NodeId, Offset, TopicIdPartition};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;

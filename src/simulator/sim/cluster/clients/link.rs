@@ -4,15 +4,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use kafka_protocol::protocol::Request;
+use ringlog_base::protocol::from_uuid;
+use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
+use ringlog_base::protocol::messages::{FindCoordinatorRequest, MetadataRequest};
+use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicIdPartition};
+use ringlog_runtime::io::Reactor;
 
-use crate::io::Reactor;
-use crate::protocol::from_uuid;
-use crate::protocol::messages::metadata_request::MetadataRequestTopic;
-use crate::protocol::messages::{FindCoordinatorRequest, MetadataRequest};
 use crate::sim::cluster::shared::Shared;
 use crate::sim::wire::Connections;
 pub(super) use crate::sim::wire::{text, topic_name};
-use crate::types::{KafkaErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicIdPartition};
 
 /// The timeout in requests. It is shorter than the wait for their responses.
 pub(super) const TIMEOUT_MS: i32 = 1_000;

@@ -6,25 +6,25 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-
-use super::link::{Link, TIMEOUT_MS, text, topic_name};
-use crate::metadata::GROUP_METADATA_TOPIC;
-use crate::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
-use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use crate::protocol::messages::offset_commit_request::{
+use ringlog_base::protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use ringlog_base::protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use ringlog_base::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use crate::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use crate::protocol::messages::{
+use ringlog_base::protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use ringlog_base::protocol::messages::{
     ConsumerGroupHeartbeatRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
     OffsetCommitRequest, SyncGroupRequest,
 };
-use crate::protocol::{StrBytes, to_uuid};
+use ringlog_base::protocol::{StrBytes, to_uuid};
+use ringlog_base::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicId};
+use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
+
+use super::link::{Link, TIMEOUT_MS, text, topic_name};
 use crate::sim::checker::{Lease, Tick, Window};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{GROUP_SESSION_MS, GroupProtocol};
 use crate::sim::cluster::shared::Activity;
-use crate::types::{KafkaErrorCode, NodeId, PartitionIndex, TopicId};
 
 const GROUP: &str = "members";
 

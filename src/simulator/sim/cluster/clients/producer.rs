@@ -3,18 +3,18 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchOptions, Producer};
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
+use ringlog_base::protocol::to_uuid;
+use ringlog_base::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, TopicIdPartition};
 
 use super::consumer::check_log_start;
 use super::link::{Link, Route, TIMEOUT_MS};
 use super::record;
-use crate::batch::{BatchOptions, Producer};
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
-use crate::protocol::to_uuid;
 use crate::sim::cluster::checker::{RecordId, SentRecord};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::plan::{Cleanup, TopicPlan};
-use crate::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, TopicIdPartition};
 
 /// The first version that names topics by ID.
 const VERSION: i16 = 13;

@@ -1,10 +1,10 @@
 //! The workload's records. A header holds the record's ID, which determines its value.
 
 use bytes::Bytes;
+use ringlog_base::batch::{BatchBuilder, BatchOptions, Header, Record};
+use ringlog_base::types::Timestamp;
 
-use crate::batch::{BatchBuilder, BatchOptions, Header, Record};
 use crate::sim::cluster::checker::{PartitionRecords, RecordId, SentRecord};
-use crate::types::Timestamp;
 
 fn value_of(id: RecordId, sent: SentRecord) -> Option<Vec<u8>> {
     (!sent.is_tombstone).then(|| id.to_be_bytes().repeat(id as usize * 7 % 40))

@@ -2,8 +2,9 @@
 
 use std::rc::Rc;
 
+use ringlog_runtime::io::Reactor;
+
 use super::{Link, admin, committer, consumer, member, producer};
-use crate::io::Reactor;
 use crate::sim::cluster::plan::Cleanup;
 use crate::sim::cluster::shared::Shared;
 

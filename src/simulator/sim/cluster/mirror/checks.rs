@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::protocol::mirror::MirrorView;
+use ringlog_base::types::{KafkaErrorCode, Offset, TopicPartition};
+use ringlog_clients::client::GroupOffset;
+use ringlog_runtime::io::sim::{FaultPlan, PACKET_DELAY_MAX};
+
 use super::contents::Contents;
 use super::event::Event;
 use super::history::{check_complete, check_isolation};
 use super::pair::{Pair, Partition, Side, VICTIM, Verdict, id_of};
 use super::writer::Batch;
-use crate::client::GroupOffset;
-use crate::io::sim::{FaultPlan, PACKET_DELAY_MAX};
-use crate::protocol::mirror::MirrorView;
-use crate::types::{KafkaErrorCode, Offset, TopicPartition};
 
 const GROUP: &str = "readers";
 

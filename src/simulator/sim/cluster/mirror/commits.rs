@@ -1,9 +1,10 @@
 //! A source's transaction whose commit is repeated after the promotion.
 
+use ringlog_base::types::KafkaErrorCode;
+
 use super::event::Event;
 use super::pair::{Pair, Side, TRANSACTIONAL, Verdict};
 use super::writer::Session;
-use crate::types::KafkaErrorCode;
 
 /// What an application has saved of its last transaction.
 pub(super) struct Savepoint {

@@ -2,17 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::pair::{Partition, Verdict, check_code, leader_of};
-use crate::batch::{
+use ringlog_base::batch::{
     BatchIter, Codec, ControlRecord, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, Record,
     RecordIter, checksum,
 };
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use crate::protocol::messages::{FetchRequest, ListOffsetsRequest};
+use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use ringlog_base::protocol::messages::list_offsets_request::{
+    ListOffsetsPartition, ListOffsetsTopic,
+};
+use ringlog_base::protocol::messages::{FetchRequest, ListOffsetsRequest};
+use ringlog_base::types::{LeaderEpoch, NodeId, Offset, ProducerId, Timestamp};
+
+use super::pair::{Partition, Verdict, check_code, leader_of};
 use crate::sim::cluster::clients::Link;
 use crate::sim::wire::topic_name;
-use crate::types::{LeaderEpoch, NodeId, Offset, ProducerId, Timestamp};
 
 const EARLIEST_TIMESTAMP: i64 = -2;
 

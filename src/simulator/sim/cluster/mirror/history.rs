@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ringlog_base::types::{MirrorStop, Offset};
+
 use super::contents::{Contents, Entry};
 use super::pair::Verdict;
-use crate::types::{MirrorStop, Offset};
 
 /// What is known of a partition in both clusters.
 #[derive(Default)]

@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, TopicIdPartition};
+use ringlog_broker::shard::{BrokenReplication, RandomMoves};
+use ringlog_clients::client::{Admin, Client, ClientOptions, NewTopic};
+use ringlog_machines::metadata::{GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC};
+use ringlog_runtime::io::sim::Simulation;
+
 use super::event::Event;
 use super::history::History;
 use super::writer::{Batch, Writers};
-use crate::client::{Admin, Client, ClientOptions, NewTopic};
-use crate::io::sim::Simulation;
-use crate::metadata::{GROUP_METADATA_TOPIC, TRANSACTION_STATE_TOPIC};
-use crate::shard::{BrokenReplication, RandomMoves};
 use crate::sim::Tally;
 use crate::sim::cluster::checker::MetadataChecker;
 use crate::sim::cluster::clients::Link;
@@ -21,7 +23,6 @@ use crate::sim::cluster::nodes::{Cluster, Ending};
 use crate::sim::cluster::plan::{Cleanup, LOG_DIRECTORY, Plan};
 use crate::sim::cluster::shared::Shared;
 use crate::sim::tiering::{Store, is_tiered_seed};
-use crate::types::{KafkaErrorCode, NodeId, Offset, PartitionIndex, TopicIdPartition};
 
 pub(super) const MIRROR: &str = "mirror";
 pub(super) const SOURCE_ID: &str = "c2ltdWxhdGVkLXNvdXJjZQ";

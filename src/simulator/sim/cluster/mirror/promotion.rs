@@ -3,6 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ringlog_base::batch::Producer;
+use ringlog_base::protocol::mirror::MirrorAction;
+use ringlog_base::types::{Offset, ProducerId};
+use ringlog_clients::client::MirrorPromotion;
+
 use super::commits::Savepoint;
 use super::contents::{Contents, Kind};
 use super::event::Event;
@@ -11,11 +16,7 @@ use super::pair::{
     Backup, MIRROR, PLAIN, Pair, Partition, Side, TRANSACTIONAL, Verdict, id_of, leader_of,
 };
 use super::writer::{Batch, Session};
-use crate::batch::Producer;
-use crate::client::MirrorPromotion;
-use crate::protocol::mirror::MirrorAction;
 use crate::sim::cluster::nodes::Ending;
-use crate::types::{Offset, ProducerId};
 
 /// The mirror that a split creates.
 const WAVE: &str = "wave";

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
+
 use super::event::Event;
 use super::pair::{Backup, PLAIN, Pair, Side, Verdict};
-use crate::metadata::CLUSTER_METADATA_TOPIC;
 use crate::sim::cluster::nodes::Ending;
 
 /// A restored node that resumed the mirror would have copied records after this time.

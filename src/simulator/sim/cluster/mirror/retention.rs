@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ringlog_base::protocol::mirror::MirrorSpec;
+use ringlog_base::types::Offset;
+use ringlog_clients::client::{ConfigEdit, ConfigTarget};
+
 use super::event::Event;
 use super::pair::{EXPIRING, Pair, Partition, Side, Verdict};
-use crate::client::{ConfigEdit, ConfigTarget};
-use crate::protocol::mirror::MirrorSpec;
-use crate::types::Offset;
 
 const EXPIRED: Partition = (EXPIRING, 0);
 

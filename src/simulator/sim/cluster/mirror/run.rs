@@ -3,17 +3,18 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::protocol::mirror::MirrorSpec;
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::sim::{SimOptions, Simulation};
+
 use super::event::Event;
 use super::pair::{
     ADDED, COMPACTED, EXPIRING, MIRROR, PLAIN, Pair, Partition, Side, TRANSACTIONAL, VICTIM,
     Verdict, id_of, servers_of,
 };
 use super::surprises::SURPRISES;
-use crate::io::sim::{SimOptions, Simulation};
-use crate::protocol::mirror::MirrorSpec;
 use crate::sim::cluster::clients::Link;
 use crate::sim::cluster::{ClusterOptions, ClusterOutcome};
-use crate::types::Offset;
 
 pub(super) const COMPACTION: [(&str, &str); 2] = [
     ("cleanup.policy", "compact"),

@@ -1,10 +1,11 @@
 //! A purge at the source that passes the copy of a partition with transactions.
 
+use ringlog_base::protocol::mirror::{MirrorAction, ResumedPartitions};
+use ringlog_base::types::{MirrorStop, Offset};
+
 use super::event::Event;
 use super::pair::{MIRROR, Pair, Partition, Side, TRANSACTIONAL, Verdict, id_of};
 use super::writer::Session;
-use crate::protocol::mirror::{MirrorAction, ResumedPartitions};
-use crate::types::{MirrorStop, Offset};
 
 const PURGED: Partition = (TRANSACTIONAL, 0);
 

@@ -1,16 +1,17 @@
 //! Changes of the source that must stop a partition, and their remedies.
 
+use ringlog_base::batch::NO_TIMESTAMP;
+use ringlog_base::types::{MirrorStop, Offset};
+use ringlog_clients::client::{
+    AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
+    AclResourceType, ConfigEdit, ConfigTarget,
+};
+
 use super::event::Event;
 use super::history::History;
 use super::pair::{PLAIN, Pair, Partition, SOURCE_ID, Side, VICTIM, Verdict};
 use super::run::COMPACTION;
 use super::writer::Batch;
-use crate::batch::NO_TIMESTAMP;
-use crate::client::{
-    AclBinding, AclFilter, AclOperation, AclPatternType, AclPermission, AclResource,
-    AclResourceType, ConfigEdit, ConfigTarget,
-};
-use crate::types::{MirrorStop, Offset};
 
 /// Consecutive seeds take these in turn.
 pub(super) const SURPRISES: [(Event, MirrorStop); 7] = [

@@ -1,8 +1,9 @@
 //! A sample of seeds, and proof that the checks notice a mirror that ignores a truncation.
 
+use ringlog_broker::shard::BrokenReplication;
+
 use super::run_mirror_seed;
 use super::surprises::SURPRISES;
-use crate::shard::BrokenReplication;
 use crate::sim::ClusterOptions;
 
 fn violation(seed: u64, broken: Option<BrokenReplication>) -> Option<String> {

@@ -4,15 +4,16 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::pair::{COMPACTED, Partition, TRANSACTIONAL, Verdict, check_code, leader_of};
-use crate::batch::{BatchBuilder, BatchOptions, Codec, Producer};
-use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use crate::protocol::messages::{
+use ringlog_base::batch::{BatchBuilder, BatchOptions, Codec, Producer};
+use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use ringlog_base::protocol::messages::{
     EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest, TransactionalId,
 };
+use ringlog_base::types::{NodeId, Offset, Timestamp};
+
+use super::pair::{COMPACTED, Partition, TRANSACTIONAL, Verdict, check_code, leader_of};
 use crate::sim::cluster::clients::Link;
 use crate::sim::wire::{text, topic_name};
-use crate::types::{NodeId, Offset, Timestamp};
 
 const KEY_COUNT: u64 = 24;
 

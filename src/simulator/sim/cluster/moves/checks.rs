@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::log::{default_reserve, is_future_name, parse_moved_name};
-use crate::protocol::balance::BalanceView;
+use ringlog_base::protocol::balance::BalanceView;
+use ringlog_base::types::{NodeId, TopicIdPartition};
+use ringlog_storage::log::{default_reserve, is_future_name, parse_moved_name};
+
 use crate::sim::cluster::checker::PartitionHistory;
 use crate::sim::cluster::clients::{Link, describe_balance};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::nodes::Cluster;
 use crate::sim::cluster::recovery::RECOVERY_TIME_MAX;
 use crate::sim::segments::Replica;
-use crate::types::{NodeId, TopicIdPartition};
 
 /// The default of `cluster.balance.disk.max.percent`.
 const DISK_PERCENT_MAX: u64 = 85;

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use ringlog_base::protocol::balance::WithdrawalChange;
+use ringlog_base::types::{NodeId, Withdrawal};
+use ringlog_runtime::io::sim::{DiskFault, PortFault};
+
 use super::checks::{Disk, RunningCopy};
-use crate::io::sim::{DiskFault, PortFault};
-use crate::protocol::balance::WithdrawalChange;
 use crate::sim::cluster::checker::DataLoss;
 use crate::sim::cluster::clients::{Link, move_to_directory, set_default, withdraw};
 use crate::sim::cluster::event::Event;
@@ -15,7 +17,6 @@ use crate::sim::cluster::faults::{DiskErrors, ENDINGS};
 use crate::sim::cluster::nodes::{Cluster, Ending};
 use crate::sim::cluster::plan::{LOG_DIRECTORY, SECOND_DIRECTORY, TRANSIENT_FAULTS};
 use crate::sim::cluster::recovery::RECOVERY_TIME_MAX;
-use crate::types::{NodeId, Withdrawal};
 
 /// How long a fault waits for a move before it is skipped.
 const MOVE_WAIT: Duration = Duration::from_secs(3);

@@ -3,16 +3,17 @@
 use std::path::Path;
 use std::time::Duration;
 
-use crate::io::sim::DiskFault;
-use crate::log_state::RecoveryCheckpoint;
-use crate::protocol::messages::BrokerId;
+use ringlog_base::protocol::messages::BrokerId;
+use ringlog_base::types::NodeId;
+use ringlog_runtime::io::sim::DiskFault;
+use ringlog_storage::log_state::RecoveryCheckpoint;
+
 use crate::sim::cluster::ClusterOptions;
 use crate::sim::cluster::clients::{Link, move_to_directory, reassign};
 use crate::sim::cluster::event::Event;
 use crate::sim::cluster::nodes::{Cluster, Ending};
 use crate::sim::cluster::plan::{LOG_DIRECTORY, Plan, SECOND_DIRECTORY};
 use crate::sim::cluster::run::run_script;
-use crate::types::NodeId;
 
 /// It is no controller, so it has no metadata on its disks.
 const BROKER: NodeId = 4;

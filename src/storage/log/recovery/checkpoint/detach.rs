@@ -2,12 +2,13 @@
 
 use std::cell::{Cell, RefCell};
 
+use ringlog_base::types::Offset;
+use ringlog_runtime::io::{DetachedFile, Disk, File, Semaphore};
+
 use super::{CheckpointFile, IndexSynced};
-use crate::io::{DetachedFile, Disk, File, Semaphore};
 use crate::log::detach::copied_cells;
 use crate::log::journal::link::LinkState;
 use crate::log_state::journal_link::JournalLink;
-use crate::types::Offset;
 
 copied_cells! {
     CheckpointCells of CheckpointFile {

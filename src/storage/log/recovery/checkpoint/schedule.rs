@@ -5,11 +5,12 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::{Notify, Semaphore};
+
 use super::advance;
-use crate::io::{Notify, Semaphore};
 use crate::log::LogDirectory;
 use crate::log::log::LogInner;
-use crate::types::Monotonic;
 
 /// Every log with new records gets a checkpoint so often.
 const INTERVAL: Duration = Duration::from_secs(5);

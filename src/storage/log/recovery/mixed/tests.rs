@@ -1,6 +1,7 @@
+use ringlog_base::batch::{BatchBuilder, BatchOptions};
+
 use super::Origin::*;
 use super::*;
-use crate::batch::{BatchBuilder, BatchOptions};
 
 fn header() -> BatchHeader {
     let mut builder = BatchBuilder::new(BatchOptions::default(), 0);

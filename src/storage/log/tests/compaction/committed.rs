@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::batch::{BatchIter, ControlRecord, CrcCheck, control_batch};
+use ringlog_base::types::ProducerId;
+
 use super::fixture::*;
-use crate::batch::{BatchIter, ControlRecord, CrcCheck, control_batch};
-use crate::types::ProducerId;
 
 fn of_producer(id: ProducerId, epoch: i16, base_sequence: i32) -> BatchOptions {
     BatchOptions {
@@ -75,8 +76,8 @@ pub(super) async fn fetch(log: &Log, request: ReadRequest) -> Result<Option<Fetc
     }))
 }
 
-fn is_abort(batch: &crate::batch::BatchView<'_>) -> bool {
-    let record = crate::batch::RecordIter::new(batch, batch.payload()).next();
+fn is_abort(batch: &ringlog_base::batch::BatchView<'_>) -> bool {
+    let record = ringlog_base::batch::RecordIter::new(batch, batch.payload()).next();
     let marker = ControlRecord::parse(&record.unwrap().unwrap()).unwrap();
     matches!(marker, ControlRecord::EndTransaction { is_commit, .. } if !is_commit)
 }

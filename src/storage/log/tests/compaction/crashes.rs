@@ -3,8 +3,9 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use ringlog_runtime::io::sim::ProcessId;
+
 use super::fixture::*;
-use crate::io::sim::ProcessId;
 
 fn merging() -> LogConfig {
     LogConfig {

@@ -1,7 +1,8 @@
 //! Cleaning on a disk that is corrupt, failing or nearly full.
 
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::fixture::*;
-use crate::io::sim::DiskFault;
 
 fn small() -> LogConfig {
     LogConfig {

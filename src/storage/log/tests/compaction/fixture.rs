@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-pub(super) use super::super::format::{formatted, version};
-pub(super) use super::super::*;
-use crate::batch::{
+use ringlog_base::batch::{
     BatchIter, BatchView, CrcCheck, DECOMPRESSED_SIZE_MAX, Decompressor, RecordIter,
 };
-use crate::config::{CleanerConfig, CompactionConfig};
+use ringlog_settings::config::{CleanerConfig, CompactionConfig};
+
+pub(super) use super::super::format::{formatted, version};
+pub(super) use super::super::*;
 
 pub(super) const LOG_PATH: &str = "/data/t-0";
 
@@ -222,7 +223,7 @@ pub(super) fn file_path(base_offset: Offset, extension: &str) -> PathBuf {
 
 pub(super) fn corruption_count(directory: &LogDirectory) -> u64 {
     let snapshot = directory.metrics().snapshot();
-    snapshot.counter_value(crate::metrics::ShardCounter::CorruptBatches)
+    snapshot.counter_value(ringlog_base::metrics::ShardCounter::CorruptBatches)
 }
 
 pub(super) const FAST: VerifyPace = VerifyPace {

@@ -1,9 +1,10 @@
 //! Which records a pass removes, and when a pass is due.
 
+use ringlog_base::batch::{Codec, ControlRecord, control_batch};
+use ringlog_runtime::io::sim::Random;
+use ringlog_settings::config::{CleanerConfig, CompactionConfig};
+
 use super::fixture::*;
-use crate::batch::{Codec, ControlRecord, control_batch};
-use crate::config::{CleanerConfig, CompactionConfig};
-use crate::io::sim::Random;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -2,8 +2,9 @@
 
 use std::cell::Cell;
 
+use ringlog_settings::config::CleanerConfig;
+
 use super::fixture::*;
-use crate::config::CleanerConfig;
 
 async fn open_cached(
     reactor: &Reactor,

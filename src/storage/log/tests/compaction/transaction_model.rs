@@ -4,10 +4,11 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use ringlog_base::types::ProducerId;
+use ringlog_settings::config::CleanerConfig;
+
 use super::committed::*;
 use super::fixture::*;
-use crate::config::CleanerConfig;
-use crate::types::ProducerId;
 
 const SEED_COUNT: u64 = 24;
 const LIFE_COUNT: u64 = 6;

@@ -1,8 +1,9 @@
 //! Transactions in a log: the index of aborted ones, markers under compaction, and imports.
 
+use ringlog_settings::config::CleanerConfig;
+
 use super::committed::*;
 use super::fixture::*;
-use crate::config::CleanerConfig;
 use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log_state::{AbortedTransaction, RecoveryCheckpoint};
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_runtime::io::FileSystem;
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::super::*;
 use super::fixture::{OPTIONS, acknowledged, config, load, start, timestamps};
-use crate::io::FileSystem;
-use crate::io::sim::DiskFault;
 use crate::log_state::FoundCheckpoints;
 use crate::log_state::journal_link::JournalLink;
-use crate::metrics::ShardCounter;
 
 /// Runs a process until its future ends, and kills it with whatever it has in flight.
 fn run_and_kill<F: Future<Output = ()> + 'static>(sim: &Simulation, body: impl Fn(Reactor) -> F) {
@@ -232,7 +233,7 @@ fn an_idle_journal_empties_itself() {
     run(&sim, async |reactor| {
         let journals = Journals::default();
         let directory = load(&reactor, &journals).await;
-        let key = crate::types::TopicIdPartition {
+        let key = ringlog_base::types::TopicIdPartition {
             topic_id: TopicId([b'p'; 16]),
             partition: 0,
         };

@@ -1,10 +1,11 @@
 //! The writes, flushes and waits that power-safe appends may cost.
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::super::*;
 use super::behaviour::disk_operations;
 use super::fixture::{OPTIONS, acknowledged, config, start, timestamps};
-use crate::io::sim::DiskFault;
-use crate::metrics::ShardCounter;
 
 const DEFAULT: JournalOptions = JournalOptions {
     ring_size: 32 << 20,
@@ -43,7 +44,7 @@ fn a_batch_that_waits_for_its_flush_is_not_copied_to_the_cached_ring() {
             .await
             .unwrap();
         let ring = file
-            .read_at(0, 4096, crate::io::IoClass::Commit)
+            .read_at(0, 4096, ringlog_runtime::io::IoClass::Commit)
             .await
             .unwrap();
         assert!(ring[..] == [0; 4096]);

@@ -1,9 +1,10 @@
 //! The journal on a disk with a long round trip and bandwidth to spare.
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::super::*;
 use super::fixture::{OPTIONS, acknowledged, config, start, timestamps};
-use crate::io::sim::DiskFault;
-use crate::metrics::ShardCounter;
 
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 const RING: JournalOptions = JournalOptions {
@@ -28,7 +29,7 @@ fn the_round_trip_is_known_at_startup_and_sizes_the_writes_of_zeros() {
             let writes =
                 || (directory.metrics().snapshot()).counter_value(ShardCounter::DiskWrites);
             let before = writes();
-            let zeros = file.write_zeros(0, 4 << 20, crate::io::IoClass::Background);
+            let zeros = file.write_zeros(0, 4 << 20, ringlog_runtime::io::IoClass::Background);
             zeros.await.unwrap();
             assert_eq!(writes() - before, expected);
         });

@@ -1,9 +1,10 @@
 //! A process with a journal, started in the steps that a broker takes.
 
+use ringlog_base::batch::{BatchIter, CrcCheck};
+use ringlog_base::types::DirectoryId;
+
 use super::super::*;
-use crate::batch::{BatchIter, CrcCheck};
 use crate::log_state::MetaProperties;
-use crate::types::DirectoryId;
 
 pub(super) const OPTIONS: JournalOptions = JournalOptions {
     ring_size: 1 << 20,

@@ -2,9 +2,10 @@
 
 use std::cell::{Cell, RefCell};
 
+use ringlog_runtime::io::sim::Random;
+
 use super::super::*;
 use super::fixture::{load, timestamps};
-use crate::io::sim::Random;
 
 const SEED_COUNT: u64 = 12;
 /// From this seed on, batches and segments are large enough for segment writes with `RWF_DSYNC`.

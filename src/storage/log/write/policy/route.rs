@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::types::Monotonic;
+use ringlog_base::types::Monotonic;
 
 /// The load is light or heavy if on average fewer or more bytes than these wait for the disk. A
 /// light load leaves the bandwidth to write large batches twice. The gap keeps the route steady.

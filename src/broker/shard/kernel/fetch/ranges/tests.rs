@@ -1,5 +1,6 @@
+use ringlog_base::types::{TopicId, TopicIdPartition};
+
 use super::*;
-use crate::types::{TopicId, TopicIdPartition};
 
 fn range(size: usize) -> DeferredRange {
     DeferredRange {

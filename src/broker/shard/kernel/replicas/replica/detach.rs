@@ -2,11 +2,12 @@
 
 use std::rc::Rc;
 
+use ringlog_base::metrics::TrafficCounter;
+use ringlog_machines::metadata::is_internal_topic;
+use ringlog_storage::log::DetachedLog;
+
 use super::Replica;
 use super::ReplicaState;
-use crate::log::DetachedLog;
-use crate::metadata::is_internal_topic;
-use crate::metrics::TrafficCounter;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Arrival;
 use crate::shard::kernel::replication::push::follower::LaneAddress;

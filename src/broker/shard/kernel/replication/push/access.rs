@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::security::acl::{Acls, StandardAuthorizer};
-use crate::types::Monotonic;
+use ringlog_base::types::Monotonic;
+use ringlog_settings::security::acl::{Acls, StandardAuthorizer};
 
 /// The identity of a follower's connection, or of a leader's stream.
 pub(crate) struct FollowerAccess {

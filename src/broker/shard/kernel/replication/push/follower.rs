@@ -8,16 +8,18 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::protocol::replication_stream::{
+    LaneId, LaneMessage, PushedOffsets, StoredOffsets,
+};
+use ringlog_base::types::{LeaderEpoch, TopicIdPartition};
+use ringlog_runtime::io::Notify;
 
 use super::receiver::address::{StreamAddress, StreamId};
-use crate::io::Notify;
-use crate::metrics::ShardCounter;
-use crate::protocol::replication_stream::{LaneId, LaneMessage, PushedOffsets, StoredOffsets};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::replication::fetcher::Followed;
 use crate::shard::kernel::replication::response::{self, ApplyError};
-use crate::types::{LeaderEpoch, TopicIdPartition};
 
 /// The lanes of a shard's followers.
 #[derive(Default)]

@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use crate::protocol::replication_stream::{Control, Grant};
+use ringlog_base::protocol::replication_stream::{Control, Grant};
+use ringlog_base::types::Monotonic;
+
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::pulse::Schedule;
-use crate::types::Monotonic;
 
 const HEARTBEAT_MS_MIN: u32 = 10;
 const HEARTBEAT_MS_MAX: u32 = 500;

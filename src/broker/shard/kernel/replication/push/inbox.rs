@@ -1,13 +1,12 @@
 //! The bytes of a stream that were read, and are no complete message yet.
 
 use bytes::BytesMut;
-
-use crate::io::{Reader, ReceiveBuffer};
-use crate::log::PREDICTED_SIZE_MIN;
-use crate::protocol::replication_stream::{
+use ringlog_base::protocol::replication_stream::{
     Decoded, HEADER_SIZE_MAX, LaneId, LaneMessage, MalformedMessage, PushedOffsets, begun_append,
     decode,
 };
+use ringlog_runtime::io::{Reader, ReceiveBuffer};
+use ringlog_storage::log::PREDICTED_SIZE_MIN;
 
 /// Small messages share a buffer of this size.
 pub(super) const BUFFER_SIZE: usize = 64 << 10;

@@ -11,6 +11,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_lite::future;
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::protocol::replication_stream::{
+    Control, Grant, Greeting, LaneId, LaneMessage, Outbox,
+};
+use ringlog_base::types::{KafkaErrorCode, NodeId, ShardId, TopicIdPartition};
+use ringlog_runtime::io::{Closer, Notify, OneshotSender, Reader, Writer, oneshot};
 
 use self::address::{StreamAddress, StreamId};
 use self::affinity::Affinity;
@@ -21,12 +27,8 @@ use super::heartbeats::{Heartbeats, heartbeat_ms, probe_ms};
 use super::inbox::Inbox;
 use super::socket::{End, Socket, StreamError};
 use super::window::{FLOOR_DIVISOR, Lease, WindowLimits};
-use crate::io::{Closer, Notify, OneshotSender, Reader, Writer, oneshot};
-use crate::metrics::ShardCounter;
-use crate::protocol::replication_stream::{Control, Grant, Greeting, LaneId, LaneMessage, Outbox};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::routing::is_held_route;
-use crate::types::{KafkaErrorCode, NodeId, ShardId, TopicIdPartition};
 
 /// The smallest equal share of the budget, which is the size of a fixed window.
 const WINDOW_SIZE_MIN: usize = 1 << 20;

@@ -8,18 +8,21 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use ringlog_base::protocol::replication_stream::{
+    LaneId, LaneMessage, PushedOffsets, RECORDS_SIZE_MAX,
+};
+use ringlog_base::types::{LeaderEpoch, NodeId, Offset};
+use ringlog_machines::partition::{FollowerFetch, Lanes};
+use ringlog_settings::security::acl::Acls;
+use ringlog_storage::log::{ReadBatches, ReadOutcome, ReadRequest};
+
 use self::moves::FormerLane;
 use super::access::FollowerAccess;
 use super::socket::Socket;
-use crate::log::{ReadBatches, ReadOutcome, ReadRequest};
-use crate::partition::{FollowerFetch, Lanes};
-use crate::protocol::replication_stream::{LaneId, LaneMessage, PushedOffsets, RECORDS_SIZE_MAX};
-use crate::security::acl::Acls;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::fetch::query::PartitionQuery;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::replication::brokers::Broker;
-use crate::types::{LeaderEpoch, NodeId, Offset};
 
 /// A shard's senders, by follower.
 #[derive(Default)]

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future::or;
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::protocol::replication_stream::{
+    Control, Decoded, HEADER_SIZE_MAX, LaneId, LaneMessage, MalformedMessage, Outbox,
+};
+use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_machines::partition::LaneViolation;
+use ringlog_runtime::io::{Closer, Notify, Reader, Writer};
 
 use super::heartbeats::{Heartbeats, Silence};
 use super::inbox::{BUFFER_SIZE, Inbox};
-use crate::io::{Closer, Notify, Reader, Writer};
-use crate::metrics::ShardCounter;
-use crate::partition::LaneViolation;
-use crate::protocol::replication_stream::{
-    Control, Decoded, HEADER_SIZE_MAX, LaneId, LaneMessage, MalformedMessage, Outbox,
-};
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Core;
-use crate::types::{KafkaErrorCode, TopicIdPartition};
 
 pub(super) type Halves = (Reader, Writer, Closer);
 

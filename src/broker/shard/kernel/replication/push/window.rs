@@ -8,7 +8,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::protocol::replication_stream::WindowRequest;
+use ringlog_base::protocol::replication_stream::WindowRequest;
 
 /// The floors take one of this many parts of the budget, and the pool has the rest.
 pub(super) const FLOOR_DIVISOR: u32 = 4;

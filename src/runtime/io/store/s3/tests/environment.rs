@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use ringlog_settings::config::StoreSettings;
 use tempfile::TempDir;
 
 use super::{bucket_settings, environment};
-use crate::config::StoreSettings;
 use crate::io::store::StoreErrorKind::Rejected;
 use crate::io::store::s3::client::{locate, proxy_for};
 use crate::io::store::s3::environment::Source;

@@ -4,9 +4,10 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::protocol::replication_stream::{LaneId, LaneMessage};
+use ringlog_base::protocol::replication_stream::{LaneId, LaneMessage};
+use ringlog_base::types::{NodeId, ShardId};
+
 use crate::shard::kernel::core::Core;
-use crate::types::{NodeId, ShardId};
 
 /// Identifies a stream within the follower's process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -9,17 +9,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::protocol::replication_stream::Outbox;
+use ringlog_base::types::ShardId;
+use ringlog_runtime::io::{DetachedConnection, Notify};
 
 use super::{Incoming, Receiver, Stream};
-use crate::io::{DetachedConnection, Notify};
-use crate::metrics::ShardCounter;
-use crate::protocol::replication_stream::Outbox;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::push::follower;
 use crate::shard::kernel::replication::push::heartbeats::Heartbeats;
 use crate::shard::kernel::replication::push::inbox::Inbox;
 use crate::shard::kernel::replication::push::socket::{Halves, Socket, StreamError};
-use crate::types::ShardId;
 
 /// A stream stays where it is if a shard does not respond within this time.
 const PAUSE_MAX: Duration = Duration::from_millis(40);

@@ -8,12 +8,13 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::protocol::replication_stream::{LaneId, LaneMessage};
+use ringlog_base::types::{NodeId, Offset, ShardId};
+
 use super::{OutgoingLanes, Senders};
-use crate::protocol::replication_stream::{LaneId, LaneMessage};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::replication::push::access::FollowerAccess;
-use crate::types::{NodeId, Offset, ShardId};
 
 /// A lane that only its follower still has.
 pub(in crate::shard) struct FormerLane {

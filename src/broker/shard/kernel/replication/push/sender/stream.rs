@@ -5,15 +5,16 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-
-use super::{Sender, Source};
-use crate::metrics::ShardCounter;
-use crate::partition::{FollowerFetch, SendPermit};
-use crate::protocol::messages::FetchRequest;
-use crate::protocol::messages::fetch_request::ReplicaState;
-use crate::protocol::replication_stream::{
+use ringlog_base::metrics::ShardCounter;
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::protocol::messages::fetch_request::ReplicaState;
+use ringlog_base::protocol::replication_stream::{
     Control, Grant, Greeting, LaneId, LaneMessage, PushedOffsets, StoredOffsets, WindowRequest,
 };
+use ringlog_base::types::KafkaErrorCode;
+use ringlog_machines::partition::{FollowerFetch, SendPermit};
+
+use super::{Sender, Source};
 use crate::shard::kernel::broker_connection::BrokerCallError;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::BrokenReplication;
@@ -22,7 +23,6 @@ use crate::shard::kernel::replication::push::heartbeats::{Heartbeats, heartbeat_
 use crate::shard::kernel::replication::push::inbox::Inbox;
 use crate::shard::kernel::replication::push::socket::{End, Halves, StreamError};
 use crate::shard::kernel::replication::push::window::Demand;
-use crate::types::KafkaErrorCode;
 
 const GREETING_FETCH_VERSION: i16 = 15;
 /// One send takes no further appends beyond this many bytes of records.
