@@ -201,7 +201,7 @@ impl BrokerPlan {
     }
 
     pub(super) fn with_progress(mut self, progress: StartupProgress) -> BrokerPlan {
-        self.shards.startup = progress;
+        self.shards.report_startup_to(progress);
         self
     }
 

@@ -17,12 +17,11 @@ use crate::shard::balance::start_balancing;
 use crate::shard::cluster;
 use crate::shard::cluster::node::leave_cluster;
 use crate::shard::cluster::start::Sockets;
-use crate::shard::kernel::calls::{ShardMoves, command};
+use crate::shard::kernel::calls::ShardMoves;
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::directories::{LogDirState, storage};
 use crate::shard::kernel::error::ShardError;
-use crate::shard::kernel::items::{EntriesByDirectory, ServerEvent};
-use crate::shard::kernel::lifecycle::ServerStart;
+use crate::shard::kernel::items::EntriesByDirectory;
 use crate::shard::kernel::metadata::descriptors;
 use crate::shard::kernel::replicas::{high_watermark_file, retention};
 use crate::shard::mirror::restore;
@@ -73,7 +72,7 @@ impl Shard {
         endpoints: Vec<Endpoint>,
         plan: &ShardPlan,
     ) -> Result<Opened, ShardError> {
-        let (config, cluster) = (&self.core.config, self.core.config.cluster());
+        let (config, cluster) = (self.core.config(), self.core.config().cluster());
         for listener in [
             cluster.inter_broker_listener,
             cluster.controller_listener_name,
@@ -90,14 +89,14 @@ impl Shard {
             endpoints,
             controller_listener: None,
             stop: StopSignal::new(),
-            must_listen: ringlog_runtime::io::oneshot().0,
+            must_listen: oneshot().0,
         };
         self.open(self.claim(plan).await?, sockets).await
     }
 
     /// On shard 0: checks and locks the log directories, which decide the node's mode.
     pub(crate) async fn claim(&self, plan: &ShardPlan) -> Result<Claimed, ShardError> {
-        let prepared = prepare::prepare(&self.core.reactor, &self.core.config, &plan.locks);
+        let prepared = prepare::prepare(self.core.reactor(), self.core.config(), &plan.locks);
         prepared.await.map(Claimed)
     }
 
@@ -139,20 +138,20 @@ impl Shard {
         if release < Release::CURRENT {
             logging::info!("the metadata is still readable by release {release}, {NOT_FINALIZED}");
         }
-        acl_notices::log(&core.config, core.published_image().acls());
+        acl_notices::log(core.config(), core.published_image().acls());
         for (index, directory) in core.opened_directories() {
             directory.start_space_monitor().await;
             let writing = high_watermark_file::run(Rc::clone(core), index);
-            core.reactor.spawn(writing).detach();
+            core.reactor().spawn(writing).detach();
             let writing = write_checkpoints(Rc::clone(core), index);
-            core.reactor.spawn(writing).detach();
+            core.reactor().spawn(writing).detach();
             let retaining = retention::run(Rc::clone(core), index);
-            core.reactor.spawn(retaining).detach();
+            core.reactor().spawn(retaining).detach();
         }
-        core.lifecycle.is_open.set(true);
+        core.mark_open();
         start_balancing(core);
         let supervising = supervisor::run(self.clone(), Arc::clone(&cluster_id));
-        core.reactor.spawn(supervising).detach();
+        core.reactor().spawn(supervising).detach();
         Ok(Opened {
             cluster_id,
             partition_count,
@@ -161,66 +160,15 @@ impl Shard {
         })
     }
 
-    /// On shard 0: lets the other shards serve connections, and waits until they do.
-    pub async fn start_servers(&self, start: &ServerStart) {
-        let here = self.core.reactor.shard();
-        let others = self.core.shard_ids().filter(|&shard| shard != here);
-        let asked = others.map(|shard| {
-            let start = start.clone();
-            let work = async move |core: Rc<Core>| start_server(&core, start).await;
-            self.core.ask(shard, command(ShardMoves::Wait, work))
-        });
-        for started in asked.collect::<Vec<_>>() {
-            let _ = started.await;
-        }
-    }
-
-    /// On the other shards: what to serve with; `None` when the broker ends before it serves.
-    pub async fn wait_for_server_start(&self) -> Option<ServerStart> {
-        loop {
-            let changed = self.core.lifecycle.changed.notified();
-            if let Some(start) = self.core.lifecycle.server_start.borrow().clone() {
-                return Some(start);
-            }
-            if self.core.lifecycle.has_ended.get() {
-                return None;
-            }
-            changed.await;
-        }
-    }
-
-    /// Completes when something failed that ends the broker.
-    pub async fn failed(&self) {
-        self.core.failure().await;
-    }
-
-    /// Completes when shard 0 has told this shard to end.
-    pub async fn ended(&self) {
-        loop {
-            let changed = self.core.lifecycle.changed.notified();
-            if self.core.lifecycle.has_ended.get() {
-                return;
-            }
-            changed.await;
-        }
-    }
-
-    /// On shard 0: every connection answers what it has read, and ends.
-    pub async fn drain_connections(&self) {
-        for reply in self.core.ask_all_while(ShardMoves::End, drain) {
-            let _ = reply.await;
-        }
-    }
-
     /// On shard 0: a clean stop of all logs; the markers if nothing had failed. One of several
     /// directories that has failed goes without.
     pub async fn close(&self) -> Result<(), ShardError> {
         let core = &self.core;
-        core.lifecycle.is_closing.set(true);
+        core.begin_closing();
         stop_supervising(core).await;
         leave_cluster(core).await;
         let mut entries = EntriesByDirectory::new();
-        let mut failure = core.lifecycle.failure.borrow().clone();
+        let mut failure = core.first_failure();
         for reply in core.ask_all_while(ShardMoves::End, stop_logs) {
             match reply.await {
                 Some(Ok(of_shard)) => merge(&mut entries, of_shard),
@@ -231,7 +179,7 @@ impl Shard {
         if let Some(error) = failure {
             return Err(error);
         }
-        if !core.lifecycle.is_open.take() {
+        if !core.finish_closing() {
             return Ok(());
         }
         for (index, directory) in core.opened_directories() {
@@ -251,19 +199,11 @@ impl Shard {
         Ok(())
     }
 
-    /// On shard 0: the last message to every shard.
-    pub async fn end_all(&self) {
-        for shard in self.core.shard_ids() {
-            self.core.peers.tell(shard, |core| core.end());
-        }
-        self.ended().await;
-    }
-
     /// The metrics of each shard, in their order. `None` when the broker stops.
     pub async fn metrics_by_shard(&self) -> Option<Vec<Snapshot>> {
         let asked = self.core.ask_all(async |core| {
             core.set_gauges();
-            core.metrics.snapshot()
+            core.metrics().snapshot()
         });
         let mut shards = Vec::with_capacity(asked.len());
         for reply in asked {
@@ -287,7 +227,7 @@ async fn start_single_node(
     endpoints: Vec<Endpoint>,
 ) -> Result<usize, ShardError> {
     let log = MetadataLog::open(&core.metadata_directory()).await?;
-    let mut controller = Controller::new(Arc::clone(&core.config));
+    let mut controller = Controller::new(Arc::clone(core.config()));
     let deleted = log.replay_into(&mut controller).await?;
     descriptors::check_start(core, controller.image())?;
     let mut driver = ControllerDriver::new(Rc::clone(core), controller, log);
@@ -299,7 +239,7 @@ async fn start_single_node(
         // After an import, or a restore of the metadata log. The next start retries a failure.
         let _ = driver.raise_format_version().await;
     }
-    let previous = driver.controller().image().broker(core.config.node_id);
+    let previous = driver.controller().image().broker(core.config().node_id);
     let previous_epoch = previous.map(|it| it.broker_epoch);
     register(core, &mut driver, first_release, endpoints).await?;
     let missing = place(core, &mut driver, &deleted, previous_epoch).await?;
@@ -314,7 +254,7 @@ async fn start_single_node(
     if let Some(epoch) = driver.controller().latest_epoch() {
         latest_epoch::note(core, epoch).await;
     }
-    core.reactor.spawn(driver.run()).detach();
+    core.reactor().spawn(driver.run()).detach();
     Ok(opened.partition_count)
 }
 
@@ -329,7 +269,7 @@ async fn register(
     if driver.end_offset() == 0 {
         check_is_first_start(core).await?;
         let directory = core.metadata_directory();
-        let mut credentials = bootstrap::read(&core.reactor.disk(), directory.path()).await?;
+        let mut credentials = bootstrap::read(&core.reactor().disk(), directory.path()).await?;
         credentials.extend(bootstrap::from_variables(core).await);
         driver.bootstrap(first_release, credentials).await?;
     }
@@ -341,16 +281,16 @@ async fn register(
     }
     let is_behind = noted.is_some_and(|epoch| driver.recall_epoch(epoch));
     let mut incarnation_id = [0; 16];
-    incarnation_id[..8].copy_from_slice(&core.reactor.random().to_be_bytes());
-    incarnation_id[8..].copy_from_slice(&core.reactor.random().to_be_bytes());
+    incarnation_id[..8].copy_from_slice(&core.reactor().random().to_be_bytes());
+    incarnation_id[8..].copy_from_slice(&core.reactor().random().to_be_bytes());
     let request = ControllerRequest::RegisterBroker(RegisterBroker {
-        node_id: core.config.node_id,
+        node_id: core.config().node_id,
         incarnation_id,
         broker_epoch: driver.end_offset(),
         endpoints,
         rack: None,
     });
-    let now = core.reactor.now();
+    let now = core.reactor().now();
     let outcome = driver.controller().evaluate(now, &[], request);
     if outcome.reply != ControllerResponse::RegisterBroker(Ok(())) {
         return Err(ShardError::Metadata(
@@ -373,7 +313,7 @@ async fn place(
     previous_epoch: Option<i64>,
 ) -> Result<Arc<BTreeSet<TopicIdPartition>>, ShardError> {
     let image = driver.controller().image().clone();
-    let node_id = core.config.node_id;
+    let node_id = core.config().node_id;
     let known = KnownTopics {
         image: &image,
         deleted,
@@ -387,7 +327,7 @@ async fn place(
     let moved = survey.moved(&image, node_id, *first);
     for some in moved.chunks(RECORDS_PER_REQUEST_MAX) {
         let request = ControllerRequest::AssignDirectories(some.to_vec());
-        let now = core.reactor.now();
+        let now = core.reactor().now();
         let outcome = driver.controller().evaluate(now, &[], request);
         driver.commit(&outcome.records).await?;
         logging::info!(
@@ -403,43 +343,20 @@ async fn place(
 /// own: a disk that hangs holds up only its own.
 async fn write_checkpoints(core: Rc<Core>, index: usize) {
     loop {
-        let pause = core.reactor.until_multiple_of(CHECKPOINT_INTERVAL);
-        core.reactor.sleep(pause).await;
+        let pause = core.reactor().until_multiple_of(CHECKPOINT_INTERVAL);
+        core.reactor().sleep(pause).await;
         if !core.write_checkpoint_files(index).await {
             return;
         }
-        if core.lifecycle.is_open.get() {
+        if core.is_open() {
             core.persist_created_replicas().await;
         }
     }
 }
 
-/// Lets this shard's server part start, and waits until it takes connections.
-async fn start_server(core: &Core, start: ServerStart) {
-    *core.lifecycle.server_start.borrow_mut() = Some(start);
-    core.lifecycle.changed.notify_all();
-    loop {
-        let changed = core.lifecycle.changed.notified();
-        if core.lifecycle.server.borrow().is_some() || core.lifecycle.has_ended.get() {
-            return;
-        }
-        changed.await;
-    }
-}
-
-async fn drain(core: Rc<Core>) {
-    core.features.tell(|it| it.drain(&core));
-    let server = core.lifecycle.server.borrow().clone();
-    if let Some(server) = server {
-        let (done, drained) = oneshot();
-        server(ServerEvent::Drain(done));
-        let _ = drained.await;
-    }
-}
-
 /// One of several directories that has failed has nothing to say any more.
 async fn stop_logs(core: Rc<Core>) -> Result<EntriesByDirectory, ShardError> {
-    core.features.tell(|it| it.stop(&core));
+    core.features().tell(|it| it.stop(&core));
     if core.is_cluster() {
         core.stop_replication().await;
     }

@@ -50,7 +50,7 @@ pub(super) async fn attempt(
         remaining: moves.to_vec(),
         outcome: Outcome::default(),
     };
-    let deadline = core.reactor.now() + limits.preparation + PREPARATION_DELAY_MAX;
+    let deadline = core.reactor().now() + limits.preparation + PREPARATION_DELAY_MAX;
     attempt
         .on_sources(Some(deadline), move |core, to, own| {
             steps::prepare(core, to, own, limits)
@@ -62,10 +62,10 @@ pub(super) async fn attempt(
             .await;
         Duration::ZERO
     } else {
-        let paused_at = core.reactor.now();
+        let paused_at = core.reactor().now();
         attempt.switch(paused_at, limits.pause).await;
         attempt.resume(core.shard_ids().collect()).await;
-        core.reactor.now().since(paused_at)
+        core.reactor().now().since(paused_at)
     };
     attempt.report(pause);
     let outcome = attempt.outcome;
@@ -194,7 +194,7 @@ impl Attempt<'_> {
         deadline: Option<Monotonic>,
         reply: OneshotReceiver<T>,
     ) -> Option<T> {
-        let reactor = &self.core.reactor;
+        let reactor = self.core.reactor();
         match deadline {
             Some(at) => reactor
                 .timeout(at.since(reactor.now()), reply)
@@ -211,7 +211,7 @@ impl Attempt<'_> {
 
     /// Counts the outcome, and logs the first partition that has moved and the first that has not.
     fn report(&self, pause: Duration) {
-        let (Outcome { moved, stayed }, metrics) = (&self.outcome, &self.core.metrics);
+        let (Outcome { moved, stayed }, metrics) = (&self.outcome, self.core.metrics());
         metrics.count(ShardCounter::ShardMoves, moved.len() as u64);
         metrics.count(ShardCounter::ShardMovesAbandoned, stayed.len() as u64);
         metrics.count(ShardCounter::ShardMovePauseTime, pause.as_nanos() as u64);

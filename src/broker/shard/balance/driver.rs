@@ -93,18 +93,18 @@ impl Balance {
 
     /// Asks to hear of the shard's next work.
     pub(super) fn watch_work(&self, core: &Core, has_folded: bool) {
-        let now = core.reactor.now();
-        let begin = || Some(OverloadWatch::new(now, core.reactor.busy_time()?));
+        let now = core.reactor().now();
+        let begin = || Some(OverloadWatch::new(now, core.reactor().busy_time()?));
         let watch = self.overload.take().or_else(begin);
         self.overload.replace(watch.filter(|_| has_folded));
-        core.routing.reports_work_from.set(Some(now));
+        core.report_work_from(now);
     }
 
     /// On shard 0: waits for `time`, and returns `false` as soon as a shard is overloaded.
     async fn stays_calm(&self, core: &Core, time: Duration) -> bool {
         let is_calm = || self.overloaded.borrow().is_empty();
         if is_calm() {
-            core.reactor
+            core.reactor()
                 .timeout(time, self.overload_reported.notified())
                 .await;
         }
@@ -114,14 +114,14 @@ impl Balance {
 
 impl Feature for Balance {
     fn work_arrived(&self, core: &Core) {
-        let here = core.reactor.shard();
+        let here = core.reactor().shard();
         if self.seems_idle.take() && here != ShardId(0) {
-            core.peers.tell(ShardId(0), move |core| {
+            core.tell(ShardId(0), move |core| {
                 Balance::of(core).working.borrow_mut().insert(here);
             });
         }
         if overload::check(core) {
-            core.peers.tell(ShardId(0), move |core| {
+            core.tell(ShardId(0), move |core| {
                 Balance::of(core).overloaded.borrow_mut().insert(here);
                 Balance::of(core).overload_reported.notify_all();
             });
@@ -129,20 +129,20 @@ impl Feature for Balance {
     }
 
     fn set_gauges(&self, core: &Core) {
-        core.metrics
+        core.metrics()
             .set_gauge(ShardGauge::FoldedPartitions, gauge(core.folded_count()));
     }
 }
 
 /// Starts the task on shard 0, once all logs are open.
 pub(in crate::shard) fn start_balancing(core: &Rc<Core>) {
-    if core.reactor.shard_count() == 1 {
+    if core.reactor().shard_count() == 1 {
         return;
     }
     if let Some(moves) = Balance::of(core).random_moves.clone() {
-        core.reactor.spawn(moves.run(Rc::clone(core))).detach();
-    } else if core.reactor.busy_time().is_some() {
-        core.reactor.spawn(run(Rc::clone(core))).detach();
+        core.reactor().spawn(moves.run(Rc::clone(core))).detach();
+    } else if core.reactor().busy_time().is_some() {
+        core.reactor().spawn(run(Rc::clone(core))).detach();
     }
 }
 
@@ -161,12 +161,12 @@ fn mode(core: &Core) -> Mode {
 }
 
 async fn run(core: Rc<Core>) {
-    let (balance, reactor) = (Balance::of(&core), &core.reactor);
-    let interval_ms = core.config.settings.number("shard.balance.interval.ms");
+    let (balance, reactor) = (Balance::of(&core), core.reactor());
+    let interval_ms = core.config().settings.number("shard.balance.interval.ms");
     let interval = Duration::from_millis(interval_ms.unsigned_abs());
     let (mut policy, mut due_at) = (Policy::new(reactor.shard_count()), reactor.now() + interval);
     balance.working.replace(core.shard_ids().collect());
-    while !core.routing.is_stopping.get() {
+    while !core.have_moves_ended() {
         balance.stays_calm(&core, due_at.since(reactor.now())).await;
         let (mode, overloaded) = (mode(&core), balance.overloaded.take());
         let is_periodic = overloaded.is_empty() || reactor.now() >= due_at;
@@ -200,7 +200,7 @@ async fn run(core: Rc<Core>) {
             let failed = Vec::from_iter(outcome.stayed.iter().map(|it| it.0));
             policy.finish(&plan, &outcome.moved, &failed);
             if !outcome.moved.is_empty() {
-                core.metrics.count(
+                core.metrics().count(
                     ShardCounter::ShardSpreads,
                     (plan.reason == Reason::Spread).into(),
                 );
@@ -224,7 +224,7 @@ async fn measure(core: &Rc<Core>, asked: BTreeSet<ShardId>) -> Vec<Option<ShardL
             }),
         )
     };
-    let mut loads = vec![None; core.reactor.shard_count()];
+    let mut loads = vec![None; core.reactor().shard_count()];
     for (shard, reply) in Vec::from_iter(asked.into_iter().map(ask)) {
         loads[shard.index()] = reply.await;
     }

@@ -93,12 +93,12 @@ impl Meter {
 pub(super) fn measure_load(core: &Core) -> ShardLoad {
     let (balance, totals, replicas) = (
         Balance::of(core),
-        core.metrics.totals(),
-        core.replicas.all(),
+        core.metrics().totals(),
+        core.open_replicas(),
     );
     let meter = Meter {
-        at: core.reactor.now(),
-        busy_time: core.reactor.busy_time().unwrap_or_default(),
+        at: core.reactor().now(),
+        busy_time: core.reactor().busy_time().unwrap_or_default(),
         connection_work: totals.requests * REQUEST_WORK + totals.received_bytes + totals.sent_bytes,
         partitions: replicas
             .iter()
@@ -115,8 +115,8 @@ pub(super) fn measure_load(core: &Core) -> ShardLoad {
         .filter(|it| it.0.is_movable(core));
     let partitions = movable.map(|(replica, (load, counts))| PartitionLoad {
         partition: replica.partition(),
-        owner: core.reactor.shard(),
-        home: core.owners.borrow().home(replica.partition()),
+        owner: core.reactor().shard(),
+        home: core.home(replica.partition()),
         log_dir: replica.state.log_dir.unwrap_or_default(),
         is_catching_up: replica
             .state

@@ -79,16 +79,14 @@ pub(super) fn check(core: &Core) -> bool {
     let Some(watch) = watch.as_mut() else {
         return false;
     };
-    let now = core.reactor.now();
+    let now = core.reactor().now();
     let verdict = (now >= watch.began_at + WINDOW)
-        .then(|| watch.end_window(now, core.reactor.busy_time().unwrap_or_default()));
-    core.routing
-        .reports_work_from
-        .set(Some(watch.began_at + WINDOW));
+        .then(|| watch.end_window(now, core.reactor().busy_time().unwrap_or_default()));
+    core.report_work_from(watch.began_at + WINDOW);
     if verdict == Some(Verdict::Busy) {
-        core.peers.tell(core.reactor.shard(), move |core| {
+        core.tell(core.reactor().shard(), move |core| {
             if let Some(watch) = Balance::of(core).overload.borrow_mut().as_mut() {
-                watch.has_queue |= core.reactor.now().since(now) >= QUEUE_DELAY_MIN;
+                watch.has_queue |= core.reactor().now().since(now) >= QUEUE_DELAY_MIN;
             }
         });
     }

@@ -42,8 +42,8 @@ impl RandomMoves {
     }
 
     pub(super) async fn run(self, core: Rc<Core>) {
-        let (reactor, began) = (&core.reactor, core.reactor.now());
-        while !core.routing.is_stopping.get() {
+        let (reactor, began) = (core.reactor(), core.reactor().now());
+        while !core.have_moves_ended() {
             // Some simulated processes run for milliseconds, and others for minutes.
             let interval_us = (reactor.now().since(began).as_micros() as u64 / 16).max(2_000);
             reactor
@@ -71,8 +71,8 @@ impl RandomMoves {
 
 /// Folds each topic onto one of two shards, returns all partitions home, or gives them new homes.
 fn choose_group(core: &Core) -> (Reason, Vec<Move>) {
-    let below = |count: usize| core.reactor.random() as usize % count;
-    let any_shard = || ShardId(below(core.reactor.shard_count()) as u16);
+    let below = |count: usize| core.reactor().random() as usize % count;
+    let any_shard = || ShardId(below(core.reactor().shard_count()) as u16);
     let reason = [Reason::Fold, Reason::Fold, Reason::Spread, Reason::Relief][below(4)];
     let (image, targets, mut moves) = (core.image(), [any_shard(), any_shard()], Vec::new());
     for topic in image.topics().filter(|it| !is_internal_topic(&it.name)) {
@@ -84,7 +84,7 @@ fn choose_group(core: &Core) -> (Reason, Vec<Move>) {
             };
             let to = match reason {
                 Reason::Fold => target,
-                Reason::Spread | Reason::Unfold => core.owners.borrow().home(partition),
+                Reason::Spread | Reason::Unfold => core.home(partition),
                 Reason::Relief => any_shard(),
             };
             let from = core.owner(partition);
@@ -99,7 +99,7 @@ fn choose_group(core: &Core) -> (Reason, Vec<Move>) {
 }
 
 fn choose(core: &Core) -> Option<Move> {
-    let below = |count: usize| (core.reactor.random() as usize).checked_rem(count);
+    let below = |count: usize| (core.reactor().random() as usize).checked_rem(count);
     let image = core.image();
     let topics = Vec::from_iter(image.topics().filter(|it| !is_internal_topic(&it.name)));
     let topic = topics[below(topics.len())?];
@@ -107,7 +107,7 @@ fn choose(core: &Core) -> Option<Move> {
         topic_id: topic.topic_id,
         partition: below(topic.partitions.len())? as i32,
     };
-    let (from, count) = (core.owner(partition), core.reactor.shard_count());
+    let (from, count) = (core.owner(partition), core.reactor().shard_count());
     let to = ShardId(((from.index() + 1 + below(count - 1)?) % count) as u16);
     Some(Move {
         partition,

@@ -49,7 +49,7 @@ pub(super) fn prepare(core: &Rc<Core>, to: ReplyTo<Results<()>>, moves: Vec<Move
         let replica = movable(core, of)?;
         let may_begin = limits.interrupts || !has_long_work(core, &replica);
         require(may_begin, Obstacle::BackgroundWork)?;
-        core.features.tell(|it| it.set_leaving(&replica, true));
+        core.features().tell(|it| it.set_leaving(&replica, true));
         replica.log().begin_leaving();
         // The journal's task runs after all these requests, so they share one release.
         try_leave_journals(core, of);
@@ -59,7 +59,7 @@ pub(super) fn prepare(core: &Rc<Core>, to: ReplyTo<Results<()>>, moves: Vec<Move
     if limits.preparation.is_zero() {
         return core.answer(to, begun);
     }
-    let deadline = core.reactor.now() + limits.preparation;
+    let deadline = core.reactor().now() + limits.preparation;
     reply_later(core, to, async move |core| {
         let (leaving, mut results): (Vec<_>, Vec<_>) =
             begun.into_iter().partition(|it| it.1.is_ok());
@@ -87,7 +87,7 @@ pub(super) fn hold(core: &Rc<Core>, to: ReplyTo<bool>, step: HoldStep) {
         shards,
         deadline,
     } = step;
-    core.routing.hold(group, hold);
+    core.hold(group, hold);
     reply_later(core, to, async move |core| {
         let barriers = Vec::from_iter(shards.iter().filter_map(|it| core.barrier(*it)));
         for barrier in barriers {
@@ -95,7 +95,7 @@ pub(super) fn hold(core: &Rc<Core>, to: ReplyTo<bool>, step: HoldStep) {
                 return false;
             }
         }
-        let is_ready = || hold == Hold::Appends || !core.routing.is_delayed();
+        let is_ready = || hold == Hold::Appends || !core.are_moves_delayed();
         poll_until(&core, deadline, is_ready).await
     });
 }
@@ -129,7 +129,7 @@ pub(super) fn detach(
     reply_later(core, to, async move |core| {
         let try_detach = |of: Move| {
             let replica = movable(&core, of)?;
-            require(!core.routing.is_delayed(), Obstacle::BusyShard)?;
+            require(!core.are_moves_delayed(), Obstacle::BusyShard)?;
             require(try_leave_journals(&core, of), Obstacle::Journal)?;
             let detached = replica.try_detach(&core).ok_or(Obstacle::InUse)?;
             record_move(&core, of, reason);
@@ -161,14 +161,14 @@ pub(super) struct Outcome {
 pub(super) fn resume(core: &Rc<Core>, outcome: &Outcome, reason: Reason) {
     for &of in &outcome.moved {
         record_move(core, of, reason);
-        core.replication.receivers.reroute(of.partition, of.to);
+        core.reroute_pushes(of.partition, of.to);
     }
     for replica in outcome
         .stayed
         .iter()
         .filter_map(|it| core.replica(&it.0.partition))
     {
-        core.features.tell(|it| it.set_leaving(&replica, false));
+        core.features().tell(|it| it.set_leaving(&replica, false));
         replica.log().cancel_leaving();
         if !replica.is_leader() && core.is_established(replica.partition()) {
             core.assign_role(&replica);
@@ -184,19 +184,19 @@ fn reply_later<T: Send + 'static>(
 ) {
     let serving = Rc::clone(core);
     let running = async move { serving.answer(to, work(Rc::clone(&serving)).await) };
-    core.reactor.spawn(running).detach();
+    core.reactor().spawn(running).detach();
 }
 
 /// Returns whether `is_done` has held by the deadline. It is called at least once.
 async fn poll_until(core: &Core, deadline: Monotonic, mut is_done: impl FnMut() -> bool) -> bool {
-    let began = core.reactor.now();
+    let began = core.reactor().now();
     while !is_done() {
-        let now = core.reactor.now();
+        let now = core.reactor().now();
         if now >= deadline {
             return false;
         }
         let pause = (now.since(began) / 8).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX);
-        core.reactor.sleep(pause.min(deadline.since(now))).await;
+        core.reactor().sleep(pause.min(deadline.since(now))).await;
     }
     true
 }
@@ -224,18 +224,17 @@ async fn retry_each<T>(
 }
 
 fn record_move(core: &Core, of: Move, reason: Reason) {
-    let mut owners = core.owners.borrow_mut();
-    owners.record_move(of.partition, of.to, reason == Reason::Fold);
+    core.record_move(of.partition, of.to, reason == Reason::Fold);
 }
 
 fn movable(core: &Core, of: Move) -> Result<Rc<Replica>, Obstacle> {
     let replica = core.replica(&of.partition);
-    let replica = replica.filter(|it| it.is_movable(core) && !core.routing.is_stopping.get());
+    let replica = replica.filter(|it| it.is_movable(core) && !core.have_moves_ended());
     replica.ok_or(Obstacle::Unmovable)
 }
 
 fn has_long_work(core: &Core, replica: &Replica) -> bool {
-    replica.log().has_long_work() || core.features.iter().any(|it| it.has_long_work(replica))
+    replica.log().has_long_work() || core.features().iter().any(|it| it.has_long_work(replica))
 }
 
 /// Covers all directories, because a deleted replica of the partition may have been in another.

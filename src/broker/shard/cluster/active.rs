@@ -64,7 +64,7 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
         let credentials = bootstrap::from_variables(core).await;
         (node.loader.controller.borrow_mut()).set_bootstrap(&credentials);
     }
-    let mut tick_at = core.reactor.now();
+    let mut tick_at = core.reactor().now();
     node.loader.controller.borrow_mut().activate(tick_at);
     if is_new_cluster {
         let release = node.quorum.common_release(first_release);
@@ -75,8 +75,8 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
     }
     let mut watches = Watches::default();
     while node.quorum.active_term() == Some(term) {
-        let is_planning = (node.loader.controller.borrow_mut()).step_balancer(core.reactor.now());
-        let is_tick = core.reactor.now() >= tick_at;
+        let is_planning = (node.loader.controller.borrow_mut()).step_balancer(core.reactor().now());
+        let is_tick = core.reactor().now() >= tick_at;
         let next = match is_tick {
             true => Some(Queued {
                 request: NodeRequest::Control(ClusterRequest::Tick),
@@ -86,10 +86,10 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
         };
         let Some(Queued { request, caller }) = next else {
             if is_planning {
-                core.reactor.yield_now().await;
+                core.reactor().yield_now().await;
             } else {
-                let pause = tick_at.since(core.reactor.now());
-                core.reactor.timeout(pause, next_event(node)).await;
+                let pause = tick_at.since(core.reactor().now());
+                core.reactor().timeout(pause, next_event(node)).await;
             }
             continue;
         };
@@ -102,7 +102,7 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
         }
         watches.update(core, node);
         if is_tick {
-            tick_at = core.reactor.now() + TICK_INTERVAL;
+            tick_at = core.reactor().now() + TICK_INTERVAL;
         }
     }
 }
@@ -197,7 +197,7 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
         controller.set_node_releases(node.quorum.releases());
     }
     let next_index = node.quorum.applied_index() + 1;
-    let decision = controller.decide_cluster(core.reactor.now(), next_index, request);
+    let decision = controller.decide_cluster(core.reactor().now(), next_index, request);
     if !is_from_client {
         return decision;
     }
@@ -234,7 +234,7 @@ fn decide(core: &Core, node: &ClusterNode, request: ClusterRequest) -> ClusterDe
 
 fn is_new_replica(core: &Core, record: &AnyRecord) -> bool {
     matches!(record.as_base(), Some(MetadataRecord::Partition(it))
-        if it.partition_epoch == 0 && it.replicas.contains(&core.config.node_id))
+        if it.partition_epoch == 0 && it.replicas.contains(&core.config().node_id))
 }
 
 fn is_coordinator_topic(record: &AnyRecord) -> bool {

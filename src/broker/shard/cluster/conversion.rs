@@ -33,7 +33,7 @@ pub(super) async fn convert(
     prepared: &Prepared,
     options: &QuorumOptions,
 ) -> Result<(), ShardError> {
-    let disk = core.reactor.disk();
+    let disk = core.reactor().disk();
     if !prepared.has_cluster_format {
         found_quorum(core, options).await?;
     }
@@ -48,12 +48,12 @@ pub(super) async fn convert(
 
 async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardError> {
     // Opening the log recovers it, and a refused start must change nothing.
-    if has_metadata_segment(&core.reactor.disk(), options).await? {
-        let checked = Quorum::check_founding(&core.reactor, options).await;
+    if has_metadata_segment(&core.reactor().disk(), options).await? {
+        let checked = Quorum::check_founding(core.reactor(), options).await;
         checked.map_err(ShardError::cluster)?;
     }
     let log = MetadataLog::open(&core.metadata_directory()).await?;
-    let mut controller = Controller::new(Arc::clone(&core.config));
+    let mut controller = Controller::new(Arc::clone(core.config()));
     log.replay_into(&mut controller).await?;
     // Broker epochs are offsets of this log, and continue as indexes of the quorum's entries.
     let index = log.end_offset().unsigned_abs();
@@ -68,7 +68,7 @@ async fn found_quorum(core: &Core, options: &QuorumOptions) -> Result<(), ShardE
              process.roles=broker,controller. To join an existing cluster, use an empty directory",
         ));
     }
-    let founded = Quorum::found(&core.reactor, options, index, controller.encode_snapshot());
+    let founded = Quorum::found(core.reactor(), options, index, controller.encode_snapshot());
     founded.await.map_err(ShardError::cluster)?;
     logging::info!(
         topics = controller.image().topic_count(),

@@ -75,21 +75,21 @@ impl ClusterNode {
             _ => (false, true),
         };
         let request = NodeRequest::Control(request);
-        let deadline = core.reactor.now() + CONTROLLER_TIME_MAX;
+        let deadline = core.reactor().now() + CONTROLLER_TIME_MAX;
         let NodeReply { index, reply, .. } = loop {
             match self
-                .call(&request, deadline.since(core.reactor.now()))
+                .call(&request, deadline.since(core.reactor().now()))
                 .await
             {
                 Ok(reply) => break reply,
-                Err(QuorumError::TimedOut) if is_repeatable && core.reactor.now() < deadline => {
-                    core.reactor.sleep(RETRY_PAUSE).await;
+                Err(QuorumError::TimedOut) if is_repeatable && core.reactor().now() < deadline => {
+                    core.reactor().sleep(RETRY_PAUSE).await;
                 }
                 Err(error) => return Err(error_code(&error)),
             }
         };
         if changes_image {
-            core.reactor
+            core.reactor()
                 .timeout(APPLY_TIME_MAX, self.published(index))
                 .await;
         }
@@ -117,7 +117,7 @@ pub(in crate::shard) fn start(core: &Rc<Core>, to: ReplyTo<Decided>, request: Cl
         let reply = node.control(&asking, request).await;
         asking.answer(to, reply);
     };
-    core.reactor.spawn(forward).detach();
+    core.reactor().spawn(forward).detach();
 }
 
 /// On shard 0: starts a request about the quorum itself.
@@ -142,13 +142,13 @@ pub(in crate::shard) fn start_quorum(
         let reply = node.quorum.admin(request, timeout).await;
         asking.answer(to, reply.map_err(|it| error_code(&it)));
     };
-    core.reactor.spawn(forward).detach();
+    core.reactor().spawn(forward).detach();
 }
 
 /// A single node is its own quorum.
 fn of_single_node(core: &Core, request: &QuorumRequest) -> QuorumReply {
     if let QuorumRequest::Unregister { node_id } = *request
-        && node_id != core.config.node_id
+        && node_id != core.config().node_id
     {
         return QuorumReply::not_registered(node_id);
     }
@@ -161,16 +161,16 @@ fn of_single_node(core: &Core, request: &QuorumRequest) -> QuorumReply {
         };
     }
     let (now, end) = (
-        core.reactor.wall_clock(),
+        core.reactor().wall_clock(),
         SingleNode::of(core).log_end.get(),
     );
     let directory = core.online_directories().first().map(|(id, _)| *id);
     QuorumReply::Described(QuorumDescription {
-        leader_id: core.config.node_id,
+        leader_id: core.config().node_id,
         leader_epoch: 0,
         high_watermark: end,
         voters: vec![ReplicaState {
-            node_id: core.config.node_id,
+            node_id: core.config().node_id,
             directory_id: directory.unwrap_or(ringlog_base::types::DirectoryId::UNASSIGNED),
             address: None,
             log_end_offset: end,

@@ -51,7 +51,7 @@ pub(super) struct Health {
 }
 
 fn period(core: &Core) -> Duration {
-    core.replication.config.session_timeout / CHECKS_PER_SESSION
+    core.cluster_config().session_timeout / CHECKS_PER_SESSION
 }
 
 fn check_interval(core: &Core) -> Duration {
@@ -62,11 +62,11 @@ fn check_interval(core: &Core) -> Duration {
 pub(super) fn start(core: &Rc<Core>, node: &Rc<ClusterNode>) {
     for (id, directory) in core.online_directories() {
         let checking = check_disk(Rc::clone(core), Rc::clone(node), id, directory);
-        core.reactor.spawn(checking).detach();
+        core.reactor().spawn(checking).detach();
     }
     for shard in core.shard_ids() {
         let checking = check_shard(Rc::clone(core), Rc::clone(node), shard);
-        core.reactor.spawn(checking).detach();
+        core.reactor().spawn(checking).detach();
     }
 }
 
@@ -93,7 +93,7 @@ async fn timed<T>(
     };
     let mut probe = std::pin::pin!(probe);
     loop {
-        if let Some(result) = core.reactor.timeout(period(core), &mut probe).await {
+        if let Some(result) = core.reactor().timeout(period(core), &mut probe).await {
             update(Pace::probe_ended);
             return result;
         }
@@ -112,7 +112,7 @@ async fn check_disk(
     let mut probe = DiskProbe::new(directory);
     while !node.is_stopped() {
         timed(&core, &node, Part::Disk(id), &name, probe.run()).await;
-        core.reactor
+        core.reactor()
             .sleep(period(&core) * PERIODS_BETWEEN_DISK_PROBES)
             .await;
     }
@@ -134,12 +134,12 @@ async fn check_shard(core: Rc<Core>, node: Rc<ClusterNode>, shard: ShardId) {
             if core.image().is_active(id) && !health.suspects.borrow().contains_key(&id) {
                 health.suspects.borrow_mut().insert(id, false);
                 let checking = check_suspect(Rc::clone(&core), Rc::clone(&node), id);
-                core.reactor.spawn(checking).detach();
+                core.reactor().spawn(checking).detach();
             }
         }
         health.reports.borrow_mut().insert(shard, report);
         review(&core, &node);
-        core.reactor.timeout(check_interval(&core), changed).await;
+        core.reactor().timeout(check_interval(&core), changed).await;
     }
 }
 
@@ -152,7 +152,7 @@ async fn check_suspect(core: Rc<Core>, node: Rc<ClusterNode>, id: NodeId) {
     let is_silent = |report: &ShardReport| report.silent_brokers.iter().any(|it| it.node_id == id);
     while !node.is_stopped() && core.image().is_active(id) {
         // The silence may have been a pause of this node, so the shards report again first.
-        let next_reports = core.reactor.sleep(2 * check_interval(&core));
+        let next_reports = core.reactor().sleep(2 * check_interval(&core));
         let (Err(reason), ()) = future::zip(core.connect_to_broker(id), next_reports).await else {
             break;
         };
@@ -179,7 +179,7 @@ pub(super) fn review(core: &Core, node: &ClusterNode) {
         .filter(|(id, it)| it.is_at_reserve() || is_stalled(Part::Disk(*id)));
     let mut failed = core
         .image()
-        .broker_directories(core.config.node_id)
+        .broker_directories(core.config().node_id)
         .to_vec();
     failed.retain(|id| is_stalled(Part::Disk(*id)) || directories.iter().all(|it| it.0 != *id));
     let reported = BrokerHealth {
@@ -191,14 +191,14 @@ pub(super) fn review(core: &Core, node: &ClusterNode) {
             .any(is_stalled),
         impaired: impaired.map(|(id, _)| *id).collect(),
         failed,
-        connected: Some(core.replication.brokers.connected(core)),
+        connected: Some(core.connected_brokers()),
         unreachable: suspects.iter().filter(|it| *it.1).map(|it| *it.0).collect(),
         is_verified: reports.values().filter(|it| it.is_verified).count()
-            == core.reactor.shard_count(),
+            == core.reactor().shard_count(),
     };
     let can_commit = reports.values().filter_map(|it| it.can_commit).max();
     let is_outdated = node.published_index.get() < health.required_index.get()
-        && core.published_image().is_active(core.config.node_id);
+        && core.published_image().is_active(core.config().node_id);
     let condition = NodeCondition {
         impaired: reported.impaired.clone(),
         unreachable: reported.unreachable.clone(),

@@ -27,20 +27,20 @@ const LOG_ENDS_MAX: usize = 20_000;
 const LAST_HEARTBEAT_TIME_MAX: Duration = Duration::from_millis(500);
 
 pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
-    let (config, reactor) = (&core.replication.config, &core.reactor);
+    let (config, reactor) = (core.cluster_config(), core.reactor());
     let (mut image, mut leaderless) = (Arc::default(), Vec::new());
     let mut is_connected = true;
     while !node.is_stopped() {
         let (changed, began) = (node.changed.notified(), reactor.now());
         if !Arc::ptr_eq(&image, &core.image()) {
             image = core.image();
-            leaderless = without_leader(&image, core.config.node_id);
+            leaderless = without_leader(&image, core.config().node_id);
         }
         let mut heartbeat = heartbeat(&core, &node);
         if !leaderless.is_empty() {
             let ends = reactor.timeout(LOG_ENDS_TIME_MAX, core.log_ends(leaderless.clone()));
             heartbeat.leaderless = ends.await.unwrap_or_default();
-            let recorded = core.replication.recorded_ends.borrow();
+            let recorded = core.recorded_ends();
             recorded.verify(&mut heartbeat.leaderless);
         }
         let lacks_reports = heartbeat.leaderless.len() < leaderless.len();
@@ -52,7 +52,7 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
                 node.quorum.waiting_reason()
             );
         }
-        let is_waiting = !is_answered || lacks_reports || !image.is_active(core.config.node_id);
+        let is_waiting = !is_answered || lacks_reports || !image.is_active(core.config().node_id);
         let interval = match is_waiting {
             true => config.heartbeat_interval.min(INTERVAL_WHILE_WAITING),
             false => config.heartbeat_interval,
@@ -75,12 +75,12 @@ fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
     let (cordoned, mut directories) = (core.cordoned_directories(), node.spaces.borrow().clone());
     directories.retain(|space| !cordoned.contains(&space.directory_id));
     Heartbeat {
-        node_id: core.config.node_id,
-        broker_epoch: core.replication.broker_epoch(),
+        node_id: core.config().node_id,
+        broker_epoch: core.broker_epoch(),
         applied_index: node.published_index.get(),
         wants_fence: false,
         wants_shutdown: node.phase.get() != Phase::Running
-            && core.replication.config.controlled_shutdown,
+            && core.cluster_config().controlled_shutdown,
         is_stopping: node.is_stopped(),
         directories,
         cordoned,
@@ -94,8 +94,8 @@ fn heartbeat(core: &Core, node: &ClusterNode) -> Heartbeat {
 /// controller, so only the metadata tells a broker that it has been replaced.
 async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> bool {
     let request = NodeRequest::Control(ClusterRequest::Heartbeat(heartbeat));
-    let timeout = core.replication.config.session_timeout / 3;
-    let sent_at = core.reactor.now();
+    let timeout = core.cluster_config().session_timeout / 3;
+    let sent_at = core.reactor().now();
     let Ok(NodeReply { index, reply, .. }) = node.call(&request, timeout).await else {
         return false;
     };
@@ -110,7 +110,7 @@ async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> 
     else {
         return false;
     };
-    let throttles = &core.replication.throttles;
+    let throttles = core.throttles();
     throttles.set_balancer(inflow.unwrap_or(0), is_auto);
     if let Some(request) = load_request.filter(|_| !is_fenced && node.phase.get() == Phase::Running)
     {
@@ -121,13 +121,13 @@ async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> 
     if is_fenced || was_cut_off {
         node.health.required_index.update(|it| it.max(index));
     }
-    node.heard_at.set(core.reactor.now());
+    node.heard_at.set(core.reactor().now());
     if !is_fenced && node.published_index.get() >= index {
-        core.features.tell(|it| it.metadata_was_current(sent_at));
+        core.features().tell(|it| it.metadata_was_current(sent_at));
     }
     if should_shut_down && node.phase.get() == Phase::ShuttingDown {
         // Waiting producers are then sent to the new leaders instead of timing out.
-        core.reactor.timeout(timeout, node.published(index)).await;
+        core.reactor().timeout(timeout, node.published(index)).await;
         node.enter(Phase::Released);
     }
     true
@@ -135,7 +135,7 @@ async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> 
 
 /// Has the broker fenced, so that clients are no longer sent to it.
 pub(super) async fn send_last(core: &Core, node: &ClusterNode) {
-    if core.replication.broker_epoch() >= 0 && node.quorum.leader_id().is_some() {
+    if core.broker_epoch() >= 0 && node.quorum.leader_id().is_some() {
         let request = NodeRequest::Control(ClusterRequest::Heartbeat(heartbeat(core, node)));
         // If this fails, the controller notices the closed listener.
         let _ = node.call(&request, LAST_HEARTBEAT_TIME_MAX).await;
@@ -160,8 +160,8 @@ pub(super) async fn measure_spaces(core: Rc<Core>, node: Rc<ClusterNode>) {
     while !node.is_stopped() {
         let spaces = core.directory_spaces(&[]).await;
         *node.spaces.borrow_mut() = spaces;
-        core.reactor
-            .sleep(core.replication.config.heartbeat_interval)
+        core.reactor()
+            .sleep(core.cluster_config().heartbeat_interval)
             .await;
     }
 }

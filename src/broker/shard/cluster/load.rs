@@ -49,7 +49,7 @@ pub(super) fn measure(
 ) {
     if !node.load.is_busy.replace(true) {
         let measuring = report(Rc::clone(core), Rc::clone(node), request, moves);
-        core.reactor.spawn(measuring).detach();
+        core.reactor().spawn(measuring).detach();
     }
 }
 
@@ -58,7 +58,7 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
     let Some(directory_moves) = core.directory_moves().await else {
         return;
     };
-    let (measured_at, mut replicas) = (core.reactor.now(), Vec::new());
+    let (measured_at, mut replicas) = (core.reactor().now(), Vec::new());
     let mut copy_errors = Vec::new();
     for reply in core.ask_all(async |core| replica_loads(&core).await) {
         let Some(of_shard) = reply.await else {
@@ -70,8 +70,8 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
     // Disks come last, so that bytes that arrive in between count twice instead of never.
     let mut disks: BTreeMap<u64, DiskLoad> = BTreeMap::new();
     for (id, directory) in core.online_directories() {
-        if let Ok(space) = directory.current_space(&core.reactor.disk()).await
-            && let Ok(for_root) = core.reactor.disk().reserved_size(directory.path()).await
+        if let Ok(space) = directory.current_space(&core.reactor().disk()).await
+            && let Ok(for_root) = core.reactor().disk().reserved_size(directory.path()).await
         {
             let usable = space.total_bytes.saturating_sub(for_root);
             let (device, reserve) = (space.directory.0, directory.space_budget().reserve());
@@ -98,11 +98,11 @@ async fn report(core: Rc<Core>, node: Rc<ClusterNode>, request: u64, moves: Vec<
 
 /// On any shard: measures its replicas.
 pub(in crate::shard) async fn replica_loads(core: &Core) -> MeasuredReplicas {
-    let replicas = core.replicas.all().into_iter();
+    let replicas = core.open_replicas().into_iter();
     let partitions: Vec<_> = replicas.map(|it| it.partition()).collect();
     let mut load = MeasuredReplicas::default();
     for some in partitions.chunks(REPLICAS_PER_STEP) {
-        core.reactor.yield_now().await;
+        core.reactor().yield_now().await;
         let image = core.image();
         for replica in some.iter().filter_map(|of| core.replica(of)) {
             let (of, counter) = (replica.partition(), replica.current_traffic());

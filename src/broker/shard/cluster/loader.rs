@@ -50,10 +50,10 @@ impl Loader {
     pub(super) fn new(core: &Rc<Core>) -> Loader {
         Loader {
             core: Rc::downgrade(core),
-            controller: RefCell::new(Controller::for_cluster(Arc::clone(&core.config))),
+            controller: RefCell::new(Controller::for_cluster(Arc::clone(core.config()))),
             queue: RefCell::default(),
             queued: Notify::new(),
-            authorizer: core.config.authorizer().map(StandardAuthorizer::new),
+            authorizer: core.config().authorizer().map(StandardAuthorizer::new),
             has_caught_up: Cell::new(false),
             on_client: OnceCell::new(),
         }
@@ -78,7 +78,7 @@ impl Loader {
                 .core
                 .upgrade()
                 .ok_or(QuorumError::Stopped)?
-                .reactor
+                .reactor()
                 .now();
             let mut controller = self.controller.borrow_mut();
             controller.touch(now, heartbeat.node_id, heartbeat.broker_epoch);
@@ -100,7 +100,7 @@ impl Application for Loader {
         let is_simulated = self
             .core
             .upgrade()
-            .is_some_and(|it| it.reactor.is_simulated());
+            .is_some_and(|it| it.reactor().is_simulated());
         let before = is_simulated.then(|| controller.image().clone());
         controller.replay_entry(entry)?;
         if let Some(before) = before {

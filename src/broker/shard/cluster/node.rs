@@ -103,15 +103,15 @@ impl ClusterNode {
 
     /// Returns whether no heartbeat has had a response for a session.
     pub(super) fn has_lost_controller(&self, core: &Core) -> bool {
-        core.reactor.now().since(self.heard_at.get()) > core.replication.config.session_timeout
+        core.reactor().now().since(self.heard_at.get()) > core.cluster_config().session_timeout
     }
 
     fn check_ready(&self, core: &Core) -> Result<(), &'static str> {
-        let config = &core.replication.config;
+        let config = core.cluster_config();
         if self.phase.get() != Phase::Running {
             return Err("the node is shutting down");
         }
-        let (image, node_id) = (core.image(), core.config.node_id);
+        let (image, node_id) = (core.image(), core.config().node_id);
         let is_active = image.is_active(node_id) && !self.health.condition.borrow().is_isolated;
         // A broker that nothing replaces stays ready, or a common fault would remove all of them.
         if self.health.reported.borrow().is_impaired()
@@ -226,7 +226,7 @@ impl Shard {
     /// On shard 0: has the controller move this broker's leaders to other brokers. The broker must
     /// keep serving meanwhile.
     pub(crate) async fn shut_down_in_order(&self) {
-        let (core, config) = (&self.core, &self.core.replication.config);
+        let (core, config) = (&self.core, self.core.cluster_config());
         let Some(node) = cluster_node(core) else {
             return;
         };
@@ -235,18 +235,18 @@ impl Shard {
             // Partitions that no other broker can lead are about to go offline.
             core.finish_all_produces().await;
             node.enter(Phase::ShuttingDown);
-            let began = core.reactor.now();
+            let began = core.reactor().now();
             while node.phase.get() == Phase::ShuttingDown {
                 let silence_max = config.election_timeout * SHUTDOWN_ELECTIONS_MAX;
                 let silence_end = node.heard_at.get().max(began) + silence_max;
                 let left = silence_end
                     .min(began + SHUTDOWN_TIME_MAX)
-                    .since(core.reactor.now());
+                    .since(core.reactor().now());
                 if left.is_zero() {
                     logging::warn!("the controller did not confirm the shutdown; stopping anyway");
                     break;
                 }
-                core.reactor.timeout(left, node.changed.notified()).await;
+                core.reactor().timeout(left, node.changed.notified()).await;
             }
             core.finish_all_produces().await;
         }

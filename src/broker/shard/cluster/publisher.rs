@@ -35,7 +35,7 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>, mut image: Arc<Me
             let successor = node.applied(index + u64::from(is_alone));
             let distributing = core.distribute(Arc::clone(&next), delta);
             let settling = log_work::with_successor(&core, distributing, successor).await;
-            let settled = core.reactor.spawn(settling.ended());
+            let settled = core.reactor().spawn(settling.ended());
             core.unless_it_hangs(settled).await;
         }
         if let Err(error) = check_registration(&core, &next) {
@@ -49,10 +49,10 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>, mut image: Arc<Me
 }
 
 fn check_registration(core: &Core, image: &MetadataImage) -> Result<(), ShardError> {
-    let node_id = core.config.node_id;
+    let node_id = core.config().node_id;
     match image.broker(node_id) {
-        _ if !core.replication.config.is_broker => Ok(()),
-        Some(broker) if broker.broker_epoch == core.replication.broker_epoch() => Ok(()),
+        _ if !core.cluster_config().is_broker => Ok(()),
+        Some(broker) if broker.broker_epoch == core.broker_epoch() => Ok(()),
         Some(_) => Err(ShardError::cluster(format!(
             "another process has registered as broker {node_id}; give each node its own node.id"
         ))),

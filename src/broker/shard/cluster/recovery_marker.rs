@@ -19,7 +19,7 @@ fn directory(core: &Core) -> PathBuf {
 pub(super) async fn exists(core: &Core) -> Result<bool, ShardError> {
     let directory = directory(core);
     match core
-        .reactor
+        .reactor()
         .disk()
         .read_file(&directory.join(NAME), 1)
         .await

@@ -41,7 +41,7 @@ pub(super) async fn register(
     endpoints: Vec<Endpoint>,
 ) -> Result<Registered, ShardError> {
     let (core, node) = (starting.core, starting.node);
-    let (node_id, mut image) = (core.config.node_id, node.loader.image());
+    let (node_id, mut image) = (core.config().node_id, node.loader.image());
     descriptors::check_start(core, &image)?;
     let mut survey = survey_by(core, &image).await?;
     let previous_epoch = image.broker(node_id).map(|it| it.broker_epoch);
@@ -107,7 +107,7 @@ async fn survey_by(core: &Rc<Core>, image: &MetadataImage) -> Result<Survey, Sha
         },
     )
     .await?;
-    let unassigned: Vec<_> = survey.unassigned(image, core.config.node_id).collect();
+    let unassigned: Vec<_> = survey.unassigned(image, core.config().node_id).collect();
     for (partition, directory_id) in unassigned {
         let (topic, directory) = (
             image.topic(partition.topic_id),
@@ -122,7 +122,7 @@ async fn survey_by(core: &Rc<Core>, image: &MetadataImage) -> Result<Survey, Sha
         survey.forget(&partition);
     }
     for (_, directory) in core.online_directories() {
-        let released = release_reassigned(&directory, image, core.config.node_id).await;
+        let released = release_reassigned(&directory, image, core.config().node_id).await;
         released.or_else(|error| continue_without(core, &directory, error))?;
     }
     survey.forget_offline(core);
@@ -173,14 +173,15 @@ fn registration(
     (image, survey): (&MetadataImage, &Survey),
     endpoints: Vec<Endpoint>,
 ) -> Result<Registration, ShardError> {
-    let node_id = core.config.node_id;
+    let node_id = core.config().node_id;
     let directories: Vec<_> = core.online_directories().iter().map(|it| it.0).collect();
     if directories.first() != prepared.directories[0].directory_id.as_ref() {
         return Err(ShardError::Stopped);
     }
-    let incarnation = (u128::from(core.reactor.random()) << 64) | u128::from(core.reactor.random());
+    let incarnation =
+        (u128::from(core.reactor().random()) << 64) | u128::from(core.reactor().random());
     let previous = image.broker_directories(node_id).first();
-    let defaults = TopicSettings::defaults(&core.config.settings);
+    let defaults = TopicSettings::defaults(&core.config().settings);
     let mut unused = survey.missing(image, node_id);
     unused.retain(|it| core.created_replicas().was_unused(*it));
     Ok(Registration {
@@ -189,7 +190,7 @@ fn registration(
             incarnation_id: incarnation.to_be_bytes(),
             broker_epoch: -1,
             endpoints,
-            rack: core.replication.config.rack.as_deref().map(Arc::from),
+            rack: core.cluster_config().rack.as_deref().map(Arc::from),
         },
         min_insync_replicas: defaults.min_insync_replicas,
         has_offline_directories: core.misses_directories(),
@@ -211,7 +212,7 @@ fn faults(
     image: &MetadataImage,
     survey: &Survey,
 ) -> Vec<(TopicIdPartition, ReplicaFault)> {
-    let node_id = core.config.node_id;
+    let node_id = core.config().node_id;
     let when_missing = match core.misses_directories() {
         true => ReplicaFault::MayLackTail,
         false => ReplicaFault::Lost,
@@ -219,7 +220,7 @@ fn faults(
     let missing = survey.missing(image, node_id).into_iter();
     let mut faults: Vec<_> = missing.map(|it| (it, when_missing)).collect();
     let (of_cluster, of_node) = image.broker_configs(node_id);
-    let dynamic = DynamicBrokerConfig::new(Arc::clone(&core.config));
+    let dynamic = DynamicBrokerConfig::new(Arc::clone(core.config()));
     let (dynamic, none) = (dynamic.with(of_cluster, of_node).0, Overrides::new());
     let kill_safe = image.topics().filter(|topic| {
         let overrides = image.config(&ConfigResource::topic(Arc::clone(&topic.name)));
@@ -242,7 +243,7 @@ fn faults(
 
 /// Returns the broker epoch. An earlier process with this node ID has one session to expire.
 async fn submit(starting: &Starting<'_>, registration: Registration) -> Result<i64, ShardError> {
-    let (reactor, config) = (&starting.core.reactor, &starting.core.replication.config);
+    let (reactor, config) = (starting.core.reactor(), starting.core.cluster_config());
     // The term and time of the last rejection, and since when they have come without a pause.
     let mut rejected: Option<(u64, Monotonic, Monotonic)> = None;
     loop {

@@ -28,12 +28,14 @@ fn path(core: &Core) -> PathBuf {
 
 /// Loads the record if it belongs to the registration in `image`, which precedes this process's.
 pub(super) async fn load(core: &Core, image: &MetadataImage) {
-    let previous = image.broker(core.config.node_id).map(|it| it.broker_epoch);
-    let bytes = core.reactor.disk().read_file(&path(core), SIZE_MAX).await;
+    let previous = image
+        .broker(core.config().node_id)
+        .map(|it| it.broker_epoch);
+    let bytes = core.reactor().disk().read_file(&path(core), SIZE_MAX).await;
     match bytes.and_then(|bytes| Ok(serde_json::from_slice::<Record>(&bytes)?)) {
         Ok(record) if Some(record.broker_epoch) == previous => {
             let ends = RecordedEnds(record.log_ends.into_iter().collect());
-            core.replication.recorded_ends.replace(ends);
+            core.replace_recorded_ends(ends);
         }
         Ok(record) if Some(record.broker_epoch) < previous => logging::warn!(
             "the log directory may have been restored from a backup: this broker has registered \
@@ -50,17 +52,17 @@ pub(super) async fn load(core: &Core, image: &MetadataImage) {
 /// Removes the record after a new registration, so that an outdated one indicates a restore.
 pub(super) async fn remove(core: &Core) {
     // A record that remains causes only a warning.
-    let _ = core.reactor.disk().remove_file(&path(core)).await;
+    let _ = core.reactor().disk().remove_file(&path(core)).await;
 }
 
 /// Writes the record after all logs have been flushed and closed. Unverified logs stay so.
 pub(in crate::shard) async fn write(shard: &Shard) {
     let core = &shard.core;
-    let broker_epoch = core.replication.broker_epoch();
+    let broker_epoch = core.broker_epoch();
     if broker_epoch < 0 {
         return;
     }
-    let previous = core.replication.recorded_ends.take();
+    let previous = core.replace_recorded_ends(RecordedEnds::default());
     let log_ends = (shard.replica_states().await.into_iter())
         .filter(|it| it.was_in_sync || previous.accounts_for(it.partition, it.log_end_offset))
         .map(|it| (it.partition, it.log_end_offset))

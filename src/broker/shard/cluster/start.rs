@@ -60,7 +60,7 @@ pub(super) struct Starting<'a> {
 impl Starting<'_> {
     /// Waits for something that needs the quorum, until the node fails or is told to stop.
     pub(super) async fn wait<T>(&self, work: impl Future<Output = T>) -> Result<T, ShardError> {
-        let reactor = &self.core.reactor;
+        let reactor = self.core.reactor();
         let stopped = async {
             reactor.stopped(self.stop).await;
             ShardError::interrupted()
@@ -71,14 +71,14 @@ impl Starting<'_> {
                 let reason = self.node.quorum.waiting_reason();
                 logging::warn!("waiting for the metadata quorum: {reason}");
                 self.core
-                    .startup
+                    .startup()
                     .update(|it| it.waiting_reason = Some(reason));
                 reactor.sleep(REPORT_INTERVAL).await;
             }
         };
         let ended = future::or(future::or(self.core.failure(), stopped), reports);
         let result = future::or(async { Err(ended.await) }, async { Ok(work.await) }).await;
-        self.core.startup.update(|it| it.waiting_reason = None);
+        self.core.startup().update(|it| it.waiting_reason = None);
         result
     }
 
@@ -90,7 +90,7 @@ impl Starting<'_> {
                     self.node.applied(reply.index).await;
                     return reply;
                 }
-                self.core.reactor.sleep(RETRY_PAUSE).await;
+                self.core.reactor().sleep(RETRY_PAUSE).await;
             }
         })
         .await
@@ -113,7 +113,7 @@ impl Starting<'_> {
         if restore::must_pause(self.core, &self.node.loader.image(), false).await {
             self.control(ClusterRequest::PauseRestoredMirrors).await?;
         }
-        if self.core.replication.config.is_broker {
+        if self.core.cluster_config().is_broker {
             return register(self, prepared, endpoints).await;
         }
         Ok(Registered {
@@ -137,7 +137,7 @@ impl Starting<'_> {
         core.publish(Arc::clone(&image));
         node.published_index.set(registered.index);
         let spawn = |task: std::pin::Pin<Box<dyn Future<Output = ()>>>| {
-            core.reactor.spawn(task).detach();
+            core.reactor().spawn(task).detach();
         };
         spawn(Box::pin(publisher::run(
             Rc::clone(core),
@@ -146,7 +146,7 @@ impl Starting<'_> {
         )));
         let following = super::peer_addresses::run(Rc::clone(core), Rc::clone(node));
         spawn(Box::pin(following));
-        if !core.replication.config.is_broker {
+        if !core.cluster_config().is_broker {
             health::start(core, node);
             return Ok(0);
         }
@@ -164,11 +164,11 @@ impl Starting<'_> {
         self.wait(core.all_faults_reported()).await?;
         recovery_marker::remove(core).await?;
         must_listen.send(());
-        node.heard_at.set(core.reactor.now());
+        node.heard_at.set(core.reactor().now());
         health::start(core, node);
         spawn(Box::pin(heartbeat::run(Rc::clone(core), Rc::clone(node))));
         let unfenced = async {
-            while !core.published_image().is_unfenced(core.config.node_id) {
+            while !core.published_image().is_unfenced(core.config().node_id) {
                 node.changed.notified().await;
             }
         };
@@ -184,7 +184,7 @@ pub(in crate::shard) async fn start(
     sockets: Sockets,
 ) -> Result<usize, ShardError> {
     let stop = &sockets.stop;
-    core.inter_broker.get_or_init(|| sockets.inter_broker);
+    core.set_inter_broker_security(sockets.inter_broker);
     let registered = async {
         let node = join_quorum(core, prepared, sockets.controller_listener, sockets.quorum).await?;
         let starting = Starting {
@@ -256,19 +256,19 @@ async fn join_quorum(
     security: QuorumSecurity,
 ) -> Result<Rc<ClusterNode>, ShardError> {
     let first = &prepared.directories[0];
-    let mut options = quorum_options(&core.reactor, &core.config, prepared, security);
+    let mut options = quorum_options(core.reactor(), core.config(), prepared, security);
     options.devices = core.metadata_directory().disk().devices().clone();
     conversion::convert(core, prepared, &options).await?;
     let loader = Rc::new(Loader::new(core));
-    let credentials = bootstrap::read(&core.reactor.disk(), &first.path).await?;
+    let credentials = bootstrap::read(&core.reactor().disk(), &first.path).await?;
     loader.controller.borrow_mut().set_bootstrap(&credentials);
-    let quorum = Quorum::start(&core.reactor, options, listener, loader.clone()).await;
+    let quorum = Quorum::start(core.reactor(), options, listener, loader.clone()).await;
     let node = Rc::new(ClusterNode::new(
         quorum.map_err(ShardError::cluster)?,
         loader,
     ));
     *ClusterMember::of(core).node.borrow_mut() = Some(Rc::clone(&node));
-    core.reactor
+    core.reactor()
         .spawn(active::run(
             Rc::clone(core),
             Rc::clone(&node),
@@ -285,7 +285,7 @@ async fn restore_markers(core: &Core, prepared: &Prepared) {
         .iter()
         .filter(|it| it.was_stopped_cleanly)
     {
-        if let Err(error) = prepare::write_marker(&core.reactor.disk(), &directory.path).await {
+        if let Err(error) = prepare::write_marker(&core.reactor().disk(), &directory.path).await {
             logging::warn!(%error, "failed to restore the clean shutdown marker");
         }
     }

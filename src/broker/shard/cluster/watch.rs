@@ -52,7 +52,8 @@ impl Watches {
         self.by_broker
             .retain(|&id, (epoch, _)| is_current(id, *epoch));
         for broker in image.brokers().filter(|it| image.is_unfenced(it.node_id)) {
-            if broker.node_id == core.config.node_id || self.by_broker.contains_key(&broker.node_id)
+            if broker.node_id == core.config().node_id
+                || self.by_broker.contains_key(&broker.node_id)
             {
                 continue;
             }
@@ -61,7 +62,7 @@ impl Watches {
                 .insert(broker.node_id, (broker.broker_epoch, end));
             let watching = watch(Rc::clone(core), Rc::clone(node), Arc::clone(broker));
             let ended = async { ended.await.unwrap_or_default() };
-            core.reactor.spawn(future::or(ended, watching)).detach();
+            core.reactor().spawn(future::or(ended, watching)).detach();
         }
     }
 }
@@ -71,9 +72,9 @@ async fn watch(core: Rc<Core>, node: Rc<ClusterNode>, broker: Arc<BrokerImage>) 
     let mut is_reported = false;
     let mut pause = PAUSE_MIN;
     let mut may_be_starting = !node.loader.has_caught_up.get();
-    let registration_end = core.reactor.now() + REGISTRATION_TIME;
+    let registration_end = core.reactor().now() + REGISTRATION_TIME;
     loop {
-        let began = core.reactor.now();
+        let began = core.reactor().now();
         match connect(&core, &broker).await {
             Ok(stream) => {
                 (is_reported, may_be_starting) = (false, false);
@@ -92,26 +93,26 @@ async fn watch(core: Rc<Core>, node: Rc<ClusterNode>, broker: Arc<BrokerImage>) 
             }
             Err(_) => {}
         }
-        pause = match core.reactor.now().since(began) > pause.max(100 * PAUSE_MIN) {
+        pause = match core.reactor().now().since(began) > pause.max(100 * PAUSE_MIN) {
             true => PAUSE_MIN,
             false => (2 * pause).min(PAUSE_MAX),
         };
-        core.reactor.sleep(pause).await;
+        core.reactor().sleep(pause).await;
     }
 }
 
 /// Connects to the broker's inter-broker listener. It is refused only if all its addresses refuse.
 async fn connect(core: &Core, broker: &BrokerImage) -> Result<Stream, ErrorKind> {
-    let listener = &core.replication.config.inter_broker_listener;
+    let listener = &core.cluster_config().inter_broker_listener;
     let mut endpoints = broker.endpoints.iter();
     let endpoint = endpoints.find(|it| it.listener.eq_ignore_ascii_case(listener));
     let endpoint = endpoint
         .or(broker.endpoints.first())
         .ok_or(ErrorKind::NotFound)?;
-    let addresses = core.reactor.resolve(&endpoint.host, endpoint.port).await;
+    let addresses = core.reactor().resolve(&endpoint.host, endpoint.port).await;
     let mut failure = None;
     for address in addresses.map_err(|_| ErrorKind::NotFound)? {
-        match core.reactor.connect(address, CONNECT_TIMEOUT).await {
+        match core.reactor().connect(address, CONNECT_TIMEOUT).await {
             Ok(stream) => return Ok(stream),
             // This host lacks the address's IP version.
             Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {}

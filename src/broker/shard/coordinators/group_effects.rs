@@ -19,11 +19,11 @@ pub(super) async fn run(shard: Shard, host: Rc<Host<GroupCoordinator>>) {
         let host = Rc::clone(&host);
         let task = match effect {
             GroupResponse::ShareTask(task) => {
-                core.reactor
+                core.reactor()
                     .spawn(share_calls::run_task(shard.clone(), host, task))
             }
             GroupResponse::AssignmentDue(due) => {
-                core.reactor
+                core.reactor()
                     .spawn(assign(Rc::clone(core), host, due.group_id))
             }
             other => panic!("{other:?} is not an effect"),
@@ -46,8 +46,8 @@ async fn assign(core: Rc<Core>, host: Rc<Host<GroupCoordinator>>, group_id: StrB
     let Some(job) = job else {
         return;
     };
-    let job = core.reactor.beside(move || job.run()).await;
-    core.metrics
+    let job = core.reactor().beside(move || job.run()).await;
+    core.metrics()
         .count_one(ShardCounter::GroupAssignmentsOffloaded);
     pacer::wait(&core).await;
     let ended = now(&core);

@@ -40,7 +40,7 @@ impl Shard {
 }
 
 pub(in crate::shard) fn high_watermarks_of(core: &Core) -> HighWatermarks {
-    let replicas = core.replicas.all().into_iter();
+    let replicas = core.open_replicas().into_iter();
     replicas
         .map(|replica| (replica.partition(), replica.high_watermark()))
         .collect()
@@ -54,7 +54,7 @@ pub(in crate::shard) async fn scrape_groups(core: &Core, ends: &HighWatermarks) 
             next = host
                 .inspect(|it| it.scrape(first, ends, &mut scrape))
                 .flatten();
-            core.reactor.yield_now().await;
+            core.reactor().yield_now().await;
         }
     }
     scrape

@@ -70,9 +70,9 @@ impl Feature for GroupCoordinators {
     /// Only the shard's current image counts: a coordinator deletes the offsets of topics that its
     /// image lacks.
     fn leadership_gained(&self, core: &Rc<Core>) {
-        let reactor = &core.reactor;
+        let reactor = core.reactor();
         for host in self.hosts.add_newly_led(core) {
-            let seed = [core.reactor.random(), core.reactor.random()];
+            let seed = [core.reactor().random(), core.reactor().random()];
             let loader = GroupLoader::new(self.settings(), self.memory.clone(), seed);
             let (core, options) = (Rc::clone(core), self.load_options.clone());
             let run = async move {
@@ -105,11 +105,11 @@ impl Feature for GroupCoordinators {
             });
             unavailable_count += usize::from(loaded.is_none());
         }
-        let set = |name, value: usize| core.metrics.set_gauge(name, gauge(value));
+        let set = |name, value: usize| core.metrics().set_gauge(name, gauge(value));
         set(ShardGauge::GroupMemoryBytes, memory_size);
         set(ShardGauge::Groups, group_count);
         set(ShardGauge::UnavailableCoordinators, unavailable_count);
-        if core.reactor.shard().index() == 0 {
+        if core.reactor().shard().index() == 0 {
             set(ShardGauge::GroupMemoryLimitBytes, self.memory.limit());
         }
     }

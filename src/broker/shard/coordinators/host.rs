@@ -63,8 +63,8 @@ pub(in crate::shard) struct Host<M: StateMachine> {
 
 pub(in crate::shard) fn now(core: &Core) -> Now {
     Now {
-        monotonic: core.reactor.now(),
-        wall: core.reactor.wall_clock(),
+        monotonic: core.reactor().now(),
+        wall: core.reactor().wall_clock(),
     }
 }
 
@@ -90,7 +90,7 @@ impl<M: StateMachine> Host<M> {
     pub(in crate::shard) fn activate(self: &Rc<Self>, core: &Rc<Core>, runtime: Runtime<M>) {
         assert!(matches!(*self.phase.borrow(), Phase::Loading));
         *self.phase.borrow_mut() = Phase::Active(Box::new(runtime));
-        let reactor = &core.reactor;
+        let reactor = core.reactor();
         reactor
             .spawn(Rc::clone(self).append_batches(Rc::clone(core)))
             .detach();
@@ -104,9 +104,9 @@ impl<M: StateMachine> Host<M> {
         if let Phase::Active(runtime) = self.phase.replace(Phase::Unloaded)
             && runtime.machine().memory_size() > INLINE_DROP_SIZE_MAX
         {
-            let (reactor, machine) = (core.reactor.clone(), runtime.into_machine());
+            let (reactor, machine) = (core.reactor().clone(), runtime.into_machine());
             let dropping = async move { reactor.beside(move || drop(machine)).await };
-            core.reactor.spawn(dropping).detach();
+            core.reactor().spawn(dropping).detach();
         }
         self.reject_callers(core, |_| true);
         self.has_batch.notify_all();
@@ -186,7 +186,7 @@ impl<M: StateMachine> Host<M> {
         };
         let result = step(runtime);
         pacer::charge(core, runtime.take_work());
-        if core.reactor.is_simulated() {
+        if core.reactor().is_simulated() {
             runtime.check_invariants();
         }
         while let Some((token, outcome)) = runtime.next_response() {
@@ -221,7 +221,7 @@ impl<M: StateMachine> Host<M> {
             };
             match core.append(&self.replica, append) {
                 Ok(()) => drop(self.step(&core, Runtime::batch_appended)),
-                Err(_) => core.reactor.sleep(APPEND_RETRY_INTERVAL).await,
+                Err(_) => core.reactor().sleep(APPEND_RETRY_INTERVAL).await,
             }
         }
     }
@@ -233,8 +233,8 @@ impl<M: StateMachine> Host<M> {
         };
         while let Some(deadline) = self.step(&core, fire) {
             self.timer_at.set(deadline);
-            let pause = deadline.since(core.reactor.now());
-            core.reactor
+            let pause = deadline.since(core.reactor().now());
+            core.reactor()
                 .timeout(pause, self.timer_moved.notified())
                 .await;
             pacer::wait(&core).await;

@@ -69,14 +69,14 @@ pub(in crate::shard) async fn load<L: Loader<Machine: 'static>>(
     options: LoadOptions,
 ) {
     let mut replay = Replay::new(loader);
-    let began = core.reactor.now();
+    let began = core.reactor().now();
     let end = host.replica.log().state().log_end_offset;
     if core.is_cluster() {
         wait_until_committed(&host, end).await;
     }
     let outcome = read_log(&core, &host, &mut replay, end, &options).await;
     while outcome.is_ok() && !host.is_unloaded() && replay.loader.prepare() {
-        core.reactor.yield_now().await;
+        core.reactor().yield_now().await;
     }
     let log = host.replica.log();
     let partition = log.partition();
@@ -93,7 +93,7 @@ pub(in crate::shard) async fn load<L: Loader<Machine: 'static>>(
         let count = replay.skipped_count;
         logging::warn!(%partition, count, offset, %reason, "the coordinator skipped records");
     }
-    let (records, time) = (replay.record_count, core.reactor.now().since(began));
+    let (records, time) = (replay.record_count, core.reactor().now().since(began));
     logging::debug!(%partition, records, ?time, "loaded the coordinator");
     let runtime = Runtime::new(
         replay.loader,
@@ -142,7 +142,7 @@ async fn read_log<L: Loader<Machine: 'static>>(
         match log.read_cold(request).await {
             Ok(read) if read.next_offset <= offset => return Err(LoadError::Missing(offset)),
             Ok(read) => {
-                replay_batches(&core.reactor, replay, offset, read.pieces).await?;
+                replay_batches(core.reactor(), replay, offset, read.pieces).await?;
                 next_offset = read.next_offset;
             }
             Err(error @ (LogError::Corrupt { .. } | LogError::Closed)) => {
@@ -152,7 +152,7 @@ async fn read_log<L: Loader<Machine: 'static>>(
             Err(error) if retries == READ_RETRIES_MAX => return Err(error.into()),
             Err(_) => {
                 (retries, turn) = (retries + 1, None);
-                core.reactor.sleep(READ_RETRY_INTERVAL).await;
+                core.reactor().sleep(READ_RETRY_INTERVAL).await;
             }
         }
     }

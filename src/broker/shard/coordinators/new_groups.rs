@@ -21,6 +21,6 @@ pub(super) fn report(
         && let Some(host) = GroupCoordinators::of(core).hosts.get(&partition)
         && host.inspect(|it| it.has_group(&request.group_id)) == Some(false)
     {
-        on_new_group(core.reactor.recent());
+        on_new_group(core.reactor().recent());
     }
 }

@@ -52,8 +52,8 @@ pub(super) async fn wait(core: &Core) {
     let pacer = Pacer::of(core);
     let _permit = pacer.queue.acquire(1).await;
     if pacer.work.get() >= WORK_PER_SLICE {
-        core.metrics.count_one(ShardCounter::CoordinatorYields);
-        core.reactor.yield_now().await;
+        core.metrics().count_one(ShardCounter::CoordinatorYields);
+        core.reactor().yield_now().await;
         pacer.work.set(0);
     }
 }
@@ -68,7 +68,7 @@ pub(super) fn run(core: &Rc<Core>, may_queue: bool, step: impl FnOnce(&Rc<Core>)
         wait(&waiting).await;
         step(&waiting);
     };
-    core.reactor.spawn(queued).detach();
+    core.reactor().spawn(queued).detach();
 }
 
 impl Shard {
@@ -84,6 +84,6 @@ impl Shard {
             wait(&core).await;
             charge(&core, element_count);
         };
-        self.core.reactor.spawn(queued).await;
+        self.core.reactor().spawn(queued).await;
     }
 }

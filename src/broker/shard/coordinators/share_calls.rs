@@ -143,7 +143,7 @@ impl Shard {
                 let calling = self
                     .clone()
                     .call_until(ShareStateRequest { key, call }, limit.clone());
-                tasks.push(self.core.reactor.spawn(calling));
+                tasks.push(self.core.reactor().spawn(calling));
             }
             for task in tasks {
                 outcomes.push(task.await);
@@ -153,12 +153,12 @@ impl Shard {
     }
 
     fn retry_limit(&self, owner: Option<Rc<Host<GroupCoordinator>>>) -> RetryLimit {
-        let deadline = self.core.reactor.now() + RETRY_TIME_MAX;
+        let deadline = self.core.reactor().now() + RETRY_TIME_MAX;
         RetryLimit { deadline, owner }
     }
 
     async fn call_until(self, request: ShareStateRequest, limit: RetryLimit) -> StateOutcome {
-        let (reactor, calls) = (&self.core.reactor, &ShareStates::of(&self.core).calls);
+        let (reactor, calls) = (self.core.reactor(), &ShareStates::of(&self.core).calls);
         let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let retriable = [
             KafkaErrorCode::NOT_COORDINATOR,
@@ -199,7 +199,7 @@ impl Shard {
             return Err(KafkaErrorCode::COORDINATOR_LOAD_IN_PROGRESS.into());
         };
         match self.leader_of(partition) {
-            Some((node, _)) if node == core.config.node_id => {
+            Some((node, _)) if node == core.config().node_id => {
                 self.ask_share_coordinator(Some(partition), request).await
             }
             Some((node @ 0.., _)) if core.is_cluster() => {
@@ -214,7 +214,7 @@ impl Shard {
 
     /// Asks the controller for the topic, unless another call is asking or has just asked.
     async fn create_state_topic(&self) {
-        let (reactor, calls) = (&self.core.reactor, &ShareStates::of(&self.core).calls);
+        let (reactor, calls) = (self.core.reactor(), &ShareStates::of(&self.core).calls);
         if let Some(_turn) = calls.creation.try_acquire(1)
             && reactor.now() >= calls.next_creation.get()
         {

@@ -56,7 +56,7 @@ impl Feature for ShareStates {
     }
 
     fn leadership_gained(&self, core: &Rc<Core>) {
-        let reactor = &core.reactor;
+        let reactor = core.reactor();
         for host in self.hosts.add_newly_led(core) {
             let core = Rc::clone(core);
             reactor.spawn(run(Shard { core }, host)).detach();

@@ -116,6 +116,15 @@ impl Peers {
         self.push(to, Box::new(message));
     }
 
+    pub(super) fn check_invariants(&self) {
+        for counts in &self.counts {
+            assert!(
+                counts.confirmed <= counts.sent,
+                "a barrier confirms only what was sent"
+            );
+        }
+    }
+
     fn push(&self, to: ShardId, message: Message) {
         self.metrics.count_one(ShardCounter::MeshMessages);
         self.mesh.push(to, message);

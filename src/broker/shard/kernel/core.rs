@@ -7,6 +7,7 @@ use std::sync::Arc;
 use ringlog_base::batch::Decompressor;
 use ringlog_base::metrics::ShardMetrics;
 use ringlog_base::types::{ShardId, TopicIdPartition};
+use ringlog_clients::client::ClientSecurity;
 use ringlog_machines::metadata::OwnerTable;
 use ringlog_runtime::io::Reactor;
 use ringlog_settings::config::BrokerConfig;
@@ -39,37 +40,38 @@ pub struct Shard {
     pub(in crate::shard) core: Rc<Core>,
 }
 
+/// The kernel of one shard. Features reach it only through its methods.
 pub(in crate::shard) struct Core {
-    pub(in crate::shard) reactor: Reactor,
-    pub(in crate::shard) config: Arc<BrokerConfig>,
-    pub(in crate::shard) broken: Broken,
-    pub(in crate::shard) landmarks: Landmarks,
-    pub(in crate::shard) image_log: Option<ImageLog>,
-    pub(in crate::shard) startup: StartupProgress,
-    pub(in crate::shard) peers: Peers,
-    pub(in crate::shard) inter_broker: InterBrokerSecurity,
-    pub(in crate::shard) metrics: ShardMetrics,
-    pub(in crate::shard) recorder: Recorder,
+    pub(super) reactor: Reactor,
+    pub(super) config: Arc<BrokerConfig>,
+    pub(super) broken: Broken,
+    pub(super) landmarks: Landmarks,
+    pub(super) image_log: Option<ImageLog>,
+    pub(super) startup: StartupProgress,
+    pub(super) peers: Peers,
+    pub(super) inter_broker: InterBrokerSecurity,
+    pub(super) metrics: ShardMetrics,
+    pub(super) recorder: Recorder,
     /// Shared with the recorder.
-    pub(in crate::shard) owners: Rc<RefCell<OwnerTable>>,
-    pub(in crate::shard) directories: RefCell<Directories>,
+    pub(super) owners: Rc<RefCell<OwnerTable>>,
+    pub(super) directories: RefCell<Directories>,
     /// Shared by all directories.
-    pub(in crate::shard) tail_budget: TailBudget,
-    pub(in crate::shard) budgets: Arc<NodeBudgets>,
-    pub(in crate::shard) journals: Journals,
-    pub(in crate::shard) decompressor: RefCell<Decompressor>,
-    pub(in crate::shard) probe: RefCell<Option<Probe>>,
-    pub(in crate::shard) connection_sampler: OnceCell<ConnectionSampler>,
+    pub(super) tail_budget: TailBudget,
+    pub(super) budgets: Arc<NodeBudgets>,
+    pub(super) journals: Journals,
+    pub(super) decompressor: RefCell<Decompressor>,
+    pub(super) probe: RefCell<Option<Probe>>,
+    pub(super) connection_sampler: OnceCell<ConnectionSampler>,
     // The fields of each of these are private to its submodule.
-    pub(in crate::shard) metadata: MetadataState,
-    pub(in crate::shard) replicas: Replicas,
-    pub(in crate::shard) cleaner: Cleaner,
-    pub(in crate::shard) fetches: Fetches,
-    pub(in crate::shard) lifecycle: Lifecycle,
-    pub(in crate::shard) replication: Replication,
-    pub(in crate::shard) routing: Routing,
-    pub(in crate::shard) features: Features,
-    pub(in crate::shard) seams: Seams,
+    pub(super) metadata: MetadataState,
+    pub(super) replicas: Replicas,
+    pub(super) cleaner: Cleaner,
+    pub(super) fetches: Fetches,
+    pub(super) lifecycle: Lifecycle,
+    pub(super) replication: Replication,
+    pub(super) routing: Routing,
+    pub(super) features: Features,
+    pub(super) seams: Seams,
 }
 
 impl Shard {
@@ -85,7 +87,7 @@ impl Shard {
     /// Counts a produce request of `size` bytes, which the tail caches may keep in memory.
     pub(crate) fn produce_request_received(&self, size: usize) {
         self.core.note_work();
-        self.core.tail_budget.request_received(size);
+        self.core.batches_received(size);
     }
 
     /// Lends the shard's decompressor, which keeps its state between batches.
@@ -104,6 +106,62 @@ impl Shard {
 }
 
 impl Core {
+    pub(in crate::shard) fn reactor(&self) -> &Reactor {
+        &self.reactor
+    }
+
+    pub(in crate::shard) fn config(&self) -> &Arc<BrokerConfig> {
+        &self.config
+    }
+
+    pub(in crate::shard) fn metrics(&self) -> &ShardMetrics {
+        &self.metrics
+    }
+
+    pub(in crate::shard) fn landmarks(&self) -> &Landmarks {
+        &self.landmarks
+    }
+
+    pub(in crate::shard) fn journals(&self) -> &Journals {
+        &self.journals
+    }
+
+    pub(in crate::shard) fn startup(&self) -> &StartupProgress {
+        &self.startup
+    }
+
+    pub(in crate::shard) fn features(&self) -> &Features {
+        &self.features
+    }
+
+    /// Sends a message without a reply, over the mesh even to this shard.
+    pub(in crate::shard) fn tell(
+        &self,
+        to: ShardId,
+        message: impl FnOnce(&Rc<Core>) + Send + 'static,
+    ) {
+        self.peers.tell(to, message);
+    }
+
+    /// Counts a buffer of `size` bytes whose batches the tail caches may keep in memory.
+    pub(in crate::shard) fn batches_received(&self, size: usize) {
+        self.tail_budget.request_received(size);
+    }
+
+    /// Sets how all shards connect to other brokers. The first call counts.
+    pub(in crate::shard) fn set_inter_broker_security(&self, security: ClientSecurity) {
+        self.inter_broker.get_or_init(|| security);
+    }
+
+    /// In a simulation: asserts what holds whenever no task of the kernel is in a step.
+    pub(super) fn check_invariants(&self) {
+        if self.reactor.is_simulated() {
+            self.replicas.check_invariants(self);
+            self.routing.check_invariants();
+            self.peers.check_invariants();
+        }
+    }
+
     pub(in crate::shard) fn shard_ids(&self) -> impl Iterator<Item = ShardId> + use<> {
         let count = u16::try_from(self.reactor.shard_count()).expect("shards fit a ShardId");
         (0..count).map(ShardId)

@@ -4,25 +4,27 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use ringlog_base::types::ShardId;
 use ringlog_machines::metadata::Endpoint;
-use ringlog_runtime::io::Notify;
+use ringlog_runtime::io::{Notify, oneshot};
 
+use super::calls::{ShardMoves, command};
 use super::core::{Core, Shard};
 use super::error::ShardError;
 use super::items::ServerEvent;
 
 #[derive(Default)]
 pub(in crate::shard) struct Lifecycle {
-    pub(in crate::shard) server: RefCell<Option<ServerHandler>>,
-    pub(in crate::shard) server_start: RefCell<Option<ServerStart>>,
+    pub(super) server: RefCell<Option<ServerHandler>>,
+    pub(super) server_start: RefCell<Option<ServerStart>>,
     /// On shard 0: the directories are open, until a clean shutdown.
-    pub(in crate::shard) is_open: Cell<bool>,
+    pub(super) is_open: Cell<bool>,
     /// On shard 0: the logs are about to close.
-    pub(in crate::shard) is_closing: Cell<bool>,
-    pub(in crate::shard) failure: RefCell<Option<ShardError>>,
-    pub(in crate::shard) has_ended: Cell<bool>,
+    pub(super) is_closing: Cell<bool>,
+    pub(super) failure: RefCell<Option<ShardError>>,
+    pub(super) has_ended: Cell<bool>,
     /// The server started, or the shard failed or ended.
-    pub(in crate::shard) changed: Notify,
+    pub(super) changed: Notify,
 }
 
 /// Handles what happens on a shard for its server part.
@@ -42,9 +44,121 @@ impl Shard {
         *self.core.lifecycle.server.borrow_mut() = Some(handler);
         self.core.lifecycle.changed.notify_all();
     }
+
+    /// On shard 0: lets the other shards serve connections, and waits until they do.
+    pub async fn start_servers(&self, start: &ServerStart) {
+        let here = self.core.reactor.shard();
+        let others = self.core.shard_ids().filter(|&shard| shard != here);
+        let asked = others.map(|shard| {
+            let start = start.clone();
+            let work = async move |core: Rc<Core>| start_server(&core, start).await;
+            self.core.ask(shard, command(ShardMoves::Wait, work))
+        });
+        for started in asked.collect::<Vec<_>>() {
+            let _ = started.await;
+        }
+    }
+
+    /// On the other shards: what to serve with; `None` when the broker ends before it serves.
+    pub async fn wait_for_server_start(&self) -> Option<ServerStart> {
+        loop {
+            let changed = self.core.lifecycle.changed.notified();
+            if let Some(start) = self.core.lifecycle.server_start.borrow().clone() {
+                return Some(start);
+            }
+            if self.core.lifecycle.has_ended.get() {
+                return None;
+            }
+            changed.await;
+        }
+    }
+
+    /// Completes when something failed that ends the broker.
+    pub async fn failed(&self) {
+        self.core.failure().await;
+    }
+
+    /// Completes when shard 0 has told this shard to end.
+    pub async fn ended(&self) {
+        loop {
+            let changed = self.core.lifecycle.changed.notified();
+            if self.core.lifecycle.has_ended.get() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// On shard 0: every connection answers what it has read, and ends.
+    pub async fn drain_connections(&self) {
+        for reply in self.core.ask_all_while(ShardMoves::End, drain) {
+            let _ = reply.await;
+        }
+    }
+
+    /// On shard 0: the last message to every shard.
+    pub async fn end_all(&self) {
+        for shard in self.core.shard_ids() {
+            self.core.peers.tell(shard, |core| core.end());
+        }
+        self.ended().await;
+    }
+}
+
+/// Lets this shard's server part start, and waits until it takes connections.
+async fn start_server(core: &Core, start: ServerStart) {
+    *core.lifecycle.server_start.borrow_mut() = Some(start);
+    core.lifecycle.changed.notify_all();
+    loop {
+        let changed = core.lifecycle.changed.notified();
+        if core.lifecycle.server.borrow().is_some() || core.lifecycle.has_ended.get() {
+            return;
+        }
+        changed.await;
+    }
+}
+
+async fn drain(core: Rc<Core>) {
+    core.features.tell(|it| it.drain(&core));
+    let server = core.lifecycle.server.borrow().clone();
+    if let Some(server) = server {
+        let (done, drained) = oneshot();
+        server(ServerEvent::Drain(done));
+        let _ = drained.await;
+    }
 }
 
 impl Core {
+    /// On shard 0: notes that all logs are open.
+    pub(in crate::shard) fn mark_open(&self) {
+        assert_eq!(self.reactor.shard(), ShardId(0));
+        self.lifecycle.is_open.set(true);
+    }
+
+    pub(in crate::shard) fn is_open(&self) -> bool {
+        self.lifecycle.is_open.get()
+    }
+
+    /// On shard 0: notes that the logs are about to close.
+    pub(in crate::shard) fn begin_closing(&self) {
+        assert_eq!(self.reactor.shard(), ShardId(0));
+        self.lifecycle.is_closing.set(true);
+    }
+
+    pub(in crate::shard) fn is_closing(&self) -> bool {
+        self.lifecycle.is_closing.get()
+    }
+
+    /// Returns whether the directories were open, and so need their shutdown markers.
+    pub(in crate::shard) fn finish_closing(&self) -> bool {
+        assert!(self.is_closing());
+        self.lifecycle.is_open.take()
+    }
+
+    pub(in crate::shard) fn first_failure(&self) -> Option<ShardError> {
+        self.lifecycle.failure.borrow().clone()
+    }
+
     /// The server's event handler, once this shard accepts connections.
     pub(in crate::shard) fn server(&self) -> Option<ServerHandler> {
         self.lifecycle.server.borrow().clone()
@@ -71,7 +185,7 @@ impl Core {
     pub(in crate::shard) async fn failure(&self) -> ShardError {
         loop {
             let changed = self.lifecycle.changed.notified();
-            if let Some(error) = self.lifecycle.failure.borrow().clone() {
+            if let Some(error) = self.first_failure() {
                 return error;
             }
             changed.await;

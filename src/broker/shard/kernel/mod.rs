@@ -1,7 +1,7 @@
 //! Replicas, appends, local reads, watches and replication. It names no feature.
 //!
-//! Features call the kernel directly. The kernel reaches them only through [`features`], [`seams`]
-//! and [`history`], and other shards only through [`calls`].
+//! Features call the methods of [`core::Core`]. The kernel reaches them only through [`features`],
+//! [`seams`] and [`history`], and other shards only through [`calls`].
 
 pub(super) mod activity;
 pub(super) mod broken_promise;
@@ -21,6 +21,7 @@ pub(super) mod items;
 pub(super) mod lifecycle;
 pub(super) mod links;
 pub(super) mod metadata;
+pub(super) mod plan;
 pub(super) mod profiling;
 pub(super) mod progress;
 pub(super) mod released;

@@ -41,37 +41,41 @@ pub(in crate::shard) struct Routing {
     held: RefCell<Vec<(ShardId, Held)>>,
     /// Each clone delays moves.
     delays: Rc<()>,
-    pub(in crate::shard) is_stopping: Cell<bool>,
+    pub(super) is_stopping: Cell<bool>,
     /// The features hear of the first work from this time on.
-    pub(in crate::shard) reports_work_from: Cell<Option<Monotonic>>,
+    pub(super) reports_work_from: Cell<Option<Monotonic>>,
 }
 
 impl Routing {
+    pub(super) fn check_invariants(&self) {
+        let (group, held) = (self.group.borrow(), self.held.borrow());
+        if self.hold.get().is_none() {
+            assert!(
+                group.is_empty() && held.is_empty(),
+                "a hold releases all its requests"
+            );
+        }
+        for index in held
+            .iter()
+            .filter_map(|it| it.0.0.checked_sub(FIRST_HELD_ROUTE))
+        {
+            assert!(
+                usize::from(index) < group.len(),
+                "a held route names a held partition"
+            );
+        }
+    }
+
     /// Keeps partitions where they are until the result is dropped. A request needs it if it looks
     /// up its replicas in a task.
     pub(in crate::shard) fn delay_moves(&self) -> Rc<()> {
         Rc::clone(&self.delays)
     }
 
-    pub(in crate::shard) fn is_delayed(&self) -> bool {
-        Rc::strong_count(&self.delays) > 1
-    }
-
     /// Returns the delay that a command holds while it runs.
     pub(in crate::shard) fn begin_command(&self, moves: ShardMoves) -> Option<Rc<()>> {
         self.is_stopping.update(|it| it || moves == ShardMoves::End);
         (moves != ShardMoves::Continue).then(|| self.delay_moves())
-    }
-
-    /// Begins a hold, or extends it to more requests of the same partitions.
-    pub(in crate::shard) fn hold(&self, group: Arc<[TopicIdPartition]>, hold: Hold) {
-        assert!(group.len() <= usize::from(FIRST_HELD_ROUTE) && group.is_sorted());
-        let is_new = self.hold.replace(Some(hold)).is_none();
-        assert!(
-            is_new || *self.group.borrow() == group,
-            "held routes keep their meaning"
-        );
-        self.group.replace(group);
     }
 
     /// Returns the route of a partition that is under at least this hold.
@@ -109,6 +113,61 @@ impl Shard {
 }
 
 impl Core {
+    /// Returns the shard that a partition belongs to when it is not folded.
+    pub(in crate::shard) fn home(&self, partition: TopicIdPartition) -> ShardId {
+        self.owners.borrow().home(partition)
+    }
+
+    /// Returns a partition's owner if a move has chosen it.
+    pub(in crate::shard) fn moved_to(&self, partition: TopicIdPartition) -> Option<ShardId> {
+        self.owners.borrow().moved_to(partition)
+    }
+
+    /// Notes a partition's new owner, which the former one must have detached.
+    pub(in crate::shard) fn record_move(
+        &self,
+        partition: TopicIdPartition,
+        to: ShardId,
+        is_fold: bool,
+    ) {
+        assert!(
+            to == self.reactor.shard() || self.replica(&partition).is_none(),
+            "a partition has one owner"
+        );
+        self.owners.borrow_mut().record_move(partition, to, is_fold);
+    }
+
+    /// Sends a leader's pushed batches of a partition to its new owner.
+    pub(in crate::shard) fn reroute_pushes(&self, partition: TopicIdPartition, to: ShardId) {
+        self.replication.receivers.reroute(partition, to);
+    }
+
+    /// Returns whether a running request or command needs the partitions to stay where they are.
+    pub(in crate::shard) fn are_moves_delayed(&self) -> bool {
+        Rc::strong_count(&self.routing.delays) > 1
+    }
+
+    /// Returns whether the broker is stopping, so that no move may begin.
+    pub(in crate::shard) fn have_moves_ended(&self) -> bool {
+        self.routing.is_stopping.get()
+    }
+
+    /// Tells the features of the first work at or after `time`.
+    pub(in crate::shard) fn report_work_from(&self, time: Monotonic) {
+        self.routing.reports_work_from.set(Some(time));
+    }
+
+    /// Begins a hold, or extends it to more requests of the same partitions.
+    pub(in crate::shard) fn hold(&self, group: Arc<[TopicIdPartition]>, hold: Hold) {
+        assert!(group.len() <= usize::from(FIRST_HELD_ROUTE) && group.is_sorted());
+        let is_new = self.routing.hold.replace(Some(hold)).is_none();
+        assert!(
+            is_new || *self.routing.group.borrow() == group,
+            "held routes keep their meaning"
+        );
+        self.routing.group.replace(group);
+    }
+
     /// Returns where to send a request for a partition. It is valid until the next await.
     pub(in crate::shard) fn route(&self, partition: TopicIdPartition) -> ShardId {
         self.route_unless(Hold::Everything, partition)
@@ -136,6 +195,7 @@ impl Core {
                 index.map_or(to, |it| self.owner(group[usize::from(it)])),
             );
         }
+        self.check_invariants();
     }
 
     /// Lets the balancer watch a working shard without a timer, which would wake an idle one.

@@ -39,6 +39,7 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
         for replica in core.replicas.take_due(now) {
             replica.fire_timer(&core, now);
         }
+        core.check_invariants();
         if recorder.may_idle(now) {
             stop_unless_needed(&core, now);
         }

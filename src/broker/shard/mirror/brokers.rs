@@ -50,10 +50,10 @@ impl Shard {
             .filter(|it| before.is_unfenced(*it));
         let calls = nodes.map(|node| {
             let shard = self.clone();
-            self.core.reactor.spawn(async move {
+            self.core.reactor().spawn(async move {
                 let report = shard
                     .core
-                    .reactor
+                    .reactor()
                     .timeout(REPORT_TIME_MAX, shard.report_of(node));
                 (node, report.await.flatten().unwrap_or_default())
             })
@@ -77,7 +77,7 @@ impl Shard {
     }
 
     async fn report_of(&self, node: NodeId) -> Option<BrokerReport> {
-        if node == self.core.config.node_id {
+        if node == self.core.config().node_id {
             return Some(self.mirror_report().await);
         }
         let request = ListPartitionReassignmentsRequest::default()
@@ -94,7 +94,7 @@ impl Shard {
         node: NodeId,
         commit: MirroredCommit,
     ) -> Result<CommitReport, MirrorRejection> {
-        if node == self.core.config.node_id {
+        if node == self.core.config().node_id {
             return self.commit_mirrored_offsets(commit).await;
         }
         self.update_mirror_at(node, &MirrorUpdate::Offsets(commit))

@@ -109,7 +109,7 @@ impl Shard {
             }
             MirrorAction::Pause => MirrorChange::Pause,
             MirrorAction::Resume { accepts_gaps } => MirrorChange::Resume {
-                gaps_accepted_at: accepts_gaps.then(|| self.core.reactor.wall_clock()),
+                gaps_accepted_at: accepts_gaps.then(|| self.core.reactor().wall_clock()),
                 trusted: Vec::new(),
                 skipped: Vec::new(),
             },
@@ -148,7 +148,7 @@ impl Followed {
         let (core, phase) = (&self.shard.core, self.mirror.phase);
         if is_forced {
             if phase == MirrorPhase::Running {
-                core.reactor
+                core.reactor()
                     .timeout(OPTIONAL_TIME_MAX, self.copy_offsets())
                     .await;
             }
@@ -157,7 +157,7 @@ impl Followed {
         match phase {
             MirrorPhase::Running => {
                 let verified = core
-                    .reactor
+                    .reactor()
                     .timeout(CHECK_TIME_MAX, self.verify_complete(waived_groups))
                     .await;
                 self.submit(verified.ok_or(SourceError::TimedOut)??).await

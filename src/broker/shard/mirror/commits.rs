@@ -145,7 +145,7 @@ impl Shard {
             let source = followed.connect().await?;
             Round::begin(&followed, &source).await?.find_commits().await
         });
-        let found = self.core.reactor.timeout(CHECK_TIME_MAX, found).await;
+        let found = self.core.reactor().timeout(CHECK_TIME_MAX, found).await;
         let mut warnings = found.ok_or(SourceError::TimedOut)??.warnings;
         if let count @ 1.. = warnings.len().saturating_sub(REPORTED_MAX) {
             warnings.truncate(REPORTED_MAX);

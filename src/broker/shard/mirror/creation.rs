@@ -26,7 +26,7 @@ impl Shard {
             // A controller of release 0.4.0 would ignore the option.
             MirrorRejection::unless_finalized(&self.image(), "This option of a mirror")?;
         }
-        let reactor = &self.core.reactor;
+        let reactor = self.core.reactor();
         let check = async {
             let (source, mut listing) = self.check_source(cluster_id, name, spec).await?;
             let topics = listing.topics.keys().cloned().collect();

@@ -34,7 +34,7 @@ impl Shard {
                 partition,
                 coordinators,
             };
-            if node == self.core.config.node_id {
+            if node == self.core.config().node_id {
                 self.abort_coordinated_writers(writers).await?;
                 continue;
             }

@@ -124,7 +124,7 @@ impl Round<'_> {
                     .or_default()
                     .push(&group_id, offset);
             }
-            shard.core.reactor.yield_now().await;
+            shard.core.reactor().yield_now().await;
         }
         for (node, commits) in by_broker {
             if let Err(error) = self.send_commits(node, commits, &statuses).await {

@@ -37,7 +37,7 @@ impl Shard {
         }
         let ids = Vec::from_iter(open.keys().copied());
         let listed = async { followed.connect().await?.transactions(&ids).await };
-        let listed = self.core.reactor.timeout(OPTIONAL_TIME_MAX, listed);
+        let listed = self.core.reactor().timeout(OPTIONAL_TIME_MAX, listed);
         let listed = listed.await.unwrap_or(Err(SourceError::TimedOut));
         let sentences = open.iter().map(|(id, partition)| {
             let owner = match listed.as_ref().map(|it| it.get(id)) {

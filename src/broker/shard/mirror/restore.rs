@@ -31,7 +31,7 @@ async fn current_origin(core: &Core) -> Origin {
         .metadata_directory()
         .path()
         .join(format!("{CLUSTER_METADATA_TOPIC}-0"));
-    let origin = core.reactor.disk().origin(&path).await;
+    let origin = core.reactor().disk().origin(&path).await;
     Origin {
         created: origin.created,
         disk: origin.disk,
@@ -49,7 +49,7 @@ pub(super) async fn record_origin(core: &Core) -> bool {
 
 async fn is_copy(core: &Core) -> bool {
     let path = core.metadata_directory().path().join(FILE);
-    let bytes = core.reactor.disk().read_file(&path, SIZE_MAX).await;
+    let bytes = core.reactor().disk().read_file(&path, SIZE_MAX).await;
     let Ok(recorded) = serde_json::from_slice::<Origin>(&bytes.unwrap_or_default()) else {
         return false;
     };

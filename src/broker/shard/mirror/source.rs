@@ -102,16 +102,20 @@ async fn connect(core: &Core, name: &str, spec: &MirrorSpec) -> Result<Client, S
         None => (defaults, ClientSecurity::default()),
         Some(path) => {
             let loaded = match core
-                .reactor
+                .reactor()
                 .disk()
                 .read_file(Path::new(path), FILE_SIZE_MAX)
                 .await
             {
-                Ok(contents) => core.reactor.beside(move || load(&contents, defaults)).await,
+                Ok(contents) => {
+                    core.reactor()
+                        .beside(move || load(&contents, defaults))
+                        .await
+                }
                 Err(error) => Err(FileFault::Unreadable(error.kind())),
             };
             loaded.map_err(|fault| SourceError::Properties {
-                node_id: core.config.node_id,
+                node_id: core.config().node_id,
                 path: path.clone(),
                 fault,
             })?
@@ -130,7 +134,7 @@ async fn connect(core: &Core, name: &str, spec: &MirrorSpec) -> Result<Client, S
     }
     options.allow_auto_create_topics = false;
     options.in_flight_max = GROUPS_PER_ROUND_TRIP;
-    Ok(Client::with_security(&core.reactor, options, security).await?)
+    Ok(Client::with_security(core.reactor(), options, security).await?)
 }
 
 /// Blocks while it reads key stores and config providers' files.
@@ -170,7 +174,7 @@ impl Source {
         spec: &MirrorSpec,
     ) -> Result<Source, SourceError> {
         let connected = core
-            .reactor
+            .reactor()
             .timeout(CALL_TIME_MAX, connect(core, name, spec))
             .await;
         let client = connected.ok_or(SourceError::TimedOut)??;

@@ -59,7 +59,7 @@ struct Progress {
 pub(in crate::shard) async fn run(shard: Shard, cluster_id: Arc<str>) {
     let (core, state) = (&shard.core, Supervisor::of(&shard.core));
     let mut has_recorded_origin = false;
-    while !core.lifecycle.is_closing.get() {
+    while !core.is_closing() {
         let changed = state.changed.notified();
         let image = core.published_image();
         for mirror in image.mirrors().filter(|it| supervises(core, it)) {
@@ -69,7 +69,7 @@ pub(in crate::shard) async fn run(shard: Shard, cluster_id: Arc<str>) {
                     .borrow_mut()
                     .insert(Arc::clone(&mirror.name), Progress::default());
                 let task = supervise(shard.clone(), Arc::clone(&cluster_id), mirror.clone());
-                core.reactor.spawn(task).detach();
+                core.reactor().spawn(task).detach();
             }
         }
         let has_mirrors = image.mirrors().len() > 0;
@@ -115,9 +115,9 @@ impl Followed {
                     // The next round repeats it after a failure.
                     self.submit(MirrorStep::ConfirmCopies).await.ok();
                 }
-                core.reactor.sleep(interval).await;
+                core.reactor().sleep(interval).await;
             } else {
-                core.reactor.sleep(pause).await;
+                core.reactor().sleep(pause).await;
                 record_round(core, mirror, self.finish_promotion(&mut source).await);
                 pause = (pause * 2).min(SYNC_INTERVAL);
             }
@@ -182,8 +182,8 @@ fn supervises(core: &Core, mirror: &MirrorImage) -> bool {
         .brokers()
         .map(|it| it.node_id)
         .find(|it| image.is_active(*it));
-    (!core.is_cluster() || first == Some(core.config.node_id))
-        && !core.lifecycle.is_closing.get()
+    (!core.is_cluster() || first == Some(core.config().node_id))
+        && !core.is_closing()
         && matches!(mirror.phase, MirrorPhase::Running | MirrorPhase::Promoting)
         && image.mirror(&mirror.name) == Some(mirror)
 }
@@ -196,7 +196,10 @@ fn record_round(
     let mut failed = SupervisorReport::default();
     let mut report = failed.check(outcome).unwrap_or(failed);
     report.mirror_epoch = mirror.epoch;
-    let (now, mut tasks) = (core.reactor.now(), Supervisor::of(core).tasks.borrow_mut());
+    let (now, mut tasks) = (
+        core.reactor().now(),
+        Supervisor::of(core).tasks.borrow_mut(),
+    );
     let progress = tasks.get_mut(&mirror.name).expect("the task has an entry");
     if report.offsets_age_ms.is_some() {
         progress.offsets_copied_at = Some(now);
@@ -219,7 +222,7 @@ pub(in crate::shard) fn mirror_report(core: &Rc<Core>) -> BrokerReport {
     let mirrors = tasks.iter().map(|(name, progress)| {
         let age = progress
             .offsets_copied_at
-            .map(|it| core.reactor.now().since(it));
+            .map(|it| core.reactor().now().since(it));
         let mut report = progress.report.clone();
         report.offsets_age_ms = age.map(|it| it.as_millis() as u64);
         (name.to_string(), report)
@@ -232,7 +235,7 @@ pub(in crate::shard) fn mirror_report(core: &Rc<Core>) -> BrokerReport {
 
 /// Ends the tasks at shutdown. A single node must finish their changes before its logs close.
 pub(in crate::shard) async fn stop_supervising(core: &Rc<Core>) {
-    assert!(core.lifecycle.is_closing.get());
+    assert!(core.is_closing());
     Supervisor::of(core).changed.notify_all();
     if !core.is_cluster() && core.published_image().mirrors().len() > 0 {
         let _ = change_mirror(core, "", MirrorChange::Barrier).await;

@@ -81,7 +81,7 @@ impl Round<'_> {
                 self.report
                     .add_problem(format!("topic `{}`: {error}", topic.name));
             }
-            followed.shard.core.reactor.yield_now().await;
+            followed.shard.core.reactor().yield_now().await;
         }
         let epoch = self.listing.highest_epoch();
         if epoch > image.mirror_source_epoch(&followed.mirror.name) {
@@ -125,7 +125,7 @@ impl Round<'_> {
                 partition_count,
                 source_replica_count: source.replica_count,
                 configs: self.config_changes(source, &Overrides::new())?,
-                created_at: followed.shard.core.reactor.wall_clock(),
+                created_at: followed.shard.core.reactor().wall_clock(),
             };
             return followed.submit(step).await;
         };

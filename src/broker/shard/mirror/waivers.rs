@@ -18,12 +18,12 @@ impl Followed {
         let core = &self.shard.core;
         MirrorRejection::unless_finalized(&core.image(), "A waiver for one partition")?;
         let change = MirrorChange::Resume {
-            gaps_accepted_at: resumed.accepts_gaps.then(|| core.reactor.wall_clock()),
+            gaps_accepted_at: resumed.accepts_gaps.then(|| core.reactor().wall_clock()),
             trusted: self.resolve(&resumed.trusted)?,
             skipped: self.resolve(&resumed.skipped)?,
         };
         let skips = core
-            .reactor
+            .reactor()
             .timeout(CHECK_TIME_MAX, self.describe_skips(&resumed.skipped));
         let skips = skips.await.ok_or(SourceError::TimedOut)??;
         change_mirror(core, &self.mirror.name, change).await?;

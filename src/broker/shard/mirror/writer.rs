@@ -68,7 +68,7 @@ impl SoleWriter for MirrorWriter {
     }
 
     fn has_newer_log(&self, core: &Core, image: &MetadataImage) -> bool {
-        core.replicas.all().into_iter().any(|replica| {
+        core.open_replicas().into_iter().any(|replica| {
             let of = replica.partition();
             let known = image.mirrored_topic(of.topic_id).and(image.partition(of));
             // A single node's registration has just begun an epoch, which cannot have records yet.

@@ -37,12 +37,9 @@ pub(super) fn acquire(core: &Rc<Core>, from: ShardId, query: &AcquireQuery) -> A
     let (mut visited, mut interrupted) = (Vec::new(), Vec::new());
     for partition in query
         .watch
-        .begin_visit(core.reactor.shard(), query.rotation)
+        .begin_visit(core.reactor().shard(), query.rotation)
     {
-        let (here, moved_to) = (
-            core.reactor.shard(),
-            core.owners.borrow().moved_to(partition),
-        );
+        let (here, moved_to) = (core.reactor().shard(), core.moved_to(partition));
         if let Some(owner) = moved_to.filter(|it| *it != here) {
             query.watch.follow_move(partition, here, owner);
             acquired.new_owners.push(owner);
@@ -123,7 +120,7 @@ impl<'a> Scan<'a> {
     ) -> Scan<'a> {
         let lock = Lock {
             holder: query.holder,
-            expires_at: core.reactor.now() + query.terms.settings.record_lock_duration,
+            expires_at: core.reactor().now() + query.terms.settings.record_lock_duration,
         };
         let record_limit = query
             .terms
@@ -144,7 +141,7 @@ impl<'a> Scan<'a> {
     }
 
     fn run(&mut self, hosted: &Rc<Hosted>, state: &mut HostedState) -> Result<(), Failure> {
-        let now = self.core.reactor.now();
+        let now = self.core.reactor().now();
         state.fetched_at = now;
         state.is_read_committed = self.query.terms.settings.is_read_committed;
         if let Some(failure) = &state.failure {

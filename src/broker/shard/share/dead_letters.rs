@@ -135,7 +135,7 @@ fn due(state: &HostedState, now: Monotonic) -> Option<Vec<DeadRange>> {
 
 /// Starts the share partition's dead-letter task if it has work.
 pub(super) fn resume(core: &Rc<Core>, hosted: &Rc<Hosted>) {
-    let now = core.reactor.recent();
+    let now = core.reactor().recent();
     if hosted.with(|state| state.dead_letter_writer.is_running || due(state, now).is_none()) {
         return;
     }
@@ -143,12 +143,12 @@ pub(super) fn resume(core: &Rc<Core>, hosted: &Rc<Hosted>) {
     let shard = Shard {
         core: Rc::clone(core),
     };
-    core.reactor.spawn(run(shard, Rc::clone(hosted))).detach();
+    core.reactor().spawn(run(shard, Rc::clone(hosted))).detach();
 }
 
 async fn run(shard: Shard, hosted: Rc<Hosted>) {
     let core = &shard.core;
-    while let Some(ranges) = hosted.with(|state| due(state, core.reactor.now())) {
+    while let Some(ranges) = hosted.with(|state| due(state, core.reactor().now())) {
         let topic = DeadLetterTopic::of_group(core.image().group_config(&hosted.key.group_id));
         match topic {
             Some(topic) => match write(&shard, &hosted, &topic, ranges.clone()).await {
@@ -178,7 +178,7 @@ fn archive(hosted: &Hosted, ranges: &[DeadRange], written_end: Option<Offset>) {
 }
 
 fn pause(core: &Core, hosted: &Hosted, topic: &DeadLetterTopic, reason: &str) {
-    let now = core.reactor.now();
+    let now = core.reactor().now();
     hosted.with(|state| {
         // The retries end if the group has been reset or deleted.
         state.wants_read |= now.since(state.read_at) > REFRESH_AGE;
@@ -209,10 +209,10 @@ async fn write(
         Some(no_originals(Offset::MAX))
     };
     let mut form = originals.as_ref().map_or(Form::Unreadable, |_| Form::Batch);
-    let mut limits = view.produce_limits(PRODUCE_VERSION, core.reactor.wall_clock());
+    let mut limits = view.produce_limits(PRODUCE_VERSION, core.reactor().wall_clock());
     // Another broker would close the connection of a larger request.
     let request_size_max = core
-        .config
+        .config()
         .socket_request_max_bytes
         .saturating_sub(REQUEST_OVERHEAD);
     limits.max_message_bytes = limits.max_message_bytes.min(request_size_max);
@@ -277,7 +277,7 @@ enum Failure {
 async fn write_as(shard: &Shard, job: Arc<Job>, form: Form) -> Result<Offset, Failure> {
     let (core, partition) = (&shard.core, job.target);
     let building = Shares::of(core).dead_letters.building.acquire(1).await;
-    let built = core.reactor.beside(move || {
+    let built = core.reactor().beside(move || {
         let built = build(&job.context, &job.ranges, &job.originals, form);
         let (records, end_offset) = built.map_err(|_| Failure::Corrupt)?;
         let size_max = || job.record_size_max;
@@ -302,9 +302,9 @@ async fn write_as(shard: &Shard, job: Arc<Job>, form: Form) -> Result<Offset, Fa
 }
 
 fn report_omission(core: &Core, hosted: &Hosted, offset: Offset, reason: &str) {
-    core.metrics
+    core.metrics()
         .count_one(ShardCounter::ShareDeadLettersIncomplete);
-    let now = core.reactor.now();
+    let now = core.reactor().now();
     hosted.with(|state| {
         let warn_at = &mut state.dead_letter_writer.warn_of_omission_at;
         if now >= *warn_at {
@@ -410,10 +410,10 @@ async fn produce(
 ) -> Result<i16, WriteError> {
     let (core, partition) = (&shard.core, call.partition);
     match shard.leader_of(partition) {
-        Some((node, _)) if node == core.config.node_id => {
+        Some((node, _)) if node == core.config().node_id => {
             let items = vec![ProduceItem { partition, batch }];
             let entries = ProduceEntries::of_items(items, call.records.len());
-            let clock = StageClock::start(PRODUCE_KEY, core.reactor.now());
+            let clock = StageClock::start(PRODUCE_KEY, core.reactor().now());
             let produced = shard.produce_in(None, entries, ACKS_ALL, WRITE_TIMEOUT, clock);
             let entries = produced.await.ok_or(WriteError::Stopping)?.entries;
             Ok(entries[0].result().error.code())

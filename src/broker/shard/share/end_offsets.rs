@@ -43,7 +43,7 @@ impl Shard {
         for key in partitions {
             let name = self.with_topic_name(key.topic_id, str::to_owned);
             match self.leader_of(key).zip(name) {
-                Some(((node, _), _)) if node == core.config.node_id => local.push(key),
+                Some(((node, _), _)) if node == core.config().node_id => local.push(key),
                 Some(((node @ 0.., _), topic)) if core.is_cluster() => {
                     let partition = key.partition;
                     let call = EndOffsetCall { topic, partition };

@@ -103,7 +103,7 @@ pub(crate) struct AcquiredRecords {
 impl ShareNotice {
     /// Returns the message that carries it from this shard.
     pub(super) fn sent_by(self, core: &Core) -> impl FnOnce(&Rc<Core>) + use<> {
-        let from = core.reactor.shard();
+        let from = core.reactor().shard();
         move |core| receive(core, from, self)
     }
 }

@@ -99,7 +99,7 @@ fn apply(core: &Rc<Core>, item: &AcknowledgeItem) -> Result<Rc<Hosted>, Failure>
         let message = "Renewing acquisition locks is not enabled for the group.";
         return Err(Failure::new(KafkaErrorCode::INVALID_RECORD_STATE, message));
     }
-    let renewed_until = core.reactor.now() + settings.record_lock_duration;
+    let renewed_until = core.reactor().now() + settings.record_lock_duration;
     let applied = hosted.with(|state| {
         let machine = state.machine.as_mut();
         let machine = machine.ok_or(KafkaErrorCode::INVALID_RECORD_STATE)?;
@@ -151,7 +151,7 @@ pub(super) fn resume(core: &Rc<Core>, hosted: &Rc<Hosted>) {
         }
         hosted.with(|state| state.is_busy = false);
     };
-    core.reactor.spawn(run).detach();
+    core.reactor().spawn(run).detach();
 }
 
 async fn write(shard: &Shard, hosted: &Hosted) {
@@ -172,9 +172,9 @@ async fn write(shard: &Shard, hosted: &Hosted) {
     };
     let core = &shard.core;
     let result = shard.write_share_state(hosted.key.clone(), changes).await;
-    core.metrics.count(ShardCounter::ShareStateWrites, 1);
+    core.metrics().count(ShardCounter::ShareStateWrites, 1);
     if let Err(failure) = &result {
-        core.metrics.count(ShardCounter::ShareStateFailures, 1);
+        core.metrics().count(ShardCounter::ShareStateFailures, 1);
         logging::debug!(key = ?hosted.key, ?failure, "failed to write share partition state");
     }
     hosted.with(|state| {
@@ -195,7 +195,7 @@ async fn write(shard: &Shard, hosted: &Hosted) {
 async fn read(shard: &Shard, hosted: &Hosted) {
     let core = &shard.core;
     let stored = read_or_initialize(shard, hosted).await;
-    hosted.with(|state| state.read_at = core.reactor.now());
+    hosted.with(|state| state.read_at = core.reactor().now());
     if hosted.with(|state| state.is_unloaded) {
         return;
     }
@@ -210,7 +210,7 @@ async fn read(shard: &Shard, hosted: &Hosted) {
         }
         // The timer repeats the read while fetches ask for the partition.
         Err(failure) if is_transient(&failure) => {
-            core.metrics.count(ShardCounter::ShareStateFailures, 1);
+            core.metrics().count(ShardCounter::ShareStateFailures, 1);
             logging::debug!(key = ?hosted.key, ?failure, "failed to read share partition state");
         }
         Err(failure) => {
@@ -284,7 +284,7 @@ async fn initial_offset(shard: &Shard, hosted: &Hosted) -> Result<Offset, Failur
         ShareOffsetReset::Latest => OffsetSpec::Latest,
         ShareOffsetReset::ByDuration(age) => {
             let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-            let now = shard.core.reactor.wall_clock();
+            let now = shard.core.reactor().wall_clock();
             OffsetSpec::Timestamp(now.saturating_sub(age_ms).max(0))
         }
     };

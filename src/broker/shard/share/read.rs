@@ -212,7 +212,7 @@ impl Reader {
             request,
             view.is_read_committed,
         );
-        core.reactor.spawn(load).detach();
+        core.reactor().spawn(load).detach();
     }
 }
 
@@ -280,7 +280,7 @@ async fn load(
                 first_offset: request.offset,
                 ends: ends.collect(),
                 all,
-                used_at: core.reactor.now(),
+                used_at: core.reactor().now(),
                 is_used: false,
                 _memory: memory,
             });
@@ -325,8 +325,8 @@ pub(super) async fn read(
             }
         }));
     }
-    let task = (core.reactor).spawn(read_local(log.clone(), request, is_read_committed));
-    match unless_it_hangs(&core.reactor, log, (core.reactor.now(), task)).await {
+    let task = (core.reactor()).spawn(read_local(log.clone(), request, is_read_committed));
+    match unless_it_hangs(core.reactor(), log, (core.reactor().now(), task)).await {
         None | Some(Err(LogError::OffsetOutOfRange { .. })) => Ok(None),
         Some(read) => read.map_err(|error| {
             core.report_unreadable(&error);

@@ -266,7 +266,7 @@ impl Hosted {
             let is_drained = state.is_drained(replica);
             if is_drained {
                 state.parked.push(weak);
-                let key = (core.reactor.shard(), self.key.partition);
+                let key = (core.reactor().shard(), self.key.partition);
                 watch.lock().active.remove(&key);
             }
             is_drained
@@ -277,7 +277,7 @@ impl Hosted {
     fn unpark(&self, core: &Core) {
         let parked = self.with(|state| std::mem::take(&mut state.parked));
         for watch in parked.iter().filter_map(Weak::upgrade) {
-            if let Some(waiter) = watch.activate(core.reactor.shard(), self.key.partition) {
+            if let Some(waiter) = watch.activate(core.reactor().shard(), self.key.partition) {
                 Shares::of(core).watch(waiter, Vec::from_iter(self.this.upgrade()));
             }
         }
@@ -321,11 +321,9 @@ impl Hosted {
 }
 
 fn wake(core: &Core, Watcher { shard, fetch }: Watcher) {
-    match shard == core.reactor.shard() {
+    match shard == core.reactor().shard() {
         true => Shares::of(core).wake(fetch, shard),
-        false => core
-            .peers
-            .tell(shard, ShareNotice::Wake(fetch).sent_by(core)),
+        false => core.tell(shard, ShareNotice::Wake(fetch).sent_by(core)),
     }
 }
 
@@ -426,7 +424,7 @@ fn insert(
     groups.insert(group_id.into(), Rc::clone(&hosted));
     drop(all);
     if !shares.has_tasks.replace(true) {
-        core.reactor.spawn(run_tasks(Rc::clone(core))).detach();
+        core.reactor().spawn(run_tasks(Rc::clone(core))).detach();
     }
     persist::resume(core, &hosted);
     hosted
@@ -479,7 +477,7 @@ pub(super) fn release(core: &Core, group_id: &str, holder: Holder, end: SessionE
 async fn run_tasks(core: Rc<Core>) {
     let ticks = async {
         while !Shares::of(&core).hosted.borrow().is_empty() {
-            core.reactor.sleep(TICK_INTERVAL).await;
+            core.reactor().sleep(TICK_INTERVAL).await;
             for hosted in Shares::of(&core).all() {
                 tick(&core, &hosted);
             }
@@ -510,7 +508,7 @@ fn tick(core: &Rc<Core>, hosted: &Hosted) {
     let Ok((replica, Some(hosted))) = find(core, &hosted.key.group_id, hosted.key.partition) else {
         return;
     };
-    let (now, log_start_offset) = (core.reactor.now(), replica.known_start());
+    let (now, log_start_offset) = (core.reactor().now(), replica.known_start());
     let settings = share_group_settings(core, &hosted.key.group_id);
     let has_failed = hosted.with(|state| {
         state.is_read_committed = settings.is_read_committed;

@@ -34,7 +34,7 @@ impl Shard {
 }
 
 pub(super) fn scrape(core: &Rc<Core>, group_id: Option<&str>) -> ShareScrape {
-    let (image, now) = (core.image(), core.reactor.now());
+    let (image, now) = (core.image(), core.reactor().now());
     let mut scrape = ShareScrape::default();
     for hosted in Shares::of(core).all() {
         let key = &hosted.key;
@@ -88,12 +88,12 @@ pub(in crate::shard) fn set_share_gauges(core: &Core) {
         in_flight += figures.in_flight;
         pending += figures.dead_letters_pending;
     }
-    let metrics = &core.metrics;
+    let metrics = core.metrics();
     metrics.set_gauge(ShardGauge::SharePartitions, gauge(all.len()));
     metrics.set_gauge(ShardGauge::ShareBacklog, gauge(backlog));
     metrics.set_gauge(ShardGauge::ShareInFlight, gauge(in_flight));
     metrics.set_gauge(ShardGauge::ShareDeadLettersPending, gauge(pending));
-    if core.reactor.shard().index() == 0 {
+    if core.reactor().shard().index() == 0 {
         let session_count = Shares::of(core).sessions.count();
         metrics.set_gauge(ShardGauge::ShareSessions, gauge(session_count));
     }

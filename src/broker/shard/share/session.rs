@@ -122,7 +122,7 @@ impl Shard {
         drop(table);
         for partition in added.into_iter().filter(|&it| self.has_partition(it)) {
             // It must reach the owner before the request's other messages.
-            let (owner, here) = (core.route(partition), core.reactor.shard());
+            let (owner, here) = (core.route(partition), core.reactor().shard());
             let notice = ShareNotice::Joined(Arc::clone(&key.group_id), partition);
             match owner == here {
                 true => message::receive(core, here, notice),
@@ -266,7 +266,7 @@ impl ShareWait<'_> {
     pub(crate) fn owners(&self, terms: &AcquireTerms) -> Vec<(ShardId, usize)> {
         let waiter = Waiter {
             watcher: Watcher {
-                shard: self.session.core.reactor.shard(),
+                shard: self.session.core.reactor().shard(),
                 fetch: self.fetch,
             },
             min_bytes: terms.min_bytes,
@@ -294,7 +294,7 @@ impl ShareWait<'_> {
         };
         // The fetch may be cancelled before the reply arrives.
         self.watched.insert(owner);
-        let from = session.core.reactor.shard();
+        let from = session.core.reactor().shard();
         let asked = session.core.ask_between_moves(owner, move |core, to| {
             core.answer(to, acquire::acquire(core, from, &query))
         });

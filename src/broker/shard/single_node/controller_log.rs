@@ -169,7 +169,7 @@ impl ControllerDriver {
     /// have been restored from a copy that is older.
     pub(in crate::shard) async fn catch_up(&mut self, ahead: LogsAhead) -> Result<(), ShardError> {
         let request = ControllerRequest::CatchUp(ahead);
-        let now = self.core.reactor.now();
+        let now = self.core.reactor().now();
         let outcome = self.controller.evaluate(now, &[], request);
         for some in outcome.records.chunks(RECORDS_PER_REQUEST_MAX) {
             let delta = self.commit(some).await?;
@@ -183,7 +183,7 @@ impl ControllerDriver {
     pub(in crate::shard) async fn run(mut self) {
         let queue = ControllerQueue::default();
         *SingleNode::of(&self.core).controller.borrow_mut() = Some(queue.clone());
-        let untrimmed_size_max = self.core.replication.config.snapshot_bytes;
+        let untrimmed_size_max = self.core.cluster_config().snapshot_bytes;
         loop {
             self.log
                 .trim_if_due(&self.controller, untrimmed_size_max)
@@ -194,7 +194,7 @@ impl ControllerDriver {
             match log_work::with_successor(&core, self.serve_job(job), queue.filled()).await {
                 Ok((reply, None)) => self.core.answer(to, reply),
                 Ok((reply, Some(settling))) => {
-                    let answered = self.core.reactor.spawn(async move {
+                    let answered = self.core.reactor().spawn(async move {
                         settling.ended().await;
                         core.answer(to, reply);
                     });
@@ -260,7 +260,7 @@ impl ControllerDriver {
     ) -> Result<(Decided, Option<Settling>), ShardError> {
         let respond = |reply: ClusterReply| Ok((Ok(reply), None));
         // Leaders on other shards send steps until their logs close.
-        if self.core.lifecycle.is_closing.get() {
+        if self.core.is_closing() {
             return respond(MirrorRejection::not_ready("The broker is stopping.").into());
         }
         let cordoned = self.core.cordoned_directories();
@@ -294,7 +294,7 @@ impl ControllerDriver {
         &mut self,
         request: ClusterRequest,
     ) -> Result<(Decided, Option<Settling>), ShardError> {
-        let (now, index) = (self.core.reactor.now(), self.end_offset().unsigned_abs());
+        let (now, index) = (self.core.reactor().now(), self.end_offset().unsigned_abs());
         let decision = self.controller.decide_cluster(now, index, request);
         let reply = Ok(decision.reply);
         if decision.records.is_empty() {
@@ -328,13 +328,13 @@ impl ControllerDriver {
             code: KafkaErrorCode::INVALID_REQUEST.code(),
             message: "This broker runs as a single node, not in a cluster.".to_owned(),
         };
-        let node_id = self.core.config.node_id;
+        let node_id = self.core.config().node_id;
         match request {
             ClusterRequest::ElectLeaders { .. } | ClusterRequest::AlterReassignments { .. } => {}
             ClusterRequest::UnregisterBroker { node_id: other } if other != node_id => {}
             _ => return rejected,
         }
-        let (now, index) = (self.core.reactor.now(), self.end_offset().unsigned_abs());
+        let (now, index) = (self.core.reactor().now(), self.end_offset().unsigned_abs());
         let decision = self.controller.decide_cluster(now, index, request);
         match decision.records.is_empty() {
             true => decision.reply,
@@ -356,7 +356,7 @@ impl ControllerDriver {
             }
             _ => Vec::new(),
         };
-        let now = self.core.reactor.now();
+        let now = self.core.reactor().now();
         let is_forgotten = self.is_forgotten(&request);
         let is_tried = is_tried(&request);
         let is_for_coordinator = creates_coordinator_topic(&request);
@@ -477,7 +477,7 @@ impl ControllerDriver {
         &mut self,
         records: &[AnyRecord],
     ) -> Result<MetadataDelta, ShardError> {
-        self.log.append(&self.core.reactor, records).await?;
+        self.log.append(self.core.reactor(), records).await?;
         SingleNode::of(&self.core)
             .log_end
             .set(self.log.end_offset());

@@ -21,7 +21,12 @@ const SIZE_MAX: usize = 64;
 /// the metadata log, and what the partitions' logs know.
 pub(in crate::shard) async fn noted(core: &Rc<Core>) -> Option<LeaderEpoch> {
     let path = core.metadata_directory().path().join(FILE);
-    let text = core.reactor.disk().read_file(&path, SIZE_MAX).await.ok()?;
+    let text = core
+        .reactor()
+        .disk()
+        .read_file(&path, SIZE_MAX)
+        .await
+        .ok()?;
     let epoch = std::str::from_utf8(&text).ok()?.trim().parse().ok()?;
     (epoch >= 0).then_some(epoch)
 }

@@ -24,11 +24,11 @@ pub(in crate::shard) async fn find_absent(
     image: &MetadataImage,
     previous_epoch: Option<i64>,
 ) -> BTreeSet<TopicIdPartition> {
-    let assigned = own_partitions(image, core.config.node_id).map(|(of, _)| of);
+    let assigned = own_partitions(image, core.config().node_id).map(|(of, _)| of);
     let has_list = core
         .load_created_replicas(image, assigned, previous_epoch, survey.is_cluster)
         .await;
-    let missing = survey.missing(image, core.config.node_id);
+    let missing = survey.missing(image, core.config().node_id);
     if core.misses_directories() || (missing.is_empty() && !survey.had_absent) {
         return missing;
     }
@@ -38,7 +38,7 @@ pub(in crate::shard) async fn find_absent(
     }
     for (id, directory) in core.online_directories() {
         let name_of = |of: &TopicIdPartition| {
-            let is_here = image.partition(*of)?.directory_of(core.config.node_id) == id;
+            let is_here = image.partition(*of)?.directory_of(core.config().node_id) == id;
             let topic = image.topic(of.topic_id).filter(|_| is_here)?;
             Some(format!("{}-{}", topic.name, of.partition))
         };
@@ -61,7 +61,7 @@ async fn list_absent(
     names: &[String],
     missing: &BTreeSet<String>,
 ) -> Result<()> {
-    let (disk, path) = (core.reactor.disk(), directory.path().join(ABSENT_FILE));
+    let (disk, path) = (core.reactor().disk(), directory.path().join(ABSENT_FILE));
     let listed = match disk.read_file(&path, ABSENT_FILE_SIZE_MAX).await {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         read => read?,
@@ -95,7 +95,7 @@ async fn select_absent(
     for &of in missing.iter().filter(|it| !created.was_unused(**it)) {
         let id = image
             .partition(of)
-            .map(|it| it.directory_of(core.config.node_id));
+            .map(|it| it.directory_of(core.config().node_id));
         let directory = id.and_then(|it| core.log_directory(it));
         let Some((topic, directory)) = image.topic(of.topic_id).zip(directory) else {
             continue;
@@ -103,7 +103,7 @@ async fn select_absent(
         let partition = TopicPartition::new(Arc::clone(&topic.name), of.partition);
         let path = directory.path().join(partition.to_string());
         let entries = core
-            .reactor
+            .reactor()
             .disk()
             .list_dir(&path)
             .await
@@ -114,9 +114,9 @@ async fn select_absent(
             continue;
         }
         let had_records = checkpoints.get(&partition).is_some_and(|it| it.end > 0)
-            || core.journals.has_frames(directory.path(), of);
+            || core.journals().has_frames(directory.path(), of);
         let state = image.partition(of);
-        if state.is_none_or(|it| it.replicas != [core.config.node_id]) {
+        if state.is_none_or(|it| it.replicas != [core.config().node_id]) {
             if had_records {
                 logging::warn!(%partition, directory = %path.display(),
                     "the replica's directory is missing or empty; copying it from its leader");

@@ -51,7 +51,7 @@ pub(in crate::shard) async fn read(
 /// only for the first metadata.
 pub(in crate::shard) async fn from_variables(core: &Core) -> Vec<SecurityRecord> {
     let mut records = Vec::new();
-    for user in core.config.first_scram_users() {
+    for user in core.config().first_scram_users() {
         let mechanism = ScramMechanism::from_name(&user.mechanism).expect("a SCRAM mechanism");
         let password = user.password.expose();
         let credential = ScramCredential::from_password(mechanism, password, ITERATIONS_MIN);
@@ -60,7 +60,7 @@ pub(in crate::shard) async fn from_variables(core: &Core) -> Vec<SecurityRecord>
             mechanism,
             credential: Some(credential),
         });
-        core.reactor.yield_now().await;
+        core.reactor().yield_now().await;
     }
     records
 }

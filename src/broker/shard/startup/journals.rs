@@ -11,9 +11,9 @@ use crate::shard::kernel::directories::{DirectoryPlan, storage};
 use crate::shard::kernel::error::ShardError;
 
 fn options(core: &Core) -> JournalOptions {
-    let settings = &core.config.settings;
+    let settings = &core.config().settings;
     JournalOptions {
-        ring_size: core.config.ring_size(core.reactor.shard_count()),
+        ring_size: core.config().ring_size(core.reactor().shard_count()),
         is_cached: settings.boolean("shard.journal.cached.enable"),
     }
 }
@@ -50,14 +50,14 @@ pub(super) async fn allow(core: &Core) -> Result<(), ShardError> {
 
 /// On shard 0, after all shards have opened their logs.
 pub(super) async fn start_on_all_shards(core: &Rc<Core>) -> Result<(), ShardError> {
-    core.journals.logs_opened();
+    core.journals().logs_opened();
     on_all_shards(core, start).await
 }
 
 async fn start(core: Rc<Core>) -> Result<(), ShardError> {
     for (_, directory) in core.online_directories() {
         // A few shards all get partitions soon, and their first topic should not wait.
-        if core.reactor.shard_count() <= FULL_BUDGET_SHARDS_MAX {
+        if core.reactor().shard_count() <= FULL_BUDGET_SHARDS_MAX {
             directory.start_journal(options(&core)).await;
         } else {
             directory.defer_journal(options(&core)).await;

@@ -45,7 +45,7 @@ async fn open_logs(
         core.join_cluster(broker_epoch);
     }
     let opened = core.open_logs(image).await;
-    core.reactor
+    core.reactor()
         .spawn(verification::run(Rc::clone(core)))
         .detach();
     cleaner::start(core);

@@ -184,7 +184,7 @@ pub(in crate::shard) async fn raise_to_cluster_format(core: &Core) -> Result<(),
         if directory.has_failed() && core.can_do_without(&directory) {
             continue;
         }
-        if let Err(error) = raise(&core.reactor.disk(), directory.path()).await {
+        if let Err(error) = raise(&core.reactor().disk(), directory.path()).await {
             let (path, error) = (directory.path().join(META_PROPERTIES), Rc::new(error));
             let error = if may_be_of_flush(&error) {
                 LogError::Flush { path, error }

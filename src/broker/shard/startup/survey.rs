@@ -235,8 +235,8 @@ pub(in crate::shard) async fn survey_directories(
         settle_future(core, directory, name, known, &survey).await;
     }
     survey.forget_offline(core);
-    for (partition, _) in survey.relocated(known.image, core.config.node_id) {
-        core.journals.relocated(partition);
+    for (partition, _) in survey.relocated(known.image, core.config().node_id) {
+        core.journals().relocated(partition);
     }
     Ok(survey)
 }
@@ -254,10 +254,10 @@ async fn settle_future(
     }
     let path = directory.path().join(name);
     let source = name.rsplit_once('.').map_or(name, |(source, _)| source);
-    let partition = identify(&core.reactor.disk(), &path, source)
+    let partition = identify(&core.reactor().disk(), &path, source)
         .await
         .unwrap_or_default();
-    let (image, node_id) = (known.image, core.config.node_id);
+    let (image, node_id) = (known.image, core.config().node_id);
     let epoch = directory.peek_latest_epoch(&path).await;
     let is_elsewhere = |of| is_complete_elsewhere(image, of, epoch, node_id);
     let is_unassigned = |of| {
@@ -316,7 +316,7 @@ async fn survey_directory(
         let Some(name) = parse_partition(&entry.name) else {
             continue;
         };
-        let text = match read_metadata(&core.reactor.disk(), &below).await {
+        let text = match read_metadata(&core.reactor().disk(), &below).await {
             Ok(Some(text)) => text,
             Ok(None) => continue,
             Err(error) if is_unreadable_foreign(&entry, &error) => continue,
@@ -376,7 +376,7 @@ async fn add_found(
         .image
         .partition(partition)
         .filter(|_| known.is_cluster);
-    match state.map(|it| it.directory_of(core.config.node_id)) {
+    match state.map(|it| it.directory_of(core.config().node_id)) {
         Some(assigned) if assigned == place.0 => std::mem::swap(kept, &mut place),
         Some(assigned) if assigned == kept.0 || assigned == DirectoryId::UNASSIGNED => {}
         _ => return Err(twice),
@@ -388,7 +388,7 @@ async fn add_found(
     let aside = directory.path_aside(&name.to_string_lossy(), STRAY_SUFFIX);
     logging::warn!(kept = %kept.1.display(), aside = %aside.display(),
         "marking an outdated second copy of a replica as stray; delete it to free its space");
-    let renamed = core.reactor.disk().rename(&place.1, &aside).await;
+    let renamed = core.reactor().disk().rename(&place.1, &aside).await;
     renamed.map_err(Rc::new).or_else(|error| {
         let error = LogError::Io {
             path: place.1,
@@ -422,7 +422,7 @@ async fn is_empty_log(core: &Core, path: &Path) -> std::io::Result<bool> {
         [PARTITION_METADATA, CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT].contains(&name)
             || matches!(parsed, Some((0, LOG | INDEX | TIME_INDEX | SNAPSHOT)))
     };
-    let entries = core.reactor.disk().list_dir(path).await?;
+    let entries = core.reactor().disk().list_dir(path).await?;
     Ok(entries.iter().all(is_expected) && !has_records(core, path).await?)
 }
 
@@ -434,7 +434,7 @@ fn is_unused(
     survey: &mut Survey,
 ) -> bool {
     if is_deleted_name(name) {
-        core.landmarks.reached(Landmark::DeletionFinishedAtStart);
+        core.landmarks().reached(Landmark::DeletionFinishedAtStart);
         directory.remove_leftover(directory.path().join(name));
     } else if is_future_name(name) {
         logging::warn!(
@@ -481,7 +481,7 @@ async fn put_aside(
             "marking this directory as stray: its partition is not in the metadata log"
         ),
     }
-    core.landmarks.reached(Landmark::StrayDirectory);
+    core.landmarks().reached(Landmark::StrayDirectory);
     let below = directory.path().join(name);
     let disk = directory.disk();
     match disk.rename(&below, &aside).await {
@@ -501,7 +501,7 @@ async fn put_aside(
 }
 
 async fn segments(core: &Core, directory: &Path) -> std::io::Result<Vec<PathBuf>> {
-    let entries = core.reactor.disk().list_dir(directory).await?;
+    let entries = core.reactor().disk().list_dir(directory).await?;
     let names = entries.into_iter().map(|entry| entry.name);
     let segments =
         names.filter(|name| matches!(parse_segment_name(name), Some((_, extension::LOG))));
@@ -513,13 +513,13 @@ async fn segments(core: &Core, directory: &Path) -> std::io::Result<Vec<PathBuf>
 pub(in crate::shard) async fn check_is_first_start(core: &Core) -> Result<(), ShardError> {
     for (_, directory) in core.online_directories() {
         let path = directory.path();
-        let entries = core.reactor.disk().list_dir(path).await;
+        let entries = core.reactor().disk().list_dir(path).await;
         let entries = entries.map_err(|error| ShardError::directory(path, error))?;
         for entry in entries.iter().filter(|entry| entry.is_dir) {
             let below = path.join(&entry.name);
             if parse_partition(&entry.name).is_none()
                 || !matches!(
-                    read_metadata(&core.reactor.disk(), &below).await,
+                    read_metadata(&core.reactor().disk(), &below).await,
                     Ok(Some(_))
                 )
             {
@@ -548,7 +548,7 @@ async fn is_in_use(
     partition: PartitionIndex,
 ) -> Result<bool, Trouble> {
     let directory = below.parent().unwrap_or(below);
-    let is_journaled = core.journals.has_frames(
+    let is_journaled = core.journals().has_frames(
         directory,
         TopicIdPartition {
             topic_id,
@@ -561,7 +561,7 @@ async fn is_in_use(
 
 /// Whether a segment does not begin with zeros.
 async fn has_records(core: &Core, directory: &Path) -> std::io::Result<bool> {
-    let disk = core.reactor.disk();
+    let disk = core.reactor().disk();
     for segment in segments(core, directory).await? {
         let file = disk.open(&segment, OpenOptions::default()).await?;
         let head = file.read_at(0, WRITE_UNIT, IoClass::Background).await?;
@@ -582,7 +582,7 @@ async fn mend_metadata(
     let name = format!("{partition}/{PARTITION_METADATA}");
     logging::warn!(path = %directory.path().join(&name).display(), %topic_id,
         "rewriting this file to correct flipped bits");
-    core.landmarks.reached(Landmark::TopicIdMended);
+    core.landmarks().reached(Landmark::TopicIdMended);
     let text = encode_partition_metadata(topic_id);
     let written = directory.replace_file(&name, text).await;
     written.map_err(Trouble::Disk)

@@ -97,10 +97,10 @@ impl Leadership {
     fn may_be_deposed(&self, by: Term) -> bool {
         let core = &self.core;
         let seen = self.session.later_term.get().filter(|it| it.0 == by);
-        let seen_at = seen.map_or(core.reactor.now(), |it| it.1);
+        let seen_at = seen.map_or(core.reactor().now(), |it| it.1);
         self.session.later_term.set(Some((by, seen_at)));
         // A deposed controller may respond for a while.
-        let certain_at = seen_at + core.replication.config.session_timeout;
+        let certain_at = seen_at + core.cluster_config().session_timeout;
         core.is_cluster() && Tiering::of(core).node.standing.current_at() < certain_at
     }
 

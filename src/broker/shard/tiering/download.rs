@@ -51,7 +51,7 @@ impl Leadership {
         let key = (self.session.id, segment.id);
         Tiering::of(&self.core)
             .cache
-            .index(key, self.core.reactor.now())
+            .index(key, self.core.reactor().now())
     }
 
     pub(super) async fn index(
@@ -69,7 +69,7 @@ impl Leadership {
         }
         let index = Rc::new(index);
         let key = (self.session.id, segment.id);
-        (Tiering::of(&self.core).cache).keep_index(key, &index, self.core.reactor.now());
+        (Tiering::of(&self.core).cache).keep_index(key, &index, self.core.reactor().now());
         Ok(index)
     }
 
@@ -89,8 +89,9 @@ impl Leadership {
         let producers = match read_producers(&self.store, &session.keys, last).await {
             // One lost object must not make the whole history unreadable.
             Err(error) if error.is_bad_object() => {
-                (self.core.metrics).count(ShardCounter::RemoteCorruptions, 1);
-                if (Tiering::of(&self.core)).may_log(Activity::Corruption, self.core.reactor.now())
+                (self.core.metrics()).count(ShardCounter::RemoteCorruptions, 1);
+                if (Tiering::of(&self.core))
+                    .may_log(Activity::Corruption, self.core.reactor().now())
                 {
                     logging::error!(%error, "until the object is restored, consumers may see a \
                         part of the transactions that were open at offset {}", last.end_offset);
@@ -148,8 +149,8 @@ impl Leadership {
     ) -> Result<T, RemoteError> {
         match get().await {
             Err(error) if error.kind() == Some(StoreErrorKind::Corrupt) => {
-                (self.core.metrics).count(ShardCounter::RemoteErrors, 1);
-                if (Tiering::of(&self.core)).may_log(Activity::Read, self.core.reactor.now()) {
+                (self.core.metrics()).count(ShardCounter::RemoteErrors, 1);
+                if (Tiering::of(&self.core)).may_log(Activity::Read, self.core.reactor().now()) {
                     logging::warn!(%error, "repeating a corrupt download");
                 }
                 get().await
@@ -169,7 +170,7 @@ impl Leadership {
         );
         let range = u64::from(start)..u64::from(start) + size as u64;
         let bytes = self.store.get_range(&key, range).await?;
-        (core.metrics).count(ShardCounter::RemoteDownloadedBytes, size as u64);
+        (core.metrics()).count(ShardCounter::RemoteDownloadedBytes, size as u64);
         for chunk in chunks {
             let from = (chunk.position - start) as usize;
             let to = from + chunk.size as usize;
@@ -210,14 +211,14 @@ impl Leadership {
                 ShardCounter::RemoteErrors,
             ),
         };
-        core.metrics.count(counter, 1);
+        core.metrics().count(counter, 1);
         let is_damaged = code == Some(KafkaErrorCode::CORRUPT_MESSAGE);
         let activity = if is_damaged {
             Activity::Corruption
         } else {
             Activity::Read
         };
-        if Tiering::of(core).may_log(activity, core.reactor.now()) {
+        if Tiering::of(core).may_log(activity, core.reactor().now()) {
             let (partition, from) = (self.replica.log().partition(), segment.id.base_offset);
             if is_damaged {
                 logging::error!(%partition, from, to = segment.end_offset, %error,

@@ -51,7 +51,7 @@ impl Feature for Tiering {
 
     fn set_gauges(&self, core: &Core) {
         let (mut size, mut segment_count, mut lag, mut failing_count) = (0, 0, 0, 0);
-        for replica in core.replicas.all().iter().filter(|it| it.is_leader()) {
+        for replica in core.open_replicas().iter().filter(|it| it.is_leader()) {
             let session = Session::of(replica);
             let is_failing = session.as_ref().map(|it| it.is_failing());
             failing_count += i64::from(match self.store {
@@ -71,10 +71,10 @@ impl Feature for Tiering {
         }
         let mut memory_size = self.cache.index_size();
         // The gauges of all shards are added up.
-        if core.reactor.shard() == ShardId(0) {
+        if core.reactor().shard() == ShardId(0) {
             memory_size += self.node.read_memory.used_size();
             let is_held = self.node.standing.copy_hold().is_some();
-            core.metrics
+            core.metrics()
                 .set_gauge(ShardGauge::RemoteCopyHold, is_held.into());
         }
         for (name, value) in [
@@ -84,7 +84,7 @@ impl Feature for Tiering {
             (ShardGauge::RemoteFailingPartitions, failing_count),
             (ShardGauge::RemoteReadMemoryBytes, gauge(memory_size)),
         ] {
-            core.metrics.set_gauge(name, value);
+            core.metrics().set_gauge(name, value);
         }
     }
 

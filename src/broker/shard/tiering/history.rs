@@ -61,7 +61,7 @@ impl History for Tier {
         let tiering = Tiering::of(core);
         if config.is_enabled
             && tiering.store.is_none()
-            && tiering.may_log(Activity::Configuration, core.reactor.now())
+            && tiering.may_log(Activity::Configuration, core.reactor().now())
         {
             logging::error!(partition = %replica.log().partition(),
                 "the topic has remote.storage.enable=true, but this broker has no store: as the \

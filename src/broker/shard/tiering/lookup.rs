@@ -107,7 +107,7 @@ async fn opened(
             session.changed.notified().await;
         }
     };
-    let left = MANIFEST_WAIT_MAX.saturating_sub(core.reactor.now().since(session.began_at));
+    let left = MANIFEST_WAIT_MAX.saturating_sub(core.reactor().now().since(session.began_at));
     let _ = leadership.within(left, read).await;
     let manifest = session
         .manifest()
@@ -137,7 +137,7 @@ pub(in crate::shard) async fn delete_records(
         // In a task, because a commit must not be dropped.
         let raising = leadership.clone();
         (core
-            .reactor
+            .reactor()
             .spawn(async move { raising.raise_start(offset).await }))
         .await
     };
@@ -167,7 +167,7 @@ impl Leadership {
         timeout: Duration,
         work: impl Future<Output = T>,
     ) -> Result<T, KafkaErrorCode> {
-        let (reactor, began) = (&self.core.reactor, self.core.reactor.now());
+        let (reactor, began) = (self.core.reactor(), self.core.reactor().now());
         let ended = async {
             loop {
                 let left = timeout.saturating_sub(reactor.now().since(began));
@@ -253,7 +253,7 @@ impl Search {
             let memory = leadership.memory_for(&extent).await;
             let block = leadership.download(&extent, memory).await?;
             let (bytes, wanted, start) = (block.bytes.clone(), self.wanted, self.offsets.start);
-            let found = (leadership.core.reactor).beside(move || find(&bytes, wanted, start));
+            let found = (leadership.core.reactor()).beside(move || find(&bytes, wanted, start));
             let key = || (leadership.session.keys).part(segment.id, index.chunks[slot].part);
             let found = found
                 .await

@@ -44,7 +44,7 @@ pub(super) fn start_if_due(core: &Core, replica: &Rc<Replica>) {
             Tier::of(&replica).is_marked.set(false);
         }
     };
-    core.reactor.spawn(marking).detach();
+    core.reactor().spawn(marking).detach();
 }
 
 /// Removes the mark.
@@ -59,7 +59,7 @@ pub(super) fn start_removal(core: &Core, replica: &Replica) {
                 "failed to remove the tiering mark; the log may wait for the store");
         }
     };
-    core.reactor.spawn(removing).detach();
+    core.reactor().spawn(removing).detach();
 }
 
 impl Leadership {

@@ -77,7 +77,7 @@ impl Leadership {
 
     /// Deletes the remote segments of a topic whose tiering is off.
     pub(super) async fn purge(&self) -> Result<(), Failure> {
-        let (schedule, now) = (&self.session.schedule, self.core.reactor.now());
+        let (schedule, now) = (&self.session.schedule, self.core.reactor().now());
         if now < schedule.purge_at.get() {
             return Ok(());
         }

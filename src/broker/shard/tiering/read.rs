@@ -52,14 +52,14 @@ pub(in crate::shard) async fn read(
     replica: &Rc<Replica>,
     request: ReadRequest,
 ) -> Result<Option<RemoteBatches>, KafkaErrorCode> {
-    let deadline = core.reactor.now() + READ_TIME_MAX;
-    while replica.is_remote(request.offset) && core.reactor.now() < deadline {
+    let deadline = core.reactor().now() + READ_TIME_MAX;
+    while replica.is_remote(request.offset) && core.reactor().now() < deadline {
         let changed = Tiering::of(core).cache.changed.notified();
         if let Some(batches) = try_read(core, replica, request)? {
             return Ok(Some(batches));
         }
         // A failure is forgotten without a notification.
-        core.reactor.timeout(READ_TIME_MAX / 10, changed).await;
+        core.reactor().timeout(READ_TIME_MAX / 10, changed).await;
     }
     Ok(None)
 }
@@ -102,7 +102,7 @@ impl Leadership {
         } else {
             Usage::Used
         };
-        cache.used(key, usage, self.core.reactor.now());
+        cache.used(key, usage, self.core.reactor().now());
         if is_finished || block.is_ahead {
             self.read_ahead(manifest, block.end_offset);
         }
@@ -180,7 +180,7 @@ impl Leadership {
                 let this = self.clone();
                 // After a failure, the read that needs the index retries and reports errors.
                 let loading = async move { this.index(&segment).await };
-                self.core.reactor.spawn(loading).detach();
+                self.core.reactor().spawn(loading).detach();
             }
         }
     }
@@ -192,7 +192,12 @@ impl Leadership {
         }
         // Until the index is here, a placeholder keeps the reader from asking again.
         let (this, segment, key) = (self.clone(), *segment, (self.session.id, offset));
-        (Tiering::of(&self.core).cache).reserve(key, offset + 1, is_ahead, self.core.reactor.now());
+        (Tiering::of(&self.core).cache).reserve(
+            key,
+            offset + 1,
+            is_ahead,
+            self.core.reactor().now(),
+        );
         let loading = async move {
             match this.index(&segment).await {
                 Ok(index) => {
@@ -211,7 +216,7 @@ impl Leadership {
                 }
             }
         };
-        self.core.reactor.spawn(loading).detach();
+        self.core.reactor().spawn(loading).detach();
     }
 
     /// Returns the chunk that holds `offset`, and those after it that fit and that no block holds.
@@ -246,7 +251,7 @@ impl Leadership {
         if !cache.clear_failures(key, offsets.end) {
             return;
         }
-        cache.reserve(key, offsets.end, is_ahead, self.core.reactor.now());
+        cache.reserve(key, offsets.end, is_ahead, self.core.reactor().now());
         // Read-ahead takes its memory now, because it decides by what is left.
         let memory = is_ahead.then(|| cache.memory().try_acquire(extent.size()));
         let this = self.clone();
@@ -264,11 +269,11 @@ impl Leadership {
             };
             this.complete(key, content);
         };
-        self.core.reactor.spawn(loading).detach();
+        self.core.reactor().spawn(loading).detach();
     }
 
     fn complete(&self, key: Key, content: Content) {
-        (Tiering::of(&self.core).cache).complete(key, content, self.core.reactor.now());
+        (Tiering::of(&self.core).cache).complete(key, content, self.core.reactor().now());
         self.records_arrived();
     }
 }

@@ -39,7 +39,7 @@ impl Leadership {
             this.session.schedule.has_release_failed.set(!is_done);
             this.session.schedule.is_releasing.set(false);
         };
-        self.core.reactor.spawn(releasing).detach();
+        self.core.reactor().spawn(releasing).detach();
     }
 
     /// Repeats a failed release, and uploads the first segment that is known to be missing.
@@ -65,7 +65,7 @@ impl Leadership {
     fn wanted_start(&self) -> Option<(Offset, Arc<Manifest>)> {
         let (policy, log) = (self.policy().ok()?, self.replica.log());
         let manifest = (self.session.confirmed()).filter(|_| policy.config.is_enabled)?;
-        let now = self.core.reactor.wall_clock();
+        let now = self.core.reactor().wall_clock();
         let limits = Some(policy.local).filter(|_| !policy.config.is_copy_disabled);
         if let Some(limits) = limits {
             log.roll_if_idle(now, |appended_at| limits.is_too_old(appended_at, now));

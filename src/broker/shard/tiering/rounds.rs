@@ -54,7 +54,7 @@ impl Schedule {
             retry_at: Cell::default(),
             has_expired: Cell::new(false),
             orphans_from: Cell::new(None),
-            full_scan_at: Cell::new(core.reactor.now() + share_of(core, interval)),
+            full_scan_at: Cell::new(core.reactor().now() + share_of(core, interval)),
             purge_at: Cell::default(),
         }
     }
@@ -72,7 +72,7 @@ impl Schedule {
 
 /// Returns a random part of `time`, so that partitions do not act together.
 fn share_of(core: &Core, time: Duration) -> Duration {
-    time.mul_f64((core.reactor.random() % 1024) as f64 / 1024.0)
+    time.mul_f64((core.reactor().random() % 1024) as f64 / 1024.0)
 }
 
 /// Returns the pause after `failure_count` failures in a row.
@@ -88,25 +88,25 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
         return;
     };
     // A node that is only a controller never changes the store, and no broker would admit it.
-    if core.reactor.shard() == ShardId(0) && core.replication.config.is_broker {
+    if core.reactor().shard() == ShardId(0) && core.cluster_config().is_broker {
         let leasing = standing::keep_lease(Rc::clone(&core), store.clone());
-        core.reactor.spawn(leasing).detach();
+        core.reactor().spawn(leasing).detach();
         let sweeping = sweep::run(Rc::clone(&core), store);
-        core.reactor.spawn(sweeping).detach();
+        core.reactor().spawn(sweeping).detach();
     }
-    let (mut polled_at, mut held_lease) = (core.reactor.now(), false);
+    let (mut polled_at, mut held_lease) = (core.reactor().now(), false);
     while !Tiering::of(&core).is_draining.get() {
         let interval = Tiering::of(&core).settings.get().task_interval;
         let cache = &Tiering::of(&core).cache;
         if cache.is_idle() {
-            let left = interval.saturating_sub(core.reactor.now().since(polled_at));
-            core.reactor
+            let left = interval.saturating_sub(core.reactor().now().since(polled_at));
+            core.reactor()
                 .timeout(left, cache.rescheduled.notified())
                 .await;
         } else {
-            core.reactor.sleep(interval.min(TICK_MAX)).await;
+            core.reactor().sleep(interval.min(TICK_MAX)).await;
         }
-        let now = core.reactor.now();
+        let now = core.reactor().now();
         cache.expire(now);
         if now.since(polled_at) < interval {
             continue;
@@ -114,7 +114,7 @@ pub(in crate::shard) async fn run(core: Rc<Core>) {
         polled_at = now;
         let holds_lease = Tiering::of(&core).node.standing.holds_lease();
         let has_new_lease = !std::mem::replace(&mut held_lease, holds_lease) && holds_lease;
-        for replica in core.replicas.all() {
+        for replica in core.open_replicas() {
             mark::start_if_due(&core, &replica);
             if let Some(leadership) = Leadership::of(&core, &replica) {
                 if has_new_lease {
@@ -132,7 +132,7 @@ impl Leadership {
     /// Starts a round, unless one is running or has failed recently, or the replica is moving.
     pub(super) fn start_round(&self) {
         let schedule = &self.session.schedule;
-        if self.core.reactor.now() < schedule.retry_at.get()
+        if self.core.reactor().now() < schedule.retry_at.get()
             || self.is_leaving()
             || schedule.is_running.replace(true)
         {
@@ -145,7 +145,7 @@ impl Leadership {
             this.record(outcome);
             this.session.changed.notify_all();
         };
-        self.core.reactor.spawn(running).detach();
+        self.core.reactor().spawn(running).detach();
     }
 
     async fn round(&self) -> Result<(), Failure> {
@@ -204,7 +204,7 @@ impl Leadership {
         let (policy, log) = (self.policy()?, self.replica.log());
         let manifest = self.session.confirmed().ok_or(Failure::Interrupted)?;
         let (now, high_watermark) = (
-            self.core.reactor.wall_clock(),
+            self.core.reactor().wall_clock(),
             self.replica.high_watermark(),
         );
         let mut end = manifest.expired_end(policy.total, log.size_from(manifest.end_offset()), now);
@@ -221,7 +221,7 @@ impl Leadership {
 
     /// Deletes the objects that the manifest does not list, where there may be any.
     pub(super) async fn collect(&self) -> Result<(), Failure> {
-        let (session, now) = (&self.session, self.core.reactor.now());
+        let (session, now) = (&self.session, self.core.reactor().now());
         let schedule = &session.schedule;
         if now >= schedule.full_scan_at.get() {
             let interval = Tiering::of(&self.core).settings.get().orphan_scan_interval;
@@ -274,7 +274,7 @@ impl Leadership {
             Err(error) => error,
         };
         self.session.close_if_fenced(&error);
-        let now = core.reactor.now();
+        let now = core.reactor().now();
         schedule.failure_count.update(|it| it.saturating_add(1));
         let pause = backoff(
             core,
@@ -282,7 +282,7 @@ impl Leadership {
             schedule.failure_count.get(),
         );
         schedule.retry_at.set(now + pause);
-        core.metrics.count(ShardCounter::RemoteErrors, 1);
+        core.metrics().count(ShardCounter::RemoteErrors, 1);
         // These concern one partition and name its remedy, so no other failure may hide them.
         let is_own = matches!(
             error,
@@ -304,7 +304,8 @@ impl Leadership {
         }
         let copied_end = self.session.confirmed().map_or(0, |it| it.end_offset());
         let waiting_bytes = log.rolled_size_after(copied_end.max(self.replica.local_start()));
-        if waiting_bytes > 0 && Tiering::of(core).may_log(Activity::FullDisk, core.reactor.now()) {
+        if waiting_bytes > 0 && Tiering::of(core).may_log(Activity::FullDisk, core.reactor().now())
+        {
             let failure = self.session.schedule.failure.borrow();
             let cause = failure.as_deref().unwrap_or("uploads lag, or are paused");
             logging::error!(partition = %log.partition(), directory = %log.directory().display(),

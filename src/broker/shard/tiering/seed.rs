@@ -24,8 +24,8 @@ pub(in crate::shard) async fn producers_at(
     let keys = PartitionKeys::new(&descriptor.directory, replica.partition().partition);
     let read = read(store, &keys, descriptor.generation, offset).await;
     read.inspect_err(|error| {
-        core.metrics.count(ShardCounter::RemoteErrors, 1);
-        if Tiering::of(core).may_log(Activity::Read, core.reactor.now()) {
+        core.metrics().count(ShardCounter::RemoteErrors, 1);
+        if Tiering::of(core).may_log(Activity::Read, core.reactor().now()) {
             logging::warn!(partition = %replica.log().partition(), %error,
                 "the replica cannot start until it has read its producer state from the store");
         }

@@ -293,7 +293,7 @@ impl Leadership {
         require_lease(&self.core).await?;
         self.policy()?;
         manifest.topic = self.topic_description().ok_or(Failure::Interrupted)?;
-        manifest.written_at = self.core.reactor.wall_clock();
+        manifest.written_at = self.core.reactor().wall_clock();
         let manifest = Arc::new(manifest);
         self.session.is_uncertain.set(true);
         claim.commit(&manifest).await?;
@@ -330,7 +330,7 @@ impl Leadership {
             expired_count = count - manifest.segments().len();
         };
         self.commit(raise).await?;
-        let metrics = &self.core.metrics;
+        let metrics = self.core.metrics();
         metrics.count(ShardCounter::RemoteExpiredSegments, expired_count as u64);
         (self.session.schedule.has_expired).update(|has| has || expired_count > 0);
         Ok(())
@@ -366,7 +366,7 @@ pub(super) fn begin(core: &Core, replica: &Replica, policy: &Policy) -> Rc<Sessi
     let session = Rc::new(Session {
         id: Tiering::of(core).cache.new_owner(),
         leader_epoch: replica.leader().leader_epoch(),
-        began_at: core.reactor.now(),
+        began_at: core.reactor().now(),
         keys: PartitionKeys::borrowing(
             &descriptor.directory,
             replica.partition().partition,

@@ -103,7 +103,7 @@ pub(super) async fn require_lease(core: &Core) -> Result<(), RemoteError> {
         let lease = standing.state().lease.clone();
         match lease {
             Some(result) => return result,
-            None => core.reactor.sleep(poll_interval(core)).await,
+            None => core.reactor().sleep(poll_interval(core)).await,
         }
     }
 }
@@ -155,7 +155,7 @@ impl Leadership {
             if let Some(outcome) = renewal.get().cloned() {
                 return outcome.map(|()| self.session.leased_end.set(durable_end));
             }
-            core.reactor.sleep(pause).await;
+            core.reactor().sleep(pause).await;
             pause = (pause * 2).min(poll_interval(core));
         }
     }
@@ -179,7 +179,7 @@ pub(super) async fn complete_image(core: &Core) -> Arc<MetadataImage> {
     while core.image().brokers().next().is_none()
         || (core.is_cluster() && standing.current_at() == Monotonic::default())
     {
-        core.reactor.sleep(poll_interval(core)).await;
+        core.reactor().sleep(poll_interval(core)).await;
     }
     core.image()
 }
@@ -198,16 +198,16 @@ async fn new_lease(core: &Core, store: Store) -> (Lease, DirectoryId) {
             // The directory's lock admits one process for each boot and inode. A simulated machine
             // reboots more often than a lease expires.
             let facts = directory.facts();
-            let boot_id = if core.reactor.is_simulated() {
+            let boot_id = if core.reactor().is_simulated() {
                 "0"
             } else {
                 &facts.boot_id
             };
-            let origin = core.reactor.disk().origin(directory.path()).await;
+            let origin = core.reactor().disk().origin(directory.path()).await;
             let location = Location::new(boot_id, facts.directory, origin);
             let path = directory.path().join(LEASE_FILE);
             let read = core
-                .reactor
+                .reactor()
                 .disk()
                 .read_file(&path, LEASE_FILE_SIZE_MAX)
                 .await;
@@ -215,7 +215,7 @@ async fn new_lease(core: &Core, store: Store) -> (Lease, DirectoryId) {
             let cluster_id = standing.state().cluster_id.clone();
             return (Lease::new(store, &cluster_id, *id, location, &known), *id);
         }
-        core.reactor.sleep(poll_interval(core)).await;
+        core.reactor().sleep(poll_interval(core)).await;
     }
 }
 
@@ -287,9 +287,9 @@ pub(super) async fn keep_lease(core: Rc<Core>, store: Store) {
         } else {
             failure_count = 0;
         }
-        let due_at = core.reactor.now() + pause;
-        while core.reactor.now() < due_at {
-            core.reactor.sleep(poll_interval(&core).min(pause)).await;
+        let due_at = core.reactor().now() + pause;
+        while core.reactor().now() < due_at {
+            core.reactor().sleep(poll_interval(&core).min(pause)).await;
             let is_requested = standing.state().requested.is_some();
             if outcome.is_ok() && (is_requested || admission.has_new_broker(&core)) {
                 break;

@@ -145,10 +145,10 @@ pub(super) async fn pace(
     size: usize,
 ) {
     while let Some(rate) = rate_of(Tiering::of(core).settings.get()) {
-        if throttle.allowance(core.reactor.now(), rate).is_some() {
+        if throttle.allowance(core.reactor().now(), rate).is_some() {
             return throttle.charge(size);
         }
-        core.reactor.sleep(THROTTLE_INTERVAL).await;
+        core.reactor().sleep(THROTTLE_INTERVAL).await;
     }
 }
 

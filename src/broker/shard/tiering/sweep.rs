@@ -36,16 +36,16 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
     // The latest deletion that a sweep has covered.
     let mut swept: Option<TopicId> = None;
     let mut findings = Findings {
-        started_at: core.reactor.wall_clock(),
+        started_at: core.reactor().wall_clock(),
         ..Findings::default()
     };
     let (mut due_at, mut failure_count) = (Monotonic::MAX, 0_u32);
     while !Tiering::of(&core).is_draining.get() {
         let settings = Tiering::of(&core).settings.get();
-        core.reactor.sleep(settings.task_interval).await;
-        let (image, now) = (core.published_image(), core.reactor.now());
+        core.reactor().sleep(settings.task_interval).await;
+        let (image, now) = (core.published_image(), core.reactor().now());
         let mut active = (image.brokers().map(|it| it.node_id)).filter(|&id| image.is_active(id));
-        if core.is_cluster() && active.next() != Some(core.config.node_id) {
+        if core.is_cluster() && active.next() != Some(core.config().node_id) {
             swept = None;
             continue;
         }
@@ -66,7 +66,7 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
                 }
             }
             Err(error) => {
-                core.metrics.count(ShardCounter::RemoteErrors, 1);
+                core.metrics().count(ShardCounter::RemoteErrors, 1);
                 if Tiering::of(&core).may_log(Activity::Deletion, now) {
                     logging::warn!(%error, "failed to delete a deleted topic's objects; retrying");
                 }
@@ -74,7 +74,7 @@ pub(super) async fn run(core: Rc<Core>, store: Store) {
                 backoff(&core, settings, failure_count)
             }
         };
-        due_at = core.reactor.now() + pause.min(settings.orphan_scan_interval);
+        due_at = core.reactor().now() + pause.min(settings.orphan_scan_interval);
     }
 }
 

@@ -68,15 +68,15 @@ impl Transfer {
         }
         let permit = Tiering::of(&this.core).node.uploads.acquire(1);
         self.permit = Some(this.unless_leaving(permit).await?);
-        let started_at = this.core.reactor.now();
+        let started_at = this.core.reactor().now();
         this.unless_leaving(claim.check()).await??;
-        let round_trip = this.core.reactor.now().since(started_at);
+        let round_trip = this.core.reactor().now().since(started_at);
         self.commit_at = started_at + UNCONFIRMED_TIME_MAX.min(round_trip * ROUND_TRIP_COUNT);
         Ok(())
     }
 
     pub(super) fn is_commit_due(&self) -> bool {
-        self.leadership.core.reactor.now() >= self.commit_at
+        self.leadership.core.reactor().now() >= self.commit_at
     }
 
     /// Fails if a request has been given up.
@@ -111,7 +111,7 @@ impl Transfer {
     fn spawn(&mut self, request: impl Future<Output = Result<(), Failure>> + 'static) {
         let (base_offset, incomplete) = (self.base_offset, Rc::clone(&self.incomplete));
         let this = self.leadership.clone();
-        let request = self.leadership.core.reactor.spawn(async move {
+        let request = self.leadership.core.reactor().spawn(async move {
             if let Err(failure) | Ok(Err(failure)) = this.unless_leaving(request).await {
                 let mut first = incomplete.borrow_mut();
                 if first.as_ref().is_none_or(|it| base_offset < it.0) {
@@ -151,20 +151,20 @@ impl Leadership {
                 Err(Failure::Remote(it)) if it.kind() == Some(StoreErrorKind::Unavailable) => it,
                 outcome => return outcome,
             };
-            let now = core.reactor.now();
+            let now = core.reactor().now();
             if now.since(*first_failed_at.get_or_insert(now)) >= time_max
                 || Tiering::of(core).is_draining.get()
             {
                 return Err(error.into());
             }
             self.policy()?;
-            core.metrics.count(ShardCounter::RemoteErrors, 1);
+            core.metrics().count(ShardCounter::RemoteErrors, 1);
             if Tiering::of(core).may_log(Activity::Maintenance, now) {
                 logging::warn!(partition = %self.replica.log().partition(), %error,
                     "the store is unavailable; retrying a part of an upload");
             }
             failure_count += 1;
-            core.reactor
+            core.reactor()
                 .sleep(backoff(core, settings, failure_count))
                 .await;
         }

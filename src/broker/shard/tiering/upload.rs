@@ -78,7 +78,7 @@ impl Leadership {
         committed.await?;
         (self.session.schedule.has_expired).update(|has| has || is_passed);
         let count = uploaded.iter().filter(|it| !it.is_placeholder()).count() as u64;
-        (self.core.metrics).count(ShardCounter::RemoteCopiedSegments, count);
+        (self.core.metrics()).count(ShardCounter::RemoteCopiedSegments, count);
         logging::debug!(partition = %self.replica.log().partition(), count,
             end = uploaded.last().map(|it| it.end_offset), "uploaded segments");
         outcome.map(|()| true)
@@ -100,7 +100,7 @@ impl Leadership {
         let Some(sealed) = log.sealed_segment_of(from).await? else {
             return Ok(None);
         };
-        let age_ms = (self.core.reactor.wall_clock()).saturating_sub(sealed.latest_time);
+        let age_ms = (self.core.reactor().wall_clock()).saturating_sub(sealed.latest_time);
         // A timestamp in the future must not delay the upload.
         let age = std::time::Duration::from_millis(u64::try_from(age_ms).unwrap_or(u64::MAX));
         // Below the last stable offset, every transaction has its marker on all in-sync replicas.
@@ -135,7 +135,7 @@ impl Leadership {
                 .size_after(from)
                 .saturating_sub(log.size_from(end_offset)),
             max_timestamp: sealed.latest_time,
-            uploaded_at: self.core.reactor.wall_clock(),
+            uploaded_at: self.core.reactor().wall_clock(),
             index_crc: 0,
             snapshot_size: 0,
         }))
@@ -191,7 +191,7 @@ impl Leadership {
             end_offset,
             size: chunks.clone().map(|it| u64::from(it.size)).sum(),
             max_timestamp: chunks.fold(NO_TIMESTAMP, |max, it| max.max(it.max_timestamp)),
-            uploaded_at: self.core.reactor.wall_clock(),
+            uploaded_at: self.core.reactor().wall_clock(),
             index_crc,
             snapshot_size: u32::try_from(snapshot.len()).expect("snapshots are limited"),
         };
@@ -240,7 +240,7 @@ impl Leadership {
         transfer.check()?;
         let core = Rc::clone(core);
         transfer.put(self.session.keys.part(id, part), chunks, move || {
-            core.metrics
+            core.metrics()
                 .count(ShardCounter::RemoteCopiedBytes, size as u64);
             drop(memory);
         });
@@ -282,7 +282,7 @@ impl Leadership {
         &self,
         request: ReadRequest,
     ) -> Result<Result<ReadBatches, LogError>, Failure> {
-        let (reactor, log) = (&self.core.reactor, self.replica.log());
+        let (reactor, log) = (self.core.reactor(), self.replica.log());
         let source = log.clone();
         let reading = async move {
             let turn = source.cold_turn(&request).await;

@@ -74,7 +74,7 @@ impl Feature for Transactions {
     }
 
     fn leadership_gained(&self, core: &Rc<Core>) {
-        let reactor = &core.reactor;
+        let reactor = core.reactor();
         for host in self.hosts.add_newly_led(core) {
             let loader = TransactionLoader::new(self.settings(), self.memory.clone());
             let (core, options) = (Rc::clone(core), self.load_options.clone());
@@ -100,10 +100,10 @@ impl Feature for Transactions {
                 id_count += coordinator.id_count();
             });
         }
-        let set = |name, value: usize| core.metrics.set_gauge(name, gauge(value));
+        let set = |name, value: usize| core.metrics().set_gauge(name, gauge(value));
         set(ShardGauge::TransactionMemoryBytes, memory_size);
         set(ShardGauge::TransactionalIds, id_count);
-        if core.reactor.shard().index() == 0 {
+        if core.reactor().shard().index() == 0 {
             set(ShardGauge::TransactionMemoryLimitBytes, self.memory.limit());
         }
     }

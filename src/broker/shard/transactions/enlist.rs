@@ -67,7 +67,7 @@ impl Shard {
         async move {
             let (sender, outcome) = oneshot();
             shard.queue_enlistment(enlistment, sender);
-            let outcome = shard.core.reactor.timeout(ENLIST_TIMEOUT, outcome).await;
+            let outcome = shard.core.reactor().timeout(ENLIST_TIMEOUT, outcome).await;
             match outcome.flatten().ok_or(KafkaErrorCode::NETWORK_EXCEPTION)? {
                 None => Ok(()),
                 Some(KafkaErrorCode::PRODUCER_FENCED) => {
@@ -97,7 +97,7 @@ impl Shard {
         drop(pending);
         if is_first {
             let sending = self.clone().send_enlistments(key);
-            self.core.reactor.spawn(sending).detach();
+            self.core.reactor().spawn(sending).detach();
         }
     }
 
@@ -118,7 +118,7 @@ impl Shard {
             .with_verify_only(verify_only)
             .with_topics(topics.collect());
         let results = match partition.and_then(|it| self.leader_of(it)) {
-            Some((node, _)) if node == self.core.config.node_id => {
+            Some((node, _)) if node == self.core.config().node_id => {
                 self.add_partitions(call, true, &|_| None).await
             }
             Some((node @ 0.., _)) if self.is_cluster() => {

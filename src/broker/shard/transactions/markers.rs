@@ -56,7 +56,7 @@ pub(super) async fn run(shard: Shard, host: Rc<TransactionHost>) {
             panic!("{effect:?} is not an effect");
         };
         let finishing = finish(shard.clone(), Rc::clone(&host), decision);
-        shard.core.reactor.spawn(finishing).detach();
+        shard.core.reactor().spawn(finishing).detach();
     }
 }
 
@@ -91,7 +91,7 @@ async fn finish(shard: Shard, host: Rc<TransactionHost>, decision: Decision) {
             logging::warn!(transactional_id = ?&**id, topic = &**topic, partition, %error,
                 "cannot write a transaction's marker; retrying");
         }
-        core.reactor.sleep(backoff.next(&core.reactor)).await;
+        core.reactor().sleep(backoff.next(core.reactor())).await;
     }
 }
 
@@ -115,7 +115,7 @@ impl Attempt<'_> {
             indexes.retain(|&index| topic.partitions.get(index as usize).is_some());
             for &index in indexes.iter() {
                 let leader = topic.partitions[index as usize].leader;
-                if leader == core.config.node_id {
+                if leader == core.config().node_id {
                     let partition = TopicIdPartition {
                         topic_id: topic.topic_id,
                         partition: index,

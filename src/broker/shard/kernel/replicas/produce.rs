@@ -155,6 +155,7 @@ impl ProduceCall {
 
     fn set_result(&self, core: &Core, slot: usize, state: EntryState) {
         self.entries.borrow_mut()[slot].complete(state);
+        assert!(self.unanswered.get() > 0, "a batch has one result");
         self.unanswered.set(self.unanswered.get() - 1);
         if self.unanswered.get() == 0 {
             self.reply(core);

@@ -427,6 +427,12 @@ impl Replica {
                     of, ticket,
                     "the batch that is appended is the one that was stepped"
                 );
+                assert!(self.is_leader(), "a follower assigns no offsets");
+                assert_eq!(
+                    last_offset - base_offset,
+                    i64::from(batch.header.last_offset_delta),
+                    "the leader and the log count the same offsets"
+                );
                 core.reactor.charge_batches(1);
                 core.metrics.count_one(ShardCounter::ProducedBatches);
                 core.metrics

@@ -112,6 +112,29 @@ impl Replica {
         self.state.role.follower().is_none()
     }
 
+    pub(super) fn check_role(&self, core: &Core) {
+        let role = &self.state.role;
+        let Some(follower) = role.follower() else {
+            assert!(
+                !role.is_busy(),
+                "only a follower's log is changed from outside"
+            );
+            assert!(
+                !(core.is_cluster() && role.is_withdrawn.get()),
+                "a closed replica resigns"
+            );
+            return;
+        };
+        assert!(core.is_cluster(), "a single node leads all its partitions");
+        assert_eq!(role.led_since(), None);
+        assert_eq!(self.waiting_count(), 0, "resigning answers every producer");
+        assert_ne!(follower.source, Some(core.config.node_id));
+        assert!(
+            !role.is_withdrawn.get() || follower.source.is_none(),
+            "a closed replica does not fetch"
+        );
+    }
+
     /// Returns whether the sole writer may append to this leader now.
     pub(in crate::shard) fn takes_copies(&self, core: &Core) -> bool {
         self.log().takes_batches()
@@ -132,8 +155,8 @@ impl Replica {
         }
         let (image, node_id) = (core.image(), core.config.node_id);
         // Another process may have registered with this node ID.
-        let is_registered = image.broker(node_id).map(|it| it.broker_epoch)
-            == Some(core.replication.broker_epoch());
+        let is_registered =
+            image.broker(node_id).map(|it| it.broker_epoch) == Some(core.broker_epoch());
         let is_kept = is_registered && !core.is_leaving(&self.partition());
         let state = image.partition(self.partition());
         let Some(state) = state.filter(|it| is_kept && it.replicas.contains(&node_id)) else {
@@ -218,6 +241,11 @@ impl Replica {
     }
 
     fn lead_by(&self, core: &Core, image: &MetadataImage, state: &PartitionImage) -> bool {
+        assert_eq!(state.leader, core.config.node_id);
+        assert!(
+            !self.state.role.is_busy(),
+            "no truncation runs under a leader"
+        );
         let follower = self.state.role.follower.take();
         if let Some(follower) = follower {
             core.stop_following(self, follower.source);
@@ -229,10 +257,7 @@ impl Replica {
                 follower.high_watermark(),
                 &self.log().state(),
             );
-            if core
-                .replication
-                .breaks(BrokenReplication::AcknowledgesBeforeIsr)
-            {
+            if core.breaks_replication(BrokenReplication::AcknowledgesBeforeIsr) {
                 leader.ignore_followers();
             }
             *self.state.leader.borrow_mut() = leader;
@@ -360,9 +385,7 @@ impl Replica {
     pub(in crate::shard) fn stored_end(&self, core: &Core) -> Offset {
         let log = self.log();
         let is_power_safe = self.state.role.policy.get().ack_class == AckClass::PowerSafe
-            && !core
-                .replication
-                .breaks(BrokenReplication::ReportsBeforeFlush);
+            && !core.breaks_replication(BrokenReplication::ReportsBeforeFlush);
         if is_power_safe {
             log.durable_end()
         } else {
@@ -382,7 +405,8 @@ impl Replica {
     }
 
     pub(in crate::shard) fn end_operation(self: &Rc<Replica>, core: &Rc<Core>) {
-        self.state.role.is_busy.set(false);
+        let was_busy = self.state.role.is_busy.replace(false);
+        assert!(was_busy, "an operation ends once");
         self.follower_progressed(core);
         let is_idle = self
             .state

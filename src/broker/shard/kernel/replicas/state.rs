@@ -68,6 +68,35 @@ impl Replicas {
         }
     }
 
+    pub(in crate::shard) fn check_invariants(&self, core: &Core) {
+        let (image, progressed) = (core.image(), self.progressed.borrow());
+        for replica in self.open.borrow().values() {
+            let partition = replica.partition();
+            let state = image.partition(partition);
+            if state.is_some_and(|it| it.replicas.contains(&core.config.node_id))
+                && !core.is_leaving(&partition)
+            {
+                assert_eq!(
+                    core.owner(partition),
+                    core.reactor.shard(),
+                    "requests find their replica"
+                );
+            }
+            assert!(!self.is_offline(&partition), "an open replica is online");
+            assert!(
+                !replica.is_noted.get() || progressed.contains(&partition),
+                "a log's progress reaches its leader"
+            );
+            if let Some(at) = replica.timer() {
+                assert!(
+                    self.earliest_timer().is_some_and(|it| it <= at),
+                    "every timer will fire"
+                );
+            }
+            replica.check_role(core);
+        }
+    }
+
     /// The open partitions, in order.
     pub(in crate::shard) fn all(&self) -> Vec<Rc<Replica>> {
         self.open.borrow().values().cloned().collect()
@@ -96,7 +125,12 @@ impl Replicas {
         if let Some(at) = replica.timer() {
             self.timer_set(at);
         }
-        self.open.borrow_mut().insert(replica.partition(), replica);
+        let mut open = self.open.borrow_mut();
+        assert!(
+            open.get(&replica.partition()).is_none(),
+            "a partition's files have one writer"
+        );
+        open.insert(replica.partition(), replica);
     }
 
     pub(super) fn timer_set(&self, at: Monotonic) {
@@ -162,6 +196,11 @@ impl Replicas {
 }
 
 impl Core {
+    /// Returns the open replicas, in the order of their partitions.
+    pub(in crate::shard) fn open_replicas(&self) -> Vec<Rc<Replica>> {
+        self.replicas.all()
+    }
+
     pub(in crate::shard) fn replica(&self, partition: &TopicIdPartition) -> Option<Rc<Replica>> {
         self.replicas.open.borrow().get(partition).cloned()
     }

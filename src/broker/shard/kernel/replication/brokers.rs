@@ -18,7 +18,7 @@ use ringlog_runtime::io::Notify;
 use super::fetcher::{self, backoff};
 use super::push::sender;
 use super::standing::StandingConnection;
-use crate::shard::kernel::core::Core;
+use crate::shard::kernel::core::{Core, Shard};
 
 /// Pings also keep the state of firewalls and address translators alive.
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -57,6 +57,46 @@ fn is_watching(core: &Core) -> bool {
     core.reactor.shard() == ShardId(0)
 }
 
+impl Shard {
+    /// Returns the canonical addresses of the other nodes, each with its number of brokers.
+    pub(crate) fn peer_addresses(&self) -> Arc<BTreeMap<IpAddr, usize>> {
+        let addresses = self.core.replication.peer_addresses.read();
+        Arc::clone(&addresses.expect("no panic under this lock"))
+    }
+
+    /// Returns whether another registered broker or a voter has this canonical address.
+    pub(crate) fn is_peer_address(&self, ip: IpAddr) -> bool {
+        self.peer_addresses().contains_key(&ip)
+    }
+}
+
+impl Core {
+    /// Returns the brokers that respond on this shard's connections for fetches.
+    pub(in crate::shard) fn connected_brokers(&self) -> Vec<NodeId> {
+        let known = self.replication.brokers.known.borrow();
+        let open = known
+            .values()
+            .filter(|it| it.for_fetches.current().is_some());
+        open.filter(|it| !it.for_fetches.is_silent(self))
+            .map(|it| it.node_id)
+            .collect()
+    }
+
+    pub(in crate::shard) fn set_peer_addresses(&self, addresses: BTreeMap<IpAddr, usize>) {
+        let shared = self.replication.peer_addresses.write();
+        *shared.expect("no panic under this lock") = Arc::new(addresses);
+    }
+
+    /// Completes at the next image or pulse.
+    pub(in crate::shard) fn brokers_may_have_changed(&self) -> impl Future<Output = ()> {
+        let replication = &self.replication;
+        future::or(
+            replication.brokers.changed.notified(),
+            replication.pulse.next(),
+        )
+    }
+}
+
 impl Brokers {
     pub(super) fn silent(&self, core: &Core) -> Vec<SilentBroker> {
         let known = self.known.borrow();
@@ -66,17 +106,6 @@ impl Brokers {
             is_suspect: is_watching(core) || core.replication.fetchers.has_partitions(it.node_id),
         };
         silent.map(report).collect()
-    }
-
-    /// Returns the brokers that respond on this shard's connections for fetches.
-    pub(in crate::shard) fn connected(&self, core: &Core) -> Vec<NodeId> {
-        let known = self.known.borrow();
-        let open = known
-            .values()
-            .filter(|it| it.for_fetches.current().is_some());
-        open.filter(|it| !it.for_fetches.is_silent(core))
-            .map(|it| it.node_id)
-            .collect()
     }
 
     pub(in crate::shard) fn spare_connection(&self, node_id: NodeId) -> Option<Connection> {

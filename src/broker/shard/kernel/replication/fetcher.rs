@@ -256,10 +256,7 @@ impl Core {
         let (followed, fetchers) = (Followed::new(replica), &self.replication.fetchers);
         let fetcher = fetchers.add(self.reactor.now(), &followed, leader_id);
         fetcher.changed.notify_all();
-        if self
-            .replication
-            .breaks(BrokenReplication::TruncatesToHighWatermark)
-        {
+        if self.breaks_replication(BrokenReplication::TruncatesToHighWatermark) {
             response::truncate_to_high_watermark(self, followed);
         }
     }
@@ -516,7 +513,7 @@ fn complete(core: &Core, request: FetchRequest, wait: Duration, size_max: usize)
     let size_max = i32::try_from(size_max).unwrap_or(i32::MAX);
     let sender = ReplicaState::default()
         .with_replica_id(core.config.node_id.into())
-        .with_replica_epoch(core.replication.broker_epoch());
+        .with_replica_epoch(core.broker_epoch());
     request
         .with_replica_state(sender)
         .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))

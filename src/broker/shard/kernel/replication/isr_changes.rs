@@ -49,7 +49,7 @@ pub(super) async fn run(core: Rc<Core>) {
         }
         let request = ClusterRequest::AlterIsr {
             node_id: core.config.node_id,
-            broker_epoch: core.replication.broker_epoch(),
+            broker_epoch: core.broker_epoch(),
             changes,
         };
         if core.control_cluster(request).await.is_none() {

@@ -236,7 +236,7 @@ async fn report(core: &Rc<Core>) {
     }
     let request = ClusterRequest::ReplicasFailed {
         node_id: core.config.node_id,
-        broker_epoch: core.replication.broker_epoch(),
+        broker_epoch: core.broker_epoch(),
         replicas: faults.clone(),
     };
     let Some(Ok(ClusterReply::Released(released))) = core.control_cluster(request).await else {

@@ -1,6 +1,6 @@
 //! A shard's replication state, and its start and stop.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -99,10 +99,6 @@ impl Replication {
         }
     }
 
-    pub(in crate::shard) fn broker_epoch(&self) -> i64 {
-        self.broker_epoch.get().unwrap_or(-1)
-    }
-
     /// A peer that sends nothing for longer than this counts as unreachable.
     pub(super) fn silence_max(&self) -> Duration {
         (self.config.session_timeout / 2).max(self.config.replica_fetch_wait_max * 2)
@@ -138,10 +134,6 @@ impl Replication {
         self.rates.set(rates);
     }
 
-    pub(in crate::shard) fn breaks(&self, rule: BrokenReplication) -> bool {
-        self.broken == Some(rule)
-    }
-
     pub(in crate::shard) fn is_stopping(&self) -> bool {
         self.is_stopping.get()
     }
@@ -159,6 +151,31 @@ impl Shard {
 }
 
 impl Core {
+    pub(in crate::shard) fn cluster_config(&self) -> &ClusterConfig {
+        &self.replication.config
+    }
+
+    /// Returns the epoch of this process's registration, or -1 without one.
+    pub(in crate::shard) fn broker_epoch(&self) -> i64 {
+        self.replication.broker_epoch.get().unwrap_or(-1)
+    }
+
+    pub(in crate::shard) fn breaks_replication(&self, rule: BrokenReplication) -> bool {
+        self.replication.broken == Some(rule)
+    }
+
+    pub(in crate::shard) fn throttles(&self) -> &Throttles {
+        &self.replication.throttles
+    }
+
+    pub(in crate::shard) fn recorded_ends(&self) -> Ref<'_, RecordedEnds> {
+        self.replication.recorded_ends.borrow()
+    }
+
+    pub(in crate::shard) fn replace_recorded_ends(&self, ends: RecordedEnds) -> RecordedEnds {
+        self.replication.recorded_ends.replace(ends)
+    }
+
     pub(in crate::shard) fn is_cluster(&self) -> bool {
         self.replication.broker_epoch.get().is_some()
     }

@@ -34,7 +34,7 @@ pub(super) struct FetchSet {
 impl FetchSet {
     /// Updates `ready`, and removes the members that must leave.
     pub(super) fn review(&mut self, core: &Core, members: &mut Members) {
-        let now = core.reactor.now();
+        let now = core.reactor().now();
         if now >= self.sweep_at || self.size >= RESPONSE_SIZE_MAX {
             (self.sweep_at, self.size) = (now + SWEEP_INTERVAL, 0);
             self.due = members.keys().copied().collect();

@@ -75,7 +75,7 @@ impl Link {
                 }
             }
         };
-        core.reactor.spawn(task).detach();
+        core.reactor().spawn(task).detach();
         link
     }
 
@@ -119,7 +119,7 @@ struct Fetcher {
 
 impl Fetcher {
     async fn run(&mut self, address: &BrokerAddress) -> Result<(), Setback> {
-        let (reactor, client) = (self.core.reactor.clone(), self.client.clone());
+        let (reactor, client) = (self.core.reactor().clone(), self.client.clone());
         let opening = Connection::open_with(&reactor, address, client.options(), client.security());
         let connection = Box::pin(opening).await?;
         self.source
@@ -184,7 +184,7 @@ impl Fetcher {
         let size = self
             .source
             .throttle
-            .allowance(self.core.reactor.now(), rate)?;
+            .allowance(self.core.reactor().now(), rate)?;
         Some(size.min(RESPONSE_SIZE_MAX))
     }
 
@@ -215,7 +215,7 @@ impl Fetcher {
     fn request(&mut self, asked: &FetchSet, wait: Duration, size_max: usize) -> FetchRequest {
         let mut request = asked.request(&mut self.session);
         // A source that grants no session serves the partitions in the order of the request.
-        let rotation = |count: usize| self.core.reactor.random() as usize % count.max(1);
+        let rotation = |count: usize| self.core.reactor().random() as usize % count.max(1);
         let first = rotation(request.topics.len());
         request.topics.rotate_left(first);
         for topic in &mut request.topics {
@@ -261,7 +261,7 @@ impl Fetcher {
                 error => copy.set_back(core, error.into()),
             }
         }
-        core.tail_budget.request_received(size);
+        core.batches_received(size);
         if self.source.rate.get().is_some() {
             self.source.throttle.charge(size);
         }
@@ -270,7 +270,7 @@ impl Fetcher {
                 append.await;
             }
         };
-        core.reactor.timeout(APPEND_WAIT_MAX, appended).await;
+        core.reactor().timeout(APPEND_WAIT_MAX, appended).await;
         if !out_of_range.is_empty() {
             self.find_starts(connection, &out_of_range).await?;
         }

@@ -44,10 +44,10 @@ impl Source {
             client: RefCell::default(),
             is_retired: Cell::new(false),
         });
-        core.reactor
+        core.reactor()
             .spawn(Rc::clone(&source).run(Rc::clone(core)))
             .detach();
-        core.reactor
+        core.reactor()
             .spawn(Rc::clone(&source).record_caught_up(Rc::clone(core)))
             .detach();
         source
@@ -65,7 +65,7 @@ impl Source {
 
     async fn run(self: Rc<Source>, core: Rc<Core>) {
         while !self.is_retired.get() {
-            let now = core.reactor.now();
+            let now = core.reactor().now();
             let is_due =
                 |it: &&Rc<PartitionCopy>| it.needs_link(now) && it.mirror == self.mirror.name;
             let due = Vec::from_iter(
@@ -79,7 +79,7 @@ impl Source {
             if !due.is_empty() {
                 self.locate(&core, due).await;
             }
-            core.reactor.sleep(LOOKUP_INTERVAL).await;
+            core.reactor().sleep(LOOKUP_INTERVAL).await;
         }
     }
 
@@ -103,13 +103,13 @@ impl Source {
                     .await
                     .ok();
             }
-            core.reactor.sleep(LOOKUP_INTERVAL).await;
+            core.reactor().sleep(LOOKUP_INTERVAL).await;
         }
     }
 
     async fn locate(self: &Rc<Source>, core: &Rc<Core>, copies: Vec<Rc<PartitionCopy>>) {
         let found = Box::pin(self.look_up(core, &copies)).await;
-        let now = core.reactor.now();
+        let now = core.reactor().now();
         for copy in copies
             .iter()
             .filter(|it| !self.is_retired.get() && it.needs_link(now))

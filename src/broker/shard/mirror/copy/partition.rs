@@ -222,9 +222,7 @@ impl PartitionCopy {
         if self.lasting_stop().is_some() {
             return;
         }
-        if core
-            .replication
-            .breaks(BrokenReplication::MirrorTrustsSource)
+        if core.breaks_replication(BrokenReplication::MirrorTrustsSource)
             && setback == MirrorStop::Truncated.into()
         {
             let end = self.cursor().end();
@@ -233,7 +231,7 @@ impl PartitionCopy {
         }
         let mut backoff = self.backoff.borrow_mut();
         self.retry_at
-            .set(Some(core.reactor.now() + backoff.next(&core.reactor)));
+            .set(Some(core.reactor().now() + backoff.next(core.reactor())));
         let (mirror, partition) = (&self.mirror, &self.name);
         let remedy = match setback {
             Setback::Stop(stop) => Some(stop.remedy(self.is_restored(core))),
@@ -261,7 +259,8 @@ impl PartitionCopy {
         while uncommitted.pop_front_if(|it| it.0 <= committed).is_some() {}
         let share = UNCOMMITTED_SIZE_MAX / Copies::of(core).partitions.borrow().len().max(1);
         // Producers are rejected at the whole of the request memory.
-        let unwritten_max = core.config.shard_request_memory_bytes * core.reactor.shard_count() / 4;
+        let unwritten_max =
+            core.config().shard_request_memory_bytes * core.reactor().shard_count() / 4;
         let is_ready = !self.is_appending.get()
             && !replica.leader().is_under_min_isr()
             && uncommitted.iter().map(|it| it.1).sum::<usize>() <= share
@@ -270,7 +269,9 @@ impl PartitionCopy {
     }
 
     pub(super) fn out_of_range(&self, core: &Core, source_start: Offset) {
-        let outcome = self.cursor().out_of_range(source_start, core.reactor.now());
+        let outcome = self
+            .cursor()
+            .out_of_range(source_start, core.reactor().now());
         if outcome == Err(MirrorStop::RecordsExpired.into()) && self.may_skip(&core.image()) {
             self.cursor().skip_to_start(source_start);
         } else if let Err(fault) = outcome {
@@ -309,7 +310,7 @@ impl PartitionCopy {
         let step = step.filter(|it| *it != CopyStep::FetchAgain)?;
         self.is_appending.set(true);
         let (copy, task_core) = (Rc::clone(self), Rc::clone(core));
-        Some(core.reactor.spawn(async move {
+        Some(core.reactor().spawn(async move {
             if let Err(setback) = copy.take_step(&task_core, step, records, sent_at).await {
                 copy.set_back(&task_core, setback);
             }
@@ -342,7 +343,7 @@ impl PartitionCopy {
         let topic = core
             .topic_config(self.id.topic_id)
             .filter(|it| it.cleanup_policy.compact)?;
-        let now = core.reactor.wall_clock();
+        let now = core.reactor().wall_clock();
         Some(GapPolicy {
             expired_before: now.saturating_sub(topic.compaction.delete_retention_ms),
             accepted_at: core.image().mirror(&self.mirror)?.gaps_accepted_at,
@@ -369,7 +370,7 @@ impl PartitionCopy {
         if phase == MirrorPhase::Running && !log.admit(size) {
             return Err(Setback::retry("the log directory's disk is full"));
         }
-        let now = core.reactor.recent_wall_clock();
+        let now = core.reactor().recent_wall_clock();
         let is_wanted = || leader().is_some();
         match log
             .append_mirrored(records, (end, self.leader_epoch), now, is_wanted)
@@ -421,7 +422,7 @@ impl PartitionCopy {
         };
         let source_end = cursor.and_then(MirrorCursor::source_end);
         let complete_at = cursor.map_or(self.created_at, MirrorCursor::complete_at);
-        let lag_ms = u64::try_from(core.reactor.wall_clock() - complete_at).unwrap_or(0);
+        let lag_ms = u64::try_from(core.reactor().wall_clock() - complete_at).unwrap_or(0);
         let log = replica.log().state();
         let open = log.producers.transactions.open_producer_ids();
         Some(CopyStatus {

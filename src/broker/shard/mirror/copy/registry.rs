@@ -64,7 +64,7 @@ impl Feature for Copies {
         self.image_changed.notify_all();
         let has_topics = core.image().mirrored_topics().next().is_some();
         if has_topics && !self.is_reviewing.replace(true) {
-            core.reactor.spawn(review(Rc::clone(core))).detach();
+            core.reactor().spawn(review(Rc::clone(core))).detach();
         }
     }
 }
@@ -90,7 +90,7 @@ async fn review(core: Rc<Core>) {
             review_sources(&core, &image);
         }
         reviewed = image;
-        core.reactor.timeout(REVIEW_INTERVAL, changed).await;
+        core.reactor().timeout(REVIEW_INTERVAL, changed).await;
     }
     Copies::of(&core)
         .partitions
@@ -109,7 +109,7 @@ fn review_partitions(core: &Rc<Core>, image: &MetadataImage) {
     let mut partitions = Copies::of(core).partitions.borrow_mut();
     let outdated = partitions.extract_if(.., |_, it| !it.is_current(image));
     outdated.for_each(|(_, it)| it.retire());
-    for replica in core.replicas.all() {
+    for replica in core.open_replicas() {
         let id = replica.partition();
         if let Some(topic) = image.mirrored_topic(id.topic_id)
             && replica.leader().check_leadership(-1).is_ok()

@@ -38,21 +38,21 @@ impl PartitionCopy {
             }
             copy.is_in_upkeep.set(false);
         };
-        core.reactor.spawn(task).detach();
+        core.reactor().spawn(task).detach();
     }
 
     async fn keep_up(&self, core: &Rc<Core>, replica: &Rc<Replica>) -> Result<(), Setback> {
         if self.cursor.borrow().is_none() {
             let end = replica.log().state().log_end_offset;
             let last = last_batch(replica, end).await.map_err(Setback::retry)?;
-            let cursor = MirrorCursor::new(end, last, self.created_at, core.reactor.wall_clock());
+            let cursor = MirrorCursor::new(end, last, self.created_at, core.reactor().wall_clock());
             self.cursor.replace(Some(cursor));
         }
         if let Some(start) = self.higher_start(core, replica) {
             // It logs its failures, which hold up neither copying nor a promotion.
             let raised = raise_start(core, replica, start, STORE_WAIT_MAX).await;
             self.raise_at
-                .set(raised.is_err().then(|| core.reactor.now() + RAISE_PAUSE));
+                .set(raised.is_err().then(|| core.reactor().now() + RAISE_PAUSE));
         }
         if self.must_seal(core, replica) {
             let open_count = replica.log().state().producers.transactions.open_count();
@@ -66,7 +66,7 @@ impl PartitionCopy {
         }
         // A coordinator's marker may have ended the last transaction meanwhile.
         if self.must_seal(core, replica) {
-            let now = core.reactor.wall_clock();
+            let now = core.reactor().wall_clock();
             let (records, last) =
                 rules::seal(&replica.log().state(), needs_reset_record(core), now);
             self.append(core, MirrorPhase::Promoting, records, last, now)
@@ -83,7 +83,7 @@ impl PartitionCopy {
         if self
             .raise_at
             .get()
-            .is_some_and(|it| core.reactor.now() < it)
+            .is_some_and(|it| core.reactor().now() < it)
         {
             return None;
         }

@@ -89,7 +89,7 @@ impl DetachedShares {
                 wants_read: !share.is_verified,
                 is_read_committed: share.is_read_committed,
                 dead_letter_writer: share.dead_letter_writer,
-                fetched_at: core.reactor.now(),
+                fetched_at: core.reactor().now(),
                 ..HostedState::default()
             };
             insert(core, share.key, share.leader_epoch, state);

@@ -146,7 +146,7 @@ impl Outgoing {
         };
         let leader = ReplicaState::default()
             .with_replica_id(core.config.node_id.into())
-            .with_replica_epoch(core.replication.broker_epoch());
+            .with_replica_epoch(core.broker_epoch());
         let request = FetchRequest::default()
             .with_replica_state(leader)
             .with_unknown_tagged_fields(greeting.to_tags());
@@ -203,10 +203,7 @@ impl Outgoing {
         }
         source.replica.traffic.add_replicated(size);
         core.metrics.count(ShardCounter::PushedBytes, size as u64);
-        if core
-            .replication
-            .breaks(BrokenReplication::CountsPushedAsStored)
-        {
+        if core.breaks_replication(BrokenReplication::CountsPushedAsStored) {
             self.count(
                 source,
                 StoredOffsets {

@@ -1,0 +1,142 @@
+//! What the kernels of a broker's shards share, and the creation of one.
+
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use ringlog_base::batch::Decompressor;
+use ringlog_base::metrics::ShardMetrics;
+use ringlog_machines::metadata::OwnerTable;
+use ringlog_runtime::io::{Mesh, Reactor};
+use ringlog_settings::config::BrokerConfig;
+use ringlog_storage::log::{CleanerResources, Journals, Landmarks, NodeTailCache, TailBudget};
+
+use super::broken_promise::Broken;
+use super::broker_connection::InterBrokerSecurity;
+use super::budgets::NodeBudgets;
+use super::calls::{Message, Peers};
+use super::core::Core;
+use super::features::Features;
+use super::fetch::state::Fetches;
+use super::image_log::ImageLog;
+use super::lifecycle::Lifecycle;
+use super::metadata::published::Published;
+use super::metadata::state::MetadataState;
+use super::progress::StartupProgress;
+use super::replicas::cleaner::Cleaner;
+use super::replicas::producer_budget::ProducerUsage;
+use super::replicas::state::{OfflinePartitions, Replicas};
+use super::replication::BrokenReplication;
+use super::replication::brokers::PeerAddresses;
+use super::replication::push::window::WindowPool;
+use super::replication::state::Replication;
+use super::replication::throttle::Throttles;
+use super::routing::Routing;
+use super::seams::Seams;
+use crate::profile::{Recorder, Timelines};
+
+/// Made once, and cloned to each shard.
+#[derive(Clone)]
+pub(in crate::shard) struct KernelPlan {
+    pub(in crate::shard) config: Arc<BrokerConfig>,
+    tail_cache: NodeTailCache,
+    budgets: Arc<NodeBudgets>,
+    pub(in crate::shard) cleaner: CleanerResources,
+    pub(in crate::shard) journals: Journals,
+    producer_usage: ProducerUsage,
+    pub(in crate::shard) broken: Broken,
+    pub(in crate::shard) broken_replication: Option<BrokenReplication>,
+    throttles: Throttles,
+    push_windows: WindowPool,
+    peer_addresses: PeerAddresses,
+    pub(in crate::shard) landmarks: Landmarks,
+    pub(in crate::shard) image_log: Option<ImageLog>,
+    published: Published,
+    offline: OfflinePartitions,
+    timelines: Timelines,
+    pub(in crate::shard) startup: StartupProgress,
+    inter_broker: InterBrokerSecurity,
+}
+
+impl KernelPlan {
+    pub(in crate::shard) fn new(config: Arc<BrokerConfig>, shard_count: usize) -> KernelPlan {
+        KernelPlan {
+            tail_cache: NodeTailCache::new(config.tail_cache_budget(shard_count), shard_count),
+            budgets: NodeBudgets::new(&config, shard_count),
+            cleaner: CleanerResources::new(shard_count * config.log_dirs.len()),
+            journals: Journals::new(&config),
+            producer_usage: ProducerUsage::default(),
+            broken: Broken::default(),
+            broken_replication: None,
+            throttles: Throttles::default(),
+            push_windows: WindowPool::default(),
+            peer_addresses: PeerAddresses::default(),
+            landmarks: Landmarks::default(),
+            image_log: None,
+            published: Published::new(&config),
+            offline: OfflinePartitions::default(),
+            timelines: Timelines::new(shard_count),
+            startup: StartupProgress::default(),
+            inter_broker: InterBrokerSecurity::default(),
+            config,
+        }
+    }
+}
+
+impl Core {
+    pub(in crate::shard) fn new(
+        reactor: &Reactor,
+        mesh: Mesh<Message>,
+        plan: KernelPlan,
+        features: Features,
+        seams: Seams,
+    ) -> Rc<Core> {
+        let metrics = ShardMetrics::new();
+        let is_tracking = plan.config.tracks_slow_requests();
+        let owners = OwnerTable::new(plan.config.node_id, reactor.shard_count());
+        let owners = Rc::new(RefCell::new(owners));
+        let (timelines, counts) = (plan.timelines, metrics.clone());
+        let recorder = Recorder::new(reactor, counts, timelines, Rc::clone(&owners), is_tracking);
+        let tail_budget = TailBudget::of_shard(plan.tail_cache, reactor.shard());
+        if !plan.config.has_fixed_tail_cache() {
+            tail_budget.start_small();
+        }
+        let core = Rc::new(Core {
+            reactor: reactor.clone(),
+            broken: plan.broken,
+            landmarks: plan.landmarks,
+            image_log: plan.image_log,
+            startup: plan.startup,
+            peers: Peers::new(mesh, metrics.clone(), reactor.shard_count()),
+            metrics,
+            recorder,
+            owners,
+            directories: RefCell::default(),
+            tail_budget,
+            journals: plan.journals,
+            decompressor: RefCell::new(Decompressor::new()),
+            probe: RefCell::new(None),
+            connection_sampler: OnceCell::new(),
+            metadata: MetadataState::new(&plan.config, plan.published),
+            replicas: Replicas::new(plan.offline, plan.producer_usage),
+            cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
+            fetches: Fetches::new(plan.budgets.lease_sessions(), reactor),
+            budgets: plan.budgets,
+            lifecycle: Lifecycle::default(),
+            replication: Replication::new(
+                &plan.config,
+                plan.throttles,
+                plan.push_windows,
+                plan.peer_addresses,
+                plan.broken_replication,
+            ),
+            routing: Routing::default(),
+            features,
+            seams,
+            inter_broker: plan.inter_broker,
+            config: plan.config,
+        });
+        core.connect_tail_cache();
+        core
+    }
+}
