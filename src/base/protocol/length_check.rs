@@ -273,7 +273,7 @@ pub(super) struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    /// For a header: nothing in it is decoded into memory.
+    /// For a header, or other fields that are not decoded into memory.
     pub(super) fn over_header(bytes: &'a [u8]) -> Walk<'a> {
         Walk {
             bytes,
@@ -285,14 +285,6 @@ impl<'a> Walk<'a> {
             element_count: 0,
             repair_growth: 0,
             repaired: None,
-        }
-    }
-
-    /// For a parser that reads a checked body field by field.
-    pub(super) fn over_body(bytes: &'a [u8], flexible: bool) -> Walk<'a> {
-        Walk {
-            flexible,
-            ..Walk::over_header(bytes)
         }
     }
 

@@ -50,7 +50,8 @@ impl ProduceBody {
         element_count: usize,
     ) -> Result<ProduceBody, MalformedFrame> {
         let is_flexible = Api::Produce.row().is_flexible(version);
-        let mut walk = Walk::over_body(&bytes, is_flexible);
+        let mut walk = Walk::over_header(&bytes);
+        walk.set_flexible(is_flexible);
         let transactional_id = string(&mut walk, &bytes, "transactional_id")?;
         let (acks, timeout_ms) = (walk.int16("acks")?, walk.int32("timeout_ms")?);
         let topic_count = walk.length("topic_data", true)?.unwrap_or(0);

@@ -4,10 +4,8 @@
 
 use super::api::Api;
 use super::length_check::{MalformedFrame, Walk};
+use super::produce_body::ProduceBody;
 use crate::types::{PartitionIndex, TopicId};
-
-const TRANSACTIONAL_VERSION_MIN: i16 = 3;
-const TOPIC_ID_VERSION_MIN: i16 = 13;
 
 /// A position at the start of a frame, or directly after a batch.
 #[derive(Clone, Copy, Default, Debug)]
@@ -66,9 +64,8 @@ impl ProduceScan {
         }
         let mut topic = ScannedTopic::Same;
         if self.partition_count == 0 {
-            topic = if version >= TOPIC_ID_VERSION_MIN {
-                let id = walk.take("topic_id", size_of::<TopicId>())?;
-                ScannedTopic::Id(TopicId(id.try_into().expect("it has that size")))
+            topic = if version >= ProduceBody::TOPIC_ID_VERSION_MIN {
+                ScannedTopic::Id(TopicId(walk.take_array("topic_id")?))
             } else {
                 ScannedTopic::Name(string(&mut walk, "name")?)
             };
@@ -95,8 +92,7 @@ impl ProduceScan {
     fn begin(&mut self, walk: &mut Walk<'_>) -> Result<(), MalformedFrame> {
         let (code, version) = (walk.int16("api_key")?, walk.int16("api_version")?);
         let row = Api::Produce.row();
-        let is_known = version >= TRANSACTIONAL_VERSION_MIN && row.served.contains(version);
-        if code != Api::Produce.code() || !is_known {
+        if code != Api::Produce.code() || !row.served.contains(version) {
             return Ok(());
         }
         walk.int32("correlation_id")?;

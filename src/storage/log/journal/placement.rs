@@ -276,7 +276,7 @@ pub(in crate::log) fn report_durable(log: &LogInner) {
         log.directory.journal_state().router.waited(
             now,
             now.since(since),
-            log.directory.estimate().round_trip,
+            log.directory.disk().round_trip(),
         );
     }
     drop(core);
