@@ -15,7 +15,7 @@
 //! - [`types`] defines offsets, IDs and Kafka error codes.
 //!
 //! The other modules implement the broker. They are public so that tests, benchmarks and tools can
-//! use them, but they are low-level and assume knowledge of `docs/architecture.md`.
+//! use them, but they are low-level. `docs/architecture.md` has their map.
 //!
 //! # Compatibility
 //!
@@ -26,40 +26,6 @@
 //!
 //! The promise covers what this crate exports by name. It does not cover other items of the crates
 //! behind it, or fields and methods that are hidden from this documentation.
-//!
-//! # Modules
-//!
-//! A module imports only from lower layers; `tests/tidy.rs` enforces this.
-//!
-//! | Layer | Module | Contents |
-//! |---|---|---|
-//! | 0 | [`types`] | Offsets, epochs, IDs, error codes and time |
-//! | 1 | `assignor` | Range, round-robin and sticky partition assignors (private) |
-//! | 1 | [`batch`] | Record batch v2: parsing, validation, iteration, building and compression |
-//! | 1 | [`config`] | Configuration keys, properties files and validation |
-//! | 1 | [`metrics`] | Counters, gauges, histograms and request stages |
-//! | 2 | [`protocol`] | API table, field layouts, length checks and framing |
-//! | 2 | [`log_state`] | Producer state, leader epochs, and index and checkpoint formats |
-//! | 2 | [`security`] | TLS settings, SASL mechanisms and the ACL authorizer |
-//! | 3 | [`io`] | Real and simulated disk, network, shard messaging, clocks and tasks |
-//! | 4 | [`log`] | Partition logs: segments, appends, reads, indexes and recovery |
-//! | 4 | [`fetch_session`] | Incremental fetch sessions and their cache |
-//! | 4 | `share_partition` | In-flight records and sessions of share groups (private) |
-//! | 4 | [`metadata`] | Metadata records, images and deltas |
-//! | 4 | `remote` | Formats and fencing of partitions in an object store (private) |
-//! | 4 | [`purgatory`] | Delayed produce and fetch operations |
-//! | 4 | [`client`] | Kafka client: connections, producer, consumers and admin calls |
-//! | 4 | [`http`] | Minimal HTTP server and client for the metrics listener |
-//! | 5 | [`partition`] | Leader and follower state machines: sequences, ISR and high watermark |
-//! | 5 | [`controller`] | Turns requests, elections and balancing into metadata records |
-//! | 5 | `coordinator` | Group, transaction and share coordinators, and their runtime (private) |
-//! | 5 | `quorum` | Raft quorum that replicates the metadata of a cluster (private) |
-//! | 5 | [`inspect`] | Offline reading and verification of log files |
-//! | 5 | [`profile`] | Slow requests with their causes, and profiling windows |
-//! | 6 | [`shard`] | Per-core driver that performs I/O for the state machines |
-//! | 7 | [`server`] | Listeners, connections, dispatch and one handler per API |
-//! | 8 | [`sim`] | Deterministic simulation of the broker, with clients and invariant checks |
-//! | 9 | [`cli`] | The `ringlog` command line |
 
 #[doc(inline)]
 pub use ringlog_client::{batch, client, config, for_request_type, io, protocol, security, types};

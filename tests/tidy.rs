@@ -1,5 +1,5 @@
 //! The house rules that a compiler does not hold: floors, sizes, names, the determinism fence,
-//! links. `docs/` and `src/lib.rs` say why they are; each message says what to do.
+//! links. `docs/` says why they are; each message says what to do.
 //!
 //! `tidy/source.rs` reads Rust, `tidy/snippets.rs` shows that rules can fail, and the other files
 //! are the rules.
@@ -10,6 +10,8 @@
 mod documents;
 #[path = "tidy/floors.rs"]
 mod floors;
+#[path = "tidy/map.rs"]
+mod map;
 #[path = "tidy/rules.rs"]
 mod rules;
 #[path = "tidy/shard.rs"]
@@ -49,10 +51,7 @@ fn the_house_is_tidy() {
         sources.push(source);
     }
     findings.extend(shard::check(&sources));
-    findings.extend(floors::check_map(
-        &read(&root, "src/lib.rs"),
-        &modules(&root),
-    ));
+    findings.extend(map::check(&modules(&sources)));
     for path in files(&root, "md") {
         let text = read(&root, &path);
         findings.extend(documents::check(&path, &text, |target| {
@@ -113,9 +112,8 @@ fn files(root: &Path, extension: &str) -> Vec<String> {
 }
 
 /// The modules of the library: the directories in each crate of `src/`.
-fn modules(root: &Path) -> Vec<String> {
-    let files = files(&root.join("src"), "rs");
-    let maps = files.iter().filter_map(|it| it.strip_suffix("/mod.rs"));
-    let modules = maps.filter_map(|it| Some(it.split_once('/')?.1.to_owned()));
-    modules.filter(|it| !it.contains('/')).collect()
+fn modules(sources: &[Source]) -> Vec<&str> {
+    let paths = sources.iter().filter_map(|it| it.path.strip_prefix("src/"));
+    let folders = paths.filter_map(|it| it.strip_suffix("/mod.rs"));
+    folders.filter(|it| it.split('/').count() == 2).collect()
 }

@@ -1,44 +1,14 @@
 //! Floors: a module imports only from lower ones.
 
 use super::Finding;
+use super::map::LAYERS;
 use super::source::Source;
 
-/// As in the code map of `src/lib.rs`.
-pub(super) const FLOORS: &[(&str, u8)] = &[
-    ("types", 0),
-    ("assignor", 1),
-    ("batch", 1),
-    ("config", 1),
-    ("metrics", 1),
-    ("log_state", 2),
-    ("protocol", 2),
-    ("security", 2),
-    ("io", 3),
-    ("client", 4),
-    ("fetch_session", 4),
-    ("http", 4),
-    ("log", 4),
-    ("metadata", 4),
-    ("purgatory", 4),
-    ("remote", 4),
-    ("share_partition", 4),
-    ("controller", 5),
-    ("coordinator", 5),
-    ("inspect", 5),
-    ("partition", 5),
-    ("profile", 5),
-    ("quorum", 5),
-    ("shard", 6),
-    ("server", 7),
-    ("sim", 8),
-    ("cli", 9),
-];
-
 fn floor(module: &str) -> Option<u8> {
-    FLOORS
+    let row = LAYERS
         .iter()
-        .find(|(name, _)| *name == module)
-        .map(|(_, floor)| *floor)
+        .find(|it| it.0.rsplit('/').next() == Some(module));
+    row.map(|it| it.1)
 }
 
 /// The module of a file in `src/CRATE/MODULE/`.
@@ -50,7 +20,7 @@ fn module(path: &str) -> Option<&str> {
 /// Imports of one file.
 pub(super) fn check(source: &Source) -> Vec<Finding> {
     let Some(own) = module(&source.path) else {
-        return Vec::new();
+        return root_imports(source);
     };
     let Some(own_floor) = floor(own) else {
         return Vec::new();
@@ -120,49 +90,15 @@ fn top_module<'a>(file: &str, segments: &[&'a str]) -> Option<&'a str> {
     }
 }
 
-/// The code map in `src/lib.rs` (rows like "| 0 | [`types`] | ...") against [`FLOORS`] and the
-/// modules that exist.
-pub(super) fn check_map(lib: &str, modules: &[String]) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    let mut report = |line: usize, text: String| {
-        findings.push(Finding {
-            path: "src/lib.rs".to_owned(),
-            line,
-            text,
-        });
+/// An import at a crate's root would let `crate::` lead into another crate.
+fn root_imports(source: &Source) -> Vec<Finding> {
+    let is_root = source.path.starts_with("src/") && source.path.ends_with("/lib.rs");
+    let lines = (1..).zip(source.code.lines());
+    let imports = lines.filter(|it| is_root && it.1.starts_with("use ringlog_"));
+    let finding = |(line, _)| Finding {
+        path: source.path.clone(),
+        line,
+        text: "import another crate's modules in the files that use them".to_owned(),
     };
-    let mut mapped = Vec::new();
-    for (index, line) in lib.lines().enumerate() {
-        let Some(row) = line.strip_prefix("//! | ") else {
-            continue;
-        };
-        let Some((number, rest)) = row.split_once(" | ") else {
-            continue;
-        };
-        let Some(name) = rest.split('`').nth(1) else {
-            continue;
-        };
-        mapped.push(name);
-        if number.parse().ok() != floor(name) {
-            let expected = floor(name).map_or("no floor".to_owned(), |floor| floor.to_string());
-            report(
-                index + 1,
-                format!("the map puts `{name}` on {number}, tests/tidy/floors.rs on {expected}"),
-            );
-        }
-    }
-    for module in modules {
-        if floor(module).is_none() {
-            report(
-                1,
-                format!("src/{module} has no floor; give it one in tests/tidy/floors.rs"),
-            );
-        } else if !mapped.contains(&module.as_str()) {
-            report(
-                1,
-                format!("src/{module} is not in the code map; add its row"),
-            );
-        }
-    }
-    findings
+    imports.map(finding).collect()
 }

@@ -288,6 +288,8 @@ fn sides(source: &Source, findings: &mut Vec<Finding>) {
         "src/commands/cli/",
         "src/launcher/cli/",
         "src/main.rs",
+        // It only re-exports both.
+        "src/client/lib.rs",
     ];
     let exempt = may_choose
         .iter()

@@ -3,23 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::Finding;
+use super::map::{self, FOLDERS};
 use super::source::{Source, Token, matching};
 
 const ROOT: &str = "src/broker/shard/";
-
-/// Each folder, and those that it may use besides `kernel`. `assembly` may use all.
-pub(super) const FOLDERS: &[(&str, &[&str])] = &[
-    ("kernel", &[]),
-    ("balance", &[]),
-    ("tiering", &[]),
-    ("coordinators", &[]),
-    ("transactions", &["coordinators"]),
-    ("share", &["coordinators"]),
-    ("mirror", &["coordinators", "transactions"]),
-    ("single_node", &[]),
-    ("startup", &["single_node"]),
-    ("cluster", &["single_node", "startup", "mirror"]),
-];
 
 fn folder(source: &Source) -> Option<&str> {
     let name = source.path.strip_prefix(ROOT)?.split('/').next()?;
@@ -84,14 +71,13 @@ pub(super) fn check(sources: &[Source]) -> Vec<Finding> {
             }
         }
         let Some((_, allowed)) = FOLDERS.iter().find(|it| it.0 == own) else {
-            if own != "assembly" {
-                report(0, format!("list `{own}` in tests/tidy/shard.rs"));
-            }
+            report(0, format!("list `{own}` in {}", map::PATH));
             continue;
         };
         for (other, position) in uses(source, &methods) {
-            if other != own && other != "kernel" && !allowed.contains(&other) {
-                let text = format!("`{own}` may not use `{other}`; see docs/architecture.md");
+            let is_allowed = [own, "kernel"].contains(&other) || allowed.contains(&other);
+            if !is_allowed && own != "assembly" {
+                let text = format!("`{own}` may not use `{other}`; see {}", map::PATH);
                 report(position, text);
             }
         }
@@ -102,7 +88,7 @@ pub(super) fn check(sources: &[Source]) -> Vec<Finding> {
 #[test]
 fn a_folder_may_use_only_earlier_ones() {
     for (index, (own, allowed)) in FOLDERS.iter().enumerate() {
-        for other in *allowed {
+        for other in allowed {
             assert!(FOLDERS[..index].iter().any(|it| it.0 == *other), "{own}");
         }
     }

@@ -77,26 +77,15 @@ fn imports_lead_down() {
 }
 
 #[test]
-fn the_map_is_complete() {
-    let names = |names: &[&str]| names.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
-    let map = "//! | 0 | [`types`] | x |\n//! | 1 | [`io`] | x |\n";
-    let wrong = floors::check_map(map, &names(&["io", "types"]));
-    assert_eq!(wrong.len(), 1, "{wrong:?}");
-    assert!(
-        wrong[0]
-            .to_string()
-            .starts_with("src/lib.rs:2: the map puts `io` on 1")
-    );
-    let missing = floors::check_map(map, &names(&["io", "log", "novel", "types"]));
-    assert!(
-        missing[1]
-            .to_string()
-            .contains("src/log is not in the code map")
-    );
-    assert!(missing[2].to_string().contains("src/novel has no floor"));
-    assert_eq!(
-        floors::check_map("//! | 3 | [`io`] | x |\n", &names(&["io"])),
-        []
+fn imports_name_their_crate() {
+    let text = "//! x\nuse ringlog_base::types;\n";
+    red("src/storage/lib.rs", text, 2, "in the files that use them");
+    green("src/storage/log/a.rs", text);
+    red(
+        "src/storage/log/a.rs",
+        "//! x\nuse ringlog_runtime::http;\n",
+        2,
+        "lower floors only",
     );
 }
 
