@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::{Bytes, BytesMut};
 use ringlog_base::batch::HEAD_SIZE;
 use ringlog_base::types::{Offset, prefetch};
-use ringlog_runtime::io::BufferFiller;
+use ringlog_runtime::io::{BufferFiller, WRITE_UNIT};
 
 use super::append_types::BorrowedBatch;
 use super::positions::PREDICTED_SIZE_MIN;
@@ -50,7 +50,9 @@ impl CachedBatch {
 
     /// What the budget is charged for it.
     pub(in crate::log) fn charge(&self) -> usize {
-        self.size() + BATCH_OVERHEAD
+        // A large batch's own buffer has whole units, on average one more than the batch fills.
+        let is_large = self.size() >= PREDICTED_SIZE_MIN;
+        self.size() + BATCH_OVERHEAD + usize::from(is_large) * WRITE_UNIT
     }
 
     /// Adds up to `size_max` bytes from `from` on to `target`, and returns how many.
