@@ -61,7 +61,8 @@ pub(super) const KEYS: &[Key] = &[
             "The power-safe batches that are acknowledged from the journal, and so written twice: \
              those below 8 KiB (`small`), below 64 KiB (`medium`) or of any size (`large`). With \
              `all`, a partition's backlog does not bypass the journal either. `auto` follows the \
-             load and the disk's latency. The route changes no guarantee.",
+             load and the disk's latency, and lets large kill-safe batches bypass a journal that \
+             they have filled. The route changes no guarantee.",
         ),
     Key::broker("shard.journal.bytes", Kind::Long)
         .own()

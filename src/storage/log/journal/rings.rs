@@ -1,18 +1,20 @@
 //! The two rings of a running journal: stores to the cached one, and preparation of both ahead of
 //! their heads.
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::TopicIdPartition;
+use ringlog_base::types::{Monotonic, TopicIdPartition};
 use ringlog_runtime::io::{File, IoClass, MappedFile, WRITE_UNIT};
 
 use super::commit::{self, Commits};
 use super::gathering::Gathering;
 use super::release::{self, Generations};
 use super::ring_space::RingSpace;
+use super::routing::LARGE_SIZE_MIN;
 use crate::log::space::space_wait::is_out_of_space;
 use crate::log::write::tail::CachedBatch;
 use crate::log::{LogDirectory, LogError};
@@ -22,6 +24,11 @@ use crate::log_state::journal_link::JournalId;
 /// A ring that could not grow for lack of disk space tries again after this time.
 const GROWTH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A load that has filled the cached ring is faster than the disk. The ring then only adds a copy,
+/// and a backlog for which some batches wait. So large ones bypass it for this long, which keeps
+/// those that find it full again below one in a hundred.
+const BYPASS_TIME: Duration = Duration::from_secs(8);
+
 /// The journal of one shard in one log directory.
 pub(in crate::log) struct Journal {
     pub(super) id: JournalId,
@@ -30,6 +37,8 @@ pub(in crate::log) struct Journal {
     /// `None` if the file system or `shard.journal.cached.enable` rules a mapping out.
     mapped: Option<MappedFile>,
     mapped_path: PathBuf,
+    /// See [`BYPASS_TIME`].
+    bypassed_until: Cell<Monotonic>,
     pub(super) file: File,
     pub(super) commits: Commits,
     pub(super) generations: Generations,
@@ -71,6 +80,7 @@ impl Journal {
             spaces: Ring::ALL.map(|_| RingSpace::new(ring_size)),
             mapped,
             mapped_path,
+            bypassed_until: Cell::default(),
             file: file.map_err(|error| LogError::io(&path, error))?,
             commits: Commits::default(),
             generations: Generations::default(),
@@ -187,7 +197,24 @@ impl Journal {
         synced.map_err(|error| LogError::flush(path, error))
     }
 
-    /// Copies a batch into the cached ring. Returns whether it had space.
+    /// Returns whether large batches skip the cached ring. On a network volume they never do,
+    /// because its backlog keeps more writes in flight than the producers alone would.
+    fn is_bypassed(&self, directory: &LogDirectory) -> bool {
+        let (space, now) = (
+            &self.spaces[Ring::Cached as usize],
+            directory.reactor().recent(),
+        );
+        let is_full = space.free_size() < space.size / FRAME_DIVISOR;
+        if is_full
+            && directory.disk().distance() == 1
+            && directory.journals().pinned_route.is_none()
+        {
+            self.bypassed_until.set(now + BYPASS_TIME);
+        }
+        now < self.bypassed_until.get()
+    }
+
+    /// Copies a batch into the cached ring. Returns whether the ring has taken it.
     pub(super) fn store(
         self: &Rc<Self>,
         directory: &LogDirectory,
@@ -197,6 +224,9 @@ impl Journal {
         let Some(mapped) = &self.mapped else {
             return Ok(false);
         };
+        if batch.size() >= LARGE_SIZE_MIN && self.is_bypassed(directory) {
+            return Ok(false);
+        }
         let Some(mut position) = self.take(directory, Ring::Cached, batch.size()) else {
             return Ok(false);
         };
