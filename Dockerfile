@@ -19,7 +19,8 @@ COPY src src
 COPY bench bench
 COPY monitor monitor
 COPY workspace-hack workspace-hack
-RUN cargo build --profile dist --locked --workspace --bins
+COPY packaging/pgo packaging/pgo
+RUN packaging/pgo/with profile cargo build --profile dist --locked --workspace --bins
 
 FROM debian:bookworm-slim
 # The monitor verifies the certificates of webhooks and mail servers. Health checks use nc.

@@ -25,7 +25,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = var("OUT_DIR")?;
     let script = Path::new(&out).join("hot-code.ld");
     let section = |name| format!("*(.text.{name})\n");
-    let sections: String = HOT_CODE.lines().map(section).collect();
+    // With a profile, the compiler also marks the hot functions by a prefix.
+    let sections: String = ["hot.*"]
+        .into_iter()
+        .chain(HOT_CODE.lines())
+        .map(section)
+        .collect();
     let text = format!("SECTIONS {{ .text.hot : {{\n{sections}}} }} INSERT BEFORE .text;\n");
     std::fs::write(&script, text)?;
     let arguments = [

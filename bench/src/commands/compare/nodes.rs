@@ -52,6 +52,10 @@ struct Node {
 
 impl Drop for Nodes {
     fn drop(&mut self) {
+        // A program with the compiler's counters writes them only when it exits.
+        if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
+            let _ = self.stop();
+        }
         for node in &mut self.nodes {
             node.process = None;
             // The workspace removes whatever remains.
