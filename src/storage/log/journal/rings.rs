@@ -16,6 +16,7 @@ use super::release::{self, Generations};
 use super::ring_space::RingSpace;
 use super::routing::LARGE_SIZE_MIN;
 use crate::log::space::space_wait::is_out_of_space;
+use crate::log::write::policy;
 use crate::log::write::tail::CachedBatch;
 use crate::log::{LogDirectory, LogError};
 use crate::log_state::journal::{FRAME_DIVISOR, JournalHeader, Ring, frame_header, frame_size};
@@ -23,11 +24,6 @@ use crate::log_state::journal_link::JournalId;
 
 /// A ring that could not grow for lack of disk space tries again after this time.
 const GROWTH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A load that has filled the cached ring is faster than the disk. The ring then only adds a copy,
-/// and a backlog for which some batches wait. So large ones bypass it for this long, which keeps
-/// those that find it full again below one in a hundred.
-const BYPASS_TIME: Duration = Duration::from_secs(8);
 
 /// The journal of one shard in one log directory.
 pub(in crate::log) struct Journal {
@@ -37,8 +33,8 @@ pub(in crate::log) struct Journal {
     /// `None` if the file system or `shard.journal.cached.enable` rules a mapping out.
     mapped: Option<MappedFile>,
     mapped_path: PathBuf,
-    /// See [`BYPASS_TIME`].
-    bypassed_until: Cell<Monotonic>,
+    /// When a large batch last found the cached ring full.
+    filled_at: Cell<Option<Monotonic>>,
     pub(super) file: File,
     pub(super) commits: Commits,
     pub(super) generations: Generations,
@@ -80,7 +76,7 @@ impl Journal {
             spaces: Ring::ALL.map(|_| RingSpace::new(ring_size)),
             mapped,
             mapped_path,
-            bypassed_until: Cell::default(),
+            filled_at: Cell::default(),
             file: file.map_err(|error| LogError::io(&path, error))?,
             commits: Commits::default(),
             generations: Generations::default(),
@@ -197,21 +193,16 @@ impl Journal {
         synced.map_err(|error| LogError::flush(path, error))
     }
 
-    /// Returns whether large batches skip the cached ring. On a network volume they never do,
-    /// because its backlog keeps more writes in flight than the producers alone would.
-    fn is_bypassed(&self, directory: &LogDirectory) -> bool {
-        let (space, now) = (
-            &self.spaces[Ring::Cached as usize],
-            directory.reactor().recent(),
-        );
-        let is_full = space.free_size() < space.size / FRAME_DIVISOR;
-        if is_full
-            && directory.disk().distance() == 1
-            && directory.journals().pinned_route.is_none()
-        {
-            self.bypassed_until.set(now + BYPASS_TIME);
+    /// Notes whether the cached ring is full, and returns whether a large batch may use it.
+    fn admit_large(&self, directory: &LogDirectory) -> bool {
+        let space = &self.spaces[Ring::Cached as usize];
+        let now = directory.reactor().recent();
+        if space.free_size() < space.size / FRAME_DIVISOR {
+            self.filled_at.set(Some(now));
         }
-        now < self.bypassed_until.get()
+        let since_full = self.filled_at.get().map(|it| now.since(it));
+        directory.journals().pinned_route.is_some()
+            || !policy::bypasses_cached_ring(directory.disk().distance(), since_full)
     }
 
     /// Copies a batch into the cached ring. Returns whether the ring has taken it.
@@ -224,7 +215,7 @@ impl Journal {
         let Some(mapped) = &self.mapped else {
             return Ok(false);
         };
-        if batch.size() >= LARGE_SIZE_MIN && self.is_bypassed(directory) {
+        if batch.size() >= LARGE_SIZE_MIN && !self.admit_large(directory) {
             return Ok(false);
         }
         let Some(mut position) = self.take(directory, Ring::Cached, batch.size()) else {
