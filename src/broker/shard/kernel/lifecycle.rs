@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::types::ShardId;
 use ringlog_machines::metadata::Endpoint;
 use ringlog_runtime::io::{Notify, oneshot};
 
@@ -18,11 +17,11 @@ pub(in crate::shard) struct Lifecycle {
     pub(super) server: RefCell<Option<ServerHandler>>,
     pub(super) server_start: RefCell<Option<ServerStart>>,
     /// On shard 0: the directories are open, until a clean shutdown.
-    pub(super) is_open: Cell<bool>,
+    is_open: Cell<bool>,
     /// On shard 0: the logs are about to close.
     pub(super) is_closing: Cell<bool>,
     pub(super) failure: RefCell<Option<ShardError>>,
-    pub(super) has_ended: Cell<bool>,
+    has_ended: Cell<bool>,
     /// The server started, or the shard failed or ended.
     pub(super) changed: Notify,
 }
@@ -66,7 +65,7 @@ impl Shard {
             if let Some(start) = self.core.lifecycle.server_start.borrow().clone() {
                 return Some(start);
             }
-            if self.core.lifecycle.has_ended.get() {
+            if self.core.has_ended() {
                 return None;
             }
             changed.await;
@@ -82,7 +81,7 @@ impl Shard {
     pub async fn ended(&self) {
         loop {
             let changed = self.core.lifecycle.changed.notified();
-            if self.core.lifecycle.has_ended.get() {
+            if self.core.has_ended() {
                 return;
             }
             changed.await;
@@ -111,7 +110,7 @@ async fn start_server(core: &Core, start: ServerStart) {
     core.lifecycle.changed.notify_all();
     loop {
         let changed = core.lifecycle.changed.notified();
-        if core.lifecycle.server.borrow().is_some() || core.lifecycle.has_ended.get() {
+        if core.server().is_some() || core.has_ended() {
             return;
         }
         changed.await;
@@ -120,7 +119,7 @@ async fn start_server(core: &Core, start: ServerStart) {
 
 async fn drain(core: Rc<Core>) {
     core.features.tell(|it| it.drain(&core));
-    let server = core.lifecycle.server.borrow().clone();
+    let server = core.server();
     if let Some(server) = server {
         let (done, drained) = oneshot();
         server(ServerEvent::Drain(done));
@@ -131,7 +130,6 @@ async fn drain(core: Rc<Core>) {
 impl Core {
     /// On shard 0: notes that all logs are open.
     pub(in crate::shard) fn mark_open(&self) {
-        assert_eq!(self.reactor.shard(), ShardId(0));
         self.lifecycle.is_open.set(true);
     }
 
@@ -141,7 +139,6 @@ impl Core {
 
     /// On shard 0: notes that the logs are about to close.
     pub(in crate::shard) fn begin_closing(&self) {
-        assert_eq!(self.reactor.shard(), ShardId(0));
         self.lifecycle.is_closing.set(true);
     }
 
@@ -207,7 +204,7 @@ impl Core {
         for reply in self.ask_all(of_shard) {
             entries.extend(reply.await.flatten().unwrap_or_default());
         }
-        if !self.lifecycle.is_open.get() {
+        if !self.is_open() {
             return false;
         }
         let directory = self.directory_at(index);

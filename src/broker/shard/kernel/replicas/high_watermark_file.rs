@@ -15,7 +15,7 @@ type Changes = Vec<Arc<AtomicBool>>;
 /// Writes the file of the directory at `index` periodically, until the broker stops.
 pub(in crate::shard) async fn run(core: Rc<Core>, index: usize) {
     let interval = core.config.cluster().high_watermark_checkpoint_interval;
-    let is_open = || core.lifecycle.is_open.get();
+    let is_open = || core.is_open();
     let mut changes: Option<Changes> = None;
     loop {
         core.reactor
