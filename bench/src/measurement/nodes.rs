@@ -11,7 +11,7 @@ use ringlog_launcher::cli::escape_control;
 use crate::environment::target::Target;
 use crate::load::sizing::Capacity;
 use crate::measurement::counts::scrape;
-use crate::output::html::units::binary_size;
+use crate::output::html::units::{binary_size, plural};
 
 /// Returns the labels and the value of each sample of a metric.
 fn samples<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
@@ -182,7 +182,8 @@ impl Display for NodeReport {
         match self.cpu_count.zip(self.memory_bytes) {
             Some((count, size)) => {
                 let (memory, shards) = (binary_size(size), self.shard_count);
-                write!(f, "{count} cores, {memory}, {shards} shards")?;
+                write!(f, "{count} core{}, {memory}, ", plural(count == 1))?;
+                write!(f, "{shards} shard{}", plural(shards == 1))?;
             }
             None => f.write_str("its release does not report cores, memory and CPU time")?,
         }

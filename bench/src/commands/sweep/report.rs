@@ -6,7 +6,7 @@ use super::search::End;
 use crate::measurement::host::HostFacts;
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::validity;
-use crate::output::html::units::{duration, number, thousands};
+use crate::output::html::units::{duration, number, plural, thousands};
 use crate::output::report::{
     ACHIEVED_SHARE_MIN, ProduceReport, ProduceSettings, RateReport, explanation_lines, host_lines,
     line, mode_text, topic_lines, warning_lines,
@@ -29,10 +29,6 @@ impl Display for Workload {
             "{partitions} partition{a}, {size} B, {producers} producer{b}"
         )
     }
-}
-
-fn plural(is_one: bool) -> &'static str {
-    if is_one { "" } else { "s" }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]

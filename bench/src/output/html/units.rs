@@ -32,6 +32,10 @@ pub(crate) fn compact(value: f64) -> String {
     }
 }
 
+pub(crate) fn plural(is_one: bool) -> &'static str {
+    if is_one { "" } else { "s" }
+}
+
 /// Formats bytes in powers of 1024: `64 KiB`, `1.5 GiB`.
 pub(crate) fn binary_size(bytes: u64) -> String {
     let power = (bytes.max(1).ilog2() / 10).min(4);
