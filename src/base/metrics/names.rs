@@ -175,7 +175,9 @@ metrics! {
             "Times that a listener loaded a changed key store or trust store.";
         JournalBytes, "journal_bytes", Bytes, "Batch bytes that were acknowledged from a journal.";
         JournalOverflowBytes, "journal_overflow_bytes", Bytes,
-            "Batch bytes that waited for their segment because a journal was or had been full.";
+            "Batch bytes that waited for their segment because a journal had no space for them.";
+        JournalPacedBytes, "journal_paced_bytes", Bytes,
+            "Kill-safe batch bytes whose acknowledgement waited because the disk was behind.";
         DiskExtendingWrites, "disk_extending_writes", Count,
             "Direct writes that extended their file, which needs a kernel worker.";
         ShareDeadLettered, "share_dead_letter_records", Count,

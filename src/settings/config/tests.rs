@@ -128,6 +128,7 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "shard.journal.route",
     "shard.journal.bytes",
     "shard.journal.cached.enable",
+    "shard.journal.pacing.enable",
     "shard.balance.enable",
     "shard.balance.fold.enable",
     "shard.balance.interval.ms",

@@ -760,14 +760,18 @@ async fn run_writer(directory: LogDirectory) {
                 .drain(..)
                 .filter_map(|log| log.upgrade()),
         );
-        if logs.is_empty() {
-            changed.await;
-            continue;
-        }
+        let is_idle = logs.is_empty();
         for log in logs.drain(..) {
             log.is_dirty.set(false);
             writer::submit_writes(&log);
         }
-        directory.tail_budget().evict();
+        if let Some(journal) = directory.journal() {
+            journal.pacing.acknowledge(&directory);
+        }
+        if is_idle {
+            changed.await;
+        } else {
+            directory.tail_budget().evict();
+        }
     }
 }

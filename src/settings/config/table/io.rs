@@ -61,8 +61,7 @@ pub(super) const KEYS: &[Key] = &[
             "The power-safe batches that are acknowledged from the journal, and so written twice: \
              those below 8 KiB (`small`), below 64 KiB (`medium`) or of any size (`large`). With \
              `all`, a partition's backlog does not bypass the journal either. `auto` follows the \
-             load and the disk's latency, and lets large kill-safe batches bypass a journal that \
-             they have filled. The route changes no guarantee.",
+             load and the disk's latency. The route changes no guarantee.",
         ),
     Key::broker("shard.journal.bytes", Kind::Long)
         .own()
@@ -82,6 +81,14 @@ pub(super) const KEYS: &[Key] = &[
             "Whether the journal has a ring in the page cache, so that kill-safe and acks=1 \
              appends wait for no disk. A frozen or hung file system can then block a whole shard. \
              If false, these appends wait for a direct write.",
+        ),
+    Key::broker("shard.journal.pacing.enable", Kind::Boolean)
+        .own()
+        .default("true")
+        .doc(
+            "Whether large kill-safe batches are acknowledged at the disk's pace while it is \
+             behind. If false, the journal takes a longer burst at once, but the p99 at full \
+             speed is higher.",
         ),
     Key::broker("shard.balance.enable", Kind::Boolean)
         .own()

@@ -40,6 +40,7 @@ pub struct Journals {
     pub broken: Option<BrokenJournal>,
     /// The route under any load.
     pub pinned_route: Option<Route>,
+    pub(super) is_unpaced: bool,
 }
 
 #[derive(Default)]
@@ -115,6 +116,7 @@ impl Journals {
         };
         Journals {
             pinned_route,
+            is_unpaced: !config.settings.boolean("shard.journal.pacing.enable"),
             ..Journals::default()
         }
     }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use super::release::KEPT_DIVISOR;
 use crate::log::segment::align_down;
-use crate::log::write::writer::WRITE_SIZE_MAX;
+use crate::log::write::policy::{self, GatheringLimits};
 
 const GATHERED_SIZE_MIN: u64 = 64 << 10;
 
@@ -13,6 +13,8 @@ pub(in crate::log) struct Gathering {
     write_size: Cell<u64>,
     /// The bytes that gathered writes may still take.
     credit: Cell<u64>,
+    /// The disk counts as behind until this many more bytes are appended.
+    behind_size: Cell<u64>,
 }
 
 impl Gathering {
@@ -21,6 +23,7 @@ impl Gathering {
             ring_size,
             write_size: Cell::new(0),
             credit: Cell::new(0),
+            behind_size: Cell::new(0),
         };
         gathering.share_among(1);
         gathering
@@ -28,21 +31,30 @@ impl Gathering {
 
     /// Returns the bytes that a log gathers for one write.
     pub(super) fn write_size(&self) -> u64 {
-        self.write_size.get()
+        self.write_size.get().min(self.limits().write_size_max)
+    }
+
+    /// Notes that an acknowledgement waits for gathered writes, as more will during this lap.
+    pub(super) fn fell_behind(&self) {
+        self.behind_size.set(self.ring_size);
+    }
+
+    fn limits(&self) -> GatheringLimits {
+        policy::gathering_limits(self.behind_size.get() > 0)
     }
 
     /// Chooses the write size with which `log_count` logs keep ahead of the ring's releases.
     pub(super) fn share_among(&self, log_count: usize) {
         let size = align_down(self.ring_size / KEPT_DIVISOR * 3 / 4 / log_count.max(1) as u64);
-        self.write_size
-            .set(size.clamp(GATHERED_SIZE_MIN, WRITE_SIZE_MAX));
+        self.write_size.set(size.max(GATHERED_SIZE_MIN));
     }
 
     /// Lets gathered writes proceed a quarter faster than appends. Logs that fill at the same pace
     /// would otherwise all write at once, ahead of the next commits.
     pub(super) fn appended(&self, size: u64) {
         self.credit
-            .update(|it| it.min(WRITE_SIZE_MAX) + size + size / 4);
+            .update(|it| it.min(self.limits().credit_max) + size + size / 4);
+        self.behind_size.update(|it| it.saturating_sub(size));
     }
 
     pub(in crate::log) fn allows(&self, size: u64) -> bool {
@@ -51,5 +63,23 @@ impl Gathering {
 
     pub(in crate::log) fn submitted(&self, size: u64) {
         self.credit.update(|it| it - size);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_are_smaller_and_catch_up_for_one_lap_after_the_disk_fell_behind() {
+        let gathering = Gathering::new(32 << 20);
+        let after_20_mib = || {
+            (0..160).for_each(|_| gathering.appended(128 << 10));
+            (gathering.write_size() >> 10, gathering.allows(8 << 20))
+        };
+        assert_eq!(after_20_mib(), (1024, false));
+        gathering.fell_behind();
+        assert_eq!(after_20_mib(), (512, true));
+        assert_eq!(after_20_mib(), (1024, false));
     }
 }

@@ -15,6 +15,7 @@
 //! | `rings`, `ring_space` | The files and their free space |
 //! | `commit` | The direct ring's group commits |
 //! | `gathering` | The size and pace of the later segment writes |
+//! | `pacing` | Acknowledging kill-safe bulk at the disk's pace |
 //! | `release` | Freeing ring space once the segments have its batches |
 //! | `link` | Recording in a log's checkpoint which journal it depends on |
 //! | `backlog`, `load` | The journals of earlier processes |
@@ -30,6 +31,7 @@ mod gathering;
 mod lifecycle;
 pub(super) mod link;
 mod load;
+mod pacing;
 pub(super) mod placement;
 mod release;
 pub(super) mod replay;

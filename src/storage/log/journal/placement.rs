@@ -190,7 +190,7 @@ pub(in crate::log) fn place(log: &Rc<LogInner>) {
             failure = Some(error);
             Taken::default()
         });
-        has_grown |= taken.is_cached && placement.written.add(run);
+        has_grown |= taken.is_cached && !taken.is_held && placement.written.add(run);
         if !(taken.is_direct || (taken.is_cached && !is_power_safe)) {
             placement.demanded_bytes = placement.demanded_bytes.max(run.to);
         }
@@ -212,6 +212,8 @@ pub(in crate::log) fn place(log: &Rc<LogInner>) {
 struct Taken {
     is_cached: bool,
     is_direct: bool,
+    /// Its acknowledgement waits for [`super::pacing`].
+    is_held: bool,
 }
 
 fn record(
@@ -227,6 +229,11 @@ fn record(
     let wants_direct = is_power_safe || !journal.has_cached_ring();
     let is_hurried = (wants_cached && !is_cached) || !journal.has_cached_ring();
     let is_direct = wants_direct && journal.stage(log, batch, run, is_hurried);
+    let is_held = is_cached && !is_power_safe && journal.pacing.applies(directory, batch.size());
+    if is_held {
+        journal.pacing.hold(log, run);
+        journal.gathering.fell_behind();
+    }
     if is_cached || is_direct {
         directory.landmarks().count_path(|| match batch.size() {
             _ if !is_direct => WritePath::CachedRing,
@@ -256,6 +263,7 @@ fn record(
     Ok(Taken {
         is_cached,
         is_direct,
+        is_held,
     })
 }
 

@@ -59,10 +59,6 @@ impl RingSpace {
         Some(position)
     }
 
-    pub(super) fn free_size(&self) -> u64 {
-        self.start.get() + self.size - self.head.get()
-    }
-
     pub(super) fn needs_preparing(&self) -> bool {
         self.prepared.get() - self.head.get() < self.step.get() && !self.is_preparing.get()
     }

@@ -1,22 +1,20 @@
 //! The two rings of a running journal: stores to the cached one, and preparation of both ahead of
 //! their heads.
 
-use std::cell::Cell;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, TopicIdPartition};
+use ringlog_base::types::TopicIdPartition;
 use ringlog_runtime::io::{File, IoClass, MappedFile, WRITE_UNIT};
 
 use super::commit::{self, Commits};
 use super::gathering::Gathering;
+use super::pacing::Pacing;
 use super::release::{self, Generations};
 use super::ring_space::RingSpace;
-use super::routing::LARGE_SIZE_MIN;
 use crate::log::space::space_wait::is_out_of_space;
-use crate::log::write::policy;
 use crate::log::write::tail::CachedBatch;
 use crate::log::{LogDirectory, LogError};
 use crate::log_state::journal::{FRAME_DIVISOR, JournalHeader, Ring, frame_header, frame_size};
@@ -33,12 +31,11 @@ pub(in crate::log) struct Journal {
     /// `None` if the file system or `shard.journal.cached.enable` rules a mapping out.
     mapped: Option<MappedFile>,
     mapped_path: PathBuf,
-    /// When a large batch last found the cached ring full.
-    filled_at: Cell<Option<Monotonic>>,
     pub(super) file: File,
     pub(super) commits: Commits,
     pub(super) generations: Generations,
     pub(in crate::log) gathering: Gathering,
+    pub(in crate::log) pacing: Pacing,
 }
 
 impl Journal {
@@ -76,11 +73,11 @@ impl Journal {
             spaces: Ring::ALL.map(|_| RingSpace::new(ring_size)),
             mapped,
             mapped_path,
-            filled_at: Cell::default(),
             file: file.map_err(|error| LogError::io(&path, error))?,
             commits: Commits::default(),
             generations: Generations::default(),
             gathering: Gathering::new(ring_size),
+            pacing: Pacing::default(),
         }))
     }
 
@@ -193,19 +190,7 @@ impl Journal {
         synced.map_err(|error| LogError::flush(path, error))
     }
 
-    /// Notes whether the cached ring is full, and returns whether a large batch may use it.
-    fn admit_large(&self, directory: &LogDirectory) -> bool {
-        let space = &self.spaces[Ring::Cached as usize];
-        let now = directory.reactor().recent();
-        if space.free_size() < space.size / FRAME_DIVISOR {
-            self.filled_at.set(Some(now));
-        }
-        let since_full = self.filled_at.get().map(|it| now.since(it));
-        directory.journals().pinned_route.is_some()
-            || !policy::bypasses_cached_ring(directory.disk().distance(), since_full)
-    }
-
-    /// Copies a batch into the cached ring. Returns whether the ring has taken it.
+    /// Copies a batch into the cached ring. Returns whether it had space.
     pub(super) fn store(
         self: &Rc<Self>,
         directory: &LogDirectory,
@@ -215,9 +200,6 @@ impl Journal {
         let Some(mapped) = &self.mapped else {
             return Ok(false);
         };
-        if batch.size() >= LARGE_SIZE_MIN && !self.admit_large(directory) {
-            return Ok(false);
-        }
         let Some(mut position) = self.take(directory, Ring::Cached, batch.size()) else {
             return Ok(false);
         };

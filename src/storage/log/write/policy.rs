@@ -7,6 +7,7 @@ pub(in crate::log) mod route;
 use std::time::Duration;
 
 use super::estimate::{Awaited, DiskEstimate};
+use super::writer::WRITE_SIZE_MAX;
 
 /// The window holds what the disk makes durable in this time. A longer target raises other clients'
 /// p99, and a permanently shorter one costs throughput on some disks.
@@ -23,10 +24,6 @@ const SHRINKING: usize = 4;
 
 /// The growth on a disk whose own latency sets the target. Its window turns over less often.
 const HIGH_LATENCY_GROWTH: usize = 1 << 20;
-
-/// How long large batches bypass a full cached ring. Each time that it fills again, the requests
-/// in flight wait for its whole backlog, so that must be rare.
-const BYPASS_TIME: Duration = Duration::from_secs(8);
 
 /// What the writes that leave a window say about its size.
 #[derive(Clone, Copy, Debug)]
@@ -77,23 +74,30 @@ pub(super) fn has_long_flushes(disk: DiskEstimate) -> bool {
     disk.longest() >= Some(HELD_TIME_WANTED)
 }
 
-/// Returns whether large batches skip the cached ring. A load that has filled it is faster than the
-/// disk, so the ring only adds a copy and a backlog. A network volume needs that backlog, which
-/// keeps more writes in flight than the producers alone would.
-pub(in crate::log) fn bypasses_cached_ring(distance: usize, since_full: Option<Duration>) -> bool {
-    distance == 1 && since_full.is_some_and(|it| it < BYPASS_TIME)
+/// Bounds on the segment writes of batches that the journal already has.
+pub(in crate::log) struct GatheringLimits {
+    pub(in crate::log) write_size_max: u64,
+    /// The bytes that may start at once after a pause.
+    pub(in crate::log) credit_max: u64,
+}
+
+/// While acknowledgements wait for these writes, they are smaller and catch up after each wait for
+/// the window. The backlog would otherwise grow until a release demands all of it at once.
+pub(in crate::log) fn gathering_limits(is_disk_behind: bool) -> GatheringLimits {
+    let (write_size_max, credit_max) = if is_disk_behind {
+        (WRITE_SIZE_MAX / 2, 8 * WRITE_SIZE_MAX)
+    } else {
+        (WRITE_SIZE_MAX, WRITE_SIZE_MAX)
+    };
+    GatheringLimits {
+        write_size_max,
+        credit_max,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_recently_full_ring_on_a_local_disk_is_bypassed() {
-        let times = [None, Some(0), Some(7), Some(8)].map(|it| it.map(Duration::from_secs));
-        let verdicts = [1, 2].map(|distance| times.map(|it| bypasses_cached_ring(distance, it)));
-        assert_eq!(verdicts, [[false, true, true, false], [false; 4]]);
-    }
 
     #[test]
     fn each_disk_gets_its_targets_its_growth_and_its_kind_of_flush() {

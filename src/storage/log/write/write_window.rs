@@ -177,6 +177,11 @@ impl WriteWindow {
         true
     }
 
+    /// Returns whether a log waits for space.
+    pub(in crate::log) fn is_wanted(&self) -> bool {
+        !self.waiting.borrow().is_empty()
+    }
+
     pub(in crate::log) fn expects_small_writes(&self, now: Monotonic) -> bool {
         self.small_writes.are_expected(now)
     }
@@ -190,7 +195,7 @@ impl WriteWindow {
     ) -> bool {
         self.estimate.update(|it| it.with_round_trip(round_trip));
         self.set_used(self.used.get() - share.size);
-        let is_wanted = !self.waiting.borrow().is_empty();
+        let is_wanted = self.is_wanted();
         let held = now.since(share.since);
         if share.is_of_small_log && held > HELD_TIME_BESIDE_SMALL {
             self.small_writes.waited(now);

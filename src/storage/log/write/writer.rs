@@ -162,6 +162,9 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
         if let Some(journal) = paced_by {
             journal.gathering.submitted(buffer_size);
         }
+        if let Some(journal) = log.directory.journal() {
+            journal.pacing.submitted(buffer_size);
+        }
         submit(log, plan, buffer_size as usize);
     }
 }

@@ -86,36 +86,3 @@ fn bulk_is_tried_in_the_journal_and_survives_a_power_loss_there() {
         assert_eq!(timestamps(&log).await.len() as Offset, end);
     });
 }
-
-#[test]
-fn only_on_a_local_disk_do_large_batches_bypass_a_cached_ring_that_they_have_filled() {
-    for (sim, is_local) in [(simulation(4), true), (distant(4), false)] {
-        let sim = std::rc::Rc::new(sim);
-        let world = sim.clone();
-        run(&sim, async move |reactor| {
-            let (directory, [_, log]) = start(&reactor, RING).await;
-            let is_journaled = async |size| {
-                let total =
-                    || (directory.metrics().snapshot()).counter_value(ShardCounter::JournalBytes);
-                let before = total();
-                append_sized(&reactor, &log, size);
-                acknowledged(&log).await;
-                total() > before
-            };
-            world.delay_disk(MachineId::FIRST, DiskFault::Flush, Duration::from_secs(3));
-            for _ in 0..100 {
-                append_sized(&reactor, &log, 130_000);
-                reactor.sleep(ROUND_TRIP).await;
-            }
-            world.end_disk_delays(MachineId::FIRST);
-            if !is_local {
-                world.delay_disk(MachineId::FIRST, DiskFault::Write, ROUND_TRIP);
-            }
-            reactor.sleep(Duration::from_secs(5)).await;
-            assert_eq!(is_journaled(130_000).await, !is_local);
-            assert!(is_journaled(1000).await);
-            reactor.sleep(Duration::from_secs(4)).await;
-            assert!(is_journaled(130_000).await);
-        });
-    }
-}

@@ -20,6 +20,14 @@ pub(super) fn config(is_power_safe: bool) -> LogConfig {
 
 /// Opens the directory and reads its old journals.
 pub(super) async fn load(reactor: &Reactor, journals: &Journals) -> LogDirectory {
+    load_with_window(reactor, journals, None).await
+}
+
+pub(super) async fn load_with_window(
+    reactor: &Reactor,
+    journals: &Journals,
+    window_max: Option<usize>,
+) -> LogDirectory {
     let (disk, path) = (reactor.disk(), Path::new(DIRECTORY));
     disk.create_dir_all(path).await.unwrap();
     disk.sync_dir(Path::new("/")).await.unwrap();
@@ -33,7 +41,8 @@ pub(super) async fn load(reactor: &Reactor, journals: &Journals) -> LogDirectory
         let text = identity.encode().into_bytes();
         disk.write_file(&properties, text).await.unwrap();
     }
-    let options = DirectoryOptions::new(path.to_owned(), TailBudget::new(0));
+    let mut options = DirectoryOptions::new(path.to_owned(), TailBudget::new(0));
+    options.write_window_max = window_max.unwrap_or(options.write_window_max);
     let budget = SpaceBudget::unmanaged();
     let opened = LogDirectory::open_shared(reactor, options, budget, journals.clone());
     let directory = opened.await.unwrap();
@@ -47,7 +56,14 @@ pub(in crate::log) async fn start(
     reactor: &Reactor,
     options: JournalOptions,
 ) -> (LogDirectory, [Log; 2]) {
-    let journals = Journals::default();
+    start_with(reactor, options, Journals::default()).await
+}
+
+pub(super) async fn start_with(
+    reactor: &Reactor,
+    options: JournalOptions,
+    journals: Journals,
+) -> (LogDirectory, [Log; 2]) {
     let directory = load(reactor, &journals).await;
     let power_safe = open_log(&directory, "p", config(true)).await;
     let kill_safe = open_log(&directory, "k", config(false)).await;

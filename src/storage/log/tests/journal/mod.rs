@@ -6,3 +6,4 @@ mod distant;
 pub(super) mod fixture;
 mod model;
 mod moves;
+mod pacing;

@@ -4,14 +4,19 @@ use std::cell::{Cell, RefCell};
 
 use ringlog_runtime::io::sim::Random;
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::super::*;
-use super::fixture::{load, timestamps};
+use super::fixture::{load_with_window, timestamps};
 
 const SEED_COUNT: u64 = 12;
 /// From this seed on, batches and segments are large enough for segment writes with `RWF_DSYNC`.
 const FIRST_LARGE_SEED: u64 = 1 << 32;
 /// From this seed on, the journal also takes bulk, as on a distant disk.
 const FIRST_DISTANT_SEED: u64 = 1 << 33;
+/// From this seed on, the load also fills the write window, so acknowledgements are paced.
+const FIRST_BEHIND_SEED: u64 = 1 << 34;
 const TOPICS: [&str; 3] = ["a", "b", "c"];
 
 /// What one log may and must contain. A batch is identified by its timestamp.
@@ -37,6 +42,8 @@ struct World {
     is_bulk: bool,
     is_large: bool,
     is_distant: bool,
+    is_behind: bool,
+    has_paced: Cell<bool>,
     has_durable_write: Cell<bool>,
     is_checked: Cell<bool>,
     move_count: Cell<u32>,
@@ -96,6 +103,7 @@ impl World {
     fn append(&self, log: &Log, index: usize) {
         let size = match self.below(40) {
             0 => 70 << 10,
+            20..36 if self.is_behind => 100 << 10,
             1..20 if self.is_large && index == 2 => self.below(400_000) as usize,
             _ if self.is_bulk => self.below(40_000) as usize,
             _ => self.below(3_000) as usize,
@@ -109,6 +117,11 @@ impl World {
         self.has_durable_write
             .update(|it| it || core.plain_bytes < core.written_bytes);
         drop(core);
+        if self.is_behind && !self.has_paced.get() {
+            let metrics = log.inner.directory.metrics().snapshot();
+            self.has_paced
+                .set(metrics.counter_value(ShardCounter::JournalPacedBytes) > 0);
+        }
         if index == 1 && id % 64 == 0 {
             log.hurry_write();
         }
@@ -169,7 +182,8 @@ impl World {
         journals.pinned_route = self.is_distant.then_some(Route::All);
         let mut directories = Vec::new();
         for reactor in &reactors {
-            directories.push(load(reactor, &journals).await);
+            let window_max = self.is_behind.then_some(1 << 20);
+            directories.push(load_with_window(reactor, &journals, window_max).await);
         }
         let mut logs = Vec::new();
         for index in 0..TOPICS.len() {
@@ -221,6 +235,9 @@ fn run_seed(seed: u64, broken: Option<BrokenJournal>) -> Option<String> {
 /// Returns the final state, or the first violation.
 fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<Rc<World>, String> {
     let sim = simulation(seed);
+    if seed >= FIRST_BEHIND_SEED {
+        sim.delay_disk(MachineId::FIRST, DiskFault::Write, Duration::from_millis(3));
+    }
     let world = Rc::new(World {
         logs: Default::default(),
         random: RefCell::new(sim.random("journal model")),
@@ -231,6 +248,8 @@ fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<
         is_bulk: seed % 4 == 3 || seed >= FIRST_DISTANT_SEED,
         is_distant: seed >= FIRST_DISTANT_SEED,
         is_large: seed >= FIRST_LARGE_SEED,
+        is_behind: seed >= FIRST_BEHIND_SEED,
+        has_paced: Cell::new(false),
         has_durable_write: Cell::new(false),
         is_checked: Cell::new(false),
         move_count: Cell::new(0),
@@ -299,6 +318,17 @@ fn the_same_holds_while_the_journal_takes_bulk() {
         let violation = run_shards(seed, 1 + seed as usize % 2, None).err();
         assert_eq!(violation, None, "seed {seed}");
     }
+}
+
+#[test]
+fn the_same_holds_while_acknowledgements_are_paced() {
+    let count = std::env::var("RINGLOG_SIM_SEEDS").map_or(4, |it| it.parse().unwrap());
+    let run = |seed| {
+        run_shards(seed, 1 + seed as usize % 2, None)
+            .unwrap_or_else(|it| panic!("seed {seed}: {it}"))
+    };
+    let worlds = (FIRST_BEHIND_SEED..).take(count).map(run);
+    assert!(worlds.filter(|it| it.has_paced.get()).count() > count / 4);
 }
 
 #[test]
