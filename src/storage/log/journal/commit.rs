@@ -147,18 +147,13 @@ impl Group {
         buffer.finish()
     }
 
-    fn report_written(&self, directory: &LogDirectory) {
+    fn report_written(&self) {
         for (log, run) in self
             .unflushed
             .of_open_logs()
             .chain(self.flushed.of_open_logs())
         {
-            let mut core = log.core.borrow_mut();
-            if core.placement.written.add(run) {
-                directory.unwritten().update(&mut core);
-                drop(core);
-                placement::acknowledge(&log);
-            }
+            placement::add_written(&log, run);
         }
     }
 }
@@ -258,7 +253,7 @@ impl Journal {
         commits.written.set(range.end);
         commits.progressed.notify_all();
         if group.is_hurried {
-            group.report_written(directory);
+            group.report_written();
         }
         if group.flushed.0.is_empty() {
             return Ok(());

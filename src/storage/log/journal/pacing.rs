@@ -19,7 +19,7 @@ use crate::log::log::LogInner;
 
 #[derive(Default)]
 pub(in crate::log) struct Pacing {
-    /// In the order of their arrival. The ring's size bounds them.
+    /// In the order of their arrival. The first is only in the ring, whose size thus bounds them.
     held: RefCell<VecDeque<(Weak<LogInner>, Run)>>,
     /// The submitted bytes for which no batch was acknowledged yet.
     credit: Cell<u64>,
@@ -48,28 +48,32 @@ impl Pacing {
     pub(in crate::log) fn acknowledge(&self, directory: &LogDirectory) {
         let is_behind = directory.write_window().is_wanted();
         while let Some((log, run)) = self.next(is_behind) {
-            let Some(log) = log.upgrade().filter(|_| !directory.has_failed()) else {
-                continue;
-            };
-            let mut core = log.core.borrow_mut();
-            // Once its segment has the batch, the log may have left this shard.
-            if run.to > core.written_bytes && core.placement.written.add(run) {
-                directory.unwritten().update(&mut core);
-                drop(core);
-                placement::acknowledge(&log);
+            if !directory.has_failed() {
+                placement::add_written(&log, run);
             }
         }
     }
 
-    fn next(&self, is_behind: bool) -> Option<(Weak<LogInner>, Run)> {
+    fn next(&self, is_behind: bool) -> Option<(Rc<LogInner>, Run)> {
         let mut held = self.held.borrow_mut();
-        let Some(size) = held.front().map(|(_, run)| run.to - run.from) else {
-            self.credit.set(0);
-            return None;
-        };
-        if is_behind {
-            self.credit.set(self.credit.get().checked_sub(size)?);
+        while let Some((log, run)) = held.front().map(|it| (it.0.upgrade(), it.1)) {
+            // A batch in its segment is acknowledged, and its log may have left this shard.
+            let waiting = log.filter(|it| run.to > it.core.borrow().written_bytes);
+            if waiting.is_some() && is_behind {
+                self.credit
+                    .set(self.credit.get().checked_sub(run.to - run.from)?);
+            }
+            held.pop_front();
+            if let Some(log) = waiting {
+                return Some((log, run));
+            }
         }
-        held.pop_front()
+        self.credit.set(0);
+        None
+    }
+
+    #[cfg(test)]
+    pub(in crate::log) fn held_count(&self) -> usize {
+        self.held.borrow().len()
     }
 }

@@ -267,8 +267,18 @@ fn record(
     })
 }
 
+/// Notes that `run` survives a kill.
+pub(super) fn add_written(log: &Rc<LogInner>, run: Run) {
+    let mut core = log.core.borrow_mut();
+    if core.placement.written.add(run) {
+        log.directory.unwritten().update(&mut core);
+        drop(core);
+        acknowledge(log);
+    }
+}
+
 /// Reports that the journal has made more of a log survive a kill.
-pub(super) fn acknowledge(log: &Rc<LogInner>) {
+fn acknowledge(log: &Rc<LogInner>) {
     if !log.flushes_before_ack() {
         completion::flush_by_settings(log);
     }

@@ -72,12 +72,18 @@ pub(super) async fn start_with(
     while directory.journal().is_none() {
         reactor.sleep(Duration::from_millis(1)).await;
     }
-    for log in [&power_safe, &kill_safe] {
-        while !log.inner.link_to(directory.journal().unwrap()) {
+    let logs = [power_safe, kill_safe];
+    link(reactor, &logs).await;
+    (directory, logs)
+}
+
+/// Waits until the journal takes the batches of `logs`.
+pub(super) async fn link(reactor: &Reactor, logs: &[Log]) {
+    for log in logs {
+        while !log.inner.link_to(log.inner.directory.journal().unwrap()) {
             reactor.sleep(Duration::from_millis(1)).await;
         }
     }
-    (directory, [power_safe, kill_safe])
 }
 
 /// Waits until an `acks=all` request for everything in `log` would be acknowledged.

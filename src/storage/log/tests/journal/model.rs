@@ -2,10 +2,8 @@
 
 use std::cell::{Cell, RefCell};
 
-use ringlog_runtime::io::sim::Random;
-
 use ringlog_base::metrics::ShardCounter;
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_runtime::io::sim::{DiskFault, Random};
 
 use super::super::*;
 use super::fixture::{load_with_window, timestamps};
@@ -299,15 +297,19 @@ fn acknowledged_batches_survive_and_discarded_ones_stay_gone() {
     }
 }
 
-#[test]
-fn the_same_holds_beside_durable_segment_writes() {
-    let count = std::env::var("RINGLOG_SIM_SEEDS").map_or(6, |it| it.parse().unwrap());
-    let run = |seed| {
+/// Runs seeds from `first` on, of which over a quarter must reach the state under test.
+fn check_seeds(first: u64, count: usize, has_reached: fn(&World) -> bool) {
+    let count = std::env::var("RINGLOG_SIM_SEEDS").map_or(count, |it| it.parse().unwrap());
+    let worlds = (first..).take(count).map(|seed| {
         run_shards(seed, 1 + seed as usize % 2, None)
             .unwrap_or_else(|it| panic!("seed {seed}: {it}"))
-    };
-    let worlds = (FIRST_LARGE_SEED..).take(count).map(run);
-    assert!(worlds.filter(|it| it.has_durable_write.get()).count() > count / 4);
+    });
+    assert!(worlds.filter(|it| has_reached(it)).count() > count / 4);
+}
+
+#[test]
+fn the_same_holds_beside_durable_segment_writes() {
+    check_seeds(FIRST_LARGE_SEED, 6, |it| it.has_durable_write.get());
 }
 
 #[test]
@@ -322,13 +324,7 @@ fn the_same_holds_while_the_journal_takes_bulk() {
 
 #[test]
 fn the_same_holds_while_acknowledgements_are_paced() {
-    let count = std::env::var("RINGLOG_SIM_SEEDS").map_or(4, |it| it.parse().unwrap());
-    let run = |seed| {
-        run_shards(seed, 1 + seed as usize % 2, None)
-            .unwrap_or_else(|it| panic!("seed {seed}: {it}"))
-    };
-    let worlds = (FIRST_BEHIND_SEED..).take(count).map(run);
-    assert!(worlds.filter(|it| it.has_paced.get()).count() > count / 4);
+    check_seeds(FIRST_BEHIND_SEED, 4, |it| it.has_paced.get());
 }
 
 #[test]

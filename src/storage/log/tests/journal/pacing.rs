@@ -5,7 +5,7 @@ use ringlog_runtime::io::sim::DiskFault;
 use ringlog_settings::config::BrokerConfig;
 
 use super::super::*;
-use super::fixture::{OPTIONS, acknowledged, config, start_with};
+use super::fixture::{OPTIONS, acknowledged, config, link, start_with};
 
 const RING: JournalOptions = JournalOptions {
     ring_size: 16 << 20,
@@ -38,11 +38,7 @@ async fn fall_behind(sim: &Simulation, reactor: &Reactor, journals: Journals) ->
     append_bulk(reactor, &other).await;
     reactor.sleep(Duration::from_secs(100)).await;
     let logs = [other, open_log(&directory, "bulk", config(false)).await];
-    for log in &logs {
-        while !log.inner.link_to(directory.journal().unwrap()) {
-            reactor.sleep(Duration::from_millis(1)).await;
-        }
-    }
+    link(reactor, &logs).await;
     let overflow = total(&directory, ShardCounter::JournalOverflowBytes);
     sim.delay_disk(MachineId::FIRST, DiskFault::Write, WRITE_TIME);
     append_bulk(reactor, &logs[1]).await;
@@ -80,6 +76,27 @@ fn large_batches_are_acknowledged_as_writes_start_and_small_ones_at_once() {
         world.end_disk_delays(MachineId::FIRST);
         reactor.sleep(WRITE_TIME).await;
         assert_eq!(acknowledged_end(&log), BATCH_COUNT);
+    });
+}
+
+#[test]
+fn a_lasting_backlog_holds_only_batches_that_their_segment_lacks() {
+    let sim = std::rc::Rc::new(simulation(1));
+    let world = sim.clone();
+    run(&sim, async move |reactor| {
+        let [_, log] = fall_behind(&world, &reactor, Journals::default()).await;
+        let pacing = &log.inner.directory.journal().unwrap().pacing;
+        let unwritten = || log.state().log_end_offset - log.inner.core.borrow().written_end;
+        let mut holding_count = 0;
+        for _ in 0..8 * BATCH_COUNT {
+            append_sized(&reactor, &log, 130_000);
+            while unwritten() > BATCH_COUNT * 4 / 5 {
+                reactor.sleep(WRITE_TIME / 10).await;
+            }
+            assert!(pacing.held_count() as Offset <= unwritten());
+            holding_count += Offset::from(pacing.held_count() > 0);
+        }
+        assert!(holding_count > 7 * BATCH_COUNT, "{holding_count}");
     });
 }
 
