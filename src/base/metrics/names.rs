@@ -114,6 +114,8 @@ metrics! {
         PushFallbacks, "push_fallbacks", Count, "Times that a pushed follower returned to Fetch.";
         DiskZeroCopyBytes, "disk_zero_copy_bytes", Bytes,
             "Bytes that were written from the memory in which they had been received.";
+        HugePageBytes, "huge_page_buffer_bytes", Bytes,
+            "Bytes of receive buffers that were taken from the pool of huge pages.";
         PushForwardedAppends, "push_forwarded_appends", Count,
             "Pushed appends that arrived on another shard than their partition's.";
         PushStreamMoves, "push_stream_moves", Count,

@@ -216,6 +216,8 @@ pub async fn run_shard(reactor: Reactor, plan: BrokerPlan) -> Result<(), ShardEr
     if plan.config.shard_spin_before_park.is_none() {
         reactor.adapt_polling();
     }
+    let settings = &plan.config.settings;
+    reactor.use_huge_pages_from(settings.number("shard.huge.pages.min.bytes.per.second") as u64);
     let shard = Shard::join(&reactor, plan.shards.clone()).await;
     if let Some(watchdog) = plan.watchdog.clone() {
         reactor.spawn(watchdog.report(reactor.clone())).detach();

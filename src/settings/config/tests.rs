@@ -125,6 +125,7 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "shard.flush.step.bytes",
     "shard.write.dsync.enable",
     "shard.write.zero.copy.enable",
+    "shard.huge.pages.min.bytes.per.second",
     "shard.journal.route",
     "shard.journal.bytes",
     "shard.journal.cached.enable",

@@ -19,14 +19,22 @@ fn value(number: usize) -> String {
 
 #[test]
 fn large_batches_survive_a_kill_with_and_without_a_copy() {
-    for (setting, uncopied) in [
-        ("io.driver=auto", 1.2e6..1.8e6),
-        ("io.driver=epoll", 1.2e6..1.8e6),
-        ("shard.write.zero.copy.enable=false", 0.0..1.0),
+    for (setting, huge_page_rate, uncopied, is_pooled) in [
+        ("io.driver=auto", 0, 1.2e6..1.8e6, true),
+        ("io.driver=auto", i64::MAX, 1.2e6..1.8e6, false),
+        ("io.driver=epoll", 0, 1.2e6..1.8e6, true),
+        ("shard.write.zero.copy.enable=false", 0, 0.0..1.0, false),
     ] {
         let (data, pages) = (directory(), free_address());
         let listener = format!("metrics.listener={pages}");
-        let settings = [setting, "shards=2", "shard.journal.route=small", &listener];
+        let rate = format!("shard.huge.pages.min.bytes.per.second={huge_page_rate}");
+        let settings = [
+            setting,
+            "shards=2",
+            "shard.journal.route=small",
+            &rate,
+            &listener,
+        ];
         let mut broker = BrokerProcess::start(data.path(), &settings);
         let mut wire = broker.connect();
         let topic = create(
@@ -46,6 +54,8 @@ fn large_batches_survive_a_kill_with_and_without_a_copy() {
         let metrics = page(pages);
         let size = metrics.sum(UNCOPIED, &[]);
         assert!(uncopied.contains(&size), "{setting}: {size}");
+        let pooled_size = metrics.sum("ringlog_huge_page_buffer_bytes_total", &[]);
+        assert_eq!(pooled_size > 0.0, is_pooled, "{setting}, {rate}");
         assert_eq!(metrics.sum("ringlog_journal_route", &[]), 0.0);
         assert!(metrics.sum("ringlog_write_window_bytes", &[]) >= 2e6);
         broker.kill();

@@ -73,7 +73,7 @@ impl Core {
         }
     }
 
-    /// Updates the counters that the kernel keeps for this shard's thread.
+    /// Updates the counters that the kernel and the reactor keep for this shard's thread.
     pub(in crate::shard) fn read_thread_usage(&self) {
         if let Some(usage) = self.reactor.thread_usage() {
             let cpu_time = u64::try_from(usage.cpu_time.as_nanos()).unwrap_or(u64::MAX);
@@ -82,6 +82,7 @@ impl Core {
             let polling_time = self.reactor.polling_time().as_nanos() as u64;
             metrics.raise(ShardCounter::ShardPollingTime, polling_time);
             metrics.raise(ShardCounter::ShardWakeups, usage.wakeups);
+            metrics.raise(ShardCounter::HugePageBytes, self.reactor.huge_page_bytes());
         }
     }
 

@@ -27,6 +27,23 @@ enum Memory {
 }
 
 impl Reactor {
+    /// Takes new huge pages for buffers only while this shard fills `rate` bytes a second.
+    #[doc(hidden)]
+    pub fn use_huge_pages_from(&self, rate: u64) {
+        if let Side::Uring(handle) = &self.side {
+            handle.use_huge_pages_from(rate);
+        }
+    }
+
+    /// Returns the total size of the buffers that were taken from huge pages.
+    #[doc(hidden)]
+    pub fn huge_page_bytes(&self) -> u64 {
+        match &self.side {
+            Side::Uring(handle) => handle.huge_page_bytes(),
+            Side::Sim(_) => 0,
+        }
+    }
+
     /// Returns a buffer for `size` bytes. Unless it is small, its address equals `position` modulo
     /// [`WRITE_UNIT`].
     #[doc(hidden)]

@@ -2,6 +2,9 @@
 //!
 //! Batches are written to the disk from here. In a huge page, each is one segment for the kernel to
 //! pin and for the device to read. The budgets of requests and of the tail cache limit the pool.
+//!
+//! The first touch of a huge page can take milliseconds on a virtual machine. That would set a
+//! light load's p99, so only heavy loads make the pool grow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
@@ -11,6 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use nix::sys::mman::{MmapAdvise, madvise, munmap};
+use ringlog_base::types::Monotonic;
 
 use super::handle::Handle;
 use super::memory::{HUGE_PAGE_SIZE, map_huge_pages};
@@ -29,6 +33,28 @@ const SIZE_MAX: usize = AREA_SIZE / 4;
 /// Free memory returns to the system after the load has been lower for this long.
 const TRIM_INTERVAL: Duration = Duration::from_secs(4);
 
+/// The load is measured over this many bytes, so that a few batches in a row are no heavy load.
+const SAMPLE_SIZE: usize = 4 << 20;
+
+/// The rate at which a shard asks for large buffers, in bytes per second.
+#[derive(Default)]
+struct Demand {
+    rate: u64,
+    sample_start: Monotonic,
+    sample_size: usize,
+}
+
+impl Demand {
+    fn add(&mut self, size: usize, now: Monotonic) {
+        self.sample_size += size;
+        if self.sample_size >= SAMPLE_SIZE {
+            let seconds = now.since(self.sample_start).as_secs_f64();
+            self.rate = (self.sample_size as f64 / seconds) as u64;
+            (self.sample_start, self.sample_size) = (now, 0);
+        }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct ReceivePool {
     mappings: Vec<usize>,
@@ -41,6 +67,10 @@ pub(super) struct ReceivePool {
     recent_peak: usize,
     /// Its peak since memory was last returned. A task checks the pool unless this is 0.
     peak: usize,
+    demand: Demand,
+    /// The demand from which the pool may exceed `peak`.
+    growth_rate_min: u64,
+    taken_total: u64,
 }
 
 /// Whole units of a pool. Any thread may drop them.
@@ -50,11 +80,20 @@ pub(in crate::io) struct PooledMemory {
 }
 
 impl Handle {
-    /// Returns `None` if `size` is too large for the pool, or no address space is left.
+    pub(in crate::io) fn use_huge_pages_from(&self, rate: u64) {
+        locked(self.receive_pool()).growth_rate_min = rate;
+    }
+
+    pub(in crate::io) fn huge_page_bytes(&self) -> u64 {
+        locked(self.receive_pool()).taken_total
+    }
+
+    /// Returns `None` if `size` is too large for the pool, or the pool cannot grow.
     pub(in crate::io) fn take_receive_memory(&self, size: usize) -> Option<PooledMemory> {
         let pool = Arc::clone(self.receive_pool());
         let mut state = locked(&pool);
         let is_checked = state.peak > 0;
+        state.demand.add(size, self.recent());
         let range = state.take(size.next_multiple_of(WRITE_UNIT))?;
         drop(state);
         if !is_checked {
@@ -75,6 +114,9 @@ impl ReceivePool {
         if !(WRITE_UNIT..=SIZE_MAX).contains(&size) {
             return None;
         }
+        if self.used_size + size > self.peak && self.demand.rate < self.growth_rate_min {
+            return None;
+        }
         if self.by_size.last().is_none_or(|it| it.0 < size) {
             let mapping = map_huge_pages(MAPPING_SIZE)?.as_ptr().expose_provenance();
             self.mappings.push(mapping);
@@ -85,6 +127,7 @@ impl ReceivePool {
         let end = self.remove(start).expect("both maps have each range");
         self.insert(start + size..end);
         self.used_size += size;
+        self.taken_total += size as u64;
         self.recent_peak = self.recent_peak.max(self.used_size);
         self.peak = self.peak.max(self.used_size);
         Some(start..start + size)
@@ -190,6 +233,23 @@ mod tests {
             taken.into_iter().for_each(|it| pool.release(it));
             assert_eq!((pool.used_size, pool.free.len()), (0, pool.mappings.len()));
             assert_eq!(pool.take(SIZE_MAX + WRITE_UNIT), None);
+        }
+    }
+
+    #[test]
+    fn only_a_heavy_load_makes_the_pool_grow_but_any_reuses_it() {
+        let (mut pool, mut now) = (ReceivePool::default(), Monotonic(0));
+        pool.growth_rate_min = 40 << 20;
+        // A sample has four buffers, and its rate applies from the last of them.
+        for (gap_ms, expected) in [(50, 0), (26, 0), (24, 17), (50, 17), (0, 20)] {
+            let take = |_| {
+                now = now + Duration::from_millis(gap_ms);
+                pool.demand.add(1 << 20, now);
+                pool.take(1 << 20)
+            };
+            let taken: Vec<_> = (0..20).filter_map(take).collect();
+            assert_eq!(taken.len(), expected, "{gap_ms}");
+            taken.into_iter().for_each(|it| pool.release(it));
         }
     }
 

@@ -50,8 +50,17 @@ pub(super) const KEYS: &[Key] = &[
         .own()
         .default("true")
         .doc(
-            "Whether large batches are received into huge pages, and written from there without \
-             a copy. Try false if the disk splits each write into several requests.",
+            "Whether large batches are written from the memory in which they were received, \
+             without a copy. Try false if the disk splits each write into several requests.",
+        ),
+    Key::broker("shard.huge.pages.min.bytes.per.second", Kind::Long)
+        .own()
+        .default("41943040")
+        .valid(Valid::AtLeast(0))
+        .doc(
+            "The rate of large batches from which a shard takes new huge pages to receive them. \
+             They save CPU time, but the first use of each can take milliseconds on a virtual \
+             machine. 0 takes them at any rate.",
         ),
     Key::broker("shard.journal.route", Kind::String)
         .own()
@@ -79,8 +88,8 @@ pub(super) const KEYS: &[Key] = &[
         .default("true")
         .doc(
             "Whether the journal has a ring in the page cache, so that kill-safe and acks=1 \
-             appends wait for no disk. A frozen or hung file system can then block a whole shard. \
-             If false, these appends wait for a direct write.",
+             appends need no disk write. A frozen or hung file system can then block a whole \
+             shard. If false, these appends wait for a direct write.",
         ),
     Key::broker("shard.journal.pacing.enable", Kind::Boolean)
         .own()
