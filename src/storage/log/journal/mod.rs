@@ -26,12 +26,12 @@
 mod backlog;
 pub(super) mod claim;
 mod commit;
-mod coverage;
+pub(super) mod coverage;
 mod gathering;
 mod lifecycle;
 pub(super) mod link;
 mod load;
-mod pacing;
+pub(super) mod pacing;
 pub(super) mod placement;
 mod release;
 pub(super) mod replay;

@@ -33,7 +33,7 @@ impl Pacing {
             && (directory.write_window().is_wanted() || !self.held.borrow().is_empty())
     }
 
-    pub(super) fn hold(&self, log: &Rc<LogInner>, run: Run) {
+    pub(in crate::log) fn hold(&self, log: &Rc<LogInner>, run: Run) {
         let metrics = log.directory.metrics();
         metrics.count(ShardCounter::JournalPacedBytes, run.to - run.from);
         self.held.borrow_mut().push_back((Rc::downgrade(log), run));

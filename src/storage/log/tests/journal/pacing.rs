@@ -6,6 +6,8 @@ use ringlog_settings::config::BrokerConfig;
 
 use super::super::*;
 use super::fixture::{OPTIONS, acknowledged, config, link, start_with};
+use crate::log::journal::coverage::Run;
+use crate::log::journal::pacing::Pacing;
 
 const RING: JournalOptions = JournalOptions {
     ring_size: 16 << 20,
@@ -80,23 +82,22 @@ fn large_batches_are_acknowledged_as_writes_start_and_small_ones_at_once() {
 }
 
 #[test]
-fn a_lasting_backlog_holds_only_batches_that_their_segment_lacks() {
+fn batches_that_their_segment_has_leave_the_queue_without_credit() {
     let sim = std::rc::Rc::new(simulation(1));
     let world = sim.clone();
     run(&sim, async move |reactor| {
-        let [_, log] = fall_behind(&world, &reactor, Journals::default()).await;
-        let pacing = &log.inner.directory.journal().unwrap().pacing;
-        let unwritten = || log.state().log_end_offset - log.inner.core.borrow().written_end;
-        let mut holding_count = 0;
-        for _ in 0..8 * BATCH_COUNT {
-            append_sized(&reactor, &log, 130_000);
-            while unwritten() > BATCH_COUNT * 4 / 5 {
-                reactor.sleep(WRITE_TIME / 10).await;
-            }
-            assert!(pacing.held_count() as Offset <= unwritten());
-            holding_count += Offset::from(pacing.held_count() > 0);
+        let [written, behind] = fall_behind(&world, &reactor, Journals::default()).await;
+        let (pacing, directory) = (Pacing::default(), &behind.inner.directory);
+        for log in [&written, &written, &behind, &written] {
+            let to = log.inner.core.borrow().appended_bytes;
+            let (from, end) = (to - 7000, log.state().log_end_offset);
+            pacing.hold(&log.inner, Run { from, to, end });
         }
-        assert!(holding_count > 7 * BATCH_COUNT, "{holding_count}");
+        for (submitted_size, held_count) in [(0, 2), (4000, 2), (4000, 0)] {
+            pacing.submitted(submitted_size);
+            pacing.acknowledge(directory);
+            assert_eq!(pacing.held_count(), held_count);
+        }
     });
 }
 
