@@ -82,7 +82,7 @@ fn table_of(comparison: &Comparison, rows: Vec<Row>) -> Table {
 pub(super) fn legend(comparison: &Comparison, marked: &str) -> String {
     let mut text = match comparison.round_count() {
         1 => "Each cell is one run.".to_owned(),
-        count => format!("Each cell is the median and range of {count} rounds."),
+        count => format!("Each cell is the median and range of up to {count} rounds."),
     };
     if comparison.contenders().next().is_some() {
         let baseline = &comparison.baseline;
