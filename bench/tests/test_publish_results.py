@@ -28,10 +28,10 @@ def part(name, disk_rate):
 
 def merged(steady):
     with tempfile.TemporaryDirectory() as scratch:
-        parts = [steady, part("defaults-replicated", 300), *[part("defaults", 500)] * 4]
-        for name, contents in zip(script.PARTS, parts, strict=True):
+        parts = [steady, part("defaults-replicated", 300), *[part("defaults", 500)] * 3]
+        for name, contents in zip(script.DISK_PARTS, parts, strict=True):
             Path(scratch, f"{name}.json").write_text(json.dumps(contents))
-        return script.merged(Path(scratch))
+        return script.merged(Path(scratch), script.DISK_PARTS)
 
 
 def rows(ratio, count=3):
@@ -79,6 +79,12 @@ class Parts(unittest.TestCase):
         names = [it.split()[0] for it in merged(part("defaults", 400))["exclusions"]]
         self.assertEqual(names, ["steady-defaults", "steady-defaults-replicated", "defaults"])
 
+    def test_every_left_out_round_is_listed_and_repeats_are_only_named(self):
+        left_out = "b on Kafka: steal time, so round 2 is left out"
+        repeats = [f"a on {it}: steal time, so a round was repeated" for it in ["Kafka", "Ringlog"]]
+        text = script.exclusions_text([*repeats, left_out])
+        self.assertEqual(text, f"- {left_out}\n\nRounds were repeated for a.")
+
 
 class Headlines(unittest.TestCase):
     def test_lower_rates_and_higher_costs_are_bold(self):
@@ -94,7 +100,7 @@ class Headlines(unittest.TestCase):
         self.assertIn("300 to 500 MB/s", table(rows(2)))
 
     def test_each_question_has_its_method_and_its_table(self):
-        pattern = "(?s)not the limit.*bench replay.*In memory.*disk give.*idempotent.*Backlog.*1.7"
+        pattern = "(?s)not the limit.*bench replay.*In memory.*disk give.*idempotent.*Short.*1.7"
         self.assertRegex(table(rows(2)), pattern)
 
     def test_a_figure_of_one_broker_is_dropped_and_listed(self):
@@ -105,12 +111,12 @@ class Headlines(unittest.TestCase):
         self.assertIn("replay: mb_per_s has no ratio", result["exclusions"][-1])
 
     def test_a_workload_without_a_valid_round_is_named_instead_of_shown(self):
-        self.assertNotIn("| Backlog", table(rows(2)[:-1]))
-        self.assertIn("no valid measurement for: Backlog", table(rows(2)[:-1]))
-        self.assertIn("backlog has no valid round", measured(rows(2)[:-1])["exclusions"][-1])
+        self.assertNotIn("| Short run, keyed", table(rows(2)[:-1]))
+        self.assertIn("no valid measurement for: Short run, keyed", table(rows(2)[:-1]))
+        self.assertIn("e2e-keyed has no valid round", measured(rows(2)[:-1])["exclusions"][-1])
 
     def test_a_workload_that_did_not_run_is_an_error(self):
-        self.assertRaisesRegex(ValueError, "backlog", table, rows(2)[:-1], HEADLINES[:-1])
+        self.assertRaisesRegex(ValueError, "e2e-keyed", table, rows(2)[:-1], HEADLINES[:-1])
 
     def test_the_chart_has_at_most_eight_rows(self):
         self.assertLessEqual(sum(it[2] for it in HEADLINES), 8)
