@@ -98,7 +98,7 @@ pub(super) const QUEUE: Workload = Workload {
     title: "Queue, kill-safe",
     load: Load::Queue,
     setup: Setup::Queues,
-    // With the default `fetch.max.bytes`, Kafka serves this backlog about 50 times more slowly.
+    // With the default `fetch.max.bytes`, Kafka serves this backlog many times more slowly.
     options: "--partitions 1 --record-size 100 --batch-size 2048 -X max.poll.records=100 \
               -X fetch.max.bytes=65536",
     figures: &[Figure::AcceptedPerS, Figure::AcceptedCpuUs],
