@@ -111,9 +111,9 @@ pub mod log {
 
 /// Producer state, leader epochs, and index and checkpoint formats.
 ///
-/// See the [overview](ringlog_storage::log_state).
+/// See the [overview](ringlog_formats::log_state).
 pub mod log_state {
-    pub use ringlog_storage::log_state::{
+    pub use ringlog_formats::log_state::{
         AbortedTransaction, BatchMetadata, EpochEntry, FORMAT_VERSION, FormatError,
         FoundCheckpoints, LeaderEpochCache, LogState, MetaProperties, OffsetIndexEntry,
         ProducerBatch, ProducerEntry, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX,

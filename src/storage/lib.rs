@@ -4,5 +4,4 @@
 
 pub mod inspect;
 pub mod log;
-pub mod log_state;
 pub mod remote;

@@ -2,9 +2,9 @@
 
 use ringlog_base::types::DirectoryId;
 use ringlog_clients::client::BrokerAddress;
+use ringlog_formats::log_state::{FirstQuorum, MetaProperties};
 use ringlog_settings::config::InitialVoters;
 use ringlog_settings::security::acl::AddressRange;
-use ringlog_storage::log_state::{FirstQuorum, MetaProperties};
 
 use super::format::{FeatureLevel, parse_cluster_id};
 

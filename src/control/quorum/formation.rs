@@ -7,8 +7,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_formats::log_state::FirstQuorum;
 use ringlog_runtime::io::{Reactor, oneshot};
-use ringlog_storage::log_state::FirstQuorum;
 
 use super::codec;
 use super::connection::Socket;

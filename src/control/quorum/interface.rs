@@ -8,9 +8,9 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use ringlog_base::types::{DirectoryId, KafkaErrorCode, NodeId, Timestamp};
+use ringlog_formats::log_state::FirstQuorum;
 use ringlog_runtime::io::{Closer, Devices, Reader, Writer};
 use ringlog_settings::config::{ClusterConfig, InitialVoter};
-use ringlog_storage::log_state::FirstQuorum;
 use serde::{Deserialize, Serialize};
 
 use super::authentication::QuorumSecurity;

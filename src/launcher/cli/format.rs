@@ -11,9 +11,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use ringlog_base::types::{Release, TopicId};
 use ringlog_broker::shard::{FormatOutcome, Shard};
+use ringlog_formats::log_state::FirstQuorum;
 use ringlog_runtime::io::{self, ReactorOptions};
 use ringlog_settings::config::{BrokerConfig, InitialVoters};
-use ringlog_storage::log_state::FirstQuorum;
 
 pub use self::features::{FeatureLevel, level_name};
 use self::scram::ScramArgument;

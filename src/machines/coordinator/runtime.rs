@@ -8,7 +8,7 @@ use ringlog_base::batch::{
     BatchBuilder, BatchOptions, Producer, TransactionMarker, ValidatedBatch,
 };
 use ringlog_base::types::{KafkaErrorCode, Monotonic, ProducerEpoch, ProducerId, Timestamp};
-use ringlog_storage::log_state::TransactionStatus;
+use ringlog_formats::log_state::TransactionStatus;
 
 use super::machine::{Failure, Loader, Now, Output, Record, StateMachine, Token};
 use crate::metadata::{MetadataDelta, MetadataImage};

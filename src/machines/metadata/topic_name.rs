@@ -1,7 +1,7 @@
 //! What a topic may be called (org.apache.kafka.common.internals.Topic).
 
 use ringlog_base::types::TOPIC_NAME_SIZE_MAX;
-pub use ringlog_storage::log_state::CLUSTER_METADATA_TOPIC;
+pub use ringlog_formats::log_state::CLUSTER_METADATA_TOPIC;
 
 /// Committed offsets and members of groups.
 pub const GROUP_METADATA_TOPIC: &str = "__consumer_offsets";

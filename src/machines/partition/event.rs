@@ -1,8 +1,8 @@
 //! What a leader is told, and what it wants done.
 
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
+use ringlog_formats::log_state::ProducerBatch;
 use ringlog_settings::config::AckClass;
-use ringlog_storage::log_state::ProducerBatch;
 
 /// The driver's name for a produce request to one partition; unique among those unanswered.
 pub type Ticket = u64;

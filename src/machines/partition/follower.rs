@@ -2,7 +2,7 @@
 //! truncates.
 
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset};
-use ringlog_storage::log_state::LogState;
+use ringlog_formats::log_state::LogState;
 
 /// The state of a replica while another broker leads the partition, or none does.
 ///

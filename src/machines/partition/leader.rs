@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
+use ringlog_formats::log_state::{LogState, SequenceVerdict, TransactionStatus};
 use ringlog_settings::config::AckClass;
-use ringlog_storage::log_state::{LogState, SequenceVerdict, TransactionStatus};
 
 use super::event::{
     Acks, BatchSummary, Event, LeaderEffect, LeaderPolicy, ProduceResult, Progress, Ticket,

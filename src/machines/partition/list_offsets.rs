@@ -1,7 +1,7 @@
 //! ListOffsets: what needs no look into the log.
 
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
-use ringlog_storage::log_state::LogState;
+use ringlog_formats::log_state::LogState;
 
 use super::leader::{Isolation, Leader};
 

@@ -3,7 +3,7 @@
 //! [`Leader`] is a sans-IO machine: `step(now, event, log, effects)`. The shard that owns the
 //! partition runs its [`LeaderEffect`]s on the log and the connections, and hands what happened
 //! back as [`Event`]s. It reads and changes the log's
-//! [`LogState`](ringlog_storage::log_state::LogState), never a file. A replica that does not lead
+//! [`LogState`](ringlog_formats::log_state::LogState), never a file. A replica that does not lead
 //! is a [`Follower`]; each promotion builds a new leader.
 //!
 //! # Non-obvious

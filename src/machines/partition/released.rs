@@ -1,7 +1,7 @@
 //! Released items that mention [`ErrorCode`]. Each adapts a successor that uses `KafkaErrorCode`.
 
 use ringlog_base::types::{ErrorCode, LeaderEpoch, Monotonic, Offset, Timestamp};
-use ringlog_storage::log_state::LogState;
+use ringlog_formats::log_state::LogState;
 
 use super::event::{Acks, Event, LeaderEffect, ProduceResult, Ticket};
 use super::leader::{Isolation, Leader};

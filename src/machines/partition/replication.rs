@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId, Offset};
-use ringlog_storage::log_state::LogState;
+use ringlog_formats::log_state::LogState;
 
 use super::event::{LeaderEffect, LeaderPolicy, Progress};
 use super::isr::{Assignment, FollowerFetch, FollowerProgress, IsrProposal, LeaderOffsets};

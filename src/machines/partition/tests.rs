@@ -1,8 +1,8 @@
 //! Tests of the partition leader: one a rule. `tests/model.rs` drives it through random orders.
 
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
+use ringlog_formats::log_state::{LogState, ProducerBatch};
 use ringlog_settings::config::AckClass;
-use ringlog_storage::log_state::{LogState, ProducerBatch};
 
 use super::*;
 

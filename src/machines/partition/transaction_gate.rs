@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ringlog_base::batch::TransactionMarker;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, ProducerEpoch, ProducerId};
-use ringlog_storage::log_state::TransactionStatus;
+use ringlog_formats::log_state::TransactionStatus;
 
 /// The writes of one producer that may wait on one partition. Clients have at most five in flight.
 const WAITING_WRITES_MAX: usize = 64;

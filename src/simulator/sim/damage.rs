@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 
 use ringlog_base::batch::{BatchIter, CrcCheck};
 use ringlog_base::types::{Offset, PartitionIndex, TopicId};
+use ringlog_formats::log_state::decode_partition_metadata;
 use ringlog_runtime::io::WRITE_UNIT;
 use ringlog_runtime::io::sim::{MachineId, Random, Simulation};
 use ringlog_storage::log::end_of_nonzero;
-use ringlog_storage::log_state::decode_partition_metadata;
 
 use super::checker::{Damage, Lifecycle};
 use super::ledger::Ledger;

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use ringlog_base::batch::{BatchHeader, BatchView, Decompressor};
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{AbortedTransaction, LogState};
 
 use super::files::{Files, read_small_file};
 use super::report::Report;
 use super::segment::SegmentOptions;
 use crate::log::{extension, replay_with_aborts, segment_path};
-use crate::log_state::{AbortedTransaction, LogState};
 
 pub(super) struct AbortCheck {
     path: PathBuf,

@@ -6,12 +6,12 @@ use std::ops::Range;
 use std::path::Path;
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::SegmentManifest;
 use ringlog_runtime::io::DirEntry;
 
 use super::files::{Files, ReadAt, read_small_file};
 use super::report::Report;
 use crate::log::{CLEANED, SWAP_MANIFEST, extension, parse_segment_name, segment_path};
-use crate::log_state::SegmentManifest;
 
 /// A partition's directory as it will be once startup has completed its committed swaps.
 pub(super) struct AfterSwaps<'a> {

@@ -5,15 +5,15 @@ use std::io::{ErrorKind, Result};
 use std::path::Path;
 
 use ringlog_base::types::{Offset, TopicPartition};
+use ringlog_formats::log_state::{
+    FORMAT_VERSION, FormatError, MetaProperties, decode_offsets, format_version,
+};
 
 use super::files::{Files, read_small_file};
 use super::journal::JournalContents;
 use super::partition::{PartitionOptions, verify};
 use super::report::{Report, parse_directory_name};
 use crate::log::{FLUSH_FAILED_PREFIX, is_foreign_entry};
-use crate::log_state::{
-    FORMAT_VERSION, FormatError, MetaProperties, decode_offsets, format_version,
-};
 
 const META_PROPERTIES: &str = "meta.properties";
 const METADATA_DIRECTORY: &str = "__cluster_metadata-0";

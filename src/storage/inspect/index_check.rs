@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::{Offset, Timestamp};
+use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
 
 use super::report::{Report, Severity};
-use crate::log_state::{OffsetIndexEntry, TimeIndexEntry};
 
 /// Entries of one file that are complained about, before the rest is only counted.
 const FINDINGS_MAX: u64 = 10;

@@ -7,18 +7,18 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::{Offset, TopicIdPartition};
+use ringlog_formats::log_state::journal::{
+    FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, UNREPLAYED_FILE, continuing_batches,
+    journal_shard, split_batches,
+};
+use ringlog_formats::log_state::journal_link::{
+    FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
+};
+use ringlog_formats::log_state::{FoundCheckpoints, decode_partition_metadata};
 
 use super::files::{Files, read_small_file};
 use super::report::parse_directory_name;
 use crate::log::{CHECKPOINT_FILE, PARTITION_METADATA};
-use crate::log_state::journal::{
-    FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, UNREPLAYED_FILE, continuing_batches,
-    journal_shard, split_batches,
-};
-use crate::log_state::journal_link::{
-    FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
-};
-use crate::log_state::{FoundCheckpoints, decode_partition_metadata};
 
 const READ_SIZE: usize = 1 << 20;
 

@@ -5,6 +5,11 @@ use std::io::{ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::CLUSTER_METADATA_TOPIC;
+use ringlog_formats::log_state::{
+    FormatError, LeaderEpochCache, LogState, ProducerState, RecoveryCheckpoint, SegmentManifest,
+    decode_partition_metadata,
+};
 
 use super::batch_walk::StoredBatch;
 use super::cleaned::AfterSwaps;
@@ -18,11 +23,6 @@ use super::state_check::{check_producers, wrong_epoch};
 use crate::log::{
     CHECKPOINT_FILE, Judgement, LEADER_EPOCH_CHECKPOINT, LogError, MixedCheck, PARTITION_METADATA,
     ScanStop, extension, parse_segment_name, segment_path,
-};
-use crate::log_state::CLUSTER_METADATA_TOPIC;
-use crate::log_state::{
-    FormatError, LeaderEpochCache, LogState, ProducerState, RecoveryCheckpoint, SegmentManifest,
-    decode_partition_metadata,
 };
 
 /// What is known of a partition beside its own directory.

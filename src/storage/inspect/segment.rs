@@ -7,6 +7,7 @@ use ringlog_base::batch::{
     BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, LOG_OVERHEAD, RecordIter, ScanEnd,
 };
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{BatchDigest, LogState};
 use ringlog_runtime::io::WRITE_UNIT;
 
 use super::abort_check::AbortCheck;
@@ -18,7 +19,6 @@ use crate::log::{
     self, MAGIC_END, MixedCheck, Remainder, RestBounds, RestWalk, ScanStop, StoredHeader,
     discontinuity, extension, mark_place, segment_path,
 };
-use crate::log_state::{BatchDigest, LogState};
 
 /// One read of what lies behind the valid batches.
 const READ_SIZE: usize = 1 << 20;

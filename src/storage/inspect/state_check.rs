@@ -4,9 +4,9 @@ use std::path::Path;
 
 use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{LeaderEpochCache, ProducerState};
 
 use super::report::Report;
-use crate::log_state::{LeaderEpochCache, ProducerState};
 
 /// Producers of one snapshot that are complained about, before the rest is only counted.
 const FINDINGS_MAX: usize = 10;

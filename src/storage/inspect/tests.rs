@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use ringlog_base::batch::{BatchBuilder, BatchOptions, Producer};
 use ringlog_base::types::{Offset, TopicId};
-use ringlog_runtime::io::DirEntry;
-
-use super::*;
-use crate::log_state::{
+use ringlog_formats::log_state::{
     LeaderEpochCache, LogState, OffsetIndexEntry, ProducerBatch, RecoveryCheckpoint,
     TimeIndexEntry, encode_partition_metadata,
 };
+use ringlog_runtime::io::DirEntry;
+
+use super::*;
 
 const DIRECTORY: &str = "/data/t-0";
 

@@ -7,12 +7,12 @@
 
 use std::cell::Cell;
 
+use ringlog_formats::log_state::{
+    MetaProperties, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
+};
 use ringlog_runtime::io::Semaphore;
 
 use super::{LogDirectory, LogError};
-use crate::log_state::{
-    MetaProperties, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
-};
 
 const META_PROPERTIES: &str = "meta.properties";
 const TEXT_SIZE_MAX: usize = 64 << 10;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use ringlog_base::types::{
     Monotonic, Offset, Timestamp, TopicId, TopicIdPartition, TopicPartition, prefetch,
 };
+use ringlog_formats::log_state::{LogState, ProducerReset};
 use ringlog_runtime::io::{Notify, Permit, Reactor, Semaphore, WRITE_UNIT};
 
 use super::aborts::aborted::TransactionState;
@@ -29,7 +30,6 @@ use super::{
     AppendPlan, BatchToAppend, BorrowedBatch, BrokenRule, LogConfig, LogDirectory, LogError,
     LogProgress, OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset, VerifyPace,
 };
-use crate::log_state::{LogState, ProducerReset};
 
 /// What a log is opened with.
 pub struct OpenLog {

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ringlog_base::types::{Offset, TopicPartition};
+use ringlog_formats::log_state::{decode_offsets, encode_offsets};
 use ringlog_runtime::io::DiskFacts;
 
 use super::recovery::open::SMALL_FILE_SIZE_MAX;
 use super::write::flush_file::is_replaceable_flush_file;
 use super::{CheckpointEntry, LogDirectory, LogError};
-use crate::log_state::{decode_offsets, encode_offsets};
 
 /// Kafka's checkpoint files of a log directory.
 const RECOVERY_POINT_CHECKPOINT: &str = "recovery-point-offset-checkpoint";

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::types::{Offset, Timestamp};
+use ringlog_formats::log_state::SegmentManifest;
 use ringlog_runtime::io::{File, Notify, WRITE_UNIT};
 
 use super::LogError;
@@ -15,7 +16,6 @@ use super::segment_index::SegmentIndex;
 use super::segment_state::{Phase, Preparation, Presence, SegmentState, Unflushed};
 use super::write::allocate_ahead::Allocation;
 use super::zero_copy::CachedSegment;
-use crate::log_state::SegmentManifest;
 
 /// How long the writes of a killed process are waited for.
 pub(super) const LOCK_WAIT_MAX: Duration = Duration::from_secs(10);

@@ -2,8 +2,7 @@
 
 use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::{Offset, Timestamp};
-
-use crate::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
+use ringlog_formats::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
 
 /// `timestamp` when there is none.
 pub(super) const NO_TIMESTAMP: Timestamp = -1;

@@ -3,8 +3,7 @@
 
 use bytes::{Buf, BufMut, TryGetError};
 use ringlog_base::batch::checksum;
-
-use crate::log_state::FormatError;
+use ringlog_formats::log_state::FormatError;
 
 const VERSION: u16 = 1;
 

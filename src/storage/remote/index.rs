@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut};
 use ringlog_base::types::{Offset, Timestamp};
+use ringlog_formats::log_state::{AbortedTransaction, FormatError};
 
 use super::envelope::{self, invalid, list, put_count};
 use super::manifest::RemoteSegment;
-use crate::log_state::{AbortedTransaction, FormatError};
 
 const MAGIC: &[u8; 8] = b"RINGLOGI";
 

@@ -3,13 +3,13 @@
 
 use std::collections::VecDeque;
 
+use ringlog_formats::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 use ringlog_runtime::io::store::Lane;
 
 use super::index::{INDEX_SIZE_MAX, SegmentIndex};
 use super::keys::PartitionKeys;
 use super::manifest::RemoteSegment;
 use super::store::{RemoteError, Store};
-use crate::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 
 /// Reads of an object before it counts as missing or corrupt.
 const ATTEMPTS_MAX: u32 = 5;

@@ -6,10 +6,10 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, TryGetError};
 use ringlog_base::types::{Offset, Timestamp};
+use ringlog_formats::log_state::{FormatError, LeaderEpochCache, LogState};
 
 use super::envelope::{self, invalid, list, put_count, put_text, text};
 use super::keys::{SegmentId, Term};
-use crate::log_state::{FormatError, LeaderEpochCache, LogState};
 
 const MAGIC: &[u8; 8] = b"RINGLOGM";
 

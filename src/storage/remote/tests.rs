@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::types::{LeaderEpoch, Offset, TopicId};
+use ringlog_formats::log_state::{AbortedTransaction, LeaderEpochCache, LogState};
 use ringlog_runtime::io::Reactor;
 use ringlog_runtime::io::sim::{SimOptions, Simulation};
 use ringlog_runtime::io::store::{
@@ -14,7 +15,6 @@ use ringlog_runtime::io::store::{
 };
 
 use super::*;
-use crate::log_state::{AbortedTransaction, LeaderEpochCache, LogState};
 
 fn segment(offsets: Range<Offset>, max_timestamp: i64) -> RemoteSegment {
     RemoteSegment {

@@ -17,8 +17,8 @@ use ringlog_base::protocol::messages::{
 };
 use ringlog_base::protocol::{CheckedBody, StrBytes};
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
+use ringlog_formats::log_state::ProducerEntry;
 use ringlog_machines::metadata::validate_topic_name;
-use ringlog_storage::log_state::ProducerEntry;
 
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};

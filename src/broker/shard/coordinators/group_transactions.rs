@@ -10,11 +10,11 @@ use std::rc::Rc;
 use ringlog_base::batch::TransactionMarker;
 use ringlog_base::protocol::StrBytes;
 use ringlog_base::types::{KafkaErrorCode, ProducerEpoch, ProducerId, TopicIdPartition};
+use ringlog_formats::log_state::TransactionStatus;
 use ringlog_machines::coordinator::Failure;
 use ringlog_machines::coordinator::groups::{
     Client, GroupCall, GroupCoordinator, GroupRequest, GroupResponse,
 };
-use ringlog_storage::log_state::TransactionStatus;
 
 use super::groups::GroupCoordinators;
 use super::host::{Caller, Host, Outcome};

@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::KafkaErrorCode;
+use ringlog_formats::log_state::SequenceVerdict;
 use ringlog_machines::partition::{BatchSummary, ProduceResult};
 use ringlog_storage::log::{BrokenRule, Log};
-use ringlog_storage::log_state::SequenceVerdict;
 
 use super::core::Core;
 use super::fetch::query::PartitionRead;

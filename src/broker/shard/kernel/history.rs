@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
+use ringlog_formats::log_state::{AbortedTransaction, LeaderEpochCache, LogState, ProducerState};
 use ringlog_runtime::io::Boxed;
 use ringlog_settings::config::TopicSettings;
 use ringlog_storage::log::{ReadRequest, TimestampOffset};
-use ringlog_storage::log_state::{AbortedTransaction, LeaderEpochCache, LogState, ProducerState};
 
 use super::core::Core;
 use super::items::OffsetResult;

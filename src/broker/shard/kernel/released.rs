@@ -11,8 +11,8 @@ use ringlog_control::controller::{
     AlterConfigs, AlterResult, CreatePartitions, CreatePartitionsResult, CreateTopicResult,
     CreateTopics, DeleteTopicResult, DeleteTopics,
 };
+use ringlog_formats::log_state::ProducerEntry;
 pub use ringlog_machines::partition::ProduceOutcome;
-use ringlog_storage::log_state::ProducerEntry;
 
 use super::core::Shard;
 use super::items::{DeleteRecordsItem, EpochEndItem, ListOffsetsItem, OffsetResult, ProduceItem};

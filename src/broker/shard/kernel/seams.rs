@@ -5,9 +5,9 @@ use std::rc::Rc;
 use ringlog_base::batch::TransactionMarker;
 use ringlog_base::types::{KafkaErrorCode, TopicId, TopicIdPartition};
 use ringlog_control::controller::ClusterRequest;
+use ringlog_formats::log_state::TransactionStatus;
 use ringlog_machines::metadata::MetadataImage;
 use ringlog_runtime::io::Boxed;
-use ringlog_storage::log_state::TransactionStatus;
 
 use super::calls::ReplyTo;
 use super::core::{Core, Shard};

@@ -9,7 +9,7 @@ use ringlog_base::batch::{
     empty_batch, producer_reset_batch,
 };
 use ringlog_base::types::{CopyStatus, Offset, Timestamp, TopicIdPartition, TopicPartition};
-use ringlog_storage::log_state::LogState;
+use ringlog_formats::log_state::LogState;
 
 pub(super) type Statuses = BTreeMap<TopicPartition, (TopicIdPartition, CopyStatus)>;
 pub(super) type Ends = BTreeMap<TopicPartition, Offset>;

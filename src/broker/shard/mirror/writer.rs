@@ -2,8 +2,8 @@
 
 use ringlog_base::batch::TransactionMarker;
 use ringlog_base::types::{KafkaErrorCode, MirrorPhase, TopicId};
+use ringlog_formats::log_state::TransactionStatus;
 use ringlog_machines::metadata::MetadataImage;
-use ringlog_storage::log_state::TransactionStatus;
 
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::append::Rejection;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
 use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
+use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_runtime::io::Permit;
 use ringlog_storage::log::{
     COLD_READ_SIZE, COLD_READ_SIZE_MIN, Log, LogError, ReadBatches, ReadOutcome, ReadRequest,
 };
-use ringlog_storage::log_state::AbortedTransaction;
 
 use super::registry::{Hosted, Shares};
 use crate::shard::kernel::core::Core;

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ringlog_base::types::{TopicIdPartition, TopicPartition};
+use ringlog_formats::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
 use ringlog_machines::metadata::MetadataImage;
 use ringlog_runtime::io::Disk;
 use ringlog_storage::log::{LogDirectory, extension, parse_segment_name};
-use ringlog_storage::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
 
 use super::survey::{Survey, own_partitions};
 use crate::shard::kernel::core::Core;

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use ringlog_base::types::Release;
+use ringlog_formats::log_state::{FirstQuorum, MetaProperties};
 use ringlog_machines::metadata::SecurityRecord;
 use ringlog_runtime::io::{Boxed, Disk, Reactor};
 use ringlog_settings::config::BrokerConfig;
-use ringlog_storage::log_state::{FirstQuorum, MetaProperties};
 
 use super::bootstrap;
 use super::directory_format::{META_PROPERTIES, Origin, origin, read_meta_properties};

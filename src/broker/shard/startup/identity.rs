@@ -12,8 +12,8 @@
 use std::collections::BTreeSet;
 
 use ringlog_base::types::{PartitionIndex, TopicId, TopicIdPartition};
+use ringlog_formats::log_state::{decode_partition_metadata, encode_partition_metadata};
 use ringlog_machines::metadata::MetadataImage;
-use ringlog_storage::log_state::{decode_partition_metadata, encode_partition_metadata};
 
 /// Bits by which a damaged text may differ from the one that was written. Those of two topics
 /// differ in dozens, since ids are random.

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ringlog_base::types::{DirectoryId, Release, TopicId};
+use ringlog_formats::log_state::{FirstQuorum, MetaProperties};
 use ringlog_runtime::io::{Caveat, Disk, DiskFacts, FileLock, Reactor, WriteCache};
 use ringlog_settings::config::BrokerConfig;
 use ringlog_storage::log::{LogDirectory, is_foreign_entry};
-use ringlog_storage::log_state::{FirstQuorum, MetaProperties};
 
 use super::directory_format::{self, META_PROPERTIES, Origin, read_meta_properties};
 pub(in crate::shard) use super::membership::raise_to_cluster_format;

@@ -12,6 +12,8 @@ use std::rc::Rc;
 use ringlog_base::types::{
     DirectoryId, LeaderEpoch, PartitionIndex, TopicId, TopicIdPartition, TopicPartition,
 };
+use ringlog_formats::log_state::encode_partition_metadata;
+use ringlog_formats::log_state::journal::ABSENT_FILE;
 use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataImage};
 use ringlog_runtime::io::{DirEntry, IoClass, OpenOptions, WRITE_UNIT};
 use ringlog_storage::log::{CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
@@ -19,8 +21,6 @@ use ringlog_storage::log::{
     FLUSH_FAILED_PREFIX, Landmark, LogDirectory, LogError, extension, is_deleted_name,
     is_foreign_entry, is_future_name, move_by_entry, parse_moved_name, parse_segment_name,
 };
-use ringlog_storage::log_state::encode_partition_metadata;
-use ringlog_storage::log_state::journal::ABSENT_FILE;
 
 use super::identity::{Identity, KnownTopics};
 use super::interrupted_moves::MovedSource;

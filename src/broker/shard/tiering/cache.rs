@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset};
+use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_runtime::io::{Notify, SharedPermit, SharedSemaphore};
-use ringlog_storage::log_state::AbortedTransaction;
 use ringlog_storage::remote::{SegmentId, SegmentIndex};
 
 /// Indexes get one part in this many of the memory.

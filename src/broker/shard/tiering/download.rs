@@ -7,9 +7,9 @@ use bytes::{Bytes, BytesMut};
 use ringlog_base::batch::{BatchHeader, HEAD_SIZE, NO_LEADER_EPOCH, checksum};
 use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{KafkaErrorCode, Offset};
+use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_runtime::io::SharedPermit;
 use ringlog_runtime::io::store::StoreErrorKind;
-use ringlog_storage::log_state::AbortedTransaction;
 use ringlog_storage::remote::{
     Chunk, RemoteError, RemoteSegment, SegmentIndex, read_index, read_producers,
 };

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringlog_base::types::{KafkaErrorCode, Offset, Timestamp};
+use ringlog_formats::log_state::{LeaderEpochCache, ProducerState};
 use ringlog_runtime::io::Boxed;
 use ringlog_settings::config::TopicSettings;
 use ringlog_storage::log::{ReadRequest, TimestampOffset};
-use ringlog_storage::log_state::{LeaderEpochCache, ProducerState};
 use ringlog_storage::remote::Limits;
 
 use super::session::Session;

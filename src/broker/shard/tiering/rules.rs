@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck};
 use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
-use ringlog_storage::log_state::LogState;
+use ringlog_formats::log_state::LogState;
 use ringlog_storage::remote::{Limits, Manifest, RemoteSegment, Term};
 
 /// Returns whether local segments may expire without an upload, because no remote one remains.

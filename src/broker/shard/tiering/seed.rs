@@ -3,7 +3,7 @@
 
 use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::Offset;
-use ringlog_storage::log_state::ProducerState;
+use ringlog_formats::log_state::ProducerState;
 use ringlog_storage::remote::{PartitionKeys, RemoteError, Store, read_newest, read_producers};
 
 use super::state::{Activity, Tier, Tiering};

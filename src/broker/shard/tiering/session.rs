@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{LeaderEpoch, Monotonic, Offset};
+use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_machines::metadata::ConfigResource;
 use ringlog_runtime::io::store::Lane;
 use ringlog_runtime::io::{Notify, Semaphore};
 use ringlog_settings::config::{DISABLE_COUNT, RESTORED_FROM};
 use ringlog_storage::log::LogError;
-use ringlog_storage::log_state::AbortedTransaction;
 use ringlog_storage::remote::catalog::Descriptor;
 use ringlog_storage::remote::{
     Claim, Listing, Manifest, PartitionKeys, RemoteError, Store, Term, TopicDescription,

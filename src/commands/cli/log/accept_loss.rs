@@ -5,9 +5,9 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use ringlog_formats::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
 use ringlog_storage::inspect::{Files, JournalContents};
 use ringlog_storage::log::PARTITION_METADATA;
-use ringlog_storage::log_state::journal::{ABSENT_FILE, UNREPLAYED_FILE};
 
 use super::args::AcceptLossArgs;
 use super::disk_files::DiskFiles;

@@ -10,15 +10,15 @@ use ringlog_base::batch::{
     RecordIter, ScanEnd, TimestampType,
 };
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::journal::UNREPLAYED_FILE;
+use ringlog_formats::log_state::journal_link::FrameSet;
+use ringlog_formats::log_state::{RecoveryCheckpoint, SegmentManifest};
 use ringlog_machines::metadata::{AnyRecord, CLUSTER_METADATA_TOPIC, may_hold_scram_keys};
 use ringlog_storage::inspect::{
     BatchWalk, FileKind, Files, JournalContents, StoredBatch, manifest_base_offset,
     read_small_file, written_at_most,
 };
 use ringlog_storage::log::{extension, parse_segment_name};
-use ringlog_storage::log_state::journal::UNREPLAYED_FILE;
-use ringlog_storage::log_state::journal_link::FrameSet;
-use ringlog_storage::log_state::{RecoveryCheckpoint, SegmentManifest};
 use serde_json::Value;
 
 use super::args::DumpArgs;

@@ -1,13 +1,13 @@
 //! What is in the files beside the segments, a line for each entry.
 
 use ringlog_base::types::{Offset, TopicPartition};
-use ringlog_storage::inspect::FileKind;
-use ringlog_storage::log::end_of_nonzero;
-use ringlog_storage::log_state::{
+use ringlog_formats::log_state::{
     AbortedTransaction, EpochEntry, FormatError, LeaderEpochCache, MetaProperties,
     OffsetIndexEntry, ProducerEntry, ProducerState, RecoveryCheckpoint, SegmentManifest,
     TimeIndexEntry, decode_offsets, decode_partition_metadata,
 };
+use ringlog_storage::inspect::FileKind;
+use ringlog_storage::log::end_of_nonzero;
 
 use super::line::Line;
 

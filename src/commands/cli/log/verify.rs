@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use nix::libc;
 use ringlog_base::types::TopicPartition;
+use ringlog_formats::log_state::decode_offsets;
 use ringlog_storage::inspect::{
     FileKind, Files, Finding, PartitionOptions, Report, Severity, Summary, read_small_file,
     verify_log_directory, verify_partition,
 };
-use ringlog_storage::log_state::decode_offsets;
 
 use super::args::VerifyArgs;
 use super::disk_files::DiskFiles;

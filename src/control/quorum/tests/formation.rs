@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::types::DirectoryId;
+use ringlog_formats::log_state::FirstQuorum;
 use ringlog_settings::config::InitialVoters;
-use ringlog_storage::log_state::FirstQuorum;
 
 use super::cluster::{Cluster, PORT, SECOND, encode};
 use crate::quorum::error::NodeError;

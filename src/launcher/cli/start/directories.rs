@@ -8,8 +8,8 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use nix::libc;
 use ringlog_base::types::Release;
+use ringlog_formats::log_state::{data_format_version, writing_release};
 use ringlog_settings::config::{BrokerConfig, StoreLocation};
-use ringlog_storage::log_state::{data_format_version, writing_release};
 
 use super::read_file;
 

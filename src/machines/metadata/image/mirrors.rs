@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use ringlog_base::types::{LeaderEpoch, MirrorPhase, SourceCommit, TopicId, TopicIdPartition};
+use ringlog_formats::log_state::ProducerReset;
 use ringlog_settings::security::acl::Acl;
-use ringlog_storage::log_state::ProducerReset;
 
 use super::{ApplyError, MetadataImage, TopicImage};
 use crate::metadata::{

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ringlog_base::types::{DirectoryId, NodeId, Offset, TopicIdPartition};
+use ringlog_formats::log_state::MetaProperties;
 use ringlog_machines::metadata::SHARE_GROUP_STATE_TOPIC;
-use ringlog_storage::log_state::MetaProperties;
 
 use super::checker::{PartitionHistory, Verdict};
 use super::clients::{describe_voters, elect_unclean};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ringlog_storage::log_state::journal::{Ring, UNREPLAYED_FILE, parse_ring_name};
+use ringlog_formats::log_state::journal::{Ring, UNREPLAYED_FILE, parse_ring_name};
 
 use super::broker::World;
 use super::client::Partition;

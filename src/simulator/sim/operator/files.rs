@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use ringlog_formats::log_state::journal::{JournalHeader, parse_ring_name};
 use ringlog_storage::log::RESERVE_FILE;
-use ringlog_storage::log_state::journal::{JournalHeader, parse_ring_name};
 
 use super::broker::{MACHINE, World};
 use super::run::Verdict;

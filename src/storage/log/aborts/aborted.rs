@@ -10,13 +10,13 @@ use std::ops::Range;
 use std::rc::{Rc, Weak};
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{AbortSummary, AbortedTransaction};
 use ringlog_runtime::io::Semaphore;
 
 use super::aborted_files;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::{Log, LogError};
-use crate::log_state::{AbortSummary, AbortedTransaction};
 
 /// A segment rolls at this many aborted transactions, which take 2 MiB of memory.
 pub(in crate::log) const ABORTED_PER_SEGMENT_MAX: usize = 1 << 16;

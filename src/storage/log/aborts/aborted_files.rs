@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{AbortedTransaction, LogState, ProducerState, SNAPSHOT_SIZE_MAX};
 use ringlog_runtime::io::OpenOptions;
 
 use crate::log::recovery::cut::remove_files;
@@ -12,7 +13,6 @@ use crate::log::recovery::replay::SegmentScan;
 use crate::log::segment::{extension, segment_path};
 use crate::log::segment_index::SegmentIndex;
 use crate::log::{LogDirectory, LogError};
-use crate::log_state::{AbortedTransaction, LogState, ProducerState, SNAPSHOT_SIZE_MAX};
 
 /// A segment is smaller than 4 GiB, and an entry is less than a quarter of its transaction's size.
 pub(in crate::log) const FILE_SIZE_MAX: usize = 1 << 30;

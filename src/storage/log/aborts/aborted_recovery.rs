@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{AbortSummary, AbortedTransaction, RecoveryCheckpoint};
 
 use super::aborted::AbortIndex;
 use super::aborted_files;
@@ -12,7 +13,6 @@ use crate::log::log::LogInner;
 use crate::log::recovery::cut::remove_files;
 use crate::log::recovery::open::Opening;
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::log_state::{AbortSummary, AbortedTransaction, RecoveryCheckpoint};
 
 type Segments = BTreeMap<Offset, Rc<Segment>>;
 

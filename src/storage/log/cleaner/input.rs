@@ -6,6 +6,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use ringlog_base::batch::{BatchHeader, Codec, HEADER_SIZE};
 use ringlog_base::metrics::ShardCounter;
+use ringlog_formats::log_state::BatchDigest;
 use ringlog_runtime::io::{File, IoClass};
 
 use super::job::Job;
@@ -13,7 +14,6 @@ use crate::log::LogError;
 use crate::log::read::continuity::Continuity;
 use crate::log::read::reader;
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::log_state::BatchDigest;
 
 /// One read, unless a batch is larger. A flush never waits long behind it.
 const READ_SIZE: usize = 256 << 10;

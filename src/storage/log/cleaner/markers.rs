@@ -9,8 +9,7 @@ use std::collections::BTreeSet;
 
 use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::{ProducerEpoch, ProducerId};
-
-use crate::log_state::ProducerState;
+use ringlog_formats::log_state::ProducerState;
 
 pub(super) struct Markers {
     /// The producers whose next marker is needed.

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck, empty_batch};
 use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{Offset, Timestamp};
+use ringlog_formats::log_state::{AbortedTransaction, BatchDigest, SegmentManifest};
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
 
 use super::filter::{Retained, earliest};
@@ -17,7 +18,6 @@ use crate::log::LogError;
 use crate::log::aborts::aborted::{ABORTED_PER_SEGMENT_MAX, Entries};
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::{NO_TIMESTAMP, SegmentIndex};
-use crate::log_state::{AbortedTransaction, BatchDigest, SegmentManifest};
 
 /// One write. A flush never waits long behind it.
 const WRITE_SIZE: usize = 256 << 10;

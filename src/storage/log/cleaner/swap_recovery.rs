@@ -8,6 +8,7 @@ use std::rc::Rc;
 
 use ringlog_base::batch::{BatchIter, CrcCheck, ScanEnd};
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{BatchDigest, FormatError, SegmentManifest};
 use ringlog_runtime::io::{DirEntry, IoClass, OpenOptions};
 
 use super::swap::{self, CLEANED, SWAP_MANIFEST};
@@ -15,7 +16,6 @@ use crate::log::recovery::cut::remove_files;
 use crate::log::recovery::open::SMALL_FILE_SIZE_MAX;
 use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
 use crate::log::{LogDirectory, LogError};
-use crate::log_state::{BatchDigest, FormatError, SegmentManifest};
 
 const READ_SIZE: usize = 1 << 20;
 

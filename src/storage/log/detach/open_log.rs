@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use ringlog_base::types::{Offset, TopicId, TopicPartition};
+use ringlog_formats::log_state::{LogState, ProducerReset};
 use ringlog_runtime::io::{DetachedFile, File, Semaphore};
 
 use super::segments::DetachedSegment;
@@ -22,7 +23,6 @@ use crate::log::write::committer::FlushPhase;
 use crate::log::write::tail::Tail;
 use crate::log::write::zero_ahead::Rate;
 use crate::log::{Log, LogConfig, LogDirectory, OnProgress, OpenLog};
-use crate::log_state::{LogState, ProducerReset};
 
 copied_cells! {
     ReplicationCells of ReplicationState {

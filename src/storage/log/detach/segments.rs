@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ringlog_base::types::{Offset, Timestamp};
+use ringlog_formats::log_state::SegmentManifest;
 use ringlog_runtime::io::{CachedFile, DetachedCachedFile, Notify};
 
 use super::copied_cells;
@@ -13,7 +14,6 @@ use crate::log::segment::{Covered, Segment};
 use crate::log::segment_state::SegmentState;
 use crate::log::write::allocate_ahead::Allocation;
 use crate::log::{LogDirectory, zero_copy};
-use crate::log_state::SegmentManifest;
 
 copied_cells! {
     SegmentCells of Segment {

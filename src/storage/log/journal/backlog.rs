@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use ringlog_base::types::TopicIdPartition;
+use ringlog_formats::log_state::journal_link::{FrameSet, JournalId, RetiredJournal};
 use ringlog_settings::config::BrokerConfig;
 
 use super::Route;
-use crate::log_state::journal_link::{FrameSet, JournalId, RetiredJournal};
 
 /// A rule of the journal that a simulation breaks, so that its checks can be seen to fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringlog_base::metrics::Distribution;
 use ringlog_base::types::Monotonic;
+use ringlog_formats::log_state::journal::{FRAME_HEADER_SIZE, Ring, frame_header, frame_size};
 use ringlog_runtime::io::{IoClass, Notify, Urgency, WriteBuffer};
 
 use super::backlog::BrokenJournal;
@@ -25,7 +26,6 @@ use crate::log::space::space_wait::is_out_of_space;
 use crate::log::write::tail::CachedBatch;
 use crate::log::write::writer::WRITE_SIZE_MAX;
 use crate::log::{LogDirectory, LogError};
-use crate::log_state::journal::{FRAME_HEADER_SIZE, Ring, frame_header, frame_size};
 
 /// A group takes at most this fraction of the ring.
 const GROUP_DIVISOR: u64 = 4;

@@ -6,9 +6,10 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use ringlog_formats::log_state::journal_link::JournalLink;
+
 use super::rings::Journal;
 use crate::log::log::LogInner;
-use crate::log_state::journal_link::JournalLink;
 
 /// The link of an open log.
 #[derive(Default)]

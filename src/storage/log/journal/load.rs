@@ -5,13 +5,13 @@ use std::io::{Error, ErrorKind};
 use std::path::Path;
 
 use bytes::Bytes;
+use ringlog_formats::log_state::journal::{
+    FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, parse_ring_name, split_batches,
+};
+use ringlog_formats::log_state::journal_link::{FrameSet, RETIRED_FILE, RetiredJournal};
 use ringlog_runtime::io::{DirEntry, File, IoClass, WRITE_UNIT};
 
 use crate::log::{LogDirectory, LogError};
-use crate::log_state::journal::{
-    FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, parse_ring_name, split_batches,
-};
-use crate::log_state::journal_link::{FrameSet, RETIRED_FILE, RetiredJournal};
 
 const READ_SIZE: usize = 1 << 20;
 

@@ -9,13 +9,13 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use ringlog_base::types::{Monotonic, TopicIdPartition};
+use ringlog_formats::log_state::journal::{JOURNAL_HEADER_SIZE, JournalHeader};
 use ringlog_runtime::io::{IoClass, Notify};
 
 use super::backlog::BrokenJournal;
 use super::rings::Journal;
 use crate::log::log::{Core, LogInner};
 use crate::log::{LogDirectory, LogError, TailBudget};
-use crate::log_state::journal::{JOURNAL_HEADER_SIZE, JournalHeader};
 
 /// A generation ends when it has this fraction of either ring.
 const GENERATION_DIVISOR: u64 = 8;

@@ -7,6 +7,8 @@ use std::rc::Rc;
 use bytes::Bytes;
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
 use ringlog_base::types::{Offset, TopicIdPartition};
+use ringlog_formats::log_state::journal::{UNREPLAYED_FILE, order_batches};
+use ringlog_formats::log_state::journal_link::JournalLink;
 
 use super::backlog::BrokenJournal;
 use super::claim::Claim;
@@ -16,8 +18,6 @@ use crate::log::recovery::checkpoint;
 use crate::log::recovery::cut::remove_files;
 use crate::log::replica::replication::append_batches;
 use crate::log::{LogDirectory, LogError, RecoveryReport, discontinuity};
-use crate::log_state::journal::{UNREPLAYED_FILE, order_batches};
-use crate::log_state::journal_link::JournalLink;
 
 impl LogDirectory {
     /// Keeps the journal's batches for the log in `path`, which could not be opened.

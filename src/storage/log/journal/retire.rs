@@ -13,19 +13,19 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use ringlog_base::types::{Offset, PartitionIndex, TopicIdPartition};
+use ringlog_formats::log_state::decode_partition_metadata;
+use ringlog_formats::log_state::journal::{
+    JOURNAL_HEADER_SIZE, Ring, UNREPLAYED_FILE, journal_shard, order_batches, parse_ring_name,
+};
+use ringlog_formats::log_state::journal_link::{
+    FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
+};
 use ringlog_runtime::io::{DirEntry, OpenOptions};
 
 use super::backlog::{BrokenJournal, Entry};
 use crate::log::recovery::cut::remove_files;
 use crate::log::recovery::open::PARTITION_METADATA;
 use crate::log::{CHECKPOINT_FILE, LogDirectory, LogError};
-use crate::log_state::decode_partition_metadata;
-use crate::log_state::journal::{
-    JOURNAL_HEADER_SIZE, Ring, UNREPLAYED_FILE, journal_shard, order_batches, parse_ring_name,
-};
-use crate::log_state::journal_link::{
-    FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
-};
 
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;
 

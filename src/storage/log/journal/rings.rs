@@ -7,6 +7,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::types::TopicIdPartition;
+use ringlog_formats::log_state::journal::{
+    FRAME_DIVISOR, JournalHeader, Ring, frame_header, frame_size,
+};
+use ringlog_formats::log_state::journal_link::JournalId;
 use ringlog_runtime::io::{File, IoClass, MappedFile, WRITE_UNIT};
 
 use super::commit::{self, Commits};
@@ -17,8 +21,6 @@ use super::ring_space::RingSpace;
 use crate::log::space::space_wait::is_out_of_space;
 use crate::log::write::tail::CachedBatch;
 use crate::log::{LogDirectory, LogError};
-use crate::log_state::journal::{FRAME_DIVISOR, JournalHeader, Ring, frame_header, frame_size};
-use crate::log_state::journal_link::JournalId;
 
 /// A ring that could not grow for lack of disk space tries again after this time.
 const GROWTH_RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -11,6 +11,7 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 
 use ringlog_base::batch::BatchHeader;
+use ringlog_formats::log_state::LogState;
 
 use super::read_types::ReadRequest;
 use super::reader::{self, Turn};
@@ -20,7 +21,6 @@ use crate::log::log::LogInner;
 use crate::log::recovery::replay::SegmentScan;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::{IndexedTime, SegmentIndex};
-use crate::log_state::LogState;
 
 /// Largest index file that is read: that of `segment.index.bytes` and more.
 const FILE_SIZE_MAX: usize = 256 << 20;

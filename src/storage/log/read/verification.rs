@@ -12,6 +12,7 @@ use std::time::Duration;
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
 use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{Offset, Timestamp};
+use ringlog_formats::log_state::BatchDigest;
 use ringlog_runtime::io::{File, IoClass};
 
 use super::continuity::Continuity;
@@ -22,7 +23,6 @@ use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::{IndexStart, NO_TIMESTAMP};
-use crate::log_state::BatchDigest;
 
 /// One read, but for a batch that is larger: little enough that no flush waits long behind it.
 const READ_SIZE: u64 = 128 << 10;

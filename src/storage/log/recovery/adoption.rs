@@ -11,6 +11,10 @@ use std::path::{Path, PathBuf};
 
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
 use ringlog_base::types::{Offset, TopicId};
+use ringlog_formats::log_state::{
+    AbortSummary, AbortedTransaction, LeaderEpochCache, LogState, ProducerState,
+    RecoveryCheckpoint, decode_partition_metadata,
+};
 use ringlog_runtime::io::{File, IoClass, OpenOptions, Reactor};
 
 use super::checkpoint::{CHECKPOINT_FILE, file_contents};
@@ -20,10 +24,6 @@ use crate::log::LogError;
 use crate::log::segment::{extension, parse_segment_name, segment_path};
 use crate::log::segment_index::{NO_TIMESTAMP, SegmentIndex};
 use crate::log::stop::LEADER_EPOCH_CHECKPOINT;
-use crate::log_state::{
-    AbortSummary, AbortedTransaction, LeaderEpochCache, LogState, ProducerState,
-    RecoveryCheckpoint, decode_partition_metadata,
-};
 
 /// Largest index, snapshot or small file that is read.
 const FILE_SIZE_MAX: usize = 256 << 20;

@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::journal_link::JournalLink;
+use ringlog_formats::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
 use ringlog_runtime::io::{Boxed, File, IoClass, OpenOptions, Semaphore, WRITE_UNIT};
 
 use crate::log::aborts::aborted::{self, Unsaved};
@@ -16,8 +18,6 @@ use crate::log::journal::link::LinkState;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
 use crate::log::{BrokenRule, Landmark, LogConfig, LogDirectory, LogError};
-use crate::log_state::journal_link::JournalLink;
-use crate::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
 pub(in crate::log) use detach::DetachedCheckpoint;
 pub(in crate::log) use schedule::{IN_FLIGHT_MAX, Schedule, run};
 

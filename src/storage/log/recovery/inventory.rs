@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::journal::UNREPLAYED_FILE;
 use ringlog_runtime::io::DirEntry;
 
 use super::cut::remove_files;
 use super::open::Opening;
 use crate::log::segment::{STRAY_SUFFIX, extension, parse_segment_name, segment_path};
 use crate::log::{LogError, cleaner};
-use crate::log_state::journal::UNREPLAYED_FILE;
 
 fn report_stray(path: &Path) {
     logging::warn!(path = %path.display(),

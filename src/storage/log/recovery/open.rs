@@ -10,6 +10,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{
+    LogState, ProducerReset, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
+    encode_partition_metadata,
+};
 use ringlog_runtime::io::{Boxed, File, IoClass};
 
 use super::checkpoint::{self, CHECKPOINT_FILE, CheckpointFile};
@@ -33,10 +37,6 @@ use crate::log::write::{roll, zero_ahead};
 use crate::log::{
     BrokenRule, DamageReport, Landmark, Log, LogDirectory, LogError, OpenLog, RecoveryReport,
     cleaner,
-};
-use crate::log_state::{
-    LogState, ProducerReset, RecoveryCheckpoint, SegmentManifest, decode_partition_metadata,
-    encode_partition_metadata,
 };
 
 /// Largest small file that is read.

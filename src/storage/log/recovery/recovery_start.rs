@@ -3,6 +3,11 @@
 use std::path::Path;
 
 use ringlog_base::types::{LeaderEpoch, Offset};
+use ringlog_formats::log_state::journal_link::JournalLink;
+use ringlog_formats::log_state::{
+    FoundCheckpoints, LogState, OffsetIndexEntry, ProducerState, RecoveryCheckpoint,
+    SNAPSHOT_SIZE_MAX, TimeIndexEntry,
+};
 use ringlog_runtime::io::{File, IoClass};
 
 use super::checkpoint::CHECKPOINT_FILE;
@@ -10,11 +15,6 @@ use super::open::{Opening, SMALL_FILE_SIZE_MAX};
 use crate::log::segment::{extension, segment_path};
 use crate::log::segment_index::SegmentIndex;
 use crate::log::{LogDirectory, LogError};
-use crate::log_state::journal_link::JournalLink;
-use crate::log_state::{
-    FoundCheckpoints, LogState, OffsetIndexEntry, ProducerState, RecoveryCheckpoint,
-    SNAPSHOT_SIZE_MAX, TimeIndexEntry,
-};
 
 /// Both slots of a checkpoint file are read in one go up to this size of the file: nearly always.
 const READ_TOGETHER_MAX: u64 = 1 << 20;

@@ -8,6 +8,7 @@ use ringlog_base::batch::{
     DECOMPRESSED_SIZE_MAX, Decompressor, HEADER_SIZE, LOG_OVERHEAD, RecordIter, ScanEnd,
 };
 use ringlog_base::types::{Offset, Timestamp};
+use ringlog_formats::log_state::{AbortedTransaction, LogState, ProducerBatch, ProducerReset};
 use ringlog_runtime::io::{File, IoClass, Reactor};
 
 use super::mixed::{MixedCheck, Origin, StoredHeader};
@@ -16,7 +17,6 @@ use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::segment_index::SegmentIndex;
-use crate::log_state::{AbortedTransaction, LogState, ProducerBatch, ProducerReset};
 
 /// One read of the scan.
 const SCAN_READ_SIZE: u64 = 1 << 20;

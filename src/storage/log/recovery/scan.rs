@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{AbortedTransaction, LogState};
 
 use super::checkpoint::CHECKPOINT_FILE;
 use super::mixed::MixedCheck;
@@ -10,7 +11,6 @@ use super::open_error::OpenError;
 use super::replay::ScanStop;
 use crate::log::LogError;
 use crate::log::segment_index::SegmentIndex;
-use crate::log_state::{AbortedTransaction, LogState};
 
 /// Where the scan is, and what it may not cut.
 pub(super) struct Scan {

@@ -14,6 +14,7 @@ use std::rc::Rc;
 
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
 use ringlog_base::types::{Offset, ProducerId};
+use ringlog_formats::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
 use ringlog_runtime::io::{File, IoClass, OpenOptions};
 
 use super::truncation::Cut;
@@ -23,7 +24,6 @@ use crate::log::log::LogInner;
 use crate::log::recovery::replay::SegmentScan;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
 use crate::log::segment_index::SegmentIndex;
-use crate::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
 
 /// The first stretch that is replayed. Each further one is four times as long.
 const STRETCH_SIZE_MIN: u64 = 64 << 10;

@@ -11,10 +11,10 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ringlog_base::types::{Offset, TopicId, TopicPartition};
+use ringlog_formats::log_state::encode_offsets;
 
 use crate::log::log::LogInner;
 use crate::log::{Log, LogDirectory, LogError};
-use crate::log_state::encode_offsets;
 
 pub(in crate::log) const REPLICATION_CHECKPOINT: &str = "replication-offset-checkpoint";
 

@@ -15,6 +15,7 @@ use ringlog_base::batch::{
     NO_TIMESTAMP, ScanEnd, empty_batch, gap_batch,
 };
 use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
+use ringlog_formats::log_state::ProducerReset;
 use ringlog_runtime::io::Semaphore;
 
 use crate::log::log::LogInner;
@@ -24,7 +25,6 @@ use crate::log::segment::extension;
 use crate::log::write::roll::{self, RELATIVE_OFFSET_MAX};
 use crate::log::write::transactional;
 use crate::log::{AppendPlan, BorrowedBatch, Log, LogError, replay_with_aborts};
-use crate::log_state::ProducerReset;
 
 /// The most offsets that one call may advance. Each 2^31 of a gap cost a segment.
 const SPAN_MAX: i64 = 1 << 41;

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
 
 use super::truncation::{self, Cut};
 use crate::log::log::LogInner;
@@ -20,7 +21,6 @@ use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
 use crate::log::segment_index::SegmentIndex;
 use crate::log::{LEADER_EPOCH_CHECKPOINT, Log, LogConfig, LogDirectory, LogError};
-use crate::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
 
 impl Log {
     /// Drops all records, producers and epochs. The log then starts and ends at `offset`, durably.

@@ -12,6 +12,7 @@
 use std::rc::Rc;
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::LogState;
 use ringlog_runtime::io::{Boxed, File, IoClass, Permit, WRITE_UNIT};
 
 use super::cut_search::find_cut;
@@ -24,7 +25,6 @@ use crate::log::segment_index::SegmentIndex;
 use crate::log::write::committer::FlushPhase;
 use crate::log::write::{roll, zero_ahead};
 use crate::log::{BrokenRule, LogError, stop, zero_copy};
-use crate::log_state::LogState;
 
 /// The extension of a copy that is not complete yet. Recovery removes files that end in `deleted`.
 const COPY_EXTENSION: &str = "copy.deleted";

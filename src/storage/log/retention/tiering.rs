@@ -3,13 +3,13 @@
 use std::rc::Rc;
 
 use ringlog_base::types::{Offset, Timestamp};
+use ringlog_formats::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 
 use super::log_start;
 use crate::log::read::time_lookup::segment_max_timestamp;
 use crate::log::segment::{extension, segment_path};
 use crate::log::write::roll;
 use crate::log::{Log, LogError};
-use crate::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 
 /// A file in the directory of a partition that has had a manifest in the store.
 const TIERED_FILE: &str = "ringlog-tiered";

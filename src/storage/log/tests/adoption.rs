@@ -1,9 +1,9 @@
 //! Logs that Kafka wrote, with what its compaction leaves: taken over, read, recovered, damaged.
 
 use ringlog_base::batch::HEADER_SIZE;
+use ringlog_formats::log_state::{ProducerState, encode_partition_metadata};
 
 use super::*;
-use crate::log_state::{ProducerState, encode_partition_metadata};
 
 /// Batches of one record, by their offsets: some are missing, before and at the active segment too.
 const SEGMENTS: [(Offset, &[Offset]); 3] = [(0, &[]), (40, &[44, 45, 52]), (60, &[60, 61, 65])];
@@ -175,7 +175,7 @@ fn records_of_time_zero_do_not_hide_the_latest_time() {
 fn the_active_segments_index_is_rebuilt_across_gaps() {
     let sim = with_kafkas(|reactor| async move {
         let checkpoint = examine(&reactor, &kafkas()).await.unwrap();
-        let with_entries = crate::log_state::RecoveryCheckpoint {
+        let with_entries = ringlog_formats::log_state::RecoveryCheckpoint {
             offset_index_entry_count: 9,
             ..checkpoint
         };

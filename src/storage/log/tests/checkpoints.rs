@@ -1,10 +1,10 @@
 //! Checkpoints that say what the segments do not have.
 
+use ringlog_formats::log_state::RecoveryCheckpoint;
 use ringlog_runtime::io::sim::DiskFault;
 use ringlog_runtime::io::{IoClass, OpenOptions};
 
 use super::*;
-use crate::log_state::RecoveryCheckpoint;
 
 fn log_path(name: &str) -> PathBuf {
     Path::new(DIRECTORY).join("t-0").join(name)

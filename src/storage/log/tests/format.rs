@@ -1,9 +1,9 @@
 //! Raising a directory's format version.
 
 use ringlog_base::types::DirectoryId;
+use ringlog_formats::log_state::{MetaProperties, format_version};
 
 use super::*;
-use crate::log_state::{MetaProperties, format_version};
 
 const META_PROPERTIES: &str = "/data/meta.properties";
 

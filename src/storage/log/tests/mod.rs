@@ -32,13 +32,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringlog_base::batch::{BatchBuilder, BatchHeader, BatchOptions, HEAD_SIZE, Producer};
 use ringlog_base::types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
+use ringlog_formats::log_state::ProducerBatch;
 use ringlog_runtime::io::Reactor;
 use ringlog_runtime::io::sim::{MachineId, SimOptions, Simulation};
 
 use super::recovery::checkpoint;
 use super::write::roll;
 use super::*;
-use crate::log_state::ProducerBatch;
 
 const DIRECTORY: &str = "/data";
 

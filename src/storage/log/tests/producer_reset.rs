@@ -1,7 +1,8 @@
 //! A promoted mirror's log forgets the source's producers wherever its state comes from.
 
+use ringlog_formats::log_state::{ProducerReset, SequenceVerdict};
+
 use super::*;
-use crate::log_state::{ProducerReset, SequenceVerdict};
 
 /// Only the first of them also writes after the promotion.
 const REUSED: i64 = 7;
@@ -143,7 +144,8 @@ fn a_replica_that_starts_from_a_stored_snapshot_resets_only_at_the_boundary() {
             replicate(&log, REUSED, 2, 9).await;
             stop::end_rolls(&log.inner).await.unwrap();
             let snapshot = log.producer_snapshot(start).await.unwrap().unwrap();
-            let producers = crate::log_state::ProducerState::decode_snapshot(&snapshot).unwrap();
+            let producers =
+                ringlog_formats::log_state::ProducerState::decode_snapshot(&snapshot).unwrap();
             let new = open_log(&directory, "new", small_segments()).await;
             new.set_producer_reset(log.inner.replication.producer_reset.get());
             new.restart_with(start, producers).await.unwrap();

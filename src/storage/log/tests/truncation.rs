@@ -1,5 +1,6 @@
+use ringlog_formats::log_state::{EpochEntry, ProducerBatch, SequenceVerdict};
+
 use super::*;
-use crate::log_state::{EpochEntry, ProducerBatch, SequenceVerdict};
 
 fn end_of(log: &Log) -> Offset {
     log.state().log_end_offset

@@ -3,12 +3,12 @@
 use std::rc::Rc;
 
 use ringlog_base::batch::{BatchHeader, BatchView, Decompressor, HEAD_SIZE, HEADER_SIZE};
+use ringlog_formats::log_state::AbortedTransaction;
 
 use crate::log::BorrowedBatch;
 use crate::log::aborts::aborted;
 use crate::log::log::LogInner;
 use crate::log::recovery::replay::{replay_data, replay_marker};
-use crate::log_state::AbortedTransaction;
 
 /// The position of the low byte of a batch's attributes in [`BorrowedBatch::body`].
 const ATTRIBUTES_AT: usize = 22 - HEAD_SIZE;

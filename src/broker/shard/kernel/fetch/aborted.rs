@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_storage::log::Log;
-use ringlog_storage::log_state::AbortedTransaction;
 
 use super::query::PartitionRead;
 use crate::shard::kernel::core::Core;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_machines::partition::Isolation;
 use ringlog_storage::log::FileRecords;
-use ringlog_storage::log_state::AbortedTransaction;
 
 use super::watch::Slot;
 use crate::shard::kernel::items::DivergingEpoch;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use ringlog_base::metrics::BackgroundWork;
 use ringlog_base::types::{DirectoryId, TopicIdPartition, TopicPartition};
 use ringlog_control::controller::ReplicaFault;
+use ringlog_formats::log_state::ProducerReset;
 use ringlog_machines::metadata::{MetadataImage, is_internal_topic};
 use ringlog_machines::partition::Event;
 use ringlog_runtime::io::{Notify, Permit, Semaphore, Task};
@@ -16,7 +17,6 @@ use ringlog_storage::log::{
     CHECKPOINT_FILE, DamageReport, Landmark, Log, LogDirectory, LogError, OnProgress, OpenError,
     OpenLog, RecoveryReport,
 };
-use ringlog_storage::log_state::ProducerReset;
 
 use super::image::log_config;
 use super::log_work;

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use ringlog_base::types::{PartitionIndex, TopicId, TopicIdPartition};
+use ringlog_formats::log_state::decode_partition_metadata;
 use ringlog_machines::metadata::CLUSTER_METADATA_TOPIC;
 use ringlog_runtime::io::Disk;
 use ringlog_storage::log::PARTITION_METADATA;
-use ringlog_storage::log_state::decode_partition_metadata;
 
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;
 

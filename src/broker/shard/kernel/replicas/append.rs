@@ -7,9 +7,9 @@ use bytes::Bytes;
 use ringlog_base::batch::{BatchHeader, HEAD_SIZE, ValidatedBatch};
 use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset};
+use ringlog_formats::log_state::TransactionStatus;
 use ringlog_machines::partition::Acks;
 use ringlog_storage::log::{AppendPlan, BorrowedBatch, Log};
-use ringlog_storage::log_state::TransactionStatus;
 
 use super::replica::{ProduceResult, Replica};
 use crate::shard::kernel::core::Core;

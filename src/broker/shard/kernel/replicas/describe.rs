@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use ringlog_base::protocol::RemoteLog;
 use ringlog_base::types::{KafkaErrorCode, Offset, TopicIdPartition, TopicPartition};
-use ringlog_storage::log_state::ProducerEntry;
+use ringlog_formats::log_state::ProducerEntry;
 
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};

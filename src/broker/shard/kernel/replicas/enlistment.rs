@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use ringlog_base::protocol::StrBytes;
 use ringlog_base::types::{KafkaErrorCode, PartitionIndex, ProducerEpoch, ProducerId};
+use ringlog_formats::log_state::TransactionStatus;
 use ringlog_machines::partition::{Admission, TransactionGate, Verdict};
-use ringlog_storage::log_state::TransactionStatus;
 
 use super::replica::Replica;
 use crate::shard::kernel::core::{Core, Shard};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use ringlog_base::batch::TransactionMarker;
 use ringlog_base::types::{KafkaErrorCode, Monotonic, ProducerId, TopicIdPartition};
+use ringlog_formats::log_state::TransactionStatus;
 use ringlog_machines::metadata::GROUP_METADATA_TOPIC;
-use ringlog_storage::log_state::TransactionStatus;
 
 use super::append::{Append, Completion, Origin};
 use super::replica::{ProduceResult, Replica};

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 
 use ringlog_base::batch::Producer;
-use ringlog_storage::log_state::ProducerState;
+use ringlog_formats::log_state::ProducerState;
 
 /// Of one partition. More forget the oldest: most of its batches have come by then.
 const REFUSED_PRODUCERS_MAX: usize = 256;

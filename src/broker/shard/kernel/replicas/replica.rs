@@ -9,6 +9,7 @@ use std::rc::Rc;
 use ringlog_base::batch::{BatchHeader, Producer, TimestampType};
 use ringlog_base::metrics::{ShardCounter, TrafficCounter};
 use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, Offset, TopicIdPartition, prefetch};
+use ringlog_formats::log_state::{LogState, ProducerBatch};
 use ringlog_machines::metadata::PartitionImage;
 pub(crate) use ringlog_machines::partition::ProduceResult;
 use ringlog_machines::partition::{
@@ -17,7 +18,6 @@ use ringlog_machines::partition::{
 use ringlog_runtime::io::Notify;
 use ringlog_settings::config::{AckClass, TopicSettings};
 use ringlog_storage::log::{Log, LogError, LogProgress};
-use ringlog_storage::log_state::{LogState, ProducerBatch};
 
 use super::append::{Append, BatchRef, Completion, Origin};
 use super::enlistment::Gate;

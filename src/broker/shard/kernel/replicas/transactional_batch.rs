@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ringlog_base::types::{KafkaErrorCode, ProducerEpoch, ProducerId};
-use ringlog_storage::log_state::TransactionStatus;
+use ringlog_formats::log_state::TransactionStatus;
 
 use super::append::{Completion, Origin};
 use super::enlistment::{Transaction, TransactionalWrite};

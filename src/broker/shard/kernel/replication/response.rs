@@ -11,9 +11,9 @@ use ringlog_base::protocol::messages::fetch_response::PartitionData;
 use ringlog_base::protocol::replication_stream::PushedOffsets;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset};
 use ringlog_clients::client::replica_session::Position;
+use ringlog_formats::log_state::ProducerState;
 use ringlog_machines::partition::truncation_point;
 use ringlog_storage::log::{LogError, ReplicateError};
-use ringlog_storage::log_state::ProducerState;
 
 use super::fetcher::Followed;
 use crate::shard::kernel::core::Core;

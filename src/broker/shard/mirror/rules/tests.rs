@@ -1,6 +1,6 @@
 use ringlog_base::batch::{BatchIter, CrcCheck};
 use ringlog_base::types::{CopyState, TopicId};
-use ringlog_storage::log_state::ProducerBatch;
+use ringlog_formats::log_state::ProducerBatch;
 
 use super::*;
 

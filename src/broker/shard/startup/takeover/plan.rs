@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use ringlog_base::types::{Offset, TopicPartition};
 use ringlog_control::controller::bootstrap_records;
+use ringlog_formats::log_state::{MetaProperties, RecoveryCheckpoint, decode_offsets};
 use ringlog_machines::metadata::kraft::{KraftError, KraftImage, translate};
 use ringlog_machines::metadata::{AnyRecord, ConfigResource, MetadataImage, MetadataRecord};
 use ringlog_runtime::io::{DirEntry, Disk, IoClass, OpenOptions, Reactor};
 use ringlog_settings::config::{BrokerConfig, TopicConfig, is_tiered};
 use ringlog_storage::log::{KafkasLog, examine, extension, is_foreign_entry, parse_segment_name};
-use ringlog_storage::log_state::{MetaProperties, RecoveryCheckpoint, decode_offsets};
 
 use super::TakeOverError;
 use super::steps::{KAFKAS_META_PROPERTIES, KAFKAS_METADATA_LOG, METADATA_LOG};

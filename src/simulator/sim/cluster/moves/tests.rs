@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use ringlog_base::protocol::messages::BrokerId;
 use ringlog_base::types::NodeId;
+use ringlog_formats::log_state::RecoveryCheckpoint;
 use ringlog_runtime::io::sim::DiskFault;
-use ringlog_storage::log_state::RecoveryCheckpoint;
 
 use crate::sim::cluster::ClusterOptions;
 use crate::sim::cluster::clients::{Link, move_to_directory, reassign};

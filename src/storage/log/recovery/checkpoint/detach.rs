@@ -3,12 +3,12 @@
 use std::cell::{Cell, RefCell};
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::journal_link::JournalLink;
 use ringlog_runtime::io::{DetachedFile, Disk, File, Semaphore};
 
 use super::{CheckpointFile, IndexSynced};
 use crate::log::detach::copied_cells;
 use crate::log::journal::link::LinkState;
-use crate::log_state::journal_link::JournalLink;
 
 copied_cells! {
     CheckpointCells of CheckpointFile {

@@ -1,7 +1,8 @@
 //! A follower's log: replicated appends, with the gaps that a compacted leader has.
 
+use ringlog_formats::log_state::{EpochEntry, SequenceVerdict};
+
 use super::fixture::*;
-use crate::log_state::{EpochEntry, SequenceVerdict};
 
 /// Returns a batch with `count` records at `offset`, as a leader stores it.
 pub(super) fn placed(offset: Offset, epoch: LeaderEpoch, count: u32) -> Vec<u8> {

@@ -2,9 +2,10 @@
 
 use std::cell::Cell;
 
+use ringlog_formats::log_state::{LogState, ProducerState};
+
 use super::fixture::*;
 use super::replicas::{placed, replicate, small};
-use crate::log_state::{LogState, ProducerState};
 
 fn history(offsets: std::ops::Range<Offset>, epoch: LeaderEpoch) -> Vec<u8> {
     offsets

@@ -1,11 +1,11 @@
 //! Transactions in a log: the index of aborted ones, markers under compaction, and imports.
 
+use ringlog_formats::log_state::{AbortedTransaction, RecoveryCheckpoint};
 use ringlog_settings::config::CleanerConfig;
 
 use super::committed::*;
 use super::fixture::*;
 use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
-use crate::log_state::{AbortedTransaction, RecoveryCheckpoint};
 
 /// Writes three segments. Producer 1 aborts across the first roll, and producer 3 stays open.
 async fn write_sample(log: &Log) {

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use ringlog_base::metrics::ShardCounter;
+use ringlog_formats::log_state::FoundCheckpoints;
+use ringlog_formats::log_state::journal_link::JournalLink;
 use ringlog_runtime::io::FileSystem;
 use ringlog_runtime::io::sim::DiskFault;
 
 use super::super::*;
 use super::fixture::{OPTIONS, acknowledged, config, load, start, timestamps};
-use crate::log_state::FoundCheckpoints;
-use crate::log_state::journal_link::JournalLink;
 
 /// Runs a process until its future ends, and kills it with whatever it has in flight.
 fn run_and_kill<F: Future<Output = ()> + 'static>(sim: &Simulation, body: impl Fn(Reactor) -> F) {
@@ -127,7 +127,7 @@ fn a_log_that_cannot_open_keeps_its_batches_for_later() {
         let properties = Path::new(DIRECTORY).join("meta.properties");
         let properties = disk.read_file(&properties, 4096).await.unwrap();
         assert!(
-            crate::log_state::has_journal(&String::from_utf8_lossy(&properties)),
+            ringlog_formats::log_state::has_journal(&String::from_utf8_lossy(&properties)),
             "an older release would ignore the saved batches"
         );
         disk.write_file(&path, text).await.unwrap();

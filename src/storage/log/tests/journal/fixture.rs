@@ -2,9 +2,9 @@
 
 use ringlog_base::batch::{BatchIter, CrcCheck};
 use ringlog_base::types::DirectoryId;
+use ringlog_formats::log_state::MetaProperties;
 
 use super::super::*;
-use crate::log_state::MetaProperties;
 
 pub(super) const OPTIONS: JournalOptions = JournalOptions {
     ring_size: 1 << 20,

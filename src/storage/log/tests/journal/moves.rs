@@ -2,10 +2,11 @@
 
 use std::cell::{Cell, RefCell};
 
+use ringlog_formats::log_state::journal_link::JournalLink;
+
 use super::super::*;
 use super::behaviour::disk_operations;
 use super::fixture::{OPTIONS, acknowledged, config, load, timestamps};
-use crate::log_state::journal_link::JournalLink;
 
 const LOG_COUNT: usize = 12;
 

@@ -37,7 +37,7 @@ mod state;
 mod transaction_status;
 mod transactions;
 
-pub(crate) use abort_summary::AbortSummary;
+pub use abort_summary::AbortSummary;
 pub use checkpoint_text::{
     MetaProperties, decode_offsets, decode_partition_metadata, encode_offsets,
     encode_partition_metadata,
@@ -45,14 +45,14 @@ pub use checkpoint_text::{
 pub use error::FormatError;
 pub use first_quorum::FirstQuorum;
 pub use format_version::CLUSTER_METADATA_TOPIC;
-pub(crate) use format_version::SINGLE_NODE_FORMAT_VERSION;
+pub use format_version::SINGLE_NODE_FORMAT_VERSION;
 pub use format_version::{
     CLUSTER_FORMAT_VERSION, data_format_version, first_release, has_journal, writing_release,
 };
 pub use format_version::{FORMAT_VERSION, format_version};
 pub use index_entry::{AbortedTransaction, OffsetIndexEntry, TimeIndexEntry};
 pub use leader_epoch_cache::{EpochEntry, LeaderEpochCache};
-pub(crate) use manifest::BatchDigest;
+pub use manifest::BatchDigest;
 pub use manifest::SegmentManifest;
 pub use producer_entry::{BatchMetadata, ProducerEntry};
 pub use producer_reset::ProducerReset;

@@ -19,7 +19,7 @@ pub(super) const DATA_FORMAT_KEY: &str = "ringlog.format.data";
 pub const CLUSTER_FORMAT_VERSION: u32 = 3;
 
 /// The highest version of a single node's directory.
-pub(crate) const SINGLE_NODE_FORMAT_VERSION: u32 = 2;
+pub const SINGLE_NODE_FORMAT_VERSION: u32 = 2;
 
 /// The version of a new directory. It is raised when a feature first needs a higher one.
 pub(super) const INITIAL_FORMAT_VERSION: u32 = 1;

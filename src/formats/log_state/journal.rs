@@ -22,7 +22,7 @@ pub const UNREPLAYED_FILE: &str = "ringlog-unreplayed";
 pub const ABSENT_FILE: &str = "ringlog-absent";
 
 /// The direct ring's file starts with two copies of the header, one in each unit.
-pub(crate) const JOURNAL_HEADER_SIZE: usize = 2 * UNIT;
+pub const JOURNAL_HEADER_SIZE: usize = 2 * UNIT;
 
 const UNIT: usize = 4096;
 const MAGIC: &[u8; 8] = b"RINGLOGJ";
@@ -31,9 +31,9 @@ const HEADER_FIELDS_SIZE: usize = 44;
 const RING_SIZE_MAX: u64 = 1 << 30;
 
 /// A frame takes at most this fraction of a ring.
-pub(crate) const FRAME_DIVISOR: u64 = 16;
+pub const FRAME_DIVISOR: u64 = 16;
 
-pub(crate) const FRAME_HEADER_SIZE: usize = 36;
+pub const FRAME_HEADER_SIZE: usize = 36;
 const FRAME_ALIGNMENT: usize = 4;
 
 /// A scan ends after this many bytes without a valid frame, plus the size of the largest frame.
@@ -70,7 +70,7 @@ impl Ring {
 }
 
 /// Returns the shard whose journal has its header in the file called `name`.
-pub(crate) fn journal_shard(name: &str) -> Option<u16> {
+pub fn journal_shard(name: &str) -> Option<u16> {
     let (shard, ring) = parse_ring_name(name)?;
     (ring == Ring::Direct).then_some(shard)
 }
@@ -153,13 +153,13 @@ fn array_at<const N: usize>(bytes: &[u8], position: usize) -> [u8; N] {
 }
 
 /// Returns the bytes that a batch of `batch_size` bytes takes in a ring.
-pub(crate) fn frame_size(batch_size: usize) -> usize {
+pub fn frame_size(batch_size: usize) -> usize {
     (FRAME_HEADER_SIZE + batch_size).next_multiple_of(FRAME_ALIGNMENT)
 }
 
 /// Encodes what precedes a batch, given in two parts, at `position` of a ring. The checksum ends
 /// with the batch's own, which covers the rest.
-pub(crate) fn frame_header(
+pub fn frame_header(
     salt: u64,
     position: u64,
     partition: TopicIdPartition,
@@ -274,7 +274,7 @@ impl FrameScan {
 
 /// Sorts batches of one partition by offset, and drops duplicates, those that end before `from`
 /// and those that fail their checksum.
-pub(crate) fn order_batches(batches: Vec<Bytes>, from: Offset) -> Vec<(BatchHeader, Bytes)> {
+pub fn order_batches(batches: Vec<Bytes>, from: Offset) -> Vec<(BatchHeader, Bytes)> {
     let valid = batches.into_iter().filter_map(|bytes| {
         let batch = BatchView::parse(&bytes).ok()?;
         let is_wanted = batch.size_in_bytes() == bytes.len() && batch.last_offset() >= from;
@@ -288,10 +288,7 @@ pub(crate) fn order_batches(batches: Vec<Bytes>, from: Offset) -> Vec<(BatchHead
 }
 
 /// Returns the batches that continue a log which ends at `end`, in order.
-pub(crate) fn continuing_batches(
-    batches: Vec<Bytes>,
-    mut end: Offset,
-) -> Vec<(BatchHeader, Bytes)> {
+pub fn continuing_batches(batches: Vec<Bytes>, mut end: Offset) -> Vec<(BatchHeader, Bytes)> {
     let mut ordered = order_batches(batches, end);
     ordered.retain(|(header, _)| {
         let is_next = header.base_offset == end;
@@ -302,7 +299,7 @@ pub(crate) fn continuing_batches(
 }
 
 /// Splits the contents of an [`UNREPLAYED_FILE`] into its batches.
-pub(crate) fn split_batches(mut rest: Bytes) -> Vec<Bytes> {
+pub fn split_batches(mut rest: Bytes) -> Vec<Bytes> {
     let mut batches = Vec::new();
     while let Ok(size) = BatchView::parse(&rest).map(|batch| batch.size_in_bytes()) {
         batches.push(rest.split_to(size));

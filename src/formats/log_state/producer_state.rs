@@ -235,7 +235,8 @@ impl ProducerState {
     }
 
     /// Returns whether a transactional batch or a marker may be at or after `offset`.
-    pub(crate) fn may_have_transactions_from(&self, offset: Offset) -> bool {
+    #[doc(hidden)]
+    pub fn may_have_transactions_from(&self, offset: Offset) -> bool {
         match self.transactions.end_offset {
             0 => self.entries.iter().any(ProducerEntry::is_transactional),
             end => offset < end,
@@ -266,7 +267,8 @@ impl ProducerState {
     }
 
     /// Adds the older batches that `other`, the state at another offset, has of these producers.
-    pub(crate) fn extend_history(&mut self, other: &ProducerState) {
+    #[doc(hidden)]
+    pub fn extend_history(&mut self, other: &ProducerState) {
         self.entries.retain(|entry| {
             if let Some(other) = other.get(entry.producer_id) {
                 entry.extend_history(other);
@@ -277,7 +279,8 @@ impl ProducerState {
     }
 
     /// Returns whether a producer's last five batches are known, or all of its epoch.
-    pub(crate) fn has_recent_batches(&self, id: ProducerId) -> bool {
+    #[doc(hidden)]
+    pub fn has_recent_batches(&self, id: ProducerId) -> bool {
         let entry = self.entries.get(id);
         entry.is_some_and(|it| it.batches().len() == BATCHES_RETAINED || it.has_first_batch())
     }
@@ -388,7 +391,8 @@ impl ProducerState {
 
     /// Like [`ProducerState::encode_snapshot`], with an entry for each of a producer's last
     /// batches. A reader that expects one entry for each producer keeps the last.
-    pub(crate) fn encode_snapshot_with_history(&self) -> Vec<u8> {
+    #[doc(hidden)]
+    pub fn encode_snapshot_with_history(&self) -> Vec<u8> {
         self.encode_batches(BATCHES_RETAINED)
     }
 

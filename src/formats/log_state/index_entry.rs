@@ -105,12 +105,14 @@ impl AbortedTransaction {
     }
 
     /// Returns the contents of a file with these entries.
-    pub(crate) fn encode_all(entries: &[AbortedTransaction]) -> Vec<u8> {
+    #[doc(hidden)]
+    pub fn encode_all(entries: &[AbortedTransaction]) -> Vec<u8> {
         entries.iter().flat_map(Self::encode).collect()
     }
 
     /// Reads a whole file.
-    pub(crate) fn decode_all(file: &[u8]) -> Result<Vec<AbortedTransaction>, FormatError> {
+    #[doc(hidden)]
+    pub fn decode_all(file: &[u8]) -> Result<Vec<AbortedTransaction>, FormatError> {
         let (entries, []) = file.as_chunks::<{ Self::SIZE }>() else {
             return Err(FormatError::Truncated("an aborted transaction"));
         };

@@ -8,7 +8,7 @@ use bytes::{Buf, BufMut};
 use ringlog_base::types::{TopicId, TopicIdPartition};
 
 /// In a log directory: the journals that were removed from it.
-pub(crate) const RETIRED_FILE: &str = "ringlog-retired";
+pub const RETIRED_FILE: &str = "ringlog-retired";
 
 /// The file keeps this many bytes about the journals of earlier processes.
 const RETIRED_HISTORY_SIZE_MAX: usize = 256 << 10;
@@ -21,7 +21,7 @@ pub struct JournalId(pub u64);
 
 impl JournalId {
     /// Stands for every journal of release 0.3.0, to which no log has a link.
-    pub(crate) const UNLINKED: JournalId = JournalId(0);
+    pub const UNLINKED: JournalId = JournalId(0);
 }
 
 impl fmt::Display for JournalId {
@@ -45,7 +45,7 @@ pub enum JournalLink {
 }
 
 impl JournalLink {
-    pub(crate) fn needed(self) -> Option<JournalId> {
+    pub fn needed(self) -> Option<JournalId> {
         match self {
             JournalLink::Needs(id) => Some(id),
             _ => None,
@@ -108,10 +108,7 @@ pub struct RetiredJournal {
 
 impl RetiredJournal {
     /// Returns whether `retired` shows that the journal had no batches of the partition.
-    pub(crate) fn rule_out<'a>(
-        retired: impl Iterator<Item = &'a RetiredJournal>,
-        set: FrameSet,
-    ) -> bool {
+    pub fn rule_out<'a>(retired: impl Iterator<Item = &'a RetiredJournal>, set: FrameSet) -> bool {
         let mut records = retired.filter(|it| it.id == set.journal).peekable();
         records.peek().is_some() && records.all(|it| !it.partitions.contains(&set.partition))
     }
@@ -135,7 +132,7 @@ impl RetiredJournal {
         latest
     }
 
-    pub(crate) fn encode_all(journals: &[RetiredJournal]) -> Vec<u8> {
+    pub fn encode_all(journals: &[RetiredJournal]) -> Vec<u8> {
         let mut body = Vec::new();
         for journal in journals {
             body.put_u64(journal.id.0);
@@ -149,7 +146,7 @@ impl RetiredJournal {
     }
 
     /// Returns `None` if the file is corrupt.
-    pub(crate) fn decode_all(mut rest: &[u8]) -> Option<Vec<RetiredJournal>> {
+    pub fn decode_all(mut rest: &[u8]) -> Option<Vec<RetiredJournal>> {
         if rest.try_get_u32().ok()? != crc32c::crc32c(rest) {
             return None;
         }

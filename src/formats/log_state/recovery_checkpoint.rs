@@ -61,7 +61,8 @@ impl RecoveryCheckpoint {
     }
 
     /// Encodes a slot with the log's link as its last field, which older releases ignore.
-    pub(crate) fn encode_linked(&self, link: JournalLink) -> Vec<u8> {
+    #[doc(hidden)]
+    pub fn encode_linked(&self, link: JournalLink) -> Vec<u8> {
         let mut payload = Vec::new();
         for value in [
             self.number as i64,
@@ -189,7 +190,8 @@ impl FoundCheckpoints {
     }
 
     /// Reads a whole file, and also returns the link of its newest checkpoint.
-    pub(crate) fn with_link(file: &[u8]) -> (FoundCheckpoints, JournalLink) {
+    #[doc(hidden)]
+    pub fn with_link(file: &[u8]) -> (FoundCheckpoints, JournalLink) {
         let (first, second) = file.split_at(file.len() / 2);
         let (mut found, mut link) = (FoundCheckpoints::default(), JournalLink::default());
         found.add_linked(0, first, &mut link);
@@ -203,7 +205,8 @@ impl FoundCheckpoints {
     }
 
     /// Like [`FoundCheckpoints::add`], and sets `newest_link` if the slot is the newest so far.
-    pub(crate) fn add_linked(&mut self, slot: usize, bytes: &[u8], newest_link: &mut JournalLink) {
+    #[doc(hidden)]
+    pub fn add_linked(&mut self, slot: usize, bytes: &[u8], newest_link: &mut JournalLink) {
         let error = match RecoveryCheckpoint::decode_linked(bytes) {
             Ok((checkpoint, link)) => {
                 let before = self.newest.as_ref();

@@ -172,7 +172,8 @@ impl MetaProperties {
     }
 
     /// Works like [`MetaProperties::encode`] for any format version.
-    pub(crate) fn encode_with_format(&self, format: u32) -> String {
+    #[doc(hidden)]
+    pub fn encode_with_format(&self, format: u32) -> String {
         self.encode_with(format, "")
     }
 

@@ -88,7 +88,7 @@ impl Transactions {
     }
 
     /// Takes the ended transactions of `later`, the same log's state before it was cut at `end`.
-    pub(crate) fn rewind_from(&mut self, later: &Transactions, end: Offset) {
+    pub fn rewind_from(&mut self, later: &Transactions, end: Offset) {
         let begun = later.ended.iter().filter(|it| it.first_offset < end);
         // An entry whose marker is cut may stand for others whose markers are not.
         let cut = begun.map(|it| Ended {
@@ -100,7 +100,7 @@ impl Transactions {
     }
 
     /// Starts the age of the open transactions that have none yet, which are the newest ones.
-    pub(crate) fn start_ages(&mut self, now: Monotonic) {
+    pub fn start_ages(&mut self, now: Monotonic) {
         for since in self.open.values_mut().rev().take_while(|it| it.is_none()) {
             *since = Some(now);
         }
@@ -112,7 +112,7 @@ impl Transactions {
     }
 
     /// Starts the age of every open transaction that has none, after recovery or a truncation.
-    pub(crate) fn start_all_ages(&mut self, now: Monotonic) {
+    pub fn start_all_ages(&mut self, now: Monotonic) {
         for since in self.open.values_mut() {
             since.get_or_insert(now);
         }
