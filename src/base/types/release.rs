@@ -14,18 +14,20 @@ pub enum Release {
     V0_4,
     V0_5,
     V0_6,
+    V0_7,
 }
 
 impl Release {
-    pub const CURRENT: Release = Release::V0_6;
+    pub const CURRENT: Release = Release::V0_7;
 
     /// Oldest first.
-    pub const ALL: [Release; 5] = [
+    pub const ALL: [Release; 6] = [
         Release::V0_2,
         Release::V0_3,
         Release::V0_4,
         Release::V0_5,
         Release::V0_6,
+        Release::V0_7,
     ];
 
     pub const fn name(self) -> &'static str {
@@ -35,6 +37,7 @@ impl Release {
             Release::V0_4 => "0.4.0",
             Release::V0_5 => "0.5.0",
             Release::V0_6 => "0.6.0",
+            Release::V0_7 => "0.7.0",
         }
     }
 
@@ -46,7 +49,7 @@ impl Release {
     pub const fn metadata_level(self) -> i16 {
         match self {
             Release::V0_2 => 27,
-            Release::V0_3 | Release::V0_4 | Release::V0_5 | Release::V0_6 => 33,
+            Release::V0_3 | Release::V0_4 | Release::V0_5 | Release::V0_6 | Release::V0_7 => 33,
         }
     }
 
@@ -57,6 +60,7 @@ impl Release {
             Release::V0_4 => 1,
             Release::V0_5 => 2,
             Release::V0_6 => 3,
+            Release::V0_7 => 4,
         }
     }
 

@@ -130,6 +130,7 @@ mod tests {
             ("0.3.0", "27", Release::V0_2),
             ("0.4.0", "", Release::V0_4),
             ("0.5.0", "", Release::V0_5),
+            ("0.6.0", "", Release::V0_6),
             (RELEASE, "33", Release::V0_3),
             (RELEASE, "", Release::CURRENT),
             ("0.10.1", "", Release::CURRENT),

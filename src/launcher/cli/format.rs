@@ -65,9 +65,9 @@ pub struct FormatArgs {
     /// read it; pass the same on every controller [default: 4.4]
     #[arg(short, long, value_name = "VERSION", value_parser = FeatureLevel::parse_release)]
     release_version: Option<FeatureLevel>,
-    /// Set metadata.version like --release-version, set ringlog.version (with 2, Ringlog 0.5.0 can
-    /// read the metadata; with 1, also 0.4.0; with 0, also 0.3.0), or check the level of another
-    /// feature (repeatable)
+    /// Set metadata.version like --release-version, set ringlog.version (with 3, Ringlog 0.6.0 can
+    /// read the metadata; each lower level, down to 0, adds the release before), or check the level
+    /// of another feature (repeatable)
     #[arg(short, long, value_name = "FEATURE=LEVEL", value_parser = FeatureLevel::parse)]
     feature: Vec<FeatureLevel>,
 }

@@ -8,8 +8,14 @@ from pathlib import Path
 
 from driver.broker import ROOT
 
-COMMITS = {"0.2.0": "a8649cc", "0.3.0": "b7c00b5", "0.4.0": "1c41743", "0.5.0": "b1561e0"}
-LATEST = "0.5.0"
+COMMITS = {
+    "0.2.0": "a8649cc",
+    "0.3.0": "b7c00b5",
+    "0.4.0": "1c41743",
+    "0.5.0": "b1561e0",
+    "0.6.0": "9db3cb9b",
+}
+LATEST = "0.6.0"
 PROGRAMS = ROOT / "target" / "releases"
 
 
