@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use ringlog_base::types::Offset;
+use ringlog_base::types::{Monotonic, Offset};
 use ringlog_formats::log_state::journal_link::JournalLink;
 use ringlog_formats::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
 use ringlog_runtime::io::{Boxed, File, IoClass, OpenOptions, Semaphore, WRITE_UNIT};
@@ -77,6 +77,8 @@ pub(in crate::log) struct CheckpointFile {
     /// The same for the newest checkpoint that was begun.
     captured_bytes: Cell<u64>,
     is_wanted: Cell<bool>,
+    /// When a round first found records that no begun checkpoint has.
+    uncovered_since: Cell<Option<Monotonic>>,
     /// Entries of the active segment's index files that are durable.
     index_synced: Cell<IndexSynced>,
     running: Semaphore,
@@ -119,6 +121,7 @@ impl CheckpointFile {
             covered_bytes: Cell::new(0),
             captured_bytes: Cell::new(0),
             is_wanted: Cell::new(false),
+            uncovered_since: Cell::new(None),
             index_synced: Cell::default(),
             running: Semaphore::new(1),
             begun_count: Cell::new(0),
@@ -294,6 +297,7 @@ pub(in crate::log) fn make(log: &Rc<LogInner>) -> Boxed<'_, Result<(), LogError>
         log.directory.check_works()?;
         let (mut checkpoint, segment, bytes) = capture(log);
         log.checkpoint.captured_bytes.set(bytes);
+        log.checkpoint.uncovered_since.set(None);
         let aborts = Unsaved::of(log);
         log.checkpoint.tighten(checkpoint.unflushed_bytes_max);
         let older: Vec<_> = {

@@ -449,6 +449,35 @@ fn a_trickle_is_flushed_without_rewriting_many_producers() {
 }
 
 #[test]
+fn many_producers_postpone_a_checkpoint_for_less_than_a_minute() {
+    const SECOND: Duration = Duration::from_secs(1);
+    for (flush_before_ack, period) in [(true, 1_000), (true, 7), (false, 7)] {
+        run(&simulation(1), async move |reactor| {
+            let config = LogConfig {
+                flush_before_ack,
+                ..LogConfig::default()
+            };
+            let (_directory, log) = open(&reactor, config).await;
+            (0..1_000).for_each(|id| append_of(&reactor, &log, first_batch(id)));
+            reactor.sleep(12 * SECOND).await;
+            let (checkpoint, mut ends) = (&log.inner.checkpoint, Vec::new());
+            let first_number = checkpoint.next_number();
+            for second in 0..300_usize {
+                let end = log.state().log_end_offset;
+                if second % period == 0 {
+                    append_of(&reactor, &log, first_batch(end));
+                }
+                ends.push(log.state().log_end_offset);
+                let due = second.checked_sub(60).map_or(0, |it| ends[it]);
+                assert!(checkpoint.recovery_point() >= due, "second {second}");
+                reactor.sleep(SECOND).await;
+            }
+            assert!(checkpoint.next_number() - first_number <= 300 / 45);
+        });
+    }
+}
+
+#[test]
 fn a_power_cut_at_any_step_of_a_large_checkpoint_keeps_all_producers() {
     for step_count in 0.. {
         let (sim, done_count) = (simulation(step_count), Rc::new(std::cell::Cell::new(0)));

@@ -33,6 +33,8 @@ copied_cells! {
     } and {
         file: RefCell::default(),
         is_wanted: Cell::new(false),
+        // The next shard makes a checkpoint at once.
+        uncovered_since: Cell::new(None),
         running: Semaphore::new(1),
         link: LinkState::default(),
     }

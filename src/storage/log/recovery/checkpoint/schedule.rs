@@ -17,7 +17,11 @@ const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Beyond this many quiet logs, they take turns over up to [`QUIET_ROUNDS_MAX`] rounds.
 const QUIET_LOGS_MAX: usize = 32;
-const QUIET_ROUNDS_MAX: usize = 12;
+const QUIET_ROUNDS_MAX: usize = 10;
+
+/// Nothing postpones a checkpoint for longer than this. With the round that finds the records, the
+/// round that finds them overdue and its steps, the recovery point passes them within a minute.
+const POSTPONED_MAX: Duration = Duration::from_secs(44);
 
 /// A timed round takes its logs in at most this many steps. All their writes and syncs at once
 /// would hold up the appends of every partition on the disk.
@@ -35,7 +39,8 @@ const ROUND_BYTES_MAX: u64 = 256 << 20;
 pub(in crate::log) const IN_FLIGHT_MAX: usize = 32;
 
 /// A checkpoint rewrites all producers of its log. With more bytes of them than this, a timed one
-/// waits for as many bytes of new records, so that its cost follows what has changed.
+/// waits for as many bytes of new records or for [`POSTPONED_MAX`], so that its cost follows what
+/// has changed.
 const SMALL_STATE_SIZE_MAX: usize = 32 << 10;
 
 /// Each running checkpoint holds several copies of its producers. This many bytes of them count as
@@ -98,6 +103,13 @@ struct Round {
 impl Round {
     fn begin(directory: &LogDirectory, step_count: usize) -> Round {
         let (logs, count) = (directory.logs(), &directory.checkpoints().round_count);
+        let now = directory.reactor().now();
+        for log in logs.iter().map(|it| &it.inner) {
+            if log.core.borrow().appended_bytes > log.checkpoint.captured_bytes.get() {
+                let since = &log.checkpoint.uncovered_since;
+                since.set(since.get().or(Some(now)));
+            }
+        }
         let quiet_count = logs.iter().filter(|it| is_quiet(&it.inner)).count();
         let turn_count = quiet_count
             .div_ceil(QUIET_LOGS_MAX)
@@ -106,14 +118,14 @@ impl Round {
             .iter()
             .zip(count.replace(count.get() + 1)..)
             .filter(|(it, turn)| {
-                is_behind(&it.inner) && (turn % turn_count == 0 || !is_quiet(&it.inner))
+                let log = &it.inner;
+                is_behind(log) && (turn % turn_count == 0 || !is_quiet(log) || is_overdue(log))
             });
         let waiting: VecDeque<_> = due.map(|(it, _)| Rc::downgrade(&it.inner)).collect();
         let is_covered =
             |log: &LogInner| log.core.borrow().appended_bytes <= log.checkpoint.covered_bytes.get();
         let is_idle = waiting.is_empty() && logs.iter().all(|it| is_covered(&it.inner));
         directory.checkpoints().is_idle.set(is_idle);
-        let now = directory.reactor().now();
         Round {
             began_at: now,
             step_size: waiting.len().div_ceil(step_count),
@@ -170,6 +182,12 @@ fn is_too_costly(log: &LogInner) -> bool {
     let size = state_size(log);
     size > SMALL_STATE_SIZE_MAX
         && log.core.borrow().appended_bytes < log.checkpoint.covered_bytes.get() + size as u64
+        && !is_overdue(log)
+}
+
+fn is_overdue(log: &LogInner) -> bool {
+    let since = log.checkpoint.uncovered_since.get();
+    since.is_some_and(|it| log.reactor.now().since(it) >= POSTPONED_MAX)
 }
 
 /// Makes the checkpoint of a log whose turn it is.

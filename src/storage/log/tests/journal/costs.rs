@@ -196,6 +196,35 @@ fn many_quiet_logs_cost_as_few_writes_as_a_few_do_and_lose_nothing() {
 }
 
 #[test]
+fn no_quiet_log_misses_its_turn_for_a_minute() {
+    run(&simulation(6), async |reactor| {
+        let (directory, logs) = warm(&reactor, 400).await;
+        logs.iter()
+            .for_each(|it| _ = append_sized(&reactor, it, 10));
+        // Each new log shifts the turns of all others, so that the same ones come up again.
+        let deadline = reactor.now() + Duration::from_secs(60);
+        for round in 0..11 {
+            reactor.sleep(Duration::from_secs(5)).await;
+            logs.iter()
+                .for_each(|it| _ = append_sized(&reactor, it, 10));
+            for index in 0..9 {
+                let options = OpenLog {
+                    partition: TopicPartition::new("a", 9 * round + index),
+                    topic_id: TopicId([1; 16]),
+                    ..open_options(config(true))
+                };
+                Log::open(&directory, options).await.unwrap();
+            }
+        }
+        reactor.sleep(deadline.since(reactor.now())).await;
+        let missed = logs
+            .iter()
+            .filter(|it| it.inner.checkpoint.recovery_point() == 0);
+        assert_eq!(missed.count(), 0);
+    });
+}
+
+#[test]
 fn a_journaled_batch_lets_go_of_its_request_when_later_ones_fill_the_budget() {
     run(&simulation(7), async |reactor| {
         let (directory, logs) = warm(&reactor, 1).await;
