@@ -154,7 +154,7 @@ impl<'a> BatchWalk<'a> {
     }
 }
 
-fn shrunk() -> Error {
+pub(super) fn shrunk() -> Error {
     Error::new(
         ErrorKind::UnexpectedEof,
         "the file shrank while it was being read",

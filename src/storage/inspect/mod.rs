@@ -26,6 +26,7 @@ mod journal;
 mod kind;
 mod partition;
 mod report;
+mod rest;
 mod segment;
 mod state_check;
 #[cfg(test)]
@@ -39,4 +40,5 @@ pub use journal::JournalContents;
 pub use kind::FileKind;
 pub use partition::{PartitionOptions, verify_partition};
 pub use report::{Finding, Report, Severity, Summary};
+pub use rest::find_batches;
 pub use segment::written_at_most;

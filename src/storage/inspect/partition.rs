@@ -16,13 +16,13 @@ use super::cleaned::AfterSwaps;
 use super::files::{Files, read_small_file};
 use super::journal::JournalContents;
 use super::report::{Report, Severity};
-use super::segment::{
-    BatchObserver, ScannedSegment, SegmentOptions, claimed_end, examine_rest, scan, written_at_most,
-};
+use super::rest::examine_rest;
+use super::segment::{BatchObserver, ScannedSegment, SegmentOptions, scan};
 use super::state_check::{check_producers, wrong_epoch};
 use crate::log::{
     CHECKPOINT_FILE, Judgement, LEADER_EPOCH_CHECKPOINT, LogError, MixedCheck, PARTITION_METADATA,
-    ScanStop, extension, parse_segment_name, segment_path,
+    Remainder, ScanStop, Unflushed, extension, parse_segment_name, parse_truncated_name,
+    segment_path,
 };
 
 /// What is known of a partition beside its own directory.
@@ -141,6 +141,12 @@ impl Partition<'_> {
                         }
                         Err(error) => report.problem(&path, error.to_string()),
                     }
+                }
+                _ if parse_truncated_name(&entry.name).is_some() => {
+                    report.note(
+                        &path,
+                        "batches that recovery has truncated; they are not served",
+                    );
                 }
                 _ => {}
             }
@@ -411,7 +417,15 @@ impl Partition<'_> {
             return Ok(next.is_none());
         }
         let behind = if continues { &[] } else { later };
-        let torn = match self.look_behind(stop, &path, base_offset, behind, end)? {
+        let unflushed_bytes_max = self
+            .checkpoint
+            .as_ref()
+            .map_or(0, |it| it.unflushed_bytes_max);
+        let unflushed = Some(Unflushed::of(unflushed_bytes_max, false));
+        let file = self.files.open(&path)?;
+        let found = examine_rest(&*file, stop.position, base_offset, end, unflushed)?;
+        let judgement = Judgement::new(unflushed_bytes_max, &path, stop, found.flushed_end_max);
+        let torn = match self.look_behind(judgement, &found.remainder, stop, behind, end)? {
             Ok(torn) => torn,
             Err(error) => {
                 // The error names file and byte itself.
@@ -427,7 +441,6 @@ impl Partition<'_> {
             true => Severity::Problem,
             false => Severity::Note,
         };
-        let is_recycled = written_at_most(&*self.files.open(&path)?, base_offset)?.is_some();
         let (severity, text) = if torn.byte_count > 0 || !behind.is_empty() {
             let text = format!(
                 "torn tail: {why}; the next startup truncates the following {} bytes, including {} \
@@ -435,7 +448,7 @@ impl Partition<'_> {
                 torn.byte_count, torn.batch_count
             );
             (severity, text)
-        } else if is_recycled {
+        } else if found.is_recycled {
             let text = "the rest of this recycled file holds batches from its previous segment";
             (severity, text.to_owned())
         } else if self.segments[&base_offset] > stop.position && next.is_some() {
@@ -448,27 +461,21 @@ impl Partition<'_> {
         Ok(!continues)
     }
 
-    /// Judges what lies behind the end of the valid batches, in the file at `path` and in the
-    /// segments `behind` it (rule 8).
+    /// Adds the `rest` of the segment in which the valid batches stop, and the `later` segments, to
+    /// a judgement (rule 8).
     fn look_behind<'a>(
         &self,
-        stop: &'a ScanStop,
-        path: &'a Path,
-        base_offset: Offset,
-        behind: &[Offset],
+        mut judgement: Judgement<'a>,
+        rest: &Remainder,
+        stop: &ScanStop,
+        later: &[Offset],
         end: Offset,
     ) -> Result<std::result::Result<Judgement<'a>, LogError>> {
-        let checkpoint = self.checkpoint.as_ref();
-        let unflushed_bytes_max = checkpoint.map_or(0, |c| c.unflushed_bytes_max);
-        let file = self.files.open(path)?;
-        let claimed = claimed_end(&*file, stop.position)?;
-        let mut judgement = Judgement::new(unflushed_bytes_max, path, stop, claimed);
-        let rest = examine_rest(&*file, stop.position, base_offset, end)?;
-        let mut judged = judgement.add_rest(&rest, stop.position);
-        for &base_offset in behind {
+        let mut judged = judgement.add_rest(rest, stop.position);
+        for &base_offset in later {
             let path = segment_path(self.directory, base_offset, extension::LOG);
-            let rest = examine_rest(&*self.files.open(&path)?, 0, base_offset, end)?;
-            judged = judged.and_then(|()| judgement.add_rest(&rest, 0));
+            let found = examine_rest(&*self.files.open(&path)?, 0, base_offset, end, None)?;
+            judged = judged.and_then(|()| judgement.add_rest(&found.remainder, 0));
         }
         Ok(judged.map(|()| judgement))
     }

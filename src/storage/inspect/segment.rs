@@ -4,7 +4,7 @@ use std::io::Result;
 use std::path::{Path, PathBuf};
 
 use ringlog_base::batch::{
-    BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, LOG_OVERHEAD, RecordIter, ScanEnd,
+    BatchHeader, BatchView, DECOMPRESSED_SIZE_MAX, Decompressor, RecordIter, ScanEnd,
 };
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{BatchDigest, LogState};
@@ -16,12 +16,8 @@ use super::files::{Files, ReadAt, read_small_file};
 use super::index_check::IndexCheck;
 use super::report::{Report, Severity};
 use crate::log::{
-    self, MAGIC_END, MixedCheck, Remainder, RestBounds, RestWalk, ScanStop, StoredHeader,
-    discontinuity, extension, mark_place, segment_path,
+    self, MixedCheck, ScanStop, StoredHeader, discontinuity, extension, mark_place, segment_path,
 };
-
-/// One read of what lies behind the valid batches.
-const READ_SIZE: usize = 1 << 20;
 
 /// How a segment is looked at.
 #[derive(Clone, Copy, Debug)]
@@ -232,60 +228,24 @@ fn wrong_records(batch: &BatchView<'_>, decompressor: &mut Decompressor) -> Opti
         .then(|| format!("found {count} records, expected {}", batch.record_count))
 }
 
-/// The byte behind which nothing was written to a recycled file of the segment at `base_offset`;
-/// `None` for any other file.
+/// Returns the position from which nothing was written to the recycled file of the segment at
+/// `base_offset`, or `None` for any other file. A mark within a valid batch is a record's value.
 pub fn written_at_most(file: &dyn ReadAt, base_offset: Offset) -> Result<Option<u64>> {
     let Some(place) = mark_place(file.size()) else {
         return Ok(None);
     };
     let mut unit = [0; WRITE_UNIT];
     let size = file.read_at(place, &mut unit)?;
-    Ok(log::written_at_most(&unit[..size], base_offset, place))
-}
-
-/// Looks through everything behind `from` that was, or may have been, written to the segment at
-/// `base_offset` of a log that ends at `end_offset`, as recovery does before it cuts.
-pub(super) fn examine_rest(
-    file: &dyn ReadAt,
-    from: u64,
-    base_offset: Offset,
-    end_offset: Offset,
-) -> Result<Remainder> {
-    let bounds = RestBounds {
-        base_offset,
-        end_offset,
-        written_at_most: written_at_most(file, base_offset)?,
+    let Some(end) = log::written_at_most(&unit[..size], base_offset, place) else {
+        return Ok(None);
     };
-    let mut walk = RestWalk::new(from, bounds);
-    let end = bounds.written_at_most.unwrap_or(file.size());
-    let left = file.size().saturating_sub(from);
-    let mut piece = vec![0; left.min((READ_SIZE + MAGIC_END) as u64) as usize];
-    let mut at = from;
-    while at < end {
-        // Consecutive pieces overlap so that a header on their border is seen.
-        let read = file.read_at(at, &mut piece)?;
-        let size = (READ_SIZE as u64).min(end - at) as usize;
-        while let Some(position) = walk.candidate(at, &piece[..read], size) {
-            let head = &piece[(position - at) as usize..read];
-            let is_none = BatchHeader::parse(head).is_ok_and(|header| {
-                let room = file.size().saturating_sub(position);
-                header.size_in_bytes() as u64 > room || !bounds.may_be_batch(&header)
-            });
-            let mut batches = BatchWalk::new(file, position);
-            let batch = if is_none { None } else { batches.next_batch()? };
-            let batch = batch.filter(|batch| batch.crc.is_ok());
-            walk.found(batch.map(|batch| batch.header).as_ref());
+    let mut walk = BatchWalk::new(file, 0);
+    while let Some(batch) = walk.next_batch()?
+        && batch.header.base_offset >= base_offset
+    {
+        if batch.position + batch.header.size_in_bytes() as u64 > place {
+            return Ok(batch.crc.is_err().then_some(end));
         }
-        at += READ_SIZE as u64;
     }
-    Ok(walk.end())
-}
-
-/// Where the batch ends that begins at `position`, as far as its first bytes say.
-pub(super) fn claimed_end(file: &dyn ReadAt, position: u64) -> Result<u64> {
-    let mut prefix = [0; LOG_OVERHEAD];
-    file.read_at(position, &mut prefix)?;
-    let [.., a, b, c, d] = prefix;
-    let length = i32::from_be_bytes([a, b, c, d]).max(0);
-    Ok(position + LOG_OVERHEAD as u64 + u64::from(length.unsigned_abs()))
+    Ok(Some(end))
 }

@@ -13,6 +13,7 @@ use ringlog_formats::log_state::{
 use ringlog_runtime::io::DirEntry;
 
 use super::*;
+use crate::log::tests::imitations;
 
 const DIRECTORY: &str = "/data/t-0";
 
@@ -621,4 +622,32 @@ fn names_say_what_files_are() {
     ] {
         assert_eq!(FileKind::of(name), kind, "{name}");
     }
+}
+
+#[test]
+fn values_that_imitate_our_formats_get_the_verdict_of_recovery() {
+    imitations::for_each_case(|file, kept_size| {
+        let [crashed, stopped] = imitations::before_and_after_recovery(file).map(MemoryFiles);
+        let (summary, findings) = crashed.verify(CRASHED);
+        assert_eq!(
+            summary.problem_count == 0,
+            kept_size.is_some(),
+            "{findings:?}"
+        );
+        if let Some(size) = kept_size {
+            assert_eq!(summary.byte_count, size as u64);
+            let (summary, findings) = stopped.verify(CLEAN);
+            assert_eq!(summary.problem_count, 0, "{findings:?}");
+        }
+    });
+}
+
+#[test]
+fn the_valid_batches_of_a_truncated_file_are_found() {
+    let mut file = imitations::plain(0, 5);
+    // A length and a record.
+    file[9] ^= 1;
+    file[2 * 1024 + 500] ^= 1;
+    let found = find_batches(&MemoryFile(file), imitations::BASE_OFFSET);
+    assert_eq!(found.unwrap(), [1024, 3072, 4096]);
 }

@@ -18,6 +18,7 @@ use super::journal::placement::Placement;
 use super::read::reader::{ReadAhead, Turn};
 use super::recovery::checkpoint::CheckpointFile;
 use super::recovery::open_error::OpenError;
+use super::recovery::truncated::TruncatedFiles;
 use super::replica::replication::ReplicationState;
 use super::segment::Segment;
 use super::write::committer::FlushPhase;
@@ -114,6 +115,7 @@ pub(super) struct LogInner {
     pub(super) cleaner: CleanerState,
     pub(super) replication: ReplicationState,
     pub(super) transactions: TransactionState,
+    pub(super) truncated: RefCell<TruncatedFiles>,
 }
 
 /// What changes with every append and every write. Its ends and sizes describe the segments;
@@ -319,6 +321,7 @@ impl LogInner {
             cleaner: CleanerState::default(),
             replication: ReplicationState::default(),
             transactions: TransactionState::default(),
+            truncated: RefCell::default(),
         })
     }
 

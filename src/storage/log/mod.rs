@@ -53,7 +53,7 @@ mod segment_state;
 mod space;
 mod stop;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod write;
 mod zero_copy;
 
@@ -81,6 +81,7 @@ pub use read::verification::VerifyPace;
 pub use recovery::adoption::{AdoptionError, KafkasLog, adopt, examine};
 pub use recovery::checkpoint::CHECKPOINT_FILE;
 pub use recovery::judgement::Judgement;
+pub(crate) use recovery::judgement::Unflushed;
 pub(crate) use recovery::mixed::{MixedCheck, StoredHeader};
 pub use recovery::open::PARTITION_METADATA;
 pub use recovery::open_error::OpenError;
@@ -88,6 +89,9 @@ pub use recovery::remainder::end_of_nonzero;
 pub use recovery::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
 pub(crate) use recovery::replay::replay_with_aborts;
 pub use recovery::replay::{ScanStop, discontinuity, replay_batch};
+pub(crate) use recovery::rest_search::RestSearch;
+pub(crate) use recovery::suspects::Findings;
+pub use recovery::truncated::parse_truncated_name;
 pub use recovery::written_mark::{mark_place, written_at_most};
 pub use replica::future::{Chunk, FutureLog, is_future_name, parse_moved_name};
 pub use replica::high_watermarks::ReplicationOffsets;

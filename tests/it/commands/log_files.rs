@@ -10,8 +10,9 @@ use serde_json::Value;
 use crate::broker::directory;
 use crate::process::BrokerProcess;
 use crate::program::ringlog;
-use crate::records::compressed;
-use crate::topics::{create, produce};
+use crate::records::{batch, compressed};
+use crate::storage::corruption::flip;
+use crate::topics::{create, produce, values};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/segments");
 
@@ -308,4 +309,32 @@ fn verification_names_the_byte_that_is_wrong() {
         .output()
         .unwrap();
     assert_eq!(unread.status.code(), Some(1));
+}
+
+#[test]
+fn the_batches_that_recovery_has_truncated_can_be_dumped() {
+    let data = directory();
+    let mut broker = BrokerProcess::start(data.path(), &[]);
+    let wire = &mut broker.connect();
+    let topic = create(wire, "t", 1, &[]);
+    for number in 0..5 {
+        produce(wire, &topic, 0, &batch(&[format!("record {number}")]));
+    }
+    broker.signal(Signal::SIGTERM);
+    assert!(broker.wait().success());
+    // The manual's steps for an offline partition, whose second batch has a corrupt length.
+    let partition = data.path().join("t-0");
+    let size = batch(&["record 0"]).len() as u64;
+    flip(&partition.join("00000000000000000000.log"), size + 9);
+    std::fs::remove_file(partition.join("ringlog-checkpoint")).unwrap();
+    let broker = BrokerProcess::start(data.path(), &[]);
+    assert_eq!(values(&mut broker.connect(), &topic, 0), ["record 0"]);
+    let paths = everything(&partition).into_keys();
+    let saved = Vec::from_iter(paths.filter(|it| it.extension() == Some("truncated".as_ref())));
+    assert_eq!(saved.len(), 1);
+    let records = dumped(&["--records"], &saved[0], "record");
+    let offsets = Vec::from_iter(records.iter().map(|it| it["offset"].clone()));
+    assert_eq!(offsets, [2, 3, 4]);
+    assert!(records[2].to_string().contains("record 4"));
+    assert_eq!(dumped(&[], &saved[0], "invalid")[0]["invalidTo"], size);
 }

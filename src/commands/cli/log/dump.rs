@@ -15,10 +15,10 @@ use ringlog_formats::log_state::journal_link::FrameSet;
 use ringlog_formats::log_state::{RecoveryCheckpoint, SegmentManifest};
 use ringlog_machines::metadata::{AnyRecord, CLUSTER_METADATA_TOPIC, may_hold_scram_keys};
 use ringlog_storage::inspect::{
-    BatchWalk, FileKind, Files, JournalContents, StoredBatch, manifest_base_offset,
+    BatchWalk, FileKind, Files, JournalContents, StoredBatch, find_batches, manifest_base_offset,
     read_small_file, written_at_most,
 };
-use ringlog_storage::log::{extension, parse_segment_name};
+use ringlog_storage::log::{extension, parse_segment_name, parse_truncated_name};
 use serde_json::Value;
 
 use super::args::DumpArgs;
@@ -103,11 +103,14 @@ impl Dump<'_> {
         if name == UNREPLAYED_FILE || FrameSet::parse(&name).is_some() {
             return self.segment(path, 0);
         }
+        if let Some(offsets) = parse_truncated_name(&name) {
+            return self.truncated(path, offsets.start);
+        }
         let Some(kind) = FileKind::of(&name) else {
             bail!(
                 "{}: unrecognized file name; expected a .log, .index, .timeindex, .txnindex, \
-                 .snapshot, .manifest or .checkpoint file, or one of a log directory's checkpoint \
-                 files",
+                 .snapshot, .manifest, .truncated or .checkpoint file, or one of a log directory's \
+                 checkpoint files",
                 path.display()
             );
         };
@@ -171,17 +174,7 @@ impl Dump<'_> {
                 self.segment_end = Some((batch.header.next_offset(), end));
             }
             self.fault_count += u64::from(batch.crc.is_err());
-            self.print(path, batch_line(&batch))?;
-            if self.args.records {
-                match &batch.view {
-                    Some(view) => self.records(path, view, is_metadata)?,
-                    None => self.fault(
-                        path,
-                        Some(batch.position),
-                        "the batch is too large to print its records",
-                    )?,
-                }
-            }
+            self.batch(path, &batch, is_metadata)?;
         }
         match walk.end() {
             None | Some(ScanEnd::Complete) => Ok(()),
@@ -245,6 +238,50 @@ impl Dump<'_> {
             position += bytes.len() as u64;
         }
         Ok(())
+    }
+
+    /// Prints the valid batches that recovery has saved. The bytes between them are no fault here,
+    /// because they are the reason for the file.
+    fn truncated(&mut self, path: &Path, first_offset: Offset) -> Result<()> {
+        let file = DiskFiles.open(path)?;
+        if self.style == Style::Text {
+            writeln!(self.out, "Dumping {}", path.display())?;
+        }
+        let is_metadata = is_metadata_segment(path);
+        let mut walk = BatchWalk::new(&*file, 0);
+        for position in find_batches(&*file, first_offset)? {
+            if position > walk.position() {
+                self.skipped(path, walk.position(), position)?;
+                walk = BatchWalk::new(&*file, position);
+            }
+            let batch = walk.next_batch()?.context("the file has changed")?;
+            if position + batch.header.size_in_bytes() as u64 > self.args.max_bytes {
+                return Ok(());
+            }
+            self.batch(path, &batch, is_metadata)?;
+        }
+        if walk.position() < file.size() {
+            self.skipped(path, walk.position(), file.size())?;
+        }
+        Ok(())
+    }
+
+    fn skipped(&mut self, path: &Path, from: u64, to: u64) -> Result<()> {
+        let line = Line::new("invalid").with("invalidFrom", from);
+        self.print(path, line.with("invalidTo", to))
+    }
+
+    fn batch(&mut self, path: &Path, batch: &StoredBatch<'_>, is_metadata: bool) -> Result<()> {
+        self.print(path, batch_line(batch))?;
+        match &batch.view {
+            _ if !self.args.records => Ok(()),
+            Some(view) => self.records(path, view, is_metadata),
+            None => self.fault(
+                path,
+                Some(batch.position),
+                "the batch is too large to print its records",
+            ),
+        }
     }
 
     /// What follows is of the segment that had the file before, or torn.
@@ -333,6 +370,7 @@ fn is_known(name: &str) -> bool {
     FileKind::of(name).is_some()
         || manifest_base_offset(name).is_some()
         || name == quorum::FILE_NAME
+        || parse_truncated_name(name).is_some()
 }
 
 fn batch_line(batch: &StoredBatch<'_>) -> Line {

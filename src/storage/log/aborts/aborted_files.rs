@@ -103,7 +103,6 @@ async fn replay(
     let path = segment_path(log_path, base_offset, extension::LOG);
     let opened = directory.disk().open(&path, OpenOptions::default()).await;
     let scan = SegmentScan {
-        reactor: directory.reactor(),
         file: &opened.map_err(|error| LogError::io(&path, error))?,
         path: &path,
         size,

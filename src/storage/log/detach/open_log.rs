@@ -15,6 +15,7 @@ use crate::log::cleaner::DetachedCleaner;
 use crate::log::journal::placement::Placement;
 use crate::log::log::{Core, LogInner};
 use crate::log::recovery::checkpoint::DetachedCheckpoint;
+use crate::log::recovery::truncated::TruncatedFiles;
 use crate::log::replica::replication::ReplicationState;
 use crate::log::retention::removal::DetachedRemovals;
 use crate::log::segment::Segment;
@@ -55,6 +56,7 @@ pub struct DetachedLog {
     aborted_end: Offset,
     rate: Rate,
     has_flush_timer: bool,
+    truncated: TruncatedFiles,
 }
 
 struct DetachedCore {
@@ -145,6 +147,7 @@ impl Log {
             transactions,
             rate,
             flush_timer_armed,
+            truncated,
             // These belong to this shard.
             reactor: _,
             directory: _,
@@ -181,6 +184,7 @@ impl Log {
             aborted_end: transactions.aborted_end.get(),
             rate: rate.get(),
             has_flush_timer: flush_timer_armed.get(),
+            truncated: truncated.take(),
         }
     }
 }
@@ -203,6 +207,7 @@ impl DetachedLog {
         log.generation.set(self.generation);
         log.transactions.aborted_end.set(self.aborted_end);
         log.rate.set(self.rate);
+        log.truncated.replace(self.truncated);
         self.removals.attach(&log, &segments);
         self.cleaner.attach(&log.cleaner, &segments);
         directory.insert(&log);

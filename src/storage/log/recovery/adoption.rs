@@ -213,7 +213,6 @@ async fn read_active(
         ..LogState::default()
     };
     let scan = SegmentScan {
-        reactor,
         file: &file,
         path: &path,
         size,

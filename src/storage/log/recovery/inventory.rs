@@ -8,6 +8,7 @@ use ringlog_runtime::io::DirEntry;
 
 use super::cut::remove_files;
 use super::open::Opening;
+use super::truncated;
 use crate::log::segment::{STRAY_SUFFIX, extension, parse_segment_name, segment_path};
 use crate::log::{LogError, cleaner};
 
@@ -44,6 +45,12 @@ impl Opening<'_> {
                 Some((offset, extension::INDEX)) => self.indexes.push(offset),
                 None if entry.name.ends_with(STRAY_SUFFIX) => {
                     report_stray(&self.path.join(&entry.name));
+                }
+                None if self.truncated.add(&entry.name, entry.size) => {
+                    truncated::report(&self.path.join(&entry.name));
+                }
+                None if entry.name == truncated::TEMPORARY_FILE => {
+                    self.leftovers.push((self.path.join(&entry.name), 0));
                 }
                 Some((offset, extension::SNAPSHOT)) => self.snapshots.push(offset),
                 Some((offset, extension::MISSING)) => {

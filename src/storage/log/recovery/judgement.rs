@@ -9,7 +9,7 @@ use crate::log::LogError;
 
 /// How much a log may have written after its last completed flush.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Unflushed {
+pub(crate) enum Unflushed {
     /// A kill-safe log, in which a power loss leaves holes anywhere.
     Unlimited,
     /// A power-safe log.
@@ -20,7 +20,7 @@ pub(super) enum Unflushed {
 
 impl Unflushed {
     /// Converts a checkpoint's limit, in which 0 means none.
-    pub(super) fn of(bytes_max: u64, waits_for_each_batch: bool) -> Unflushed {
+    pub(crate) fn of(bytes_max: u64, waits_for_each_batch: bool) -> Unflushed {
         match bytes_max {
             0 => Unflushed::Unlimited,
             _ if waits_for_each_batch => Unflushed::OneBatch,

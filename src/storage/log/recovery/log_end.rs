@@ -1,4 +1,4 @@
-//! Judges, reports and erases what follows a segment's last valid batch (rules 7 and 8).
+//! Judges, reports, saves and erases what follows a segment's last valid batch (rules 7 and 8).
 
 use std::cell::RefCell;
 
@@ -7,8 +7,10 @@ use ringlog_base::types::Offset;
 use super::cut::{cut_file, zero_behind};
 use super::judgement::{Judgement, Unflushed};
 use super::open::Opening;
-use super::remainder::Remainder;
+use super::remainder::RestBounds;
 use super::replay::{ScanStop, SegmentScan};
+use super::rest_search::RestSearch;
+use super::suspects::Findings;
 use super::written_mark;
 use crate::log::segment::{align_up, extension, segment_path};
 use crate::log::{BrokenRule, DamageReport, Landmark, LogError};
@@ -55,36 +57,46 @@ impl Opening<'_> {
             end.stop.position <= end.scan.size,
             "the batches are in the file"
         );
-        let rest = self
-            .examine(end.scan, end.stop.position, end.base_offset, end.end_offset)
+        let (position, end_offset) = (end.stop.position, end.end_offset);
+        let unflushed = if self.directory.breaks(BrokenRule::CutsCorruption) {
+            Unflushed::Unlimited
+        } else {
+            let waits_for_each_batch = self.options.config.waits_for_each_batch;
+            Unflushed::of(unflushed_bytes_max, waits_for_each_batch)
+        };
+        let offsets = [end.base_offset, end_offset];
+        let found = self
+            .examine(end.scan, position, offsets, Some(unflushed))
             .await?;
-        let tail = self.judge(end, &rest, unflushed_bytes_max).await?;
+        let tail = self.judge(end, &found, unflushed).await?;
         // First, or a crash could leave a truncation that no recovery has reported.
         self.report_tail(tail, end.end_offset);
+        if let Some((batches_end, batches_end_offset)) = found.batches_end
+            && batches_end - position > self.claim.restored_size(end_offset, end_offset)
+        {
+            self.save_truncated(
+                end.scan,
+                position..batches_end,
+                end_offset..batches_end_offset,
+            )
+            .await?;
+        }
         if end.ends_log() {
             // Before the torn batch is erased, or the next recovery could take them for corruption.
             self.drop_behind(end.later, end.end_offset).await?;
         }
-        self.erase(end, rest.nonzero_end).await
+        self.erase(end, found.remainder.nonzero_end).await
     }
 
     async fn judge(
         &self,
         end: &SegmentEnd<'_>,
-        rest: &Remainder,
-        unflushed_bytes_max: u64,
+        found: &Findings,
+        unflushed: Unflushed,
     ) -> Result<Tail, LogError> {
-        let unflushed = if self.directory.breaks(BrokenRule::CutsCorruption) {
-            Unflushed::Unlimited
-        } else {
-            Unflushed::of(
-                unflushed_bytes_max,
-                self.options.config.waits_for_each_batch,
-            )
-        };
-        let (position, end_offset) = (end.stop.position, end.end_offset);
-        let claimed_end = end.scan.claimed_end(position).await?;
-        let mut judgement = Judgement::within(unflushed, end.scan.path, end.stop, claimed_end);
+        let (position, end_offset, rest) = (end.stop.position, end.end_offset, &found.remainder);
+        let mut judgement =
+            Judgement::within(unflushed, end.scan.path, end.stop, found.flushed_end_max);
         judgement.add_rest(rest, position)?;
         let restores = |from, size| size == 0 || size <= self.claim.restored_size(end_offset, from);
         let mut is_journaled = restores(end_offset, rest.live_end - position);
@@ -100,7 +112,10 @@ impl Opening<'_> {
                 aborted: RefCell::default(),
                 ..*end.scan
             };
-            let rest = self.examine(&scan, 0, base_offset, end_offset).await?;
+            let found = self
+                .examine(&scan, 0, [base_offset, end_offset], None)
+                .await?;
+            let rest = found.remainder;
             judgement.add_rest(&rest, 0)?;
             is_journaled &= restores(base_offset, rest.live_end);
         }
@@ -111,28 +126,38 @@ impl Opening<'_> {
         })
     }
 
-    /// Returns what a segment has from position `from` on, in a log that ends at `end`.
+    /// Returns what a segment has from position `from` on. The offsets are the segment's base
+    /// and the log's end.
     async fn examine(
         &self,
         scan: &SegmentScan<'_>,
         from: u64,
-        base_offset: Offset,
-        end: Offset,
-    ) -> Result<Remainder, LogError> {
-        let is_broken = self.directory.breaks(BrokenRule::BelievesOldBatches);
-        let (base_offset, end) = if is_broken {
-            (0, 0)
-        } else {
-            (base_offset, end)
+        mut offsets: [Offset; 2],
+        unflushed: Option<Unflushed>,
+    ) -> Result<Findings, LogError> {
+        if self.directory.breaks(BrokenRule::BelievesOldBatches) {
+            offsets = [0, 0];
+        }
+        let search = RestSearch {
+            size: scan.size,
+            from,
+            bounds: RestBounds {
+                base_offset: offsets[0],
+                end_offset: offsets[1],
+                written_at_most: scan.written_at_most,
+            },
+            unflushed,
         };
-        let rest = scan.examine_rest(from, base_offset, end).await?;
-        if scan.written_at_most.is_some() {
+        let found = search
+            .run(async |at, size| scan.read(at, size).await, drop)
+            .await?;
+        if found.is_recycled {
             self.directory.reached(Landmark::RecoveryOverRecycled);
-            if rest.batch_count > 0 {
+            if found.remainder.batch_count > 0 {
                 self.directory.reached(Landmark::TornTailAmongOld);
             }
         }
-        Ok(rest)
+        Ok(found)
     }
 
     fn report_tail(&mut self, tail: Tail, end: Offset) {

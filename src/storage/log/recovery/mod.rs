@@ -12,5 +12,8 @@ pub(super) mod open_error;
 pub(super) mod recovery_start;
 pub(super) mod remainder;
 pub(super) mod replay;
+pub(super) mod rest_search;
 mod scan;
+pub(super) mod suspects;
+pub(super) mod truncated;
 pub(super) mod written_mark;

@@ -23,6 +23,7 @@ use super::open_error::OpenError;
 use super::recovery_start::{OpenCheckpoint, Start};
 use super::replay::{ScanStop, SegmentScan};
 use super::scan::Scan;
+use super::truncated::TruncatedFiles;
 use super::written_mark;
 use crate::log::aborts::aborted_recovery;
 use crate::log::index_files::IndexFiles;
@@ -69,6 +70,7 @@ pub(in crate::log) struct Opening<'a> {
     /// Something on disk was changed or has to be: the checkpoint is written anew.
     pub(in crate::log) is_changed: bool,
     pub(in crate::log) claim: Claim,
+    pub(super) truncated: TruncatedFiles,
     producer_reset: Option<ProducerReset>,
 }
 
@@ -139,10 +141,11 @@ pub(in crate::log) fn open_at(
         checkpoint_file.link.reset(opening.claim.link);
         let (is_changed, mut report, path) = (opening.is_changed, opening.report, opening.path);
         count_landmarks(directory, &report, &state, &before);
-        let (leftovers, claim) = (Target::Files(opening.leftovers), opening.claim);
-        directory.remove_later(Duration::ZERO, leftovers, Vec::new());
+        let (leftovers, claim, truncated) = (opening.leftovers, opening.claim, opening.truncated);
+        directory.remove_later(Duration::ZERO, Target::Files(leftovers), Vec::new());
         let log = LogInner::new(directory, options, path, (state, core), checkpoint_file);
         log.replication.producer_reset.set(producer_reset);
+        log.truncated.replace(truncated);
         let found = match slot {
             _ if is_new => Found::New,
             None => Found::WithoutCheckpoint,
@@ -223,6 +226,7 @@ impl<'a> Opening<'a> {
             missing_end: 0,
             is_changed: false,
             claim: Claim::default(),
+            truncated: TruncatedFiles::default(),
             producer_reset: None,
         }
     }
@@ -504,13 +508,12 @@ impl<'a> Opening<'a> {
     ) -> Result<(Rc<Segment>, bool), OpenError> {
         let path = segment_path(&self.path, base_offset, extension::LOG);
         let file = self.open_segment(&path).await?;
-        let segment_scan = SegmentScan {
-            reactor: self.directory.reactor(),
+        let mut segment_scan = SegmentScan {
             file: &file,
             path: &path,
             size: file.size(),
-            written_at_most: written_mark::read(&file, base_offset).await?,
-            mixed: Some(&scan.mixed),
+            written_at_most: None,
+            mixed: None,
             end_offset: Offset::MAX,
             index_interval_bytes: self.options.config.index_interval_bytes,
             gaps_end: scan.gaps_end,
@@ -524,8 +527,11 @@ impl<'a> Opening<'a> {
             0 => base_offset,
             _ => state.log_end_offset,
         };
-        let stop = if segment_scan.end() < scan.state_from {
-            ScanStop::new(segment_scan.end(), "unexpected end of file")
+        let mark =
+            written_mark::read_outside_batches(&segment_scan, base_offset, from, first_offset);
+        (segment_scan.written_at_most, segment_scan.mixed) = (mark.await?, Some(&scan.mixed));
+        let stop = if segment_scan.size < scan.state_from {
+            ScanStop::new(segment_scan.size, "unexpected end of file")
         } else {
             let stop = segment_scan.replay(state, &mut index, from, scan.state_from, first_offset);
             stop.await?

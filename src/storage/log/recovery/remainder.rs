@@ -21,7 +21,7 @@ pub struct RestBounds {
 
 impl RestBounds {
     /// A cheap look before the CRC: magic 2, an offset that may come or an old one.
-    fn may_be_header(&self, bytes: &[u8]) -> bool {
+    pub(super) fn may_be_header(&self, bytes: &[u8]) -> bool {
         let Some(header) = bytes.first_chunk::<MAGIC_END>() else {
             return false;
         };

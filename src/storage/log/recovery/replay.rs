@@ -4,15 +4,15 @@ use std::cell::RefCell;
 use std::path::Path;
 
 use ringlog_base::batch::{
-    BatchError, BatchHeader, BatchIter, BatchView, CRC_START, ControlRecord, CrcCheck,
-    DECOMPRESSED_SIZE_MAX, Decompressor, HEADER_SIZE, LOG_OVERHEAD, RecordIter, ScanEnd,
+    BatchHeader, BatchIter, BatchView, ControlRecord, CrcCheck, DECOMPRESSED_SIZE_MAX,
+    Decompressor, RecordIter, ScanEnd,
 };
 use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::{AbortedTransaction, LogState, ProducerBatch, ProducerReset};
-use ringlog_runtime::io::{File, IoClass, Reactor};
+use ringlog_runtime::io::{File, IoClass};
 
 use super::mixed::{MixedCheck, Origin, StoredHeader};
-use super::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
+use super::rest_search::BATCH_SIZE_MAX;
 use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
@@ -20,14 +20,6 @@ use crate::log::segment_index::SegmentIndex;
 
 /// One read of the scan.
 const SCAN_READ_SIZE: u64 = 1 << 20;
-
-/// Bytes that are read behind the end of a log for batches that turn out to be none: whoever fills
-/// records with what looks like headers shall not keep a broker from starting. What may be one
-/// behind that is taken for none.
-const VAIN_SIZE_MAX: u64 = 4 << 30;
-
-/// A length beyond this is a damaged one.
-const BATCH_SIZE_MAX: usize = 1 << 30;
 
 /// Where the valid batches of a segment end.
 pub struct ScanStop {
@@ -50,12 +42,11 @@ impl ScanStop {
 
 /// A scan of one segment.
 pub(in crate::log) struct SegmentScan<'a> {
-    pub(in crate::log) reactor: &'a Reactor,
     pub(in crate::log) file: &'a File,
     pub(in crate::log) path: &'a Path,
     /// Bytes of the file.
     pub(in crate::log) size: u64,
-    /// Of a recycled file: behind this byte nothing was written since.
+    /// The end in the file's write mark. It never limits the scan, because it may be a value.
     pub(in crate::log) written_at_most: Option<u64>,
     /// Set where a crash may have torn the file.
     pub(in crate::log) mixed: Option<&'a MixedCheck>,
@@ -78,7 +69,6 @@ impl<'a> SegmentScan<'a> {
         end_offset: Offset,
     ) -> SegmentScan<'a> {
         SegmentScan {
-            reactor: &log.reactor,
             file,
             path,
             size: segment.size.get(),
@@ -90,12 +80,6 @@ impl<'a> SegmentScan<'a> {
             producer_reset: log.replication.producer_reset.get(),
             aborted: RefCell::default(),
         }
-    }
-
-    /// The byte behind the last one that may belong to the segment.
-    pub(in crate::log) fn end(&self) -> u64 {
-        let most = self.written_at_most.unwrap_or(self.size);
-        most.min(self.size)
     }
 
     /// Replays the batches from `position` on into `state` and `index`, as long as each is valid
@@ -113,9 +97,8 @@ impl<'a> SegmentScan<'a> {
         let mut at = position;
         let mut expected = first_offset;
         let mut read_size = SCAN_READ_SIZE;
-        while at < self.end() {
-            let read_size_max = self.end() - at;
-            let chunk = self.read(at, read_size.min(read_size_max)).await?;
+        while at < self.size {
+            let chunk = self.read(at, read_size).await?;
             let mut batches = BatchIter::new(&chunk, CrcCheck::Verify);
             let mut start = at;
             for batch in batches.by_ref() {
@@ -154,7 +137,7 @@ impl<'a> SegmentScan<'a> {
             let fault = match batches.end() {
                 Some(ScanEnd::Complete) | None => continue,
                 Some(ScanEnd::Truncated { needed }) => {
-                    if needed <= BATCH_SIZE_MAX && at + needed as u64 <= self.end() {
+                    if needed <= BATCH_SIZE_MAX && at + needed as u64 <= self.size {
                         read_size = read_size.max(needed as u64);
                         continue;
                     }
@@ -201,98 +184,8 @@ impl<'a> SegmentScan<'a> {
         Ok(origin.fault())
     }
 
-    /// Looks through everything behind `from` that was, or may have been, written to the segment at
-    /// `base_offset` of a log that ends at `end_offset`.
-    pub(in crate::log) async fn examine_rest(
-        &self,
-        from: u64,
-        base_offset: Offset,
-        end_offset: Offset,
-    ) -> Result<Remainder, LogError> {
-        let bounds = RestBounds {
-            base_offset,
-            end_offset,
-            written_at_most: self.written_at_most,
-        };
-        let mut walk = RestWalk::new(from, bounds);
-        let mut vain_size = 0;
-        let mut at = from;
-        while at < self.end() {
-            // Consecutive pieces overlap so that a header on their border is seen.
-            let piece = self.read(at, SCAN_READ_SIZE + MAGIC_END as u64).await?;
-            let size = SCAN_READ_SIZE.min(self.end() - at) as usize;
-            while let Some(position) = walk.candidate(at, &piece, size) {
-                let head = &piece[(position - at) as usize..];
-                let header = self.header_at(position, head).await?;
-                let header = header.filter(|header| bounds.may_be_batch(header));
-                let batch = match header {
-                    Some(header) if vain_size <= VAIN_SIZE_MAX => {
-                        let is_valid = self.is_valid((position, &header), head).await?;
-                        if !is_valid {
-                            vain_size += header.size_in_bytes() as u64;
-                        }
-                        is_valid.then_some(header)
-                    }
-                    _ => None,
-                };
-                walk.found(batch.as_ref());
-            }
-            at += SCAN_READ_SIZE;
-            self.reactor.yield_now().await;
-        }
-        Ok(walk.end())
-    }
-
-    /// Where the batch ends that begins at `position`, as far as its first bytes say. Where they
-    /// are torn it is too small, never less than their own end.
-    pub(in crate::log) async fn claimed_end(&self, position: u64) -> Result<u64, LogError> {
-        let mut prefix = [0; LOG_OVERHEAD];
-        let size = (self.size - position.min(self.size)).min(LOG_OVERHEAD as u64);
-        let bytes = self.read(position.min(self.size), size).await?;
-        prefix[..bytes.len()].copy_from_slice(&bytes);
-        let [.., a, b, c, d] = prefix;
-        let length = i32::from_be_bytes([a, b, c, d]).max(0);
-        Ok(position + LOG_OVERHEAD as u64 + u64::from(length.unsigned_abs()))
-    }
-
-    /// The header at `position`, where `head` lies, if the file has room for such a batch.
-    async fn header_at(&self, position: u64, head: &[u8]) -> Result<Option<BatchHeader>, LogError> {
-        let has_room = |header: &BatchHeader| {
-            header.size_in_bytes() <= BATCH_SIZE_MAX
-                && header.size_in_bytes() as u64 <= self.size - position
-        };
-        let header = match BatchHeader::parse(head) {
-            // On the border of a piece.
-            Err(BatchError::Truncated { .. }) => {
-                BatchHeader::parse(&self.read(position, HEADER_SIZE as u64).await?)
-            }
-            parsed => parsed,
-        };
-        Ok(header.ok().filter(has_room))
-    }
-
-    /// Whether the batch with this header at `position`, where `head` lies, has the CRC that it
-    /// should. It is read in pieces: its length may be wrong.
-    async fn is_valid(
-        &self,
-        (position, header): (u64, &BatchHeader),
-        head: &[u8],
-    ) -> Result<bool, LogError> {
-        let size = header.size_in_bytes();
-        if let Some(bytes) = head.get(..size) {
-            return Ok(BatchView::parse(bytes).is_ok_and(|batch| batch.check_crc().is_ok()));
-        }
-        let (mut at, end) = (position + CRC_START as u64, position + size as u64);
-        let mut crc = 0;
-        while at < end {
-            let piece = self.read(at, SCAN_READ_SIZE.min(end - at)).await?;
-            crc = crc32c::crc32c_append(crc, &piece);
-            at += piece.len() as u64;
-        }
-        Ok(crc == header.crc)
-    }
-
-    async fn read(&self, position: u64, size: u64) -> Result<bytes::Bytes, LogError> {
+    /// Returns `size` bytes, or those up to the end of the file.
+    pub(super) async fn read(&self, position: u64, size: u64) -> Result<bytes::Bytes, LogError> {
         let size = size.min(self.size - position) as usize;
         let read = self.file.read_at(position, size, IoClass::Background).await;
         let bytes = read.map_err(|error| LogError::io(self.path, error))?;

@@ -11,13 +11,18 @@
 //! ```
 //!
 //! # Non-obvious
+//! - **A record's value can imitate a mark.** A mark within a valid batch is ignored. One within a
+//!   torn batch looks real, so no mark ever ends the valid batches or hides later ones.
 //! - The segment overwrites the mark when it gets there, so a nearly full file may have none.
 //! - The mark names its segment, so that one from an earlier use of the file is ignored.
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::LogState;
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
 
+use super::replay::SegmentScan;
 use crate::log::LogError;
+use crate::log::segment_index::SegmentIndex;
 
 const MAGIC: &[u8; 8] = b"RINGLOGW";
 /// The magic, the base offset, the mark's position, the end, and the CRC32C of these.
@@ -45,6 +50,7 @@ pub fn mark_place(size: u64) -> Option<u64> {
 
 /// Returns the position from which nothing was written to the recycled file of the segment at
 /// `base_offset`, or `None` if `unit`, read at its [`mark_place`], is not that segment's mark.
+/// The unit may instead be part of a record's value, which only the file's batches can show.
 pub fn written_at_most(unit: &[u8], base_offset: Offset, place: u64) -> Option<u64> {
     let bytes = unit.first_chunk::<SIZE>()?;
     let end = u64::from_be_bytes(*bytes[END_POSITION..].first_chunk()?);
@@ -59,4 +65,21 @@ pub(super) async fn read(file: &File, base_offset: Offset) -> Result<Option<u64>
     let read = file.read_at(place, SIZE, IoClass::Background).await;
     let bytes = read.map_err(|error| LogError::io(file.path(), error))?;
     Ok(written_at_most(&bytes, base_offset, place))
+}
+
+/// Reads the mark of the file that `scan` is about to replay from `from` on, where `first_offset`
+/// begins. Returns `None` if the valid batches pass it.
+pub(super) async fn read_outside_batches(
+    scan: &SegmentScan<'_>,
+    base_offset: Offset,
+    from: u64,
+    first_offset: Offset,
+) -> Result<Option<u64>, LogError> {
+    let Some(end) = read(scan.file, base_offset).await? else {
+        return Ok(None);
+    };
+    let (mut state, mut index) = (LogState::default(), SegmentIndex::new(base_offset));
+    // Nothing goes into the state.
+    let stop = scan.replay(&mut state, &mut index, from, u64::MAX, first_offset);
+    Ok((Some(stop.await?.position) <= mark_place(scan.size)).then_some(end))
 }

@@ -1,6 +1,7 @@
 //! Saves the records in a partition's directory that are not part of its log, and that a copy of
 //! the log therefore lacks: segments beyond a gap, segments that returned below the log start
-//! offset, and a directory that was restored into the partition's own.
+//! offset, batches that recovery has truncated, and a directory that was restored into the
+//! partition's own.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -8,7 +9,7 @@ use std::path::Path;
 use ringlog_base::types::TopicPartition;
 
 use crate::log::segment::{STRAY_SUFFIX, extension, parse_segment_name};
-use crate::log::{LogDirectory, LogError};
+use crate::log::{LogDirectory, LogError, parse_truncated_name};
 
 impl LogDirectory {
     /// Durably moves them into a new `-stray` directory. The log may be open.
@@ -47,7 +48,10 @@ impl LogDirectory {
             match parse_segment_name(&entry.name) {
                 Some((offset, extension::LOG)) => segments.push((offset, entry.name)),
                 Some((offset, extension::MISSING)) => missing_end = missing_end.max(offset),
-                _ if entry.name.ends_with(STRAY_SUFFIX) || log.ends_with(&entry.name) => {
+                _ if entry.name.ends_with(STRAY_SUFFIX)
+                    || parse_truncated_name(&entry.name).is_some()
+                    || log.ends_with(&entry.name) =>
+                {
                     unserved.push(entry.name);
                 }
                 _ => {}

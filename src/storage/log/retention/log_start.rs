@@ -21,7 +21,7 @@ use super::removal::Target;
 use crate::log::log::LogInner;
 use crate::log::read::reader::{Turn, read_cold};
 use crate::log::read::time_lookup::{segment_max_timestamp, sure_max_timestamp};
-use crate::log::recovery::checkpoint;
+use crate::log::recovery::{checkpoint, truncated};
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::write::roll;
 use crate::log::{BrokenRule, LogDirectory, LogError, ReadRequest};
@@ -250,6 +250,7 @@ pub(in crate::log) async fn drop_old_segments(
         // The truncation may read these segments, and point its checkpoint at them.
         return Ok(0);
     }
+    truncated::remove_expired(log);
     let dropped = take_out(log, below);
     let delay = log.config.borrow().file_delete_delay;
     let renamed = rename_files(&log.directory, &log.path, &dropped).await;

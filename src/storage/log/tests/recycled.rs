@@ -210,6 +210,43 @@ fn values_that_look_like_headers_do_not_delay_startup() {
 }
 
 #[test]
+fn most_of_a_large_recycled_file_is_neither_read_nor_zeroed() {
+    let new = batches(BASE_OFFSET, 4, &[8]);
+    let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
+    builder.append(0, None, Some(&vec![7; 1 << 20]), &[]);
+    let mut file = [new.clone(), builder.close().repeat(40)].concat();
+    let place = file.len() / 4096 * 4096;
+    file.truncate(place);
+    file.extend(written_mark::encode(BASE_OFFSET, place as u64, 8192));
+    file.resize(place + 4096, 0);
+    let sim = killed_with(Vec::new());
+    let directory = Path::new(DIRECTORY).join("t-0");
+    let path = segment_path(&directory, BASE_OFFSET, extension::LOG);
+    sim.put_file(MachineId::FIRST, &path, &file).unwrap();
+    run(&sim, |reactor| async move {
+        let (directory, log) = open(&reactor, config()).await;
+        let counters = directory.metrics().snapshot();
+        assert!(counters.counter_value(ShardCounter::DiskReadBytes) < 40 << 20);
+        assert!(counters.counter_value(ShardCounter::DiskWrittenBytes) < 1 << 20);
+        assert!(contents(&log).await == new);
+    });
+}
+
+#[test]
+fn a_value_of_the_last_old_batch_is_no_corruption() {
+    let new = batches(BASE_OFFSET, 4, &[8]);
+    let last = stored(50, 3, 8000, &stored(BASE_OFFSET + 9, 3, 300, &[7]));
+    let mut file = [new.clone(), batches(14, 8, &[7]), last[..4096].to_vec()].concat();
+    file.extend(written_mark::encode(BASE_OFFSET, 16_384, 8192));
+    file.resize(20_480, 0);
+    let sim = killed_with(Vec::new());
+    let directory = Path::new(DIRECTORY).join("t-0");
+    let path = segment_path(&directory, BASE_OFFSET, extension::LOG);
+    sim.put_file(MachineId::FIRST, &path, &file).unwrap();
+    assert!(recovered(&sim, None).unwrap() == new);
+}
+
+#[test]
 fn a_mark_is_of_one_segment_and_one_position() {
     let mut mark = written_mark::encode(BASE_OFFSET, 16_384, 8_192);
     assert_eq!(written_at_most(&mark, BASE_OFFSET, 16_384), Some(8_192));
