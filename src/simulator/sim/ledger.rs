@@ -18,6 +18,7 @@ use super::checker::{
     Damage, GroupHistory, Guarantee, Invariant, KnownBounds, NameState, Record, RecordRegistry,
     Seen, Topics, Violation,
 };
+use super::imitation::Imitation;
 use super::scenario::Scenario;
 use super::tally::{State, Tally};
 use super::tiering::{Store, TieringEvent};
@@ -30,6 +31,8 @@ pub(super) struct Ledger {
     pub(super) topics: RefCell<Topics>,
     pub(super) groups: RefCell<GroupHistory>,
     registry: RefCell<RecordRegistry>,
+    /// The offset after the last record that was acknowledged, in whichever partition.
+    acknowledged_end: Cell<Offset>,
     random: RefCell<Random>,
     /// How often each state was reached.
     states: RefCell<[u64; State::COUNT]>,
@@ -73,6 +76,7 @@ impl Ledger {
             topics: RefCell::default(),
             groups: RefCell::default(),
             registry: RefCell::default(),
+            acknowledged_end: Cell::new(0),
             random: RefCell::new(random),
             states: RefCell::new([0; State::COUNT]),
             decompressor: RefCell::new(Decompressor::new()),
@@ -175,7 +179,16 @@ impl Ledger {
 
     pub(super) fn next_record(&self, producer: u32) -> Record {
         let regular_size = self.scenario.regular.map_or(0, |it| it.value_size as u32);
-        self.registry.borrow_mut().next(producer, regular_size)
+        let load = self
+            .scenario
+            .regular
+            .filter(|_| self.scenario.has_imitations);
+        // Like a real producer, it can only guess how many records are ahead of this one.
+        let guess = |load| Imitation::at(self.acknowledged_end.get() + self.below(4) as i64, &load);
+        Record {
+            imitation: load.map(guess),
+            ..self.registry.borrow_mut().next(producer, regular_size)
+        }
     }
 
     /// How often the topic's class was changed, as far as anybody knows.
@@ -198,6 +211,8 @@ impl Ledger {
         records: &[Record],
         seen: Seen,
     ) {
+        self.acknowledged_end
+            .set(base_offset.max(0) + records.len() as Offset);
         for (offset, &record) in (base_offset..).zip(records) {
             self.observe(topic_id, partition, offset, record, seen);
         }

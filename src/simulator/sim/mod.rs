@@ -26,6 +26,7 @@
 //! | `checker/` | the invariants |
 //! | `ledger` | what clients and driver share |
 //! | `regular` | the sizes of a seed with equal batches |
+//! | `imitation` | values that look like our own formats |
 //! | `tally` | how often each fault fired and each rare state was reached |
 //!
 //! The test `tests/sim/broker.rs` and `ringlog sim --seed N` run the same code.
@@ -45,6 +46,7 @@ mod damage;
 #[cfg(test)]
 mod default_cluster;
 mod group_plan;
+mod imitation;
 mod ledger;
 mod lives;
 mod operator;
@@ -63,6 +65,7 @@ mod wire;
 pub use checker::{Invariant, Violation};
 pub use cluster::run_mirror_seed;
 pub use cluster::{ClusterOptions, ClusterOutcome, run_cluster_seed};
+pub use imitation::Imitation;
 pub use operator::{OperatorOptions, run_operator_seed};
 pub use regular::RegularLoad;
 pub use run::{Outcome, SeedOptions, faults_of, run_seed, run_transaction_seed};

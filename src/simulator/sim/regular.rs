@@ -61,14 +61,15 @@ impl RegularLoad {
     }
 }
 
+/// Returns the size of a batch that has only a value of `value_size` bytes.
+pub(super) fn batch_size_for(value_size: usize) -> usize {
+    let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
+    builder.append(0, None, Some(&vec![0; value_size]), &[]);
+    builder.close().len()
+}
+
 fn value_size_for(batch_size: usize) -> usize {
-    let zeros = vec![0; batch_size];
-    let fits = |&value_size: &usize| {
-        let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
-        builder.append(0, None, Some(&zeros[..value_size]), &[]);
-        builder.close().len() == batch_size
-    };
-    let found = (0..batch_size).rfind(fits);
+    let found = (0..batch_size).rfind(|&it| batch_size_for(it) == batch_size);
     found.expect("no length needs another byte at these sizes")
 }
 

@@ -142,6 +142,8 @@ pub(super) struct Scenario {
     pub(super) has_compaction: bool,
     pub(super) has_tiering: bool,
     pub(super) regular: Option<RegularLoad>,
+    /// The values of the regular load imitate our own formats.
+    pub(super) has_imitations: bool,
     /// If set, transactional clients replace all others.
     pub(super) transactions: Option<TransactionPlan>,
 }
@@ -202,6 +204,7 @@ impl Scenario {
             has_compaction: has_setting("log.cleaner."),
             has_tiering: has_setting("remote.log."),
             regular: None,
+            has_imitations: false,
             transactions: None,
         }
     }
@@ -278,6 +281,12 @@ impl Scenario {
         if let Some(load) = self.regular {
             self.config.log_segment_size_limit = load.segment_size;
             self.config.log_unflushed_bytes_max <<= random.below(6);
+            self.has_imitations = random.coin();
+            if self.has_imitations {
+                // A value above the limit can imitate corruption (docs/limitations.md).
+                let limit = &mut self.config.log_unflushed_bytes_max;
+                *limit = (*limit).max(load.batch_size as u64);
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use ringlog::batch::{BatchBuilder, BatchOptions};
 use ringlog::io::sim::Random;
 use ringlog::log::LogConfig;
 use ringlog::types::{LeaderEpoch, Offset};
-use ringlog_simulator::sim::RegularLoad;
+use ringlog_simulator::sim::{Imitation, RegularLoad};
 use ringlog_storage::log::JournalOptions;
 
 /// How the batches of a seed differ from each other.
@@ -19,6 +19,8 @@ pub(super) enum Contents {
     Zeros,
     /// Each value consists of valid batches with offsets that the log is about to use.
     Batches,
+    /// Values with write marks and our other formats, at the positions that they would have.
+    Imitations,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +39,8 @@ impl Regular {
             Contents::Equal,
             Contents::Zeros,
             Contents::Batches,
+            Contents::Imitations,
+            Contents::Imitations,
         ];
         let contents = all[random.below(all.len() as u64) as usize];
         *config = LogConfig {
@@ -48,9 +52,11 @@ impl Regular {
             file_delete_delay: Duration::ZERO,
             ..config.clone()
         };
-        // At this limit, batches in a torn value can look like corruption (docs/limitations.md).
-        if contents == Contents::Batches || random.coin() {
+        if random.coin() {
             config.unflushed_bytes_max = LogConfig::default().unflushed_bytes_max;
+        } else if contents == Contents::Imitations {
+            // A value above the limit can imitate corruption (docs/limitations.md).
+            config.unflushed_bytes_max = config.unflushed_bytes_max.max(load.batch_size as u64);
         }
         let journal = JournalOptions {
             ring_size: load.ring_size,
@@ -69,6 +75,9 @@ impl Regular {
             Contents::Distinct => random.to_be_bytes().to_vec(),
             Contents::Equal => vec![7],
             Contents::Zeros => vec![0],
+            Contents::Imitations => {
+                Imitation::at(offset, &self.load).value(self.load.value_size, random)
+            }
             Contents::Batches => {
                 let options = BatchOptions {
                     base_offset: offset + (random % 64) as Offset,

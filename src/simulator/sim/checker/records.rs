@@ -5,6 +5,7 @@ use ringlog_base::batch::{self, Header, TimestampType};
 use ringlog_base::types::Timestamp;
 
 use super::invariant::{Invariant, Violation};
+use crate::sim::Imitation;
 
 /// What a producer may expect of each of its records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,6 +27,8 @@ pub(in crate::sim) struct Record {
     pub(in crate::sim) number: u64,
     /// The size of every value in a regular load, or 0.
     pub(in crate::sim) regular_size: u32,
+    /// Replaces the filler of a regular load.
+    pub(in crate::sim) imitation: Option<Imitation>,
 }
 
 /// Bytes of a value before the filler.
@@ -74,10 +77,21 @@ impl Record {
 
     pub(in crate::sim) fn value(self, sent_at: Timestamp) -> Vec<u8> {
         let mut value = vec![0; HEAD_SIZE + self.filler_size()];
+        self.fill(&mut value);
         value[..4].copy_from_slice(&self.producer.to_be_bytes());
-        value[4..8].copy_from_slice(&self.regular_size.to_be_bytes());
+        value[4] = self.imitation.map_or(0, |it| it.batch_count);
+        value[5..8].copy_from_slice(&self.regular_size.to_be_bytes()[1..]);
         value[8..12].copy_from_slice(&(self.number as u32).to_be_bytes());
         value[12..HEAD_SIZE].copy_from_slice(&sent_at.to_be_bytes());
+        value
+    }
+
+    fn fill(self, value: &mut Vec<u8>) {
+        if let Some(imitation) = self.imitation {
+            *value = imitation.value(value.len(), self.mixed() >> 8);
+            value[HEAD_SIZE..][..4].copy_from_slice(&imitation.offset.to_be_bytes());
+            return;
+        }
         let word = if self.regular_size > 0 {
             *b"constant"
         } else {
@@ -86,7 +100,6 @@ impl Record {
         let (words, rest) = value[HEAD_SIZE..].as_chunks_mut();
         words.fill(word);
         rest.copy_from_slice(&word[..rest.len()]);
-        value
     }
 
     fn filler_size(self) -> usize {
@@ -130,13 +143,18 @@ impl Record {
 
     fn of_value(value: &[u8]) -> Option<(Record, Timestamp)> {
         let (producer, rest) = value.split_first_chunk()?;
-        let (regular_size, rest) = rest.split_first_chunk()?;
+        let (&[batch_count, a, b, c], rest) = rest.split_first_chunk()?;
         let (number, rest) = rest.split_first_chunk()?;
-        let (sent_at, _) = rest.split_first_chunk()?;
+        let (sent_at, rest) = rest.split_first_chunk()?;
+        let offset = rest.first_chunk().filter(|_| batch_count > 0);
         let record = Record {
             producer: u32::from_be_bytes(*producer),
             number: u32::from_be_bytes(*number).into(),
-            regular_size: u32::from_be_bytes(*regular_size),
+            regular_size: u32::from_be_bytes([0, a, b, c]),
+            imitation: offset.map(|it| Imitation {
+                offset: u32::from_be_bytes(*it),
+                batch_count,
+            }),
         };
         let has_size = [0, value.len()].contains(&(record.regular_size as usize));
         has_size.then_some((record, Timestamp::from_be_bytes(*sent_at)))
@@ -177,6 +195,7 @@ impl RecordRegistry {
             producer,
             number: *count - 1,
             regular_size,
+            imitation: None,
         }
     }
 

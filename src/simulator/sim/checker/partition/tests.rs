@@ -7,6 +7,7 @@ fn record(number: u64) -> Record {
         producer: 3,
         number,
         regular_size: 0,
+        imitation: None,
     }
 }
 
