@@ -9,6 +9,7 @@ pub(crate) mod failures;
 pub(crate) mod format;
 mod image;
 pub(crate) mod leader_moves;
+mod level_3_sample;
 pub(crate) mod metrics;
 pub(crate) mod owners;
 pub(crate) mod procedures;

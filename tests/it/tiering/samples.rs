@@ -1,4 +1,4 @@
-//! The leases, the roster and the uploaded producer snapshots of releases 0.4.0 and 0.5.0.
+//! The leases, the roster and the uploaded producer snapshots of releases 0.4.0 to 0.6.0.
 
 use std::fs;
 use std::path::Path;
@@ -24,6 +24,10 @@ const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-1-t
 const SAMPLE_0_5: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/tests/data/format-1-tiered-0.5"
+);
+const SAMPLE_0_6: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/data/format-1-tiered-0.6"
 );
 const MOVED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-3-moved");
 const NODES: [(i32, Roles); 3] = [
@@ -103,6 +107,11 @@ fn a_tiered_node_of_release_0_4_opens() {
 #[test]
 fn a_tiered_node_of_release_0_5_opens() {
     check_tiered_node(Path::new(SAMPLE_0_5));
+}
+
+#[test]
+fn a_tiered_node_of_release_0_6_without_a_boot_id_opens() {
+    check_tiered_node(Path::new(SAMPLE_0_6));
 }
 
 /// Writes a controller and a broker that was moved. The broker has won an unclean election in `t`,
