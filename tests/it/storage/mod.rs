@@ -10,6 +10,7 @@ pub(crate) mod file_systems;
 pub(crate) mod formats;
 pub(crate) mod full_disk;
 pub(crate) mod hung_disk;
+mod imitated_mark;
 pub(crate) mod journal;
 pub(crate) mod kafkas_directories;
 pub(crate) mod log_dir_moves;
