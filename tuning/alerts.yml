@@ -167,6 +167,24 @@ groups:
           summary: >-
             {{ $labels.instance }} cannot compact {{ $value }} partitions, which keep growing.
 
+      - alert: RinglogClockAhead
+        expr: sum without (shard) (ringlog_clock_deletion_paused) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The clock of {{ $labels.instance }} is ahead or has jumped, so deletion by time is
+            paused.
+
+      - alert: RinglogRetentionBlocked
+        expr: sum without (shard) (ringlog_retention_blocked_partitions) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Future timestamps block retention in {{ $value }} partitions of {{ $labels.instance }}.
+            The broker's log names the segments.
+
       # 900 s is the default of transaction.max.timeout.ms. Change both together.
       - alert: RinglogHangingTransaction
         expr: max without (shard) (ringlog_oldest_open_transaction_age_seconds) > 900

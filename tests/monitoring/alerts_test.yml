@@ -353,6 +353,34 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'ringlog_clock_deletion_paused{job="ringlog", instance="a", shard="0"}'
+        values: 1x20
+      - series: 'ringlog_clock_deletion_paused{job="ringlog", instance="b", shard="0"}'
+        values: 1 0x20
+      - series: 'ringlog_retention_blocked_partitions{job="ringlog", instance="a", shard="0"}'
+        values: 1x9 0x10
+      - series: 'ringlog_retention_blocked_partitions{job="ringlog", instance="b", shard="0"}'
+        values: 3x20
+    alert_rule_test:
+      - {alertname: RinglogClockAhead, eval_time: 1m}
+      - alertname: RinglogClockAhead
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringlog, instance: a}
+            exp_annotations:
+              summary: The clock of a is ahead or has jumped, so deletion by time is paused.
+      - {alertname: RinglogRetentionBlocked, eval_time: 14m}
+      - alertname: RinglogRetentionBlocked
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, instance: b}
+            exp_annotations:
+              summary: >-
+                Future timestamps block retention in 3 partitions of b. The broker's log names the
+                segments.
+
+  - interval: 1m
+    input_series:
       - series: 'ringlog_oldest_open_transaction_age_seconds{job="ringlog", instance="a", shard="0"}'
         values: 0+60x30
       - series: 'ringlog_oldest_open_transaction_age_seconds{job="ringlog", instance="a", shard="1"}'

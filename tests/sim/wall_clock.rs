@@ -27,7 +27,11 @@ const FETCH_VERSION: i16 = 17;
 
 /// How often retention looks; virtual time.
 const RETENTION_CHECK: Duration = Duration::from_secs(1);
-const SETTINGS: &[&str] = &["log.retention.check.interval.ms=1000"];
+const SETTINGS: &[&str] = &[
+    "log.retention.check.interval.ms=1000",
+    // Shorter than the waits here, so that retention also runs after each forward jump.
+    "log.retention.clock.jump.pause.ms=10000",
+];
 
 async fn connect(reactor: &Reactor) -> Client {
     let options = ClientOptions::new("127.0.0.1:9092");

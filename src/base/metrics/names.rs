@@ -291,6 +291,10 @@ metrics! {
             "Memory of downloaded records and indexes.";
         RemoteCopyHold, "remote_copy_hold", Count,
             "1 on shard 0 while a copy hold prevents deletions in the store, otherwise 0.";
+        ClockDeletionPaused, "clock_deletion_paused", Count,
+            "1 on shard 0 while deletion by time is paused because the clock may be wrong.";
+        RetentionBlockedPartitions, "retention_blocked_partitions", Count,
+            "Partitions whose retention by time waits for a timestamp over an hour in the future.";
     }
 }
 

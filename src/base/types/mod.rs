@@ -30,5 +30,5 @@ pub use prefetch::prefetch;
 pub use recent_bytes::RecentBytes;
 pub use release::Release;
 pub use released::ErrorCode;
-pub use time::{Monotonic, Timestamp};
+pub use time::{ClockReading, Monotonic, Timestamp};
 pub use time_text::{date_time_text, parse_date_time, parse_duration};

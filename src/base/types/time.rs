@@ -45,3 +45,22 @@ impl Sub<Monotonic> for Monotonic {
         self.since(rhs)
     }
 }
+
+/// What a wall clock showed at a monotonic time of this process. The clock may be another node's.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ClockReading {
+    pub wall: Timestamp,
+    pub at: Monotonic,
+}
+
+impl ClockReading {
+    /// A smaller difference between two clocks is no fault. It equals the default of
+    /// `message.timestamp.after.max.ms`.
+    pub const TOLERANCE_MS: i64 = 3_600_000;
+
+    /// Returns by how much this clock is ahead of the other one, if that has run steadily since.
+    pub fn lead_ms(self, other: ClockReading) -> i64 {
+        let origin = |it: ClockReading| it.wall.saturating_sub((it.at.0 / 1_000_000) as i64);
+        origin(self).saturating_sub(origin(other))
+    }
+}

@@ -91,6 +91,12 @@ impl Quorum {
         Ok(Quorum { node })
     }
 
+    /// Begins to report the voters' clocks to the application. Call it once, after this node has
+    /// caught up and therefore knows the voters.
+    pub fn watch_clocks(&self) {
+        self.node.spawn(Node::watch_clocks);
+    }
+
     /// The term, while this node leads and has applied all entries of earlier terms.
     pub fn active_term(&self) -> Option<u64> {
         self.node.status.get().active_term

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use ringlog_base::types::{DirectoryId, KafkaErrorCode, NodeId, Timestamp};
+use ringlog_base::types::{ClockReading, DirectoryId, KafkaErrorCode, NodeId, Timestamp};
 use ringlog_formats::log_state::FirstQuorum;
 use ringlog_runtime::io::{Closer, Devices, Reader, Writer};
 use ringlog_settings::config::{ClusterConfig, InitialVoter};
@@ -71,6 +71,18 @@ pub struct KafkaClient {
     pub halves: (Reader, Writer, Closer),
 }
 
+/// What a node knows about the wall clocks of the voters.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct VoterClocks {
+    /// The latest reading of each other voter. It is `None` for a voter that has not been reached,
+    /// or whose release does not send its clock.
+    pub others: Vec<Option<ClockReading>>,
+    /// Whether this node is a voter too.
+    pub is_voter: bool,
+    /// Whether every voter has responded once, or has had its time to do so.
+    pub is_complete: bool,
+}
+
 /// The replicated state machine. Only the quorum's own tasks call it.
 pub trait Application {
     /// Applies a committed entry. Entries arrive in order. An error stops the node.
@@ -98,6 +110,9 @@ pub trait Application {
     fn accept_client(&self, _client: KafkaClient) -> Result<(), AcceptError> {
         Err(AcceptError::NoClients)
     }
+
+    /// Receives new readings, after [`Quorum::watch_clocks`](super::Quorum::watch_clocks).
+    fn voter_clocks_read(&self, _clocks: VoterClocks) {}
 
     /// Reports that the quorum has stopped on this node, and that the node must stop too.
     fn failed(&self, reason: String);

@@ -89,7 +89,7 @@ impl Links {
 
 impl Node {
     /// The time limit for connecting and for the handshake.
-    fn connect_timeout(&self) -> Duration {
+    pub(super) fn connect_timeout(&self) -> Duration {
         self.election_timeout().max(Duration::from_secs(1))
     }
 
@@ -130,14 +130,7 @@ impl Node {
         let admit = |peer: &Hello| {
             hello.check_is_other(peer)?;
             responder.set(Some(peer.clone()));
-            hello.admit(peer)?;
-            match target.node_id.filter(|id| *id != peer.node_id) {
-                Some(expected) => Err(PeerError::WrongNode {
-                    found: peer.node_id,
-                    expected,
-                }),
-                None => Ok(()),
-            }
+            hello.admit_as(peer, target.node_id)
         };
         let dialed = Socket::dial(&self.reactor, address, &hello, security, timeout, admit).await;
         let mut links = self.links.borrow_mut();
@@ -355,6 +348,7 @@ impl Node {
         match Socket::accept(&self.reactor, stream, own, authorize, self.silence_max()).await? {
             Caller::Node(socket, principal) => {
                 hello.admit(&socket.peer)?;
+                self.record_clock(&socket.peer);
                 Ok(Some((*socket, principal)))
             }
             Caller::Client(client) => {

@@ -18,12 +18,14 @@
 //! | `formation` | The first start: bootstrap, or discovery of an existing quorum |
 //! | `rollback` | Voters whose file is an older copy |
 //! | `salvage` | Reading a stopped voter's log after its quorum is lost |
+//! | `clocks` | Reading the voters' wall clocks |
 //! | `observer` | Fetching from the leader and asking to join |
 //! | `requests`, `voters` | Request handlers; voter changes |
 //!
 //! `docs/decisions/0022-metadata-quorum.md` gives the reasons for the design.
 
 mod authentication;
+mod clocks;
 mod codec;
 mod connection;
 mod driver;
@@ -53,7 +55,7 @@ pub use file::{FileSummary, summarize_file};
 pub use handle::Quorum;
 pub use interface::{
     Application, KafkaClient, QuorumDescription, QuorumError, QuorumOptions, QuorumReply,
-    QuorumRequest, ReplicaState,
+    QuorumRequest, ReplicaState, VoterClocks,
 };
 pub use link_error::AcceptError;
 pub use salvage::salvage;

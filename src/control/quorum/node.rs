@@ -10,6 +10,7 @@ use futures_lite::future::or;
 use ringlog_base::types::{Monotonic, NodeId};
 use ringlog_runtime::io::{Notify, OneshotSender, Reactor, Semaphore, oneshot};
 
+use super::clocks::Clocks;
 use super::interface::{Application, QuorumError, QuorumOptions};
 use super::links::Links;
 use super::membership::{Address, Identity};
@@ -40,6 +41,7 @@ pub(super) struct Node {
     pub(super) replica: RefCell<Replica>,
     pub(super) links: RefCell<Links>,
     pub(super) followers: RefCell<Followers>,
+    pub(super) clocks: RefCell<Clocks>,
     /// The proposals of this leader that are not applied yet, by index.
     pub(super) proposals: RefCell<BTreeMap<u64, Proposal>>,
     pub(super) status: Cell<Status>,
@@ -90,6 +92,7 @@ impl Node {
             replica: RefCell::new(replica),
             links: RefCell::default(),
             followers: RefCell::default(),
+            clocks: RefCell::default(),
             proposals: RefCell::default(),
             status: Cell::default(),
             changed: Notify::new(),
@@ -212,6 +215,7 @@ impl Node {
             raft_id: replica.id(),
             has_log: replica.has_log(),
             log_end: replica.log_end(),
+            wall_clock: Some(self.reactor.wall_clock()),
             ..Hello::new(&self.options)
         }
     }

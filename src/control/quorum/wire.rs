@@ -5,7 +5,7 @@
 
 use bytes::{Buf, BufMut, Bytes};
 use raft::eraftpb::Message;
-use ringlog_base::types::{DirectoryId, NodeId, Release};
+use ringlog_base::types::{DirectoryId, NodeId, Release, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::codec::{self, directory_text};
@@ -49,6 +49,9 @@ pub(super) struct Hello {
     /// Likewise for `ringlog.version`.
     #[serde(default)]
     pub(super) ringlog_level: i16,
+    /// The sender's wall clock when the connection began. Releases before 0.7.0 do not send it.
+    #[serde(default)]
+    pub(super) wall_clock: Option<Timestamp>,
 }
 
 fn previous_metadata_level() -> i16 {
@@ -71,6 +74,7 @@ impl Hello {
             log_end: LogEnd::default(),
             metadata_level: Release::CURRENT.metadata_level(),
             ringlog_level: Release::CURRENT.ringlog_level(),
+            wall_clock: None,
         }
     }
 
@@ -91,6 +95,18 @@ impl Hello {
             return Err(PeerError::OwnAddress);
         }
         Ok(())
+    }
+
+    /// Like [`Hello::admit`], but also checks that the peer is the `expected` node, if any.
+    pub(super) fn admit_as(&self, peer: &Hello, expected: Option<NodeId>) -> Result<(), PeerError> {
+        self.admit(peer)?;
+        match expected.filter(|id| *id != peer.node_id) {
+            Some(expected) => Err(PeerError::WrongNode {
+                found: peer.node_id,
+                expected,
+            }),
+            None => Ok(()),
+        }
     }
 
     /// Checks that this node may exchange messages with `peer`.

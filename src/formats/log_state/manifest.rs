@@ -40,7 +40,7 @@ pub struct SegmentManifest {
     pub end_offset: Offset,
     /// No key occurs twice in the log below this offset. At most `end_offset`.
     pub clean_end: Offset,
-    /// When the first tombstone below `clean_end` may be removed.
+    /// When the first tombstone below `clean_end` may be removed, or 0 if one has no horizon yet.
     pub delete_horizon: Option<Timestamp>,
     pub digest: BatchDigest,
 }

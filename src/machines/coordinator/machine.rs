@@ -25,6 +25,9 @@ pub type Token = u64;
 pub struct Now {
     pub monotonic: Monotonic,
     pub wall: Timestamp,
+    /// Whether state may be deleted for its age by `wall`. Only timer steps allow that, and only
+    /// while the driver trusts the clock.
+    pub may_expire: bool,
 }
 
 /// Why a whole request failed.

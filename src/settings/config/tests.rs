@@ -119,6 +119,8 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "producer.state.eviction.idle.ms",
     "producer.state.max.bytes",
     "log.disk.reserve.bytes",
+    "log.retention.clock.check.enable",
+    "log.retention.clock.jump.pause.ms",
     "shard.cpus",
     "shard.write.window.max.bytes",
     "shard.background.io.max.bytes",

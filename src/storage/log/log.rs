@@ -733,7 +733,21 @@ impl Log {
         high_watermark: Offset,
         now: Timestamp,
     ) -> Result<bool, LogError> {
-        super::retention::log_start::apply(&self.inner, high_watermark, now).await
+        match self.expiry(high_watermark, Some(now)).await?.end {
+            Some(end) => self.raise_log_start(end).await,
+            None => Ok(false),
+        }
+    }
+
+    /// Returns what the log's retention settings remove, without moving the start. It rolls the
+    /// active segment if that has expired too. Without `now`, only the size limit applies.
+    #[doc(hidden)]
+    pub async fn expiry(
+        &self,
+        high_watermark: Offset,
+        now: Option<Timestamp>,
+    ) -> Result<super::Expiry, LogError> {
+        super::retention::log_start::expiry(&self.inner, high_watermark, now).await
     }
 
     /// Moves the log's start to `offset`, at most to its end, and never back; `true` if it moved.

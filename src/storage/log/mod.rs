@@ -96,6 +96,7 @@ pub use recovery::written_mark::{mark_place, written_at_most};
 pub use replica::future::{Chunk, FutureLog, is_future_name, parse_moved_name};
 pub use replica::high_watermarks::ReplicationOffsets;
 pub use replica::replication::ReplicateError;
+pub use retention::log_start::{Expiry, FutureSegment};
 pub use retention::lower_layer::move_by_entry;
 pub use segment::{extension, parse_segment_name, segment_path};
 pub use space::space_budget::{SpaceBudget, SpaceClaims, SpaceLevel, default_reserve};

@@ -1,5 +1,7 @@
 //! Which remote segments a retention limit removes, from the store or from the local log. The rule
 //! is that of local logs: the oldest go while the rest is large enough, then the expired ones.
+//!
+//! Where `now` is `None`, deletion by time is paused and only the size limit applies.
 
 use std::time::Duration;
 
@@ -20,9 +22,10 @@ impl Limits {
         Some(i64::try_from(ms).unwrap_or(i64::MAX))
     }
 
-    pub fn is_too_old(&self, latest: Timestamp, now: Timestamp) -> bool {
+    pub fn is_too_old(&self, latest: Timestamp, now: Option<Timestamp>) -> bool {
         self.age_ms()
-            .is_some_and(|age| now.saturating_sub(latest) > age)
+            .zip(now)
+            .is_some_and(|(age, now)| now.saturating_sub(latest) > age)
     }
 
     /// Returns the end of the last segment to remove. `size` includes all of `segments`.
@@ -44,7 +47,7 @@ impl Limits {
 
 impl RemoteSegment {
     /// The time from which retention counts.
-    pub(crate) fn latest_time(&self) -> Timestamp {
+    pub fn latest_time(&self) -> Timestamp {
         match self.max_timestamp {
             ..0 => self.uploaded_at,
             timestamp => timestamp,
@@ -59,7 +62,7 @@ impl Manifest {
         &self,
         limits: Limits,
         uncopied_size: u64,
-        now: Timestamp,
+        now: Option<Timestamp>,
     ) -> Option<Offset> {
         let is_too_old = |it: &RemoteSegment| limits.is_too_old(it.latest_time(), now);
         limits.removed_end(self.segments(), self.size() + uncopied_size, is_too_old)
@@ -72,7 +75,7 @@ impl Manifest {
         limits: Limits,
         local: std::ops::Range<Offset>,
         uncopied_size: u64,
-        now: Timestamp,
+        now: Option<Timestamp>,
     ) -> Option<Offset> {
         let segments = self.segments_from(local.start);
         let size = segments.iter().map(|it| it.size).sum::<u64>() + uncopied_size;

@@ -154,13 +154,13 @@ fn retention_removes_the_oldest_segments_by_size_and_then_by_age() {
         (limits(Some(1500), Some(150)), Some(40), Some(30)),
     ] {
         assert_eq!(
-            manifest().expired_end(limits, 50, 2000),
+            manifest().expired_end(limits, 50, Some(2000)),
             expired,
             "{limits:?}"
         );
         // The local log starts at 10, and its high watermark is 35.
         assert_eq!(
-            manifest().released_end(limits, 10..35, 50, 2000),
+            manifest().released_end(limits, 10..35, 50, Some(2000)),
             released,
             "{limits:?}"
         );

@@ -226,6 +226,7 @@ async fn start_single_node(
     first_release: Release,
     endpoints: Vec<Endpoint>,
 ) -> Result<usize, ShardError> {
+    core.expect_no_voter_clocks();
     let log = MetadataLog::open(&core.metadata_directory()).await?;
     let mut controller = Controller::new(Arc::clone(core.config()));
     let deleted = log.replay_into(&mut controller).await?;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ringlog_control::controller::{ClusterRequest, Controller};
 use ringlog_control::quorum::{
-    AcceptError, Application, ApplicationError, KafkaClient, QuorumError,
+    AcceptError, Application, ApplicationError, KafkaClient, QuorumError, VoterClocks,
 };
 use ringlog_machines::metadata::MetadataImage;
 use ringlog_runtime::io::{Notify, OneshotSender, oneshot};
@@ -138,6 +138,12 @@ impl Application for Loader {
     fn accept_client(&self, client: KafkaClient) -> Result<(), AcceptError> {
         let accept = self.on_client.get();
         accept.ok_or(AcceptError::Starting)?(client)
+    }
+
+    fn voter_clocks_read(&self, clocks: VoterClocks) {
+        if let Some(core) = self.core.upgrade() {
+            core.set_voter_clocks(clocks);
+        }
     }
 
     fn failed(&self, reason: String) {

@@ -196,6 +196,7 @@ pub(in crate::shard) async fn start(
             .catch_up_and_register(prepared, sockets.endpoints)
             .await?;
         node.loader.has_caught_up.set(true);
+        node.quorum.watch_clocks();
         Ok((node, registered))
     };
     let (node, registered) = match registered.await {

@@ -65,6 +65,19 @@ pub(in crate::shard) fn now(core: &Core) -> Now {
     Now {
         monotonic: core.reactor().now(),
         wall: core.reactor().wall_clock(),
+        may_expire: false,
+    }
+}
+
+/// Like [`now`], but allows expiry unless deletion by time is paused.
+fn checked_now(core: &Core) -> Now {
+    match core.expiry_time() {
+        Some(wall) => Now {
+            monotonic: core.reactor().now(),
+            wall,
+            may_expire: true,
+        },
+        None => now(core),
     }
 }
 
@@ -228,7 +241,7 @@ impl<M: StateMachine> Host<M> {
 
     async fn run_timers(self: Rc<Self>, core: Rc<Core>) {
         let fire = |runtime: &mut Runtime<M>| {
-            runtime.on_timer(now(&core));
+            runtime.on_timer(checked_now(&core));
             runtime.next_deadline()
         };
         while let Some(deadline) = self.step(&core, fire) {

@@ -18,6 +18,7 @@ use super::broken_promise::{Broken, BrokenPromise};
 use super::broker_connection::InterBrokerSecurity;
 use super::budgets::NodeBudgets;
 use super::calls::Peers;
+use super::clock::guard::ClockGuard;
 use super::directories::Directories;
 use super::features::Features;
 use super::fetch::state::Fetches;
@@ -66,6 +67,7 @@ pub(in crate::shard) struct Core {
     pub(super) metadata: MetadataState,
     pub(super) replicas: Replicas,
     pub(super) cleaner: Cleaner,
+    pub(super) clock: ClockGuard,
     pub(super) fetches: Fetches,
     pub(super) lifecycle: Lifecycle,
     pub(super) replication: Replication,

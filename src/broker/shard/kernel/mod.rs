@@ -8,6 +8,7 @@ pub(super) mod broken_promise;
 pub(super) mod broker_connection;
 pub(super) mod budgets;
 pub(super) mod calls;
+pub(super) mod clock;
 pub(super) mod core;
 pub(super) mod directories;
 pub(super) mod error;

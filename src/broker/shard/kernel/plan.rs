@@ -15,6 +15,7 @@ use super::broken_promise::Broken;
 use super::broker_connection::InterBrokerSecurity;
 use super::budgets::NodeBudgets;
 use super::calls::{Message, Peers};
+use super::clock::guard::ClockGuard;
 use super::core::Core;
 use super::features::Features;
 use super::fetch::state::Fetches;
@@ -43,6 +44,7 @@ pub(in crate::shard) struct KernelPlan {
     budgets: Arc<NodeBudgets>,
     pub(in crate::shard) cleaner: CleanerResources,
     pub(in crate::shard) journals: Journals,
+    clock: ClockGuard,
     producer_usage: ProducerUsage,
     pub(in crate::shard) broken: Broken,
     pub(in crate::shard) broken_replication: Option<BrokenReplication>,
@@ -65,6 +67,7 @@ impl KernelPlan {
             budgets: NodeBudgets::new(&config, shard_count),
             cleaner: CleanerResources::new(shard_count * config.log_dirs.len()),
             journals: Journals::new(&config),
+            clock: ClockGuard::new(&config.settings),
             producer_usage: ProducerUsage::default(),
             broken: Broken::default(),
             broken_replication: None,
@@ -120,6 +123,7 @@ impl Core {
             metadata: MetadataState::new(&plan.config, plan.published),
             replicas: Replicas::new(plan.offline, plan.producer_usage),
             cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
+            clock: plan.clock,
             fetches: Fetches::new(plan.budgets.lease_sessions(), reactor),
             budgets: plan.budgets,
             lifecycle: Lifecycle::default(),
@@ -137,6 +141,8 @@ impl Core {
             config: plan.config,
         });
         core.connect_tail_cache();
+        // The first reading reveals a jump during recovery.
+        core.check_clock();
         core
     }
 }

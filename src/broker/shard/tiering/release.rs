@@ -65,10 +65,10 @@ impl Leadership {
     fn wanted_start(&self) -> Option<(Offset, Arc<Manifest>)> {
         let (policy, log) = (self.policy().ok()?, self.replica.log());
         let manifest = (self.session.confirmed()).filter(|_| policy.config.is_enabled)?;
-        let now = self.core.reactor().wall_clock();
+        let now = self.core.expiry_time();
         let limits = Some(policy.local).filter(|_| !policy.config.is_copy_disabled);
-        if let Some(limits) = limits {
-            log.roll_if_idle(now, |appended_at| limits.is_too_old(appended_at, now));
+        if let Some((limits, time)) = limits.zip(now) {
+            log.roll_if_idle(time, |appended_at| limits.is_too_old(appended_at, now));
         }
         let local = rules::LocalLog {
             offsets: self.replica.local_start()..self.replica.high_watermark(),

@@ -17,6 +17,7 @@ use super::state::{Activity, Tiering};
 use super::{mark, standing, sweep};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
+use crate::shard::kernel::replicas::blocked_retention;
 
 /// How often unused downloads are freed, at least.
 const TICK_MAX: Duration = Duration::from_millis(250);
@@ -203,15 +204,16 @@ impl Leadership {
     async fn expire(&self) -> Result<(), Failure> {
         let (policy, log) = (self.policy()?, self.replica.log());
         let manifest = self.session.confirmed().ok_or(Failure::Interrupted)?;
-        let (now, high_watermark) = (
-            self.core.reactor().wall_clock(),
-            self.replica.high_watermark(),
-        );
+        let (now, high_watermark) = (self.core.expiry_time(), self.replica.high_watermark());
+        let mut blocker = rules::blocker(&manifest, policy.total, now);
         let mut end = manifest.expired_end(policy.total, log.size_from(manifest.end_offset()), now);
         if rules::may_expire_locally(&manifest, end) {
             let limits = (policy.total.age_ms(), policy.total.size);
-            end = end.max(log.expired_end(limits, high_watermark, now).await?);
+            let local = log.expiry_under(limits, high_watermark, now).await?;
+            end = end.max(local.end);
+            blocker = local.blocker;
         }
+        blocked_retention::record(&self.core, &self.replica, blocker);
         match rules::next_start(&manifest, end, self.replica.local_start()) {
             Some(end) => self.raise_start(end).await,
             None if !self.describes_topic(&manifest) => self.commit(|_| {}).await,

@@ -5,11 +5,22 @@ use std::ops::Range;
 use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck};
 use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
 use ringlog_formats::log_state::LogState;
+use ringlog_storage::log::FutureSegment;
 use ringlog_storage::remote::{Limits, Manifest, RemoteSegment, Term};
 
 /// Returns whether local segments may expire without an upload, because no remote one remains.
 pub(super) fn may_expire_locally(manifest: &Manifest, expired_end: Option<Offset>) -> bool {
     expired_end.unwrap_or(manifest.start_offset()) == manifest.end_offset()
+}
+
+/// Returns the oldest remote segment if its timestamp is in the future and blocks total retention.
+pub(super) fn blocker(
+    manifest: &Manifest,
+    limits: Limits,
+    now: Option<Timestamp>,
+) -> Option<FutureSegment> {
+    let oldest = limits.age.and(manifest.segments().first())?;
+    FutureSegment::new(oldest.id.base_offset, oldest.latest_time(), now?)
 }
 
 /// Returns the partition's next start, if total retention raises it.
@@ -35,12 +46,13 @@ pub(super) struct LocalLog {
     pub(super) keeps_last_batch: bool,
 }
 
-/// Returns the next local start, if it is higher. `limits` is `None` while uploads are paused.
+/// Returns the next local start, if it is higher. `limits` is `None` while uploads are paused, and
+/// `now` while deletion by time is.
 pub(super) fn next_local_start(
     confirmed: &Manifest,
     log: &LocalLog,
     limits: Option<Limits>,
-    now: Timestamp,
+    now: Option<Timestamp>,
 ) -> Option<Offset> {
     let Range { start, end } = log.offsets;
     let deleted_end = Some(confirmed.start_offset()).filter(|&it| it <= end);

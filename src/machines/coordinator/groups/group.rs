@@ -214,6 +214,9 @@ impl Group {
 
     /// Deletes the offsets that have outlived `offsets.retention.minutes` (KIP-211, KIP-496).
     pub(super) fn expire_offsets(&mut self, context: &mut Context<'_>) {
+        if !context.now.may_expire {
+            return;
+        }
         let empty_since = match &self.membership {
             Membership::Classic(group) if group.protocol_type.is_empty() => -1,
             Membership::Classic(group) => match group.state {

@@ -77,6 +77,7 @@ fn at(time: Duration) -> Now {
     Now {
         monotonic: Monotonic(0) + time,
         wall: 0,
+        may_expire: true,
     }
 }
 

@@ -95,6 +95,7 @@ impl Harness {
         let now = Now {
             monotonic: Monotonic(0),
             wall: 1_000_000,
+            may_expire: true,
         };
         let memory = MemoryBudget::new(settings.memory_bytes);
         let loader = ShareLoader::new(settings.clone(), memory, 0);

@@ -414,7 +414,7 @@ impl TransactionCoordinator {
     }
 
     fn expire_ids(&mut self, now: Now, output: &mut Out) {
-        let Some(cursor) = self.expiry_cursor.take() else {
+        let Some(cursor) = self.expiry_cursor.take().filter(|_| now.may_expire) else {
             return;
         };
         let mut expired = Vec::new();

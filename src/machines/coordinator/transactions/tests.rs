@@ -75,6 +75,7 @@ impl Harness {
         let now = Now {
             monotonic: Monotonic(0),
             wall: 1_000_000,
+            may_expire: true,
         };
         Harness {
             coordinator: loader(&options).finish(now, Arc::default(), &mut Output::default()),

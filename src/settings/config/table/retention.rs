@@ -62,6 +62,23 @@ pub(super) const KEYS: &[Key] = &[
         .default("300000")
         .valid(Valid::AtLeast(1))
         .doc("How often the broker checks for segments to delete."),
+    Key::broker("log.retention.clock.check.enable", Kind::Boolean)
+        .own()
+        .dynamic()
+        .default("true")
+        .doc(
+            "Pauses all deletion by time while this node's clock is over an hour ahead of most \
+             voters' clocks, or after it has jumped forward by that much. `false` ends a pause.",
+        ),
+    Key::broker("log.retention.clock.jump.pause.ms", Kind::Long)
+        .own()
+        .dynamic()
+        .default("86400000")
+        .valid(Valid::AtLeast(0))
+        .doc(
+            "How long deletion by time pauses after a forward jump of the clock that the other \
+             voters do not confirm, as on a single node.",
+        ),
     Key::broker("log.disk.reserve.bytes", Kind::Long)
         .own()
         .default("-1")

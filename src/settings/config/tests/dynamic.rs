@@ -98,6 +98,8 @@ const READ_EACH_TIME: &[&str] = &[
     "cordoned.log.dirs",
     "errors.deadletterqueue.auto.create.topics.enable",
     "errors.deadletterqueue.topic.name.prefix",
+    "log.retention.clock.check.enable",
+    "log.retention.clock.jump.pause.ms",
     "max.connection.creation.rate",
     "max.connections",
     "max.connections.per.ip",

@@ -7,9 +7,6 @@ use std::time::Duration;
 
 use ringlog_base::batch::{BatchBuilder, BatchOptions};
 use ringlog_base::protocol::messages::create_topics_request::CreatableTopicConfig;
-use ringlog_base::protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
 use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ringlog_base::protocol::messages::*;
 use ringlog_base::types::NodeId;
@@ -38,18 +35,6 @@ fn start(seed: u64, node_count: usize, batch_cost_us: u64, settings: &[&str]) ->
             plan
         }
     })
-}
-
-fn configure(rig: &Rig, key: &str, value: &str) {
-    let config = AlterableConfig::default()
-        .with_name(text(key))
-        .with_value(Some(text(value)));
-    let brokers = AlterConfigsResource::default()
-        .with_resource_type(4)
-        .with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![brokers]);
-    let response = rig.call(1, 1, request);
-    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 /// Returns a request with one record for each partition of the topics.
@@ -228,11 +213,11 @@ fn either_setting_returns_folded_partitions_and_an_idle_balancer_sends_nothing()
         rig.sim.run_for(10 * SECOND);
         assert_eq!(rig.metric("folded_partitions"), 7.0);
         let while_folded = messages_in(60);
-        configure(&rig, key, "false");
+        rig.configure(key, "false");
         rig.sim.run_for(10 * SECOND);
         assert_eq!(rig.metric("folded_partitions"), 0.0);
         let while_off = messages_in(60);
-        configure(&rig, key, "true");
+        rig.configure(key, "true");
         (while_folded, while_off)
     });
     // Sampling even one shard would take 60 more messages.
@@ -299,7 +284,7 @@ impl LoadStep {
             "remote.log.manager.copy.max.bytes.per.second=500",
         ];
         let rig = start(seed, 3, self.batch_cost_us, &settings);
-        configure(&rig, "follower.replication.throttled.rate", "500");
+        rig.configure("follower.replication.throttled.rate", "500");
         for (name, replicas, key, value) in [
             ("compacted", [1, 2, 3], "cleanup.policy", "compact"),
             (

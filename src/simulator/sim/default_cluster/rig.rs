@@ -11,6 +11,9 @@ use ringlog_base::batch::{BatchBuilder, BatchOptions};
 use ringlog_base::protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic,
 };
+use ringlog_base::protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use ringlog_base::protocol::messages::metadata_request::MetadataRequestTopic;
 use ringlog_base::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ringlog_base::protocol::messages::*;
@@ -21,18 +24,20 @@ use ringlog_runtime::io::sim::{MachineId, PortFault, ProcessId, SimOptions, Simu
 use ringlog_runtime::io::{Reactor, StopSignal};
 use ringlog_settings::config::BrokerConfig;
 
-use crate::sim::wire::{Wire, topic_name};
+use crate::sim::wire::{Wire, text, topic_name};
 
 pub(super) const PRODUCE_VERSION: i16 = 9;
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 const METRICS_PORT: u16 = 9404;
 
-/// Combined nodes with IDs from 1, or a single node. Each has two shards unless `shards` is set.
+/// Nodes with IDs from 1, or a single node. Each has two shards unless `shards` is set.
 pub(super) struct Rig {
     pub(super) sim: Simulation,
     /// Suspended at first.
     pub(super) moves: RandomMoves,
     pub(super) nodes: Vec<Node>,
+    /// The first nodes are combined ones, and any others only brokers.
+    voter_count: usize,
     adjust: Box<dyn Fn(BrokerPlan, NodeId) -> BrokerPlan>,
 }
 
@@ -67,7 +72,7 @@ impl Node {
     }
 }
 
-fn config(machines: &[MachineId], id: NodeId, more: &[&str]) -> BrokerConfig {
+fn config(machines: &[MachineId], voter_count: usize, id: NodeId, more: &[&str]) -> BrokerConfig {
     let ip = machines[id as usize - 1].address();
     let mut listeners = format!("listeners=PLAINTEXT://{ip}:9092");
     let mut settings = vec![
@@ -78,12 +83,16 @@ fn config(machines: &[MachineId], id: NodeId, more: &[&str]) -> BrokerConfig {
         "shard.journal.bytes=262144".to_owned(),
     ];
     if machines.len() > 1 {
-        listeners += &format!(",CONTROLLER://{ip}:9093");
-        let voters = (1..).zip(machines);
+        let mut roles = "process.roles=broker".to_owned();
+        if id as usize <= voter_count {
+            listeners += &format!(",CONTROLLER://{ip}:9093");
+            roles += ",controller";
+        }
+        let voters = (1..).zip(&machines[..voter_count]);
         let voters = Vec::from_iter(voters.map(|(id, it)| format!("{id}@{}:9093", it.address())));
         settings.extend([
             format!("controller.quorum.voters={}", voters.join(",")),
-            "process.roles=broker,controller".to_owned(),
+            roles,
             "controller.listener.names=CONTROLLER".to_owned(),
             "cluster.id=c".to_owned(),
             "min.insync.replicas=2".to_owned(),
@@ -107,20 +116,32 @@ impl Rig {
         settings: &[&str],
         adjust: impl Fn(BrokerPlan, NodeId) -> BrokerPlan + 'static,
     ) -> Rig {
+        Rig::start_with_voters(sim, node_count, node_count, settings, adjust)
+    }
+
+    /// Like [`Rig::start_in`], but only the first `voter_count` nodes are controllers.
+    pub(super) fn start_with_voters(
+        sim: Simulation,
+        node_count: usize,
+        voter_count: usize,
+        settings: &[&str],
+        adjust: impl Fn(BrokerPlan, NodeId) -> BrokerPlan + 'static,
+    ) -> Rig {
         let machines = Vec::from_iter((0..node_count).map(|_| sim.add_machine()));
         let mut rig = Rig {
             sim,
             moves: RandomMoves::default(),
             nodes: Vec::new(),
+            voter_count,
             adjust: Box::new(adjust),
         };
         rig.moves.set_suspended(true);
         for (id, &machine) in (1..).zip(&machines) {
-            let formatted = config(&machines, id, settings);
+            let formatted = config(&machines, voter_count, id, settings);
             rig.sim.run(machine, |reactor| async move {
                 Shard::format(&reactor, &formatted).await.unwrap();
             });
-            let node = Node::start(&rig, machine, config(&machines, id, settings));
+            let node = Node::start(&rig, machine, config(&machines, voter_count, id, settings));
             rig.nodes.push(node);
         }
         rig.wait_until_serving();
@@ -132,7 +153,11 @@ impl Rig {
         let machines = Vec::from_iter(self.nodes.iter().map(|it| it.machine));
         for (id, &machine) in (1..).zip(&machines) {
             if !self.sim.is_running(self.node(id).process) {
-                let node = Node::start(self, machine, config(&machines, id, settings));
+                let node = Node::start(
+                    self,
+                    machine,
+                    config(&machines, self.voter_count, id, settings),
+                );
                 self.nodes[id as usize - 1] = node;
             }
         }
@@ -197,6 +222,19 @@ impl Rig {
     pub(super) fn create(&self, name: &str, partition_count: i32, replicas: &[NodeId]) {
         let response = self.call(replicas[0], 7, creation(name, partition_count, replicas));
         assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+    }
+
+    /// Sets a key for all brokers.
+    pub(super) fn configure(&self, key: &str, value: &str) {
+        let config = AlterableConfig::default()
+            .with_name(text(key))
+            .with_value(Some(text(value)));
+        let brokers = AlterConfigsResource::default()
+            .with_resource_type(4)
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![brokers]);
+        let response = self.call(1, 1, request);
+        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
 
     /// Returns the leader of a topic's first partition, as the last node knows it.

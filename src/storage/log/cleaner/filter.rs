@@ -31,9 +31,10 @@ pub(super) struct Filter {
     /// The first offset of each leader epoch above the log start. A batch stays there too, because
     /// a new replica learns the epochs from the batches, and as a leader tells others where to cut.
     pub(super) epoch_starts: BTreeSet<Offset>,
-    pub(super) now: Timestamp,
+    /// See [`CleanRequest::now`](super::CleanRequest::now).
+    pub(super) now: Option<Timestamp>,
     /// The delete horizon for tombstones that have none yet.
-    pub(super) new_horizon: Timestamp,
+    pub(super) new_horizon: Option<Timestamp>,
     /// [`BrokenCleaning::KeepsFirstValues`](super::BrokenCleaning::KeepsFirstValues)
     pub(super) keeps_first_values: bool,
 }
@@ -50,6 +51,13 @@ pub(super) struct Retained {
 /// Returns the earlier of two optional times.
 pub(super) fn earliest(one: Option<Timestamp>, other: Option<Timestamp>) -> Option<Timestamp> {
     one.into_iter().chain(other).min()
+}
+
+/// Returns whether a delete horizon is known to have passed.
+pub(super) fn has_passed(horizon: Option<Timestamp>, now: Option<Timestamp>) -> bool {
+    horizon
+        .zip(now)
+        .is_some_and(|(horizon, now)| horizon <= now)
 }
 
 /// Verifies each batch of a slice and passes it to `visit`.
@@ -130,10 +138,10 @@ impl Filter {
         let horizon = batch.delete_horizon_ms();
         if self.markers.is_needed(batch) || (horizon.is_none() && !self.markers.is_complete) {
             out.bytes.extend_from_slice(batch.bytes());
-        } else if batch.record_count <= 0 || horizon.is_some_and(|horizon| horizon <= self.now) {
+        } else if batch.record_count <= 0 || has_passed(horizon, self.now) {
             self.remove_batch(batch, out)?;
         } else {
-            let horizon = horizon.or(Some(self.new_horizon));
+            let horizon = horizon.or(self.new_horizon);
             out.delete_horizon = earliest(out.delete_horizon, horizon);
             let payload = self.decompressor.records(batch, DECOMPRESSED_SIZE_MAX)?;
             let records: Result<Vec<_>, _> = RecordIter::new(batch, &payload).collect();
@@ -161,7 +169,7 @@ impl Filter {
         // A tombstone's time starts only when this pass or an earlier one removes its key's values.
         let is_mapped = batch.last_offset() < self.map_end;
         let old_horizon = batch.delete_horizon_ms();
-        let is_expired = is_mapped && old_horizon.is_some_and(|horizon| horizon <= self.now);
+        let is_expired = is_mapped && has_passed(old_horizon, self.now);
         let payload = self.decompressor.records(batch, DECOMPRESSED_SIZE_MAX)?;
         let (mut is_kept, mut has_tombstones) = (Vec::new(), false);
         for record in RecordIter::new(batch, &payload) {
@@ -175,9 +183,12 @@ impl Filter {
         if removed_count == is_kept.len() {
             return self.remove_batch(batch, out);
         }
-        let horizon = old_horizon.or(is_mapped.then_some(self.new_horizon));
+        let horizon = old_horizon.or(self.new_horizon.filter(|_| is_mapped));
         let horizon = horizon.filter(|_| has_tombstones);
-        out.delete_horizon = earliest(out.delete_horizon, horizon.filter(|_| is_mapped));
+        if is_mapped && has_tombstones {
+            // Without a horizon, the segment is due as soon as a pass can set one.
+            out.delete_horizon = earliest(out.delete_horizon, horizon.or(Some(0)));
+        }
         out.removed_count += removed_count as u64;
         if removed_count == 0 && horizon == old_horizon {
             out.bytes.extend_from_slice(batch.bytes());

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::metrics::ShardCounter;
-use ringlog_base::types::{Monotonic, Offset};
+use ringlog_base::types::{Monotonic, Offset, Timestamp};
 use ringlog_settings::config::{CleanerConfig, CompactionConfig};
 
 use super::resources::{BrokenCleaning, CleanerResources};
@@ -23,6 +23,9 @@ pub struct CleanRequest<'a> {
     pub config: CompactionConfig,
     /// The last stable offset. Records from here on are neither removed nor replace others.
     pub stable_end: Offset,
+    /// `None` while deletion by time is paused. The pass then removes no tombstone or marker, sets
+    /// no delete horizon, and considers no record older than `min.compaction.lag.ms`.
+    pub now: Option<Timestamp>,
     pub resources: &'a CleanerResources,
     /// Returns the broker's current settings, or `None` to cancel the pass.
     pub settings: &'a dyn Fn() -> Option<CleanerConfig>,

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use ringlog_base::batch::Decompressor;
 use ringlog_base::metrics::ShardCounter;
-use ringlog_base::types::{Offset, Timestamp};
+use ringlog_base::types::Offset;
 
 use super::filter::{Fault, Filter};
 use super::input::{Input, Slice};
@@ -60,13 +60,12 @@ impl Log {
 }
 
 async fn run(job: &Job<'_>) -> Result<Option<CleanReport>, LogError> {
-    let now = job.log.reactor.wall_clock();
-    let Some(plan) = plan::plan(job, now).await? else {
+    let Some(plan) = plan::plan(job).await? else {
         return Ok(None);
     };
     let mut pass = Pass {
         job,
-        filter: Some(Box::new(new_filter(job, &plan, now)?)),
+        filter: Some(Box::new(new_filter(job, &plan)?)),
     };
     let outcome = match pass.map_keys(&plan).await {
         Ok(()) => pass.rewrite(&plan).await,
@@ -78,7 +77,7 @@ async fn run(job: &Job<'_>) -> Result<Option<CleanReport>, LogError> {
     outcome
 }
 
-fn new_filter(job: &Job<'_>, plan: &Plan, now: Timestamp) -> Result<Filter, LogError> {
+fn new_filter(job: &Job<'_>, plan: &Plan) -> Result<Filter, LogError> {
     let (log, request) = (job.log, job.request);
     let share = request.resources.begin_pass(job.check()?.key_map_size);
     let secrets = [(); 2].map(|()| [log.reactor.random(), log.reactor.random()]);
@@ -97,8 +96,9 @@ fn new_filter(job: &Job<'_>, plan: &Plan, now: Timestamp) -> Result<Filter, LogE
         epoch_starts: epoch_starts
             .filter(|it| *it > state.log_start_offset)
             .collect(),
-        now,
-        new_horizon: now.saturating_add(request.config.delete_retention_ms),
+        now: request.now,
+        new_horizon: (request.now)
+            .map(|now| now.saturating_add(request.config.delete_retention_ms)),
         keeps_first_values: job.breaks(BrokenCleaning::KeepsFirstValues),
     })
 }

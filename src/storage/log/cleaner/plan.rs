@@ -5,6 +5,7 @@ use std::rc::Rc;
 use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::{Offset, Timestamp};
 
+use super::filter::has_passed;
 use super::job::Job;
 use crate::log::log::LogInner;
 use crate::log::read::reader::{self, Turn};
@@ -23,9 +24,12 @@ pub(super) struct Plan {
 }
 
 /// Returns the next pass, or `None` if the log is not due.
-pub(super) async fn plan(job: &Job<'_>, now: Timestamp) -> Result<Option<Plan>, LogError> {
-    let log = job.log;
-    roll_if_overdue(job, now).await?;
+pub(super) async fn plan(job: &Job<'_>) -> Result<Option<Plan>, LogError> {
+    let (log, now) = (job.log, job.request.now);
+    job.check()?;
+    if let Some(now) = now {
+        roll_if_overdue(job, now).await?;
+    }
     let mut segments = sealed_segments(log, job.request.stable_end);
     let first_dirty = first_dirty_offset(log, &segments);
     let clean_count = segments.partition_point(|it| it.end_offset.get() <= first_dirty);
@@ -54,9 +58,8 @@ pub(super) async fn plan(job: &Job<'_>, now: Timestamp) -> Result<Option<Plan>, 
     }))
 }
 
-pub(super) fn has_expired_tombstones(segment: &Segment, now: Timestamp) -> bool {
-    let horizon = segment.manifest.get().and_then(|it| it.delete_horizon);
-    horizon.is_some_and(|horizon| horizon <= now)
+pub(super) fn has_expired_tombstones(segment: &Segment, now: Option<Timestamp>) -> bool {
+    has_passed(segment.manifest.get().and_then(|it| it.delete_horizon), now)
 }
 
 fn total_size(segments: &[Rc<Segment>]) -> u64 {
@@ -102,12 +105,15 @@ fn first_dirty_offset(log: &LogInner, segments: &[Rc<Segment>]) -> Offset {
 async fn count_old_enough(
     job: &Job<'_>,
     dirty: &[Rc<Segment>],
-    now: Timestamp,
+    now: Option<Timestamp>,
 ) -> Result<usize, LogError> {
     let lag_ms = job.request.config.min_lag_ms;
     if lag_ms == 0 {
         return Ok(dirty.len());
     }
+    let Some(now) = now else {
+        return Ok(0);
+    };
     for (index, segment) in dirty.iter().enumerate() {
         let found = time_lookup::segment_max_timestamp(job.log, segment).await;
         if segment.is_dropped() {
@@ -129,12 +135,12 @@ async fn is_overdue(
     job: &Job<'_>,
     segment: &Segment,
     first_dirty: Offset,
-    now: Timestamp,
+    now: Option<Timestamp>,
 ) -> Result<bool, LogError> {
     let (log, lag_ms) = (job.log, job.request.config.max_lag_ms);
-    if lag_ms == i64::MAX {
+    let Some(now) = now.filter(|_| lag_ms != i64::MAX) else {
         return Ok(false);
-    }
+    };
     let timestamp = match log.cleaner.oldest_dirty.get() {
         Some((offset, timestamp)) if offset == first_dirty => timestamp,
         _ => {
@@ -163,7 +169,6 @@ fn age_ms(timestamp: Timestamp, appended_by: Timestamp, now: Timestamp) -> i64 {
 /// Rolls the active segment if its first batch is older than `max.compaction.lag.ms`.
 async fn roll_if_overdue(job: &Job<'_>, now: Timestamp) -> Result<(), LogError> {
     let log = job.log;
-    job.check()?;
     let active = Rc::clone(log.core.borrow().active());
     let index = active.loaded_index().expect("the active index is loaded");
     let first_timestamp = match index.borrow().first_timestamp {

@@ -15,7 +15,7 @@
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ringlog_base::types::{Offset, Timestamp};
+use ringlog_base::types::{ClockReading, Offset, Timestamp};
 
 use super::removal::Target;
 use crate::log::log::LogInner;
@@ -39,34 +39,69 @@ pub(super) struct Limits {
     pub(super) retention_size: Option<u64>,
 }
 
-/// See [`Log::apply_retention`](crate::log::Log::apply_retention).
-pub(in crate::log) async fn apply(
+/// What retention asks of a log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Expiry {
+    /// The end of the last segment to remove.
+    pub end: Option<Offset>,
+    pub blocker: Option<FutureSegment>,
+}
+
+/// The oldest remaining segment, whose timestamp is so far in the future that it blocks retention
+/// by time.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FutureSegment {
+    pub base_offset: Offset,
+    pub latest_time: Timestamp,
+}
+
+impl FutureSegment {
+    /// Returns `None` if a tolerable difference between clocks explains `latest_time`.
+    pub fn new(base_offset: Offset, latest_time: Timestamp, now: Timestamp) -> Option<Self> {
+        let is_future = latest_time.saturating_sub(now) > ClockReading::TOLERANCE_MS;
+        is_future.then_some(FutureSegment {
+            base_offset,
+            latest_time,
+        })
+    }
+}
+
+/// See [`Log::expiry`](crate::log::Log::expiry).
+pub(in crate::log) async fn expiry(
     log: &Rc<LogInner>,
     high_watermark: Offset,
-    now: Timestamp,
-) -> Result<bool, LogError> {
+    now: Option<Timestamp>,
+) -> Result<Expiry, LogError> {
     let limits = Limits {
         retention_ms: log.config.borrow().retention_ms,
         retention_size: log.config.borrow().retention_size,
     };
-    match expired_end(log, limits, high_watermark, now).await? {
-        Some(end) => raise_log_start(log, end).await,
-        None => Ok(false),
-    }
+    expiry_under(log, limits, high_watermark, now).await
 }
 
-/// Returns the end of the last segment that `limits` remove, and rolls it if it is the active one.
-pub(super) async fn expired_end(
+/// Finds the segments that `limits` remove. Without `now`, only the size limit applies.
+pub(super) async fn expiry_under(
     log: &Rc<LogInner>,
     limits: Limits,
     high_watermark: Offset,
-    now: Timestamp,
-) -> Result<Option<Offset>, LogError> {
+    now: Option<Timestamp>,
+) -> Result<Expiry, LogError> {
     log.check_open()?;
     let segments = live_segments(log);
     let count = count_too_much(limits, &segments, high_watermark);
     let count = count.max(count_deleted(log, &segments, high_watermark));
-    let mut count = add_too_old(log, limits, &segments, count, high_watermark, now).await?;
+    let rest = &segments[count..];
+    let (old_count, blocker) = count_too_old(log, limits, rest, high_watermark, now).await?;
+    let end = prepare_removal(log, &segments, count + old_count).await?;
+    Ok(Expiry { end, blocker })
+}
+
+/// Returns the end of the first `count` segments, and rolls the active one if it is among them.
+async fn prepare_removal(
+    log: &Rc<LogInner>,
+    segments: &[Bounded],
+    mut count: usize,
+) -> Result<Option<Offset>, LogError> {
     if log.directory.is_low_on_space() && log.core.borrow().segments.len() > 1 {
         // Rolling needs space, so the active segment waits until the older ones are gone.
         count = count.min(segments.len() - 1);
@@ -84,7 +119,7 @@ pub(super) async fn expired_end(
             // It was appended to while the others were looked at: those go the next time.
             return Ok(None);
         }
-        roll::roll(log, &active, now);
+        roll::roll(log, &active, log.reactor.wall_clock());
         if *end <= log.checkpoint.log_start_offset() {
             // The start does not move, but recovery must no longer begin in the rolled segment.
             checkpoint::advance(log).await?;
@@ -138,40 +173,48 @@ fn count_deleted(log: &LogInner, segments: &[Bounded], high_watermark: Offset) -
     usize::from(log.directory.is_low_on_space() && segments.first().is_some_and(is_deleted))
 }
 
-/// `count` and the segments behind them that are too old.
-async fn add_too_old(
+/// Counts the leading segments that are too old, and returns the next one if it is in the future.
+async fn count_too_old(
     log: &Rc<LogInner>,
     limits: Limits,
     segments: &[Bounded],
-    mut count: usize,
     high_watermark: Offset,
-    now: Timestamp,
-) -> Result<usize, LogError> {
-    let Some(retention_ms) = limits.retention_ms else {
-        return Ok(count);
+    now: Option<Timestamp>,
+) -> Result<(usize, Option<FutureSegment>), LogError> {
+    let Some((retention_ms, now)) = limits.retention_ms.zip(now) else {
+        return Ok((0, None));
     };
     let is_too_old = |latest| now.saturating_sub(latest) > retention_ms;
+    let mut count = 0;
     while let Some(bounded) = segments.get(count)
         && is_deletable(bounded, high_watermark)
     {
-        let (segment, _) = bounded;
+        let (segment, end) = bounded;
         let said = segment_max_timestamp(log, segment).await;
         // The cleaner may have replaced the segment; the next round looks at the new one.
-        if segment.is_dropped()
-            || !is_too_old(latest_time(segment, said.map(|(latest, _)| latest))?)
-        {
+        if segment.is_dropped() {
             break;
         }
-        let mut sure = sure_max_timestamp(log, segment).await;
-        if sure.as_ref().is_ok_and(|&latest| is_too_old(latest)) {
-            sure = check_end(log, bounded).await.and(sure);
+        let mut latest = latest_time(segment, said.map(|(latest, _)| latest))?;
+        if is_too_old(latest) {
+            let mut sure = sure_max_timestamp(log, segment).await;
+            if sure.as_ref().is_ok_and(|&latest| is_too_old(latest)) {
+                sure = check_end(log, bounded).await.and(sure);
+            }
+            if segment.is_dropped() {
+                break;
+            }
+            latest = latest_time(segment, sure)?;
         }
-        if segment.is_dropped() || !is_too_old(latest_time(segment, sure)?) {
-            break;
+        if !is_too_old(latest) {
+            // An active segment stays after DeleteRecords, but then keeps no records.
+            let has_records = *end > log.state.borrow().log_start_offset;
+            let blocker = FutureSegment::new(segment.base_offset, latest, now);
+            return Ok((count, blocker.filter(|_| has_records)));
         }
         count += 1;
     }
-    Ok(count)
+    Ok((count, None))
 }
 
 /// Fails with [`LogError::Corrupt`] if the next segment was absent at startup. This one then spans

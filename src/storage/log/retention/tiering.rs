@@ -9,7 +9,7 @@ use super::log_start;
 use crate::log::read::time_lookup::segment_max_timestamp;
 use crate::log::segment::{extension, segment_path};
 use crate::log::write::roll;
-use crate::log::{Log, LogError};
+use crate::log::{Expiry, Log, LogError};
 
 /// A file in the directory of a partition that has had a manifest in the store.
 const TIERED_FILE: &str = "ringlog-tiered";
@@ -155,19 +155,18 @@ impl Log {
         self.inner.directory.is_low_on_space()
     }
 
-    /// Returns the log start offset that these limits ask for, without moving the start. It rolls
-    /// the active segment if that has expired too.
+    /// Like [`Log::expiry`], but with these limits instead of the log's own.
     #[doc(hidden)]
-    pub async fn expired_end(
+    pub async fn expiry_under(
         &self,
         (retention_ms, retention_size): (Option<i64>, Option<u64>),
         high_watermark: Offset,
-        now: Timestamp,
-    ) -> Result<Option<Offset>, LogError> {
+        now: Option<Timestamp>,
+    ) -> Result<Expiry, LogError> {
         let limits = log_start::Limits {
             retention_ms,
             retention_size,
         };
-        log_start::expired_end(&self.inner, limits, high_watermark, now).await
+        log_start::expiry_under(&self.inner, limits, high_watermark, now).await
     }
 }

@@ -188,6 +188,7 @@ impl Core {
     /// On shard 0: tells all clients of an image by which all shards serve.
     pub(in crate::shard) fn publish(&self, image: Arc<MetadataImage>) {
         let settings = Arc::clone(&self.metadata.dynamic.borrow());
+        self.configure_clock(settings.settings());
         self.metadata.published.publish(image, settings);
         self.features.tell(|it| it.image_published());
     }

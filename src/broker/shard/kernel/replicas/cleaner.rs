@@ -162,6 +162,7 @@ async fn clean(core: &Core, replica: &Replica) -> Option<CleanReport> {
     let request = CleanRequest {
         config,
         stable_end: replica.read_bound(Isolation::ReadCommitted),
+        now: core.expiry_time(),
         resources: &cleaner.resources,
         settings: &|| is_wanted().then(|| cleaner.config.get()),
     };

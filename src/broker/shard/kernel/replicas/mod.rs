@@ -1,6 +1,7 @@
 //! The partitions that a shard owns: appends, offset lookups and background maintenance.
 
 pub(in crate::shard) mod append;
+pub(in crate::shard) mod blocked_retention;
 pub(in crate::shard) mod cleaner;
 pub(in crate::shard) mod delete_records;
 pub(in crate::shard) mod describe;

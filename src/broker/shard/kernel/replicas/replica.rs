@@ -20,6 +20,7 @@ use ringlog_settings::config::{AckClass, TopicSettings};
 use ringlog_storage::log::{Log, LogError, LogProgress};
 
 use super::append::{Append, BatchRef, Completion, Origin};
+use super::blocked_retention::BlockedRetention;
 use super::enlistment::Gate;
 use super::follower_write::FollowerWrite;
 use super::refused_producers::RefusedProducers;
@@ -71,6 +72,7 @@ pub(in crate::shard) struct ReplicaState {
     /// Where the log started when a round of retention last looked: no segment at or behind it goes
     /// before the directory's file has a start that is not below.
     pub(in crate::shard) noted_start: Cell<Offset>,
+    pub(super) blocked_retention: BlockedRetention,
     pub(in crate::shard) fetched_deliveries: FetchedDeliveries,
     pub(in crate::shard) has_history: Cell<bool>,
     pub(in crate::shard) history: Box<dyn History>,
@@ -127,6 +129,7 @@ impl Replica {
             refused_producers: RefusedProducers::default(),
             timer: Cell::new(None),
             noted_start: Cell::new(0),
+            blocked_retention: BlockedRetention::default(),
             fetched_deliveries: FetchedDeliveries::default(),
             has_history: Cell::new(false),
             history: (core.seams.new_history)(),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ringlog_runtime::io::{Reactor, Semaphore};
 use ringlog_storage::log::LogError;
 
+use super::blocked_retention;
 use super::replica::Replica;
 use crate::shard::kernel::calls::ShardMoves;
 use crate::shard::kernel::core::Core;
@@ -45,6 +46,7 @@ async fn pause(core: &Core, directory: usize, time: Duration) {
 /// First the starts of the logs move, in their own checkpoints and in the directory's file, and
 /// only then does anything go. `false` when the broker stops.
 async fn round(core: &Rc<Core>, directory: usize) -> bool {
+    core.check_clock();
     let mut moved_count = 0;
     let work = async move |core: Rc<Core>| apply(&core, directory).await;
     for reply in core.ask_all_while(ShardMoves::Continue, work) {
@@ -68,14 +70,14 @@ async fn round(core: &Rc<Core>, directory: usize) -> bool {
 /// Moves the starts of this shard's logs in a directory; how many have moved since the last round,
 /// those that a client has moved among them. One that is written fast takes its time: its
 /// checkpoint waits for what is being sealed. The others do not wait for it.
-pub(in crate::shard) async fn apply(core: &Core, directory: usize) -> usize {
+pub(in crate::shard) async fn apply(core: &Rc<Core>, directory: usize) -> usize {
     let turns = Semaphore::new(LOGS_AT_ONCE_MAX);
     let mut applying = Vec::new();
     for replica in replicas(core, directory) {
         let turn = turns.acquire(1).await;
-        let reactor = core.reactor.clone();
+        let owner = Rc::clone(core);
         applying.push(core.reactor.spawn(async move {
-            let moved = apply_to(&reactor, &replica).await;
+            let moved = apply_to(&owner, &replica).await;
             drop(turn);
             moved.then_some(replica)
         }));
@@ -90,13 +92,26 @@ pub(in crate::shard) async fn apply(core: &Core, directory: usize) -> usize {
     moved_count
 }
 
-async fn apply_to(reactor: &Reactor, replica: &Rc<Replica>) -> bool {
-    let (log, now) = (replica.log().clone(), reactor.wall_clock());
-    let high_watermark = replica.high_watermark();
-    let step = async move { log.apply_retention(high_watermark, now).await.map(drop) };
-    run_step(reactor, replica, step).await;
+async fn apply_to(core: &Rc<Core>, replica: &Rc<Replica>) -> bool {
+    let step = expire(Rc::clone(core), Rc::clone(replica));
+    run_step(&core.reactor, replica, step).await;
     let start = replica.log().state().log_start_offset;
     replica.state.noted_start.replace(start) < start
+}
+
+async fn expire(core: Rc<Core>, replica: Rc<Replica>) -> Result<(), LogError> {
+    let log = replica.log();
+    let expiry = log
+        .expiry(replica.high_watermark(), core.expiry_time())
+        .await?;
+    // The leader of a tiered partition applies the total retention in rounds of its own.
+    if !(replica.has_history() && replica.is_leader()) {
+        blocked_retention::record(&core, &replica, expiry.blocker);
+    }
+    if let Some(end) = expiry.end {
+        log.raise_log_start(end).await?;
+    }
+    Ok(())
 }
 
 pub(in crate::shard) async fn drop_old_segments(core: &Core, directory: usize) {

@@ -10,6 +10,7 @@ use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
 use ringlog_machines::partition::LeaderEffect;
 use ringlog_runtime::io::Notify;
 
+use super::blocked_retention::BlockWarnings;
 use super::handover::Handovers;
 use super::moves::Moves;
 use super::partition_map::PartitionMap;
@@ -30,6 +31,7 @@ pub(in crate::shard) struct Replicas {
     pub(super) progressed: RefCell<Vec<TopicIdPartition>>,
     pub(super) progress: Notify,
     pub(super) producers: ProducerBudget,
+    pub(super) block_warnings: BlockWarnings,
     pub(super) moves: Moves,
     pub(super) handovers: Handovers,
     /// Empty between steps, which reuse its memory.

@@ -79,7 +79,7 @@ fn only_committed_records_that_are_stored_or_deleted_leave_the_disk() {
             age: None,
             size: Some(size),
         });
-        let found = next_local_start(&manifest(stored), &log, limits, 0);
+        let found = next_local_start(&manifest(stored), &log, limits, Some(0));
         assert_eq!(found, expected, "{case}");
     }
 }

@@ -124,7 +124,7 @@ impl Plan {
         for values in brokers.values().chain(brokers.is_empty().then_some(&none)) {
             let limits = self.limits(values)?;
             let expired = self.stored.manifests.values().filter_map(|manifest| {
-                let end = manifest.expired_end(limits, 0, now)?;
+                let end = manifest.expired_end(limits, 0, Some(now))?;
                 Some(i128::from(end - manifest.start_offset()))
             });
             let count: i128 = expired.sum();

@@ -72,6 +72,7 @@ impl Harness {
         let now = Now {
             monotonic: Monotonic(0),
             wall: 1_000_000,
+            may_expire: true,
         };
         let loader = GroupLoader::new(
             settings.clone(),

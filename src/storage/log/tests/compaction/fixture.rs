@@ -129,6 +129,7 @@ pub(super) async fn clean_with(
     let request = CleanRequest {
         config,
         stable_end: log.durable_end(),
+        now: Some(log.inner.reactor.wall_clock()),
         resources: &CleanerResources::new(1),
         settings: &|| Some(cleaner),
     };

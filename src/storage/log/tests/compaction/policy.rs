@@ -129,6 +129,44 @@ fn a_tombstone_stays_until_its_horizon_even_across_a_restart() {
 }
 
 #[test]
+fn a_pass_without_a_trusted_time_removes_only_replaced_values() {
+    run(&formatted(2), |reactor| async move {
+        let (_directory, log) = open(&reactor, config()).await;
+        let clean_paused = async |config| {
+            let request = CleanRequest {
+                config,
+                stable_end: log.durable_end(),
+                now: None,
+                resources: &CleanerResources::new(1),
+                settings: &|| Some(CLEANER),
+            };
+            log.clean(&request).await.unwrap()
+        };
+        put(&log, &[(1, None)]);
+        seal(&log).await;
+        clean(&log).await.unwrap();
+        put(&log, &[(2, Some(2)), (2, None)]);
+        seal(&log).await;
+        reactor.sleep(10 * SECOND).await;
+        let lagging = CompactionConfig {
+            min_lag_ms: 1,
+            ..EAGER
+        };
+        assert_eq!(clean_paused(lagging).await, None);
+        assert_eq!(clean_paused(EAGER).await.unwrap().removed_count, 1);
+        assert_eq!(pairs(&log).await, [(1, None), (2, None)]);
+        assert_eq!(headers(&log).await[1].delete_horizon_ms(), None);
+        assert_eq!(clean_paused(EAGER).await, None);
+        // After the pause, the second tombstone gets its whole time, even without new records.
+        clean(&log).await.unwrap();
+        assert_eq!(pairs(&log).await, [(2, None)]);
+        reactor.sleep(SECOND).await;
+        clean(&log).await.unwrap();
+        assert!(pairs(&log).await.is_empty());
+    });
+}
+
+#[test]
 fn the_dirty_ratio_and_the_lags_decide_when_a_pass_is_due() {
     run(&formatted(3), |reactor| async move {
         let (_directory, log) = open(&reactor, config()).await;

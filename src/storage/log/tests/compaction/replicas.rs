@@ -354,6 +354,7 @@ fn retention_and_the_cleaner_stop_at_the_high_watermark() {
         let request = CleanRequest {
             config: EAGER,
             stable_end: 15,
+            now: Some(reactor.wall_clock()),
             resources: &CleanerResources::new(1),
             settings: &|| Some(CLEANER),
         };

@@ -140,6 +140,7 @@ impl Life {
         let request = CleanRequest {
             config: EAGER,
             stable_end: self.stable_end(),
+            now: Some(self.log.inner.reactor.wall_clock()),
             resources: &CleanerResources::new(1),
             settings: &|| Some(cleaner),
         };

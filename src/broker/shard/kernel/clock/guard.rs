@@ -1,0 +1,137 @@
+//! Gives every deleter its time, and logs and counts the pauses.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ringlog_base::metrics::ShardGauge;
+use ringlog_base::types::{ClockReading, Monotonic, ShardId, Timestamp, date_time_text};
+use ringlog_control::quorum::VoterClocks;
+use ringlog_settings::config::Settings;
+
+use super::rules::{ClockCheck, ClockSettings, Verdict};
+use crate::shard::kernel::core::Core;
+
+/// How often the warning is repeated during a pause.
+const WARNING_INTERVAL: Duration = Duration::from_hours(1);
+
+const REMEDY: &str =
+    "correct the clock, or set log.retention.clock.check.enable=false if it is right";
+
+/// One for each node. All shards share it, as they share the monotonic clock's origin.
+#[derive(Clone)]
+pub(in crate::shard) struct ClockGuard(Arc<Mutex<State>>);
+
+struct State {
+    check: ClockCheck,
+    /// When the current pause was last logged.
+    warned_at: Option<Monotonic>,
+}
+
+impl ClockGuard {
+    pub(in crate::shard) fn new(broker: &Settings) -> ClockGuard {
+        ClockGuard(Arc::new(Mutex::new(State {
+            check: ClockCheck::new(ClockSettings::of(broker)),
+            warned_at: None,
+        })))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Returns whether a verdict begins or ends a pause, or is due to be repeated in the log.
+    fn is_news(&mut self, verdict: Verdict, now: Monotonic) -> bool {
+        match verdict {
+            Verdict::Unchecked => false,
+            Verdict::Trusted => self.warned_at.take().is_some(),
+            Verdict::Ahead { .. } | Verdict::Jumped { .. } => {
+                let is_due = (self.warned_at).is_none_or(|at| now.since(at) >= WARNING_INTERVAL);
+                if is_due {
+                    self.warned_at = Some(now);
+                }
+                is_due
+            }
+        }
+    }
+}
+
+impl Core {
+    /// Returns the time against which to measure ages, or `None` while deletion by time is paused.
+    ///
+    /// **Invariant:** a deleter uses this value, and does not read the wall clock again.
+    pub(in crate::shard) fn expiry_time(&self) -> Option<Timestamp> {
+        let (verdict, wall) = self.judge_clock();
+        (verdict == Verdict::Trusted).then_some(wall)
+    }
+
+    /// Lets a pause begin or end, and be logged, although nothing is to be deleted right now.
+    pub(in crate::shard) fn check_clock(&self) {
+        self.judge_clock();
+    }
+
+    pub(in crate::shard) fn set_voter_clocks(&self, voters: VoterClocks) {
+        self.clock.state().check.voters = voters;
+        self.check_clock();
+    }
+
+    /// States that this node is not part of a cluster, so no comparison is to be awaited.
+    pub(in crate::shard) fn expect_no_voter_clocks(&self) {
+        self.set_voter_clocks(VoterClocks {
+            is_complete: true,
+            ..VoterClocks::default()
+        });
+    }
+
+    pub(in crate::shard) fn configure_clock(&self, broker: &Settings) {
+        self.clock.state().check.settings = ClockSettings::of(broker);
+        self.check_clock();
+    }
+
+    pub(in crate::shard) fn set_clock_gauge(&self) {
+        let is_paused = self.reactor.shard() == ShardId(0)
+            && matches!(
+                self.judge_clock().0,
+                Verdict::Ahead { .. } | Verdict::Jumped { .. }
+            );
+        self.metrics
+            .set_gauge(ShardGauge::ClockDeletionPaused, i64::from(is_paused));
+    }
+
+    fn judge_clock(&self) -> (Verdict, Timestamp) {
+        // Reading the clocks under the lock keeps the readings of all shards in order.
+        let mut state = self.clock.state();
+        let now = ClockReading {
+            wall: self.reactor.wall_clock(),
+            at: self.reactor.now(),
+        };
+        let verdict = state.check.decide(now);
+        let is_news = state.is_news(verdict, now.at);
+        drop(state);
+        if is_news {
+            log(verdict, &date_time_text(now.wall));
+        }
+        (verdict, now.wall)
+    }
+}
+
+fn log(verdict: Verdict, clock: &str) {
+    match verdict {
+        Verdict::Unchecked => {}
+        Verdict::Trusted => logging::info!(clock, "deletion by time has resumed"),
+        Verdict::Ahead { lead_ms } => logging::warn!(
+            clock,
+            ahead_s = lead_ms / 1000,
+            "deletion by time is paused, because this node's clock is ahead of most voters' \
+             clocks; {REMEDY}"
+        ),
+        Verdict::Jumped { lead_ms, left } => logging::warn!(
+            clock,
+            jump_s = lead_ms / 1000,
+            resumes_in_s = left.as_secs(),
+            "deletion by time is paused, because this node's clock has jumped forward; {REMEDY}. \
+             A restart also ends the pause, so correct the clock first"
+        ),
+    }
+}

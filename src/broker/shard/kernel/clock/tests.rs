@@ -1,0 +1,132 @@
+//! The decision, for every combination of voters and for sequences of jumps.
+
+use std::time::Duration;
+
+use ringlog_base::types::{ClockReading, Monotonic};
+use ringlog_control::quorum::VoterClocks;
+
+use super::rules::{ClockCheck, ClockSettings, Verdict};
+
+const HOUR_MS: i64 = 3_600_000;
+const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
+const PAUSE: Duration = Duration::from_hours(24);
+
+const RIGHT: Option<i64> = Some(0);
+const WRONG: Option<i64> = Some(YEAR_MS);
+const UNKNOWN: Option<i64> = None;
+
+/// Reads a clock that is `error_ms` ahead, `hours` after startup.
+fn reading(hours: u32, error_ms: i64) -> ClockReading {
+    ClockReading {
+        wall: (50 * YEAR_MS + i64::from(hours) * HOUR_MS).saturating_add(error_ms),
+        at: Monotonic(0) + Duration::from_hours(hours.into()),
+    }
+}
+
+/// `others` has the errors of the other voters' clocks.
+fn check(is_voter: bool, others: &[Option<i64>]) -> ClockCheck {
+    let mut check = ClockCheck::new(ClockSettings {
+        is_enabled: true,
+        jump_pause: PAUSE,
+    });
+    let others = others.iter().map(|it| Some(reading(0, (*it)?)));
+    check.voters = VoterClocks {
+        others: others.collect(),
+        is_voter,
+        is_complete: true,
+    };
+    check
+}
+
+fn jumped(lead_ms: i64, hours_left: u64) -> Verdict {
+    let left = Duration::from_hours(hours_left);
+    Verdict::Jumped { lead_ms, left }
+}
+
+#[test]
+fn a_clock_that_is_a_year_ahead_is_judged_by_most_voters() {
+    let (trusted, jump) = (Verdict::Trusted, jumped(YEAR_MS, 24));
+    let ahead = Verdict::Ahead { lead_ms: YEAR_MS };
+    for (is_voter, others, if_wrong_at_startup, if_jumped) in [
+        (false, &[][..], trusted, jump),
+        (true, &[], trusted, jump),
+        (true, &[RIGHT], trusted, jump),
+        (true, &[WRONG], trusted, trusted),
+        (true, &[RIGHT, RIGHT], ahead, ahead),
+        (true, &[RIGHT, Some(-YEAR_MS)], ahead, ahead),
+        (true, &[RIGHT, WRONG], trusted, trusted),
+        (true, &[RIGHT, UNKNOWN], trusted, jump),
+        (true, &[UNKNOWN, UNKNOWN], trusted, jump),
+        (true, &[RIGHT, RIGHT, RIGHT, UNKNOWN], ahead, ahead),
+        (true, &[RIGHT, RIGHT, WRONG, UNKNOWN], trusted, jump),
+        (false, &[RIGHT], ahead, ahead),
+        (false, &[WRONG], trusted, trusted),
+        (false, &[RIGHT, RIGHT, WRONG], ahead, ahead),
+        (false, &[RIGHT, WRONG, WRONG], trusted, trusted),
+        (false, &[RIGHT, UNKNOWN, UNKNOWN], trusted, jump),
+    ] {
+        let case = format!("{is_voter} {others:?}");
+        let verdict = check(is_voter, others).decide(reading(0, YEAR_MS));
+        assert_eq!(verdict, if_wrong_at_startup, "{case}");
+        let mut running = check(is_voter, others);
+        assert_eq!(running.decide(reading(0, 0)), trusted, "{case}");
+        assert_eq!(running.decide(reading(1, YEAR_MS)), if_jumped, "{case}");
+    }
+}
+
+#[test]
+fn a_clock_may_be_behind_or_one_hour_ahead_of_the_voters() {
+    let mut check = check(true, &[RIGHT, RIGHT]);
+    for error_ms in [-YEAR_MS, i64::MIN, HOUR_MS] {
+        assert_eq!(check.decide(reading(5, error_ms)), Verdict::Trusted);
+    }
+    let lead_ms = HOUR_MS + 1;
+    assert_eq!(
+        check.decide(reading(5, lead_ms)),
+        Verdict::Ahead { lead_ms }
+    );
+    assert_eq!(
+        check.decide(reading(500, lead_ms)),
+        Verdict::Ahead { lead_ms }
+    );
+    assert_ne!(check.decide(reading(500, i64::MAX)), Verdict::Trusted);
+}
+
+#[test]
+fn startup_waits_for_the_voters_only_while_they_could_object() {
+    for (others, expected) in [
+        ([UNKNOWN, UNKNOWN], Verdict::Unchecked),
+        ([Some(-YEAR_MS), UNKNOWN], Verdict::Unchecked),
+        ([RIGHT, UNKNOWN], Verdict::Trusted),
+    ] {
+        let mut check = check(true, &others);
+        check.voters.is_complete = false;
+        assert_eq!(check.decide(reading(0, 0)), expected, "{others:?}");
+    }
+}
+
+#[test]
+fn a_single_node_pauses_after_each_forward_jump() {
+    let mut check = check(false, &[]);
+    let step_ms = HOUR_MS * 3 / 4;
+    for (hours, error_ms, expected) in [
+        (0, 0, Verdict::Trusted),
+        // A correction ends the pause.
+        (1, YEAR_MS, jumped(YEAR_MS, 24)),
+        (2, 0, Verdict::Trusted),
+        // A second jump begins it again.
+        (3, YEAR_MS, jumped(YEAR_MS, 24)),
+        (13, YEAR_MS, jumped(YEAR_MS, 14)),
+        (14, 2 * YEAR_MS, jumped(2 * YEAR_MS, 24)),
+        (37, 2 * YEAR_MS, jumped(2 * YEAR_MS, 1)),
+        (38, 2 * YEAR_MS, Verdict::Trusted),
+        (39, 0, Verdict::Trusted),
+        // Small steps add up, but only within a day.
+        (40, step_ms, Verdict::Trusted),
+        (41, 2 * step_ms, jumped(2 * step_ms, 24)),
+        (70, step_ms, Verdict::Trusted),
+        (71, 2 * step_ms, Verdict::Trusted),
+    ] {
+        assert_eq!(check.decide(reading(hours, error_ms)), expected, "{hours}");
+    }
+}
