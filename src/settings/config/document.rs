@@ -61,7 +61,8 @@ log.dirs=${file:/etc/kafka/host.properties:data}
 | `DirectoryConfigProvider` | `${dir:PATH:FILE}` | The content of a file | `param.allowed.paths` |
 
 The class may be omitted for providers named `env`, `file`, `dir` or `directory`. References are
-resolved once, at startup, and only in keys that Ringlog implements. A reference that cannot be
+resolved at startup, and only in keys that Ringlog implements. Only a TLS key or certificate that is
+one `${dir:...}` is [read again](tls.md#reloading-certificates). A reference that cannot be
 resolved is an error, whereas Kafka keeps it as literal text. A password keeps `${a:b}`, with a
 warning, if `a` is neither listed nor one of those names. Dynamic settings cannot contain
 references.

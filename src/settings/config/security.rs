@@ -7,6 +7,7 @@ pub(super) mod per_listener;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::{Path, PathBuf};
 
 use super::broker::listener;
 use super::cluster::{CONTROLLER_NAMES, OwnListeners};
@@ -68,6 +69,8 @@ pub struct SecurityProperties {
     values: BTreeMap<String, String>,
     /// The prefixed names of the keys that were set for one listener.
     full_names: BTreeMap<String, String>,
+    /// The files from which a config provider has read whole values.
+    files: BTreeMap<String, PathBuf>,
 }
 
 impl SecurityProperties {
@@ -75,7 +78,7 @@ impl SecurityProperties {
     pub fn from_pairs(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
         SecurityProperties {
             values: pairs.into_iter().collect(),
-            full_names: BTreeMap::new(),
+            ..SecurityProperties::default()
         }
     }
 
@@ -92,13 +95,23 @@ impl SecurityProperties {
         name.to_owned()
     }
 
+    /// Returns the file from which a config provider has read the value of `key`.
+    pub(crate) fn file(&self, key: &str) -> Option<&Path> {
+        self.files.get(key).map(PathBuf::as_path)
+    }
+
     /// Sets `key`, which the user has written as `full_name`.
     pub fn replace(&mut self, key: &str, full_name: &str, text: &str) {
         self.values.insert(key.to_owned(), text.to_owned());
         self.full_names.insert(key.to_owned(), full_name.to_owned());
+        self.files.remove(key);
     }
 
-    fn set(&mut self, key: &str, setting: &Setting) {
+    fn set(&mut self, key: &str, setting: &Setting, file: Option<&Path>) {
+        match file {
+            Some(file) => self.files.insert(key.to_owned(), file.to_owned()),
+            None => self.files.remove(key),
+        };
         let text = match &setting.value {
             Some(Value::Password(secret)) => secret.expose().to_owned(),
             Some(value) => value.to_string(),
@@ -189,7 +202,8 @@ pub(super) fn protocol_of(settings: &Settings, listener: &str) -> Option<Securit
 pub(super) fn properties_of(settings: &Settings, listener: &str) -> SecurityProperties {
     let mut properties = SecurityProperties::default();
     for setting in table::security_keys().filter_map(|key| settings.get(key.name)) {
-        properties.set(setting.key.name, setting);
+        let key = setting.key.name;
+        properties.set(key, setting, settings.provided_file(key));
     }
     // KIP-684: the unprefixed key would lock out the SASL clients of existing brokers.
     if protocol_of(settings, listener) == Some(SecurityProtocol::SaslSsl) {
@@ -207,7 +221,7 @@ pub(super) fn properties_of(settings: &Settings, listener: &str) -> SecurityProp
             name.mechanism == Some("oauthbearer") && name.key.name.starts_with("sasl.oauthbearer.");
         let unprefixed = is_of_oauth.then(|| name.key.name.to_owned());
         for key in unprefixed.into_iter().chain([name.short_name()]) {
-            properties.set(&key, setting);
+            properties.set(&key, setting, settings.provided_file(&name.full_name()));
             properties.full_names.insert(key, name.full_name());
         }
     }

@@ -1,6 +1,7 @@
 //! Settings: a checked value for every key of a scope, and where it came from.
 
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::error::{ConfigError, ConfigErrors, Place, printable};
@@ -41,8 +42,8 @@ pub struct Setting {
 pub struct Settings {
     values: Arc<BTreeMap<&'static str, Setting>>,
     warnings: Vec<String>,
-    /// The text as written, for the keys whose values came from a config provider.
-    provided: BTreeMap<String, String>,
+    /// The keys whose values came from a config provider.
+    provided: BTreeMap<String, Provided>,
     /// The cluster keys whose values were not applied. They are errors only in cluster mode.
     invalid_cluster_values: Vec<ConfigError>,
     /// The security keys that were not applied. They are errors only on a node that uses security.
@@ -54,6 +55,15 @@ pub struct Settings {
     /// The entries from a JAAS file, for mechanisms that have no `sasl.jaas.config` of their own.
     file_logins: Arc<Vec<FileLogin>>,
     first_metadata: Arc<FirstMetadata>,
+}
+
+/// The origin of a value that came from a config provider.
+#[derive(Clone, Debug)]
+struct Provided {
+    /// The text as written.
+    text: String,
+    /// Set if the value is the whole content of a file.
+    file: Option<PathBuf>,
 }
 
 /// What the variables of Bitnami's image add to a new single node or cluster.
@@ -233,13 +243,19 @@ impl Settings {
     }
 
     /// Records that `name` was written as `text`, which contains a config provider reference.
-    pub(super) fn mark_provided(&mut self, name: &str, text: &str) {
-        self.provided.insert(name.to_owned(), text.to_owned());
+    pub(super) fn mark_provided(&mut self, name: &str, text: &str, file: Option<PathBuf>) {
+        let text = text.to_owned();
+        (self.provided).insert(name.to_owned(), Provided { text, file });
     }
 
     /// Returns the text to show instead of a value that came from a config provider.
     pub(super) fn provider_reference(&self, name: &str) -> Option<&str> {
-        self.provided.get(name).map(String::as_str)
+        self.provided.get(name).map(|it| it.text.as_str())
+    }
+
+    /// Returns the file whose whole content a config provider has made the value of `name`.
+    pub(super) fn provided_file(&self, name: &str) -> Option<&Path> {
+        self.provided.get(name)?.file.as_deref()
     }
 
     /// Returns whether the key was set, as opposed to having its default.

@@ -1,7 +1,7 @@
 //! Changing the key store and the trust store of a listener through AlterConfigs.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 
 use kafka_protocol::messages::alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -11,6 +11,7 @@ use ringlog::types::ErrorCode::InvalidRequest;
 use tempfile::TempDir;
 
 use crate::broker::{TestBroker, directory};
+use crate::cluster_harness::{Roles, TestCluster, wait_for};
 use crate::config::apis::{BROKER, DELETE, NODE, SET, alter, set, value};
 use crate::program::ringlog;
 use crate::topics::text;
@@ -226,4 +227,54 @@ fn unusable_changes_are_not_stored() {
     }
     node.serves("first");
     assert!(!node.broker.directory().join(COPY).exists());
+}
+
+#[test]
+fn a_key_and_certificate_from_the_directory_provider_follow_a_swapped_link() {
+    let mut cluster = TestCluster::new(&[(1, Roles::Combined)], &[]);
+    let (files, address) = (directory(), cluster.address(1));
+    let (path, secret) = (|name: &str| files.path().join(name), files.path().display());
+    // Kubernetes updates a secret's files by replacing the link `..data`.
+    let renew = |name: &str| {
+        let authority = Authority::new(name).unwrap();
+        let issued = authority.issue(&Subject {
+            common_name: "node",
+            hosts: &[&address.ip().to_string()],
+            validity: Validity::Days(1),
+        });
+        let issued = issued.unwrap();
+        fs::create_dir(path(name)).unwrap();
+        fs::write(path(name).join("tls.key"), issued.key_pem).unwrap();
+        fs::write(path(name).join("tls.crt"), issued.certificate_pem).unwrap();
+        fs::write(path(name).join("ca.crt"), authority.certificate_pem()).unwrap();
+        symlink(name, path("..new")).unwrap();
+        fs::rename(path("..new"), path("..data")).unwrap();
+    };
+    let is_served = || {
+        let line = format!("topic list -b {address} -X security.protocol=SSL -X");
+        let trust = format!("ssl.truststore.location={secret}/ca.crt");
+        let output = ringlog().args(line.split(' ')).arg(trust).output();
+        output.unwrap().status.success().then_some(())
+    };
+    renew("first");
+    for name in ["tls.key", "tls.crt", "ca.crt"] {
+        symlink(format!("..data/{name}"), path(name)).unwrap();
+    }
+    for line in [
+        "config.providers=dir",
+        "ssl.reload.interval.ms=10",
+        "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT",
+        &format!("ssl.keystore.key=${{dir:{secret}:tls.key}}"),
+        &format!(
+            "listener.name.plaintext.ssl.keystore.certificate.chain=${{dir:{secret}:tls.crt}}"
+        ),
+        // The listener's own key overrides this one, also in a reload.
+        &format!("ssl.keystore.certificate.chain=${{dir:{secret}:ca.crt}}"),
+    ] {
+        cluster.configure(1, line);
+    }
+    cluster.spawn(1);
+    wait_for("the first certificate", is_served);
+    renew("second");
+    wait_for("the renewed certificate", is_served);
 }

@@ -318,7 +318,8 @@ impl Loader {
             self.settings.warn(text);
         }
         if resolved.is_some() {
-            self.settings.mark_provided(key.name, shown.trim());
+            let file = providers.whole_file(&entry.text);
+            self.settings.mark_provided(key.name, shown.trim(), file);
         } else if key.is_free_text() && key.name != MAPPING_RULES && has_shell_syntax(text) {
             self.settings.warn(format!(
                 "{place}: `{name}` is set to `{}` literally; quotes, `~`, `$NAME` and trailing \
@@ -353,7 +354,8 @@ impl Loader {
             entry.invalid(shown, reason, format!("expected {}", key.expected()))
         })?;
         if resolved.is_some() {
-            self.settings.mark_provided(&name.full_name(), shown.trim());
+            let file = providers.whole_file(&entry.text);
+            (self.settings).mark_provided(&name.full_name(), shown.trim(), file);
         }
         let source = Source::Broker(entry.place.clone());
         let setting = Setting { key, value, source };

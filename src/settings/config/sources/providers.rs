@@ -122,6 +122,14 @@ impl Providers<'_> {
         })
     }
 
+    /// Returns the file whose content `text` stands for, if `text` is one such reference alone.
+    pub(super) fn whole_file(&self, text: &str) -> Option<PathBuf> {
+        let inside = text.trim().strip_prefix("${")?.strip_suffix('}')?;
+        let reference = Reference::parse(inside).filter(|_| !inside.contains('}'))?;
+        matches!(self.class(reference.provider), Ok(Class::Directory))
+            .then(|| Path::new(reference.path).join(reference.key))
+    }
+
     fn is_listed(&self, provider: &str) -> bool {
         let listed = self.settings.get(PROVIDERS_KEY).copied().unwrap_or("");
         !provider.is_empty() && listed.split(',').any(|name| name.trim() == provider)

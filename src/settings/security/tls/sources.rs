@@ -35,18 +35,22 @@ impl Source {
         let Some(value) = properties.get(key) else {
             return Ok(None);
         };
+        // Reading the provider's file again lets a reload find a renewed certificate. A pipe can
+        // be read only once.
+        let provided = properties.file(key).filter(|it| !files::is_special(it));
         let (is_file, key) = (key.ends_with(".location"), properties.full_name(key));
         if is_file && value.contains(pem::BEGIN) {
             return Err(SecurityError::new(format!(
                 "`{key}` must be a path, but it holds PEM text; put that in a file"
             )));
         }
-        let bytes = match is_file {
-            true => files::read(Path::new(value), FILE_SIZE_MAX)
+        let path = is_file.then_some(Path::new(value)).or(provided);
+        let bytes = match path {
+            Some(path) => files::read(path, FILE_SIZE_MAX)
                 .map_err(|error| SecurityError::new(format!("`{key}`: {error}")))?,
-            false => value.as_bytes().to_vec(),
+            None => value.as_bytes().to_vec(),
         };
-        let path = is_file.then(|| value.to_owned());
+        let path = path.map(|it| it.display().to_string());
         Ok(Some(Source { key, path, bytes }))
     }
 
