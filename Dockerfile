@@ -34,8 +34,8 @@ COPY --from=build /src/target/dist/ringlog /src/target/dist/ringlog-monitor \
 USER 10001:10001
 # Logs need a real disk: the container's own layer is slow and is deleted with it.
 VOLUME /var/lib/ringlog /var/lib/kafka/data
-# The monitor's default database is a file in the working directory.
-WORKDIR /var/lib/ringlog
+# As in Kafka's image. Ringlog's own programs change from there to /var/lib/ringlog.
+WORKDIR /
 EXPOSE 9092 8048
 # A clean shutdown finishes pending requests and flushes the logs. Allow it 60 s: docker stop -t 60.
 STOPSIGNAL SIGTERM

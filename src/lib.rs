@@ -36,6 +36,8 @@ pub mod cli {
     pub use ringlog_commands::cli::fuzzing;
     pub use ringlog_commands::cli::main;
     #[doc(hidden)]
+    pub use ringlog_launcher::cli::image::enter_image_volume;
+    #[doc(hidden)]
     pub use ringlog_launcher::cli::{
         LocalCluster, LocalOptions, ManArgs, PropertyArgs, PropertyOption, convert_durations,
         disk_probe, draw_flame_graph, escape_control, parse_arguments, parse_milliseconds,

@@ -47,6 +47,7 @@ fn main() -> ExitCode {
     if std::env::args_os().next() == Some(LocalCluster::PROGRAM_NAME.into()) {
         return ringlog_launcher::cli::node_main();
     }
+    ringlog_launcher::cli::image::enter_image_volume();
     let filter = tracing_subscriber::EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("warn"));
     tracing_subscriber::fmt()

@@ -152,6 +152,7 @@ fn main() -> ExitCode {
         return ringlog::cli::main();
     }
     let arguments = parse_arguments::<Arguments>();
+    ringlog::cli::enter_image_volume();
     let filter = EnvFilter::try_from_env("RINGLOG_LOG");
     tracing_subscriber::fmt()
         .with_env_filter(filter.unwrap_or_else(|_| "warn,sqlx=error,ringlog_monitor=info".into()))

@@ -16,13 +16,16 @@ INSTALLED = ROOT / "target/image"
 TOOLS = INSTALLED / "tools/bin"
 # Testcontainers for Node and Python take the tag for a version of Confluent's image.
 IMAGE = "localhost/ringlog:8.0.0"
+EARLIER_RELEASE, EARLIER_COMMIT = "0.6.0", "9db3cb9b"
+EARLIER_IMAGE = f"localhost/ringlog:{EARLIER_RELEASE}"
 SOCKET = "/run/podman.sock"
 READY = "Transitioning from RECOVERY to RUNNING"
 DEADLINE_S = 180
 
 # The stand-in for Debian's image has these programs of the host.
 BASE_PROGRAMS = (
-    "sh bash rm cp install sleep sed cat hostname grep awk cut chmod ln true nc useradd groupadd"
+    "sh bash rm cp install sleep sed cat hostname grep awk cut chmod ln tee true nc "
+    "useradd groupadd"
 )
 
 Word = str | Path
@@ -47,6 +50,10 @@ def wait_for(what: str, condition: Callable[[], object]) -> None:
     while not condition():
         assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(1)
+
+
+def wait_for_success(what: str, *command: Word) -> None:
+    wait_for(what, lambda: attempt(*command).returncode == 0)
 
 
 @contextlib.contextmanager
@@ -153,17 +160,32 @@ def import_base(programs: Path) -> None:
     podman("import", "-c", "ENV PATH=/usr/local/bin:/usr/bin", "base.tar", "localhost/base")
 
 
-def build(tag: str, dockerfile: str, ringlog: Path | None = None) -> None:
+def build(tag: str, dockerfile: str, programs: dict[str, Path], source: Path = ROOT) -> None:
     """Builds the last stage on the stand-in base. The other programs are empty files."""
     context = Path("context")
     shutil.rmtree(context, ignore_errors=True)
-    shutil.copytree(ROOT / "packaging/image", context / "packaging/image")
+    shutil.copytree(source / "packaging/image", context / "packaging/image")
     built = context / "src/target/dist"
     built.mkdir(parents=True)
     for name in ["ringlog", "ringlog-monitor", "bench"]:
         (built / name).touch(0o755)
-    if ringlog:
-        output("strip", "-o", built / "ringlog", ringlog)
+    for name, program in programs.items():
+        output("strip", "-o", built / name, program)
     stage = re.split(r"(?m)^FROM .*", dockerfile)[-1].replace("--from=build ", "")
     (context / "Dockerfile").write_text(f"FROM localhost/base{stage}")
     podman("build", "--pull=never", "--layers=false", "--network=none", "-t", tag, context)
+
+
+def build_earlier() -> Path:
+    """Builds the previous release's image, and returns a directory with its `packaging`."""
+    source = Path("earlier").resolve()
+    if not source.exists():
+        source.mkdir()
+        archive = source / "source.tar"
+        output(
+            "git", "-C", ROOT, "archive", "-o", archive, EARLIER_COMMIT, "Dockerfile", "packaging"
+        )
+        output("tar", "-xf", archive, "-C", source)
+        program = ROOT / f"target/releases/ringlog-{EARLIER_RELEASE}"
+        build(EARLIER_IMAGE, (source / "Dockerfile").read_text(), {"ringlog": program}, source)
+    return source

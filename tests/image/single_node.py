@@ -28,8 +28,8 @@ SERVER = "127.0.0.1:9092"
 RELEASE_0_5 = "b1561e0"
 
 
-def start(*options: str) -> None:
-    podman("run", "-d", "--name=node", "-p", f"{SERVER}:9092", *options, IMAGE)
+def start(*options: str, image: str = IMAGE) -> None:
+    podman("run", "-d", "--name=node", "-p", f"{SERVER}:9092", *options, image)
     wait_for_log("node")
 
 
@@ -59,16 +59,54 @@ def io_uring() -> None:
 def commands() -> None:
     run = ("run", "--rm", "--network=none")
     assert podman(*run, IMAGE, "--version").startswith("ringlog ")
-    # The monitor's database is in the working directory.
-    assert podman(*run, IMAGE, "sh", "-c", "pwd") == "/var/lib/ringlog"
+    assert len(podman(*run, IMAGE, "kafka-storage", "random-uuid")) == 22
     assert "ringlog top" in podman(*run, "-v/bin/true:/usr/bin/top:ro", IMAGE, "top", "--help")
     for command, message in [
         ("/opt/kafka/bin/kafka-acls.sh", "kafka-acls.sh is not supported"),
+        ("kafka-cluster.sh unregister", "kafka-cluster.sh unregister is not supported"),
         ("/opt/kafka/bin/kafka-topics.sh --list --zookeeper z", "'--zookeeper'"),
         ("/opt/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server localhost:1", "localhost"),
     ]:
         result = attempt("podman", *run, IMAGE, *command.split())
         assert result.returncode != 0 and message in result.stderr, result
+
+
+def layout() -> None:
+    """Uses the paths, owners and working directory that files for Kafka's images rely on."""
+    start()
+    for command in [
+        "opt/kafka/bin/kafka-cluster.sh cluster-id",
+        "/opt/bitnami/kafka/bin/kafka-topics.sh --list",
+        "/usr/bin/kafka-broker-api-versions",
+        "kafka-consumer-groups.sh --list",
+        "kafka-topics --list --command-config etc/ringlog/server.properties",
+    ]:
+        podman("exec", "node", "sh", "-c", f"{command} --bootstrap-server localhost:9092")
+    for directory in [
+        "/opt/kafka",
+        "/etc/kafka/docker",
+        "/etc/kafka/secrets",
+        "/mnt/shared/config",
+    ]:
+        podman("exec", "node", "sh", "-c", f": >{directory}/new")
+    assert podman("exec", "node", "sh", "-c", "echo $PWD; cut -d: -f1,3 /etc/passwd").split() == [
+        *["/", "root:0", "ringlog:10001", "appuser:1000"]
+    ]
+
+
+def windows_checkout() -> None:
+    """Git for Windows converts the line ends of a checkout unless the attributes prevent it."""
+    git = ("git", "-C", ROOT, "-c", "core.autocrlf=true")
+    for name in [
+        "packaging/image/run",
+        "packaging/pgo/with",
+        "packaging/pgo/trained-with",
+        "packaging/pgo/ringlog.profdata",
+        "tests/data/format-4-large/meta.properties",
+    ]:
+        output(*git, "checkout-index", f"--prefix={Path.cwd()}/windows/", name)
+        stored = output(*git, "rev-parse", f":{name}")
+        assert output("git", "hash-object", "--no-filters", f"windows/{name}") == stored, name
 
 
 def users_in_group_0() -> None:
@@ -92,9 +130,9 @@ def mounted_configuration() -> None:
 
 def earlier_volume() -> None:
     """The image of 0.5.0 creates the volume, which gets the files of a killed broker of 0.5.0."""
-    build("localhost/earlier", output("git", "-C", ROOT, "show", f"{RELEASE_0_5}:Dockerfile"))
+    build("localhost/0.5", output("git", "-C", ROOT, "show", f"{RELEASE_0_5}:Dockerfile"), {})
     sample, volume = ROOT / "tests/data/format-4-large", "-vearlier:/var/lib/ringlog"
-    copy = ("--entrypoint=cp", "localhost/earlier", "-r", "/sample/.", ".")
+    copy = ("--entrypoint=cp", "localhost/0.5", "-r", "/sample/.", ".")
     podman("run", "--rm", "--network=none", volume, f"-v{sample}:/sample:ro", *copy)
     start(volume)
     (cluster_id,) = re.findall(r"cluster.id=(.*)", (sample / "meta.properties").read_text())
@@ -107,12 +145,20 @@ def earlier_volume() -> None:
 def kafka_tools() -> None:
     """Compares the scripts with Kafka's own tools, which `tests/compat/install kafka` provides."""
     start()
-    classes = {"topics": "TopicCommand", "broker-api-versions": "BrokerApiVersionsCommand"}
+    classes = {
+        "broker-api-versions": "BrokerApiVersionsCommand",
+        "cluster": "ClusterTool",
+        "console-consumer": "consumer.ConsoleConsumer",
+        "console-producer": "ConsoleProducer",
+        "consumer-groups": "consumer.group.ConsumerGroupCommand",
+        "topics": "TopicCommand",
+    }
+    lines = "a:1\r\nb:\nc:-\n"
     java = ("java", "-XX:TieredStopAtLevel=1", "-cp", f"{ROOT}/target/compat/kafka/*")
 
     def words(text: str) -> list[str]:
         # Topic IDs are random, and the order of the settings is that of a hash map.
-        text = re.sub(r"TopicId: \S+|N/A|.*UNSUPPORTED.*|ours|kafkas", "", text)
+        text = re.sub(r"TopicId: \S+|N/A|.*UNSUPPORTED.*|.*no active.*|ours|kafkas", "", text)
         return sorted(text.replace(",", " ").split())
 
     for line in [
@@ -120,13 +166,28 @@ def kafka_tools() -> None:
         "topics --create --topic NAME --if-not-exists",
         "topics --describe --topic NAME",
         "topics --list",
+        "topics --create --topic NAME-lines",
+        "console-producer --topic NAME-lines --property parse.key=true --property key.separator=: "
+        "--property null.marker=-",
+        "console-consumer --topic NAME-lines --group NAME --from-beginning --max-messages 2",
+        "console-consumer --topic NAME-lines --partition 0 --offset 1 --max-messages 2 "
+        + " ".join(
+            f"--property print.{it}=true" for it in ["key", "headers", "offset", "partition"]
+        ),
+        "consumer-groups --describe --group NAME",
+        "consumer-groups --describe --group NAME --state",
+        "consumer-groups --reset-offsets --group NAME --all-topics --shift-by -1 --execute",
+        "consumer-groups --delete --group NAME",
+        "cluster cluster-id",
         "topics --delete --topic NAME",
         "broker-api-versions",
     ]:
         tool, _, options = f"{line} --bootstrap-server localhost:9092".partition(" ")
         script, main = f"/opt/kafka/bin/kafka-{tool}.sh", f"org.apache.kafka.tools.{classes[tool]}"
-        ours = podman("exec", "node", script, *options.replace("NAME", "ours").split())
-        kafkas = output(*java, main, *options.replace("NAME", "kafkas").split())
+        ours = podman(
+            "exec", "-i", "node", script, *options.replace("NAME", "ours").split(), stdin=lines
+        )
+        kafkas = output(*java, main, *options.replace("NAME", "kafkas").split(), stdin=lines)
         assert words(ours) == words(kafkas), f"{line}:\n{ours}\n{kafkas}"
         assert "--list" not in line or ours == kafkas
 
@@ -162,5 +223,5 @@ def go() -> None:
     module(INSTALLED / "go", IMAGE)
 
 
-CHECKS = [commands, io_uring, host_and_neighbour, users_in_group_0, mounted_configuration]
-CHECKS += [earlier_volume, kafka_tools, python, node, java, go]
+CHECKS = [commands, layout, windows_checkout, io_uring, host_and_neighbour, users_in_group_0]
+CHECKS += [mounted_configuration, earlier_volume, kafka_tools, python, node, java, go]

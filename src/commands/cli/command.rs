@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{CommandFactory, Parser, Subcommand};
+use ringlog_launcher::cli::image::enter_image_volume;
 
 use super::cluster::{self, ClusterArgs, Unverified};
 use super::completions::{self, CompletionsArgs};
@@ -122,6 +123,10 @@ impl Command {
 pub fn main() -> ExitCode {
     let command = parse_arguments::<Arguments>().command;
     log_to_stderr(command.log_level());
+    // Kafka's tools resolve relative paths as they do in Kafka's image.
+    if !matches!(&command, Command::Image(it) if it.is_kafka_tool()) {
+        enter_image_volume();
+    }
     let has_multiline_errors = command.has_multiline_errors();
     let outcome = run(command);
     let unverified = outcome

@@ -115,7 +115,8 @@ pub(super) fn run(args: &ProduceArgs) -> Result<()> {
     })
 }
 
-async fn produce(
+/// Sends standard input to `topic`.
+pub(super) async fn produce(
     session: &Session,
     topic: &str,
     properties: &ClientProperties,
@@ -328,6 +329,11 @@ async fn send(
     record: &[u8],
     deliveries: &RefCell<Deliveries>,
 ) -> Result<ControlFlow<()>> {
+    let lacks_key = |delimiter: &Vec<u8>| find(record, delimiter).is_none();
+    if layout.requires_key && layout.key_delimiter.as_ref().is_some_and(lacks_key) {
+        let number = deliveries.borrow().sent_count + 1;
+        bail!("No key separator found on line number {number}");
+    }
     let headers: Vec<Header<'_>> = layout.headers();
     let record = layout.record(record, &headers);
     let send = async {
@@ -382,16 +388,35 @@ fn feed(mut input: impl Read, sender: &SyncSender<std::io::Result<Vec<u8>>>) {
 
 /// How a record is made from a piece of input.
 #[derive(Clone, Debug)]
-struct Layout {
+pub(super) struct Layout {
     partition: Option<PartitionIndex>,
     delimiter: Vec<u8>,
-    key_delimiter: Option<Vec<u8>>,
+    /// A carriage return before the delimiter is not part of the record.
+    strips_return: bool,
+    pub(super) key_delimiter: Option<Vec<u8>>,
+    /// A record without the key delimiter is an error.
+    pub(super) requires_key: bool,
     key: Option<Vec<u8>>,
     headers: Vec<(Vec<u8>, Vec<u8>)>,
-    empty_is_null: bool,
+    /// A key or value with this content is sent as null.
+    pub(super) null_marker: Option<Vec<u8>>,
 }
 
 impl Layout {
+    /// Returns the layout in which each line, ended by LF or CRLF, is a value.
+    pub(super) fn lines() -> Layout {
+        Layout {
+            partition: None,
+            delimiter: b"\n".to_vec(),
+            strips_return: true,
+            key_delimiter: None,
+            requires_key: false,
+            key: None,
+            headers: Vec::new(),
+            null_marker: None,
+        }
+    }
+
     fn new(args: &ProduceArgs) -> Result<Layout> {
         let delimiter = unescape(&args.delimiter)?;
         let key_delimiter = args.key_delimiter.as_deref().map(unescape).transpose()?;
@@ -407,10 +432,12 @@ impl Layout {
         Ok(Layout {
             partition: args.partition,
             delimiter,
+            strips_return: false,
             key_delimiter,
+            requires_key: false,
             key: args.key.as_ref().map(|key| key.clone().into_bytes()),
             headers: headers.collect::<Result<_>>()?,
-            empty_is_null: args.null,
+            null_marker: args.null.then(Vec::new),
         })
     }
 
@@ -426,6 +453,8 @@ impl Layout {
 
     /// Without the key delimiter in it, all of `piece` is the value.
     fn record<'a>(&'a self, piece: &'a [u8], headers: &'a [Header<'a>]) -> ProducerRecord<'a> {
+        let stripped = piece.strip_suffix(b"\r").filter(|_| self.strips_return);
+        let piece = stripped.unwrap_or(piece);
         let (key, value) = match &self.key_delimiter {
             Some(delimiter) => match find(piece, delimiter) {
                 Some(at) => (Some(&piece[..at]), &piece[at + delimiter.len()..]),
@@ -433,7 +462,7 @@ impl Layout {
             },
             None => (self.key.as_deref(), piece),
         };
-        let present = |bytes: &&[u8]| !(self.empty_is_null && bytes.is_empty());
+        let present = |bytes: &&[u8]| self.null_marker.as_deref() != Some(*bytes);
         ProducerRecord {
             partition: self.partition,
             key: key.filter(present),

@@ -11,6 +11,7 @@ pub mod client;
 pub mod cluster;
 pub mod disk_probe;
 pub mod format;
+pub mod image;
 pub mod man;
 mod node;
 pub mod ownership;

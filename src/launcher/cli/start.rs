@@ -19,6 +19,7 @@ use ringlog_settings::security::machine;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 
 use self::service::ServiceReports;
+use super::image;
 use super::ownership::OwnerGuard;
 use super::terminal::signals::FirstSignal;
 use super::time_options::convert_durations;
@@ -60,7 +61,18 @@ impl ConfigArgs {
     }
 
     pub fn load_silently(&self) -> Result<BrokerConfig> {
-        self.load_with(self.file().map(read_properties).transpose()?)
+        Ok(self.load_with_warning()?.0)
+    }
+
+    fn load_with_warning(&self) -> Result<(BrokerConfig, Option<String>)> {
+        let file = self.file().map(read_properties).transpose()?;
+        let config = self.load_with(file.clone())?;
+        let Some(warning) = image::reason_to_keep_volume(self.file(), &config)? else {
+            return Ok((config, None));
+        };
+        let mut kept = self.clone();
+        kept.add_override(&format!("log.dirs={}", image::VOLUME));
+        Ok((kept.load_with(file)?, Some(warning)))
     }
 
     /// Loads the configuration with this name and text in place of the file, without logging.
@@ -77,8 +89,8 @@ impl ConfigArgs {
 
     /// Loads the configuration and logs its warnings.
     pub fn load(&self) -> Result<BrokerConfig> {
-        let config = self.load_silently()?;
-        for warning in config.settings.warnings() {
+        let (config, of_image) = self.load_with_warning()?;
+        for warning in config.settings.warnings().iter().chain(&of_image) {
             logging::warn!("{warning}");
         }
         Ok(config)

@@ -2,8 +2,8 @@
 
 mod command;
 mod describe;
-mod partitions;
-mod reset;
+pub(super) mod partitions;
+pub(super) mod reset;
 mod share;
 
 pub(super) use command::{GroupArgs, run};

@@ -9,7 +9,7 @@ use ringlog_clients::client::{Admin, ClientError};
 use crate::cli::topic::suggestion::with_suggestion;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Selection {
+pub(in crate::cli) struct Selection {
     topic: String,
     /// `None`: all partitions.
     partitions: Option<Vec<PartitionIndex>>,
@@ -21,7 +21,7 @@ impl Selection {
         self.partitions.is_none().then_some(self.topic.as_str())
     }
 
-    pub(super) fn parse(text: &str) -> Result<Selection, String> {
+    pub(in crate::cli) fn parse(text: &str) -> Result<Selection, String> {
         let (topic, list) = match text.split_once(':') {
             Some((topic, list)) => (topic, Some(list)),
             None => (text, None),
@@ -39,7 +39,7 @@ impl Selection {
 }
 
 /// Returns the selected partitions, or an error if one of them does not exist.
-pub(super) async fn resolve(
+pub(in crate::cli) async fn resolve(
     admin: &Admin,
     selections: &[Selection],
 ) -> Result<BTreeSet<TopicPartition>> {

@@ -30,6 +30,24 @@ pub(super) struct ResetArgs {
     /// Reset every partition that has a committed offset
     #[arg(long, group = "scope")]
     all_topics: bool,
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Require a share group, and create one if the group does not exist
+    #[arg(long)]
+    queue: bool,
+    /// Commit the new offsets
+    #[arg(long)]
+    execute: bool,
+    /// Only show the new offsets, which is the default
+    #[arg(long, conflicts_with = "execute")]
+    dry_run: bool,
+    /// Print one JSON object per partition
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Args, Clone, Debug)]
+pub(in crate::cli) struct TargetArgs {
     /// Reset to the log start offset
     #[arg(long, group = "target")]
     to_earliest: bool,
@@ -51,18 +69,6 @@ pub(super) struct ResetArgs {
     #[arg(long, group = "target", value_name = "COUNT")]
     #[arg(allow_negative_numbers = true)]
     shift_by: Option<i64>,
-    /// Require a share group, and create one if the group does not exist
-    #[arg(long)]
-    queue: bool,
-    /// Commit the new offsets
-    #[arg(long)]
-    execute: bool,
-    /// Only show the new offsets, which is the default
-    #[arg(long, conflicts_with = "execute")]
-    dry_run: bool,
-    /// Print one JSON object per partition
-    #[arg(long)]
-    json: bool,
 }
 
 fn time(text: &str) -> Result<PointInTime, &'static str> {
@@ -83,7 +89,7 @@ enum Target {
     Shift(i64),
 }
 
-impl ResetArgs {
+impl TargetArgs {
     fn target(&self, now: Timestamp) -> Target {
         let time = self.to_datetime.or(self.by_duration.map(PointInTime::Ago));
         match (self.to_offset, time, self.shift_by) {
@@ -98,24 +104,65 @@ impl ResetArgs {
 
 type Offsets = BTreeMap<TopicPartition, GroupOffset>;
 
+/// A change to the offsets of one group.
+pub(in crate::cli) struct Reset<'a> {
+    pub(in crate::cli) group: &'a str,
+    /// Empty for every partition that has a committed offset.
+    pub(in crate::cli) topics: &'a [Selection],
+    pub(in crate::cli) target: &'a TargetArgs,
+    /// The group must be a share group.
+    pub(in crate::cli) queue: bool,
+    pub(in crate::cli) execute: bool,
+}
+
+pub(in crate::cli) struct Outcome {
+    current: Offsets,
+    pub(in crate::cli) planned: Offsets,
+    /// Empty unless the change was executed.
+    pub(in crate::cli) results: PartitionResults,
+}
+
 pub(super) async fn run(
     admin: &Admin,
     args: &ResetArgs,
     now: Timestamp,
     out: &mut Output,
 ) -> Result<()> {
-    if let Some(warning) = args.to_datetime.and_then(PointInTime::warning) {
+    let reset = Reset {
+        group: &args.group,
+        topics: &args.topics,
+        target: &args.target,
+        queue: args.queue,
+        execute: args.execute,
+    };
+    let outcome = apply(admin, &reset, now).await?;
+    report(
+        args,
+        &outcome.current,
+        &outcome.planned,
+        &outcome.results,
+        out,
+    )
+}
+
+/// Plans the new offsets, and commits them if `args` says so.
+pub(in crate::cli) async fn apply(
+    admin: &Admin,
+    args: &Reset<'_>,
+    now: Timestamp,
+) -> Result<Outcome> {
+    if let Some(warning) = args.target.to_datetime.and_then(PointInTime::warning) {
         logging::warn!("{}", warning.replace("s@", "--to-datetime "));
     }
     let is_share = check_group(admin, args).await?;
-    let group = &args.group;
+    let group = args.group;
     let current = match is_share {
         true => admin.share_group_offsets(group).await?,
         false => admin.group_offsets(group).await?,
     };
-    let selected: BTreeSet<TopicPartition> = match args.all_topics {
+    let selected: BTreeSet<TopicPartition> = match args.topics.is_empty() {
         true => current.keys().cloned().collect(),
-        false => partitions::resolve(admin, &args.topics).await?,
+        false => partitions::resolve(admin, args.topics).await?,
     };
     ensure!(
         !selected.is_empty(),
@@ -124,20 +171,24 @@ pub(super) async fn run(
     let selected: Vec<_> = selected.into_iter().collect();
     let mut planned = Offsets::new();
     for partitions in selected.chunk_by(|a, b| a.topic == b.topic) {
-        planned.extend(plan(admin, partitions, args.target(now), &current).await?);
+        planned.extend(plan(admin, partitions, args.target.target(now), &current).await?);
     }
     let results = match args.execute {
         true if is_share => admin.alter_share_group_offsets(group, &planned).await?,
         true => admin.alter_group_offsets(group, &planned).await?,
         false => PartitionResults::new(),
     };
-    report(args, &current, &planned, &results, out)
+    Ok(Outcome {
+        current,
+        planned,
+        results,
+    })
 }
 
 /// Rejects a group with members, whose next commit would overwrite the new offsets. Returns
 /// whether it is a share group.
-async fn check_group(admin: &Admin, args: &ResetArgs) -> Result<bool> {
-    match describe_any(admin, &args.group).await {
+async fn check_group(admin: &Admin, args: &Reset<'_>) -> Result<bool> {
+    match describe_any(admin, args.group).await {
         Ok(group) if args.queue && !group.is_share() => {
             bail!("group `{}` is not a share group; omit --queue", args.group)
         }
@@ -149,8 +200,8 @@ async fn check_group(admin: &Admin, args: &ResetArgs) -> Result<bool> {
             group.state,
             group.members.len()
         ),
-        Err(GroupError::NotFound(_)) if args.queue && !args.all_topics => return Ok(true),
-        Err(error @ GroupError::NotFound(_)) if !args.all_topics => {
+        Err(GroupError::NotFound(_)) if args.queue && !args.topics.is_empty() => return Ok(true),
+        Err(error @ GroupError::NotFound(_)) if !args.topics.is_empty() => {
             let error = escape_control(&error.to_string());
             logging::warn!("{error}; committing offsets creates it as a consumer group");
         }

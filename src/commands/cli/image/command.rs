@@ -1,29 +1,28 @@
-//! The subcommands, one for each script.
+//! The subcommands, one for each script or hook.
 
 use anyhow::Result;
 use clap::Subcommand;
 
-use super::api_versions;
 use super::node::{self, NodeArgs};
-use super::topics::{self, TopicsArgs};
-use crate::cli::client::session::ServerArgs;
+use super::tools::{self, Tool};
 
 #[derive(Subcommand)]
 pub(in crate::cli) enum ImageCommand {
     /// Run the broker, after formatting a cluster node whose log directories are all empty
     Run(NodeArgs),
-    /// Create, list, describe, extend and delete topics, with some of the options of Kafka's tool
-    #[command(override_usage = "kafka-topics.sh --bootstrap-server HOST:PORT [OPTIONS]")]
-    Topics(TopicsArgs),
-    /// Print the API versions of each broker
-    #[command(override_usage = "kafka-broker-api-versions.sh --bootstrap-server HOST:PORT")]
-    Versions(ServerArgs),
+    #[command(flatten)]
+    Tool(Box<Tool>),
+}
+
+impl ImageCommand {
+    pub(in crate::cli) fn is_kafka_tool(&self) -> bool {
+        matches!(self, ImageCommand::Tool(_))
+    }
 }
 
 pub(in crate::cli) fn run(command: &ImageCommand) -> Result<()> {
     match command {
         ImageCommand::Run(args) => node::run(args),
-        ImageCommand::Topics(args) => topics::run(args),
-        ImageCommand::Versions(args) => api_versions::run(args),
+        ImageCommand::Tool(tool) => tools::run(tool),
     }
 }

@@ -1,8 +1,9 @@
-//! `ringlog image`: what the scripts in `packaging/image` run. Only the scripts are stable.
+//! `ringlog image`: what the scripts in `packaging/image` and the Helm chart run. Only the scripts
+//! are stable for users, but a chart must work with the images of later releases.
 
-mod api_versions;
 mod command;
 mod node;
-mod topics;
+mod tools;
+mod volumes;
 
 pub(super) use command::{ImageCommand, run};

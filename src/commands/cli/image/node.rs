@@ -11,11 +11,12 @@ use std::fs;
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use ringlog_settings::config::{BrokerConfig, Source};
 use ringlog_storage::log::is_foreign_entry;
 
+use super::volumes;
 use crate::cli::format::{self, FormatArgs};
 use crate::cli::start::{self, ConfigArgs};
 
@@ -23,13 +24,6 @@ use crate::cli::start::{self, ConfigArgs};
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 const WAIT_FOR_ALL_VOTERS: &str = "controller.quorum.wait.for.all.voters.enable=true";
-
-/// Where Kafka's images keep their data unless `log.dirs` is set.
-const KAFKA_DIRECTORIES: [&str; 3] = [
-    "/var/lib/kafka/data",
-    "/tmp/kafka-logs",
-    "/tmp/kraft-combined-logs",
-];
 
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct NodeArgs {
@@ -60,7 +54,14 @@ impl NodeArgs {
 pub(super) fn run(args: &NodeArgs) -> Result<()> {
     let args = args.with_defaults()?;
     let config = args.load_silently()?;
-    warn_of_unused_data(&config);
+    volumes::warn_of_unused(&config);
+    format_and_start(&args, &config).map_err(|error| match volumes::denied_access(&config) {
+        Some(explanation) => anyhow!("{error:#}. {explanation}"),
+        None => error,
+    })
+}
+
+fn format_and_start(args: &ConfigArgs, config: &BrokerConfig) -> Result<()> {
     // A single node formats itself at startup.
     if config.cluster().names_other_nodes && config.log_dirs.iter().all(|it| is_empty(it)) {
         let mut args = args.clone();
@@ -73,7 +74,7 @@ pub(super) fn run(args: &NodeArgs) -> Result<()> {
         }
         format::run(&FormatArgs::new(args))?;
     }
-    start::run_and_announce(&args, &|| {
+    start::run_and_announce(args, &|| {
         // A closed pipe must not stop the broker.
         let _ = writeln!(
             std::io::stdout(),
@@ -98,17 +99,5 @@ fn is_empty(directory: &Path) -> bool {
             entries.all(|entry| entry.is_ok_and(|it| is_ignored(&it.file_name().to_string_lossy())))
         }
         Err(error) => error.kind() == ErrorKind::NotFound,
-    }
-}
-
-fn warn_of_unused_data(config: &BrokerConfig) {
-    for name in KAFKA_DIRECTORIES {
-        let path = Path::new(name);
-        if path.join("meta.properties").exists() && !config.log_dirs.iter().any(|it| it == path) {
-            logging::warn!(
-                "{name} holds a broker's data, but is not a log directory; to use it, set \
-                 KAFKA_LOG_DIRS={name}"
-            );
-        }
     }
 }

@@ -7,12 +7,9 @@ use crate::cli::terminal::signals::FirstSignal;
 
 fn layout(key_delimiter: Option<&str>, empty_is_null: bool) -> Layout {
     Layout {
-        partition: None,
-        delimiter: b"\n".to_vec(),
         key_delimiter: key_delimiter.map(|delimiter| delimiter.as_bytes().to_vec()),
-        key: None,
-        headers: Vec::new(),
-        empty_is_null,
+        null_marker: empty_is_null.then(Vec::new),
+        ..Layout::lines()
     }
 }
 

@@ -2,7 +2,6 @@
 //! rejects any other option by name.
 
 use std::io::Write;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{ArgGroup, Args};
@@ -11,14 +10,12 @@ use ringlog_clients::client::{Admin, ClientRole, ConfigTarget, NewTopic, TopicVi
 use ringlog_settings::config::ConfigSource;
 use ringlog_settings::config::regex::{Dialect, Pattern};
 
+use super::command::BROKER_WAIT_MAX;
 use crate::cli::client::properties::PropertyArgs;
 use crate::cli::client::session::{self, ServerArgs};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::topic::{all_done, parse_configs};
-
-/// Kafka's tool waits this long for a broker, and set-up containers rely on it.
-const BROKER_WAIT_MAX: Duration = Duration::from_secs(60);
 
 // Kafka's parser accepts abbreviated options.
 #[derive(Args, Clone, Debug)]
