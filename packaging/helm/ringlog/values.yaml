@@ -6,12 +6,22 @@ imagePullSecrets: []
 clusterId: ""
 clusterDomain: cluster.local
 
+# At least 3. The first three pods are also the quorum's voters, and further ones are brokers only.
+# Drain a broker before you remove it.
+replicas: 3
+
+# How long a deleted pod waits until it can stop without an outage. It then stops anyway.
+# 0 turns the check off.
+stopWaitSeconds: 1800
+
+# Of each pod. An upgrade that changes this fails, and prints the steps.
 storage:
   size: 10Gi
   # The default class if empty. Its volumes should have ext4 or XFS.
   className: ""
 
-# The broker fits its memory budget and shards to the limits.
+# Of each pod. The broker fits its memory budget and shards to the limits. They are also the
+# requests unless you set those, so three pods need 6 CPUs and 6 GiB. See values-small.yaml.
 resources:
   limits:
     cpu: "2"

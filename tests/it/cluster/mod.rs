@@ -12,6 +12,7 @@ pub(crate) mod leader_moves;
 mod level_3_sample;
 pub(crate) mod metrics;
 pub(crate) mod owners;
+mod pods;
 pub(crate) mod procedures;
 pub(crate) mod push;
 pub(crate) mod replication;

@@ -41,7 +41,8 @@ sasl.mechanism.controller.protocol: PLAIN
 {{- end }}
 {{- end }}
 
-{{- define "ringlog.properties" -}}
+{{- /* The chart's settings with the user's applied, as JSON. */}}
+{{- define "ringlog.settings" -}}
 {{- $settings := include "ringlog.defaults" . | fromYaml }}
 {{- range $key, $value := .Values.config }}
 {{- if or (kindIs "map" $value) (kindIs "slice" $value) }}
@@ -54,7 +55,49 @@ sasl.mechanism.controller.protocol: PLAIN
 {{- /* Without toJson, a large number would be printed with an exponent. */}}
 {{- $_ := kindIs "string" $value | ternary $value (toJson $value) | set $settings $key }}
 {{- end }}
-{{- range $key, $value := $settings }}
+{{- toJson $settings }}
+{{- end }}
+
+{{- define "ringlog.properties" -}}
+{{- range $key, $value := include "ringlog.settings" . | fromJson }}
 {{ $key }}={{ $value | replace "\\" "\\\\" | replace "\n" "\\n" }}
 {{- end }}
+{{- end }}
+
+{{- /* These two repeat the defaults, which `helm upgrade --reuse-values` does not add. */}}
+{{- define "ringlog.replicas" -}}
+{{- $text := dig "replicas" 3 .Values.AsMap | toString }}
+{{- if not (and (regexMatch "^[1-9][0-9]*$" $text) (ge (int $text) 3)) }}
+{{- fail (printf "replicas is %s, but must be at least 3: the first three pods are the quorum's voters" $text) }}
+{{- end }}
+{{- $text }}
+{{- end }}
+
+{{- define "ringlog.stopWaitSeconds" -}}
+{{- $text := dig "stopWaitSeconds" 1800 .Values.AsMap | toJson | trimAll "\"" }}
+{{- if not (regexMatch "^(0|[1-9][0-9]{0,8})$" $text) }}
+{{- fail (printf "stopWaitSeconds is %s, but must be a whole number of seconds" $text) }}
+{{- end }}
+{{- $text }}
+{{- end }}
+
+{{- /* Shell commands that put the pod's own settings into "$@". They do not depend on the number
+of pods, so scaling restarts none. */}}
+{{- define "ringlog.nodeOptions" -}}
+{{- $settings := include "ringlog.settings" . | fromJson }}
+{{- $controllers := get $settings "controller.listener.names" | upper | nospace | splitList "," }}
+{{- $options := list "-o process.roles=broker" }}
+{{- range $key := list "listeners" "advertised.listeners" }}
+{{- $kept := list }}
+{{- range get $settings $key | nospace | splitList "," | compact }}
+{{- if not (has (splitList ":" . | first | upper) $controllers) }}
+{{- $kept = append $kept . }}
+{{- end }}
+{{- end }}
+{{- if $kept }}
+{{- $options = printf "-o '%s=%s'" $key (join "," $kept) | append $options }}
+{{- end }}
+{{- end -}}
+set -- -o "node.id=${POD_NAME##*-}"
+[ "${POD_NAME##*-}" -lt 3 ] || set -- "$@" {{ join " " $options }}
 {{- end }}

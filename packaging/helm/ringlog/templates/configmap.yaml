@@ -3,6 +3,9 @@ kind: ConfigMap
 metadata:
   name: {{ .Release.Name | quote }}
   labels: {{- include "ringlog.labels" . | nindent 4 }}
+  annotations:
+    # The next upgrade reads it, also if the StatefulSet has been deleted meanwhile.
+    ringlog/replicas: {{ include "ringlog.replicas" . | quote }}
 data:
   server.properties: |
     {{- include "ringlog.properties" . | trim | nindent 4 }}

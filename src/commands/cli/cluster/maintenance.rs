@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use ringlog_base::types::{KafkaErrorCode, NodeId, Withdrawal};
-use ringlog_clients::client::{Admin, ClientRole, ConfigTarget};
+use ringlog_clients::client::{Admin, Client, ClientRole, ConfigTarget};
 
 use super::balance::{POLL_INTERVAL, WithdrawArgs, follow, withdraw};
 use super::confirm::counted;
@@ -23,6 +23,25 @@ const NAMED_COUNT_MAX: usize = 20;
 /// A voter has this many intervals to show that it is alive and has all metadata.
 const VOTER_POLL_COUNT_MAX: usize = 20;
 const VOTER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The outages of partitions that count as a risk.
+#[derive(Clone, Copy)]
+pub(in crate::cli) enum Avoid {
+    Every,
+    /// Only those that waiting can prevent. A partition with no more replicas than its
+    /// `min.insync.replicas` rejects writes during any restart.
+    Preventable,
+}
+
+impl Avoid {
+    /// Returns how many other replicas of a partition must be in sync.
+    fn required(self, min_isr: usize, replica_count: usize) -> usize {
+        match self {
+            Avoid::Every => min_isr,
+            Avoid::Preventable => min_isr.min(replica_count.saturating_sub(1)),
+        }
+    }
+}
 
 #[derive(Args, Clone, Debug)]
 pub(super) struct MaintenanceArgs {
@@ -125,22 +144,25 @@ async fn await_safety(session: &Session, id: NodeId, may_wait: bool) -> Result<(
 
 /// Returns a sentence for each outage that stopping the node would cause. A failed check counts.
 async fn risks(session: &Session, id: NodeId) -> Vec<String> {
-    let admin = Admin::new(&session.client);
-    let checking = async {
-        let layout = Layout::read(&admin).await?;
-        let quorum = quorum_risk(session, &layout, id).await?;
-        anyhow::Ok(Vec::from_iter(
-            partition_risk(&admin, &layout, id)
-                .await?
-                .into_iter()
-                .chain(quorum),
-        ))
-    };
+    let checking = check_risks(&session.client, id, Avoid::Every);
     checking.await.unwrap_or_else(|error| {
         vec![format!(
             "Cannot check whether it is safe to stop node {id}: {error:#}"
         )]
     })
+}
+
+/// Returns a sentence for each outage that stopping the node would cause.
+pub(in crate::cli) async fn check_risks(
+    client: &Client,
+    id: NodeId,
+    avoid: Avoid,
+) -> Result<Vec<String>> {
+    let admin = Admin::new(client);
+    let layout = Layout::read(&admin).await?;
+    let quorum = quorum_risk(client, &layout, id).await?;
+    let partitions = partition_risk(&admin, &layout, id, avoid).await?;
+    Ok(partitions.into_iter().chain(quorum).collect())
 }
 
 /// Returns whether a partition needs broker `id` to accept writes, now or once that has caught up.
@@ -150,7 +172,12 @@ fn depends_on(id: NodeId, replicas: &[NodeId], isr: &[NodeId], min_isr: usize) -
     (replicas.contains(&id) || isr.contains(&id)) && other_count < min_isr.min(replicas.len())
 }
 
-async fn partition_risk(admin: &Admin, layout: &Layout, id: NodeId) -> Result<Option<String>> {
+async fn partition_risk(
+    admin: &Admin,
+    layout: &Layout,
+    id: NodeId,
+    avoid: Avoid,
+) -> Result<Option<String>> {
     let (mut min_isrs, mut names) = (BTreeMap::new(), Vec::new());
     for (key, partition) in layout
         .partitions
@@ -162,7 +189,9 @@ async fn partition_risk(admin: &Admin, layout: &Layout, id: NodeId) -> Result<Op
             None => min_isr(admin, &key.topic).await?,
         };
         min_isrs.insert(&key.topic, required);
-        if depends_on(id, &layout.original(key), &partition.isr, required) {
+        let replicas = layout.original(key);
+        let required = avoid.required(required, replicas.len());
+        if depends_on(id, &replicas, &partition.isr, required) {
             names.push(format!("{key} (ISR {})", id_list(&partition.isr)));
         }
     }
@@ -200,8 +229,8 @@ async fn min_isr(admin: &Admin, topic: &str) -> Result<usize> {
 
 /// Counts only the voters that catch up after the check begins, because one that has just stopped
 /// still looks healthy. All times are the leader's.
-async fn quorum_risk(session: &Session, layout: &Layout, id: NodeId) -> Result<Option<String>> {
-    let admin = Admin::new(&session.client);
+async fn quorum_risk(client: &Client, layout: &Layout, id: NodeId) -> Result<Option<String>> {
+    let admin = Admin::new(client);
     let voters = admin.describe_quorum().await?.voters;
     if voters.iter().all(|it| it.node_id != id) {
         if layout.broker(id).is_none() {
@@ -212,7 +241,7 @@ async fn quorum_risk(session: &Session, layout: &Layout, id: NodeId) -> Result<O
     let began = voters.iter().filter_map(|it| it.last_caught_up).max();
     let mut remaining = Vec::new();
     for _ in 0..VOTER_POLL_COUNT_MAX {
-        session.reactor.sleep(VOTER_POLL_INTERVAL).await;
+        client.reactor().sleep(VOTER_POLL_INTERVAL).await;
         let voters = admin.describe_quorum().await?.voters;
         let others = voters
             .iter()

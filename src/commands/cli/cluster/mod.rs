@@ -21,6 +21,7 @@ mod verify;
 pub(super) use command::{ClusterArgs, run};
 pub(super) use confirm::{counted, size_text};
 pub(super) use copy_hold::explain_hold;
+pub(super) use maintenance::{Avoid, check_risks};
 pub(super) use mover::tell;
 use ringlog_launcher::cli::cluster::{local_files, local_nodes, local_security};
 pub(super) use throttles::parse_rate;

@@ -3,6 +3,7 @@
 
 mod command;
 mod node;
+mod pod;
 mod tools;
 mod volumes;
 
