@@ -154,6 +154,10 @@ def kafka_tools() -> None:
         "topics": "TopicCommand",
     }
     lines = "a:1\r\nb:\nc:-\n"
+    settings = ["parse.key=true", "key.separator=:", "null.marker=-"]
+    reader = " ".join(f"--reader-property {it}" for it in settings)
+    names = ["key", "headers", "offset", "partition"]
+    fields = " ".join(f"--formatter-property print.{it}=true" for it in names)
     java = ("java", "-XX:TieredStopAtLevel=1", "-cp", f"{ROOT}/target/compat/kafka/*")
 
     def words(text: str) -> list[str]:
@@ -167,13 +171,9 @@ def kafka_tools() -> None:
         "topics --describe --topic NAME",
         "topics --list",
         "topics --create --topic NAME-lines",
-        "console-producer --topic NAME-lines --property parse.key=true --property key.separator=: "
-        "--property null.marker=-",
+        f"console-producer --topic NAME-lines {reader}",
         "console-consumer --topic NAME-lines --group NAME --from-beginning --max-messages 2",
-        "console-consumer --topic NAME-lines --partition 0 --offset 1 --max-messages 2 "
-        + " ".join(
-            f"--property print.{it}=true" for it in ["key", "headers", "offset", "partition"]
-        ),
+        f"console-consumer --topic NAME-lines --partition 0 --offset 1 --max-messages 2 {fields}",
         "consumer-groups --describe --group NAME",
         "consumer-groups --describe --group NAME --state",
         "consumer-groups --reset-offsets --group NAME --all-topics --shift-by -1 --execute",
