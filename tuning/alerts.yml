@@ -53,6 +53,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found corrupt data. The broker's log names the file."
 
+      # 30 days. Raise it if log.verify.interval.ms is above 15 days.
+      - alert: RinglogVerificationOverdue
+        expr: max without (shard) (ringlog_oldest_unverified_segment_age_seconds) > 30 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ $labels.instance }} has not verified all its segments in 30 days. Check its log for
+            read errors, or raise log.verify.bytes.per.second.
+
       - alert: RinglogOfflinePartitions
         expr: sum without (shard) (ringlog_offline_partitions) > 0
         for: 1m

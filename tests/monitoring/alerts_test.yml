@@ -129,6 +129,25 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'ringlog_oldest_unverified_segment_age_seconds{job="ringlog", instance="a", shard="0"}'
+        values: 2592001+60x70
+      - series: 'ringlog_oldest_unverified_segment_age_seconds{job="ringlog", instance="b", shard="0"}'
+        values: 2000000x70
+      - series: 'ringlog_oldest_unverified_segment_age_seconds{job="ringlog", instance="b", shard="1"}'
+        values: 2000000x70
+    alert_rule_test:
+      - {alertname: RinglogVerificationOverdue, eval_time: 59m}
+      - alertname: RinglogVerificationOverdue
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, instance: a}
+            exp_annotations:
+              summary: >-
+                a has not verified all its segments in 30 days. Check its log for read errors, or
+                raise log.verify.bytes.per.second.
+
+  - interval: 1m
+    input_series:
       - series: 'ringlog_offline_partitions{job="ringlog", instance="a", shard="0"}'
         values: 2x5
       - series: 'ringlog_offline_partitions{job="ringlog", instance="a", shard="1"}'

@@ -46,6 +46,7 @@ mod takeover;
 mod tiered_seeds;
 mod transactions;
 mod two_crashes;
+mod verification;
 mod wall_clock;
 mod zero_ahead;
 

@@ -278,6 +278,8 @@ metrics! {
             "Age of the oldest open transaction in the partitions of a shard.";
         StableOffsetLag, "last_stable_offset_lag_max", Count,
             "Most offsets by which a partition's last stable offset is below its high watermark.";
+        OldestUnverifiedAge, "oldest_unverified_segment_age_seconds", Count,
+            "Longest time for which a sealed segment of a shard may have gone unverified.";
         ShareDeadLettersPending, "share_dead_letter_pending_records", Count,
             "Records that have yet to be written to dead-letter topics.";
         RemoteSizeBytes, "remote_size_bytes", Bytes,

@@ -159,9 +159,9 @@ impl Snapshot {
         for (&gauge, value) in &other.gauges {
             let merged = self.gauges.entry(gauge).or_default();
             *merged = match gauge {
-                ShardGauge::OldestTransactionAge | ShardGauge::StableOffsetLag => {
-                    (*merged).max(*value)
-                }
+                ShardGauge::OldestTransactionAge
+                | ShardGauge::StableOffsetLag
+                | ShardGauge::OldestUnverifiedAge => (*merged).max(*value),
                 _ => *merged + value,
             };
         }

@@ -14,8 +14,9 @@
 //! | `ringlog-checkpoint` | [`RecoveryCheckpoint`] |
 //! | `ringlog-journal-*` | `journal` |
 //! | `ringlog-retired`, `ringlog-unclaimed.*` | `journal_link` |
+//! | `ringlog-verification` | [`VerificationProgress`] |
 //!
-//! All but the last three are Kafka's, byte for byte; `docs/disk-format.md` draws them.
+//! All but the last four are Kafka's, byte for byte; `docs/disk-format.md` draws them.
 
 mod abort_summary;
 mod checkpoint_text;
@@ -36,6 +37,7 @@ mod released;
 mod state;
 mod transaction_status;
 mod transactions;
+mod verification;
 
 pub use abort_summary::AbortSummary;
 pub use checkpoint_text::{
@@ -62,3 +64,4 @@ pub use recovery_checkpoint::{FoundCheckpoints, RecoveryCheckpoint};
 pub use released::SequenceCheck;
 pub use state::LogState;
 pub use transaction_status::TransactionStatus;
+pub use verification::{UnverifiedRange, VERIFICATION_FILE, VerificationProgress};

@@ -77,7 +77,7 @@ pub use read::read_types::{
 };
 pub use read::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Turn};
 pub use read::time_lookup::{first_of_batch, latest_of_batch};
-pub use read::verification::VerifyPace;
+pub use read::verification::{VerifyCursor, VerifyPace, VerifyStep, VerifyStop};
 pub use recovery::adoption::{AdoptionError, KafkasLog, adopt, examine};
 pub use recovery::checkpoint::CHECKPOINT_FILE;
 pub use recovery::judgement::Judgement;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use ringlog_base::types::{Offset, TopicPartition};
-use ringlog_formats::log_state::{decode_offsets, encode_offsets};
+use ringlog_formats::log_state::{VERIFICATION_FILE, decode_offsets, encode_offsets};
 use ringlog_runtime::io::DiskFacts;
 
 use super::recovery::open::SMALL_FILE_SIZE_MAX;
@@ -18,7 +18,12 @@ const LOG_START_CHECKPOINT: &str = "log-start-offset-checkpoint";
 /// Returns whether a file in a log directory is one that the broker writes again by itself.
 pub fn is_rewritten_file(name: &str, facts: &DiskFacts) -> bool {
     is_replaceable_flush_file(name, facts)
-        || [RECOVERY_POINT_CHECKPOINT, LOG_START_CHECKPOINT].contains(&name)
+        || [
+            RECOVERY_POINT_CHECKPOINT,
+            LOG_START_CHECKPOINT,
+            VERIFICATION_FILE,
+        ]
+        .contains(&name)
 }
 
 impl LogDirectory {

@@ -23,7 +23,7 @@ use crate::shard::kernel::directories::{LogDirState, storage};
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::items::EntriesByDirectory;
 use crate::shard::kernel::metadata::descriptors;
-use crate::shard::kernel::replicas::{high_watermark_file, retention};
+use crate::shard::kernel::replicas::{high_watermark_file, retention, verification};
 use crate::shard::mirror::restore;
 use crate::shard::mirror::supervisor::{self, stop_supervising};
 use crate::shard::single_node::controller_log::ControllerDriver;
@@ -149,6 +149,7 @@ impl Shard {
             core.reactor().spawn(retaining).detach();
         }
         core.mark_open();
+        verification::start(core);
         start_balancing(core);
         let supervising = supervisor::run(self.clone(), Arc::clone(&cluster_id));
         core.reactor().spawn(supervising).detach();
@@ -193,6 +194,7 @@ impl Shard {
             let written = directory.write_checkpoints(&entries).await;
             written.map_err(storage)?;
             high_watermark_file::write(core, index, || true).await;
+            verification::save_at_shutdown(core, index).await?;
             prepare::write_marker(directory.disk(), directory.path()).await?;
         }
         cluster::shutdown_record::write(self).await;

@@ -30,6 +30,7 @@ use super::metadata::state::MetadataState;
 use super::progress::StartupProgress;
 use super::replicas::cleaner::Cleaner;
 use super::replicas::state::Replicas;
+use super::replicas::verification::Verifier;
 use super::replication::state::Replication;
 use super::routing::Routing;
 use super::seams::Seams;
@@ -68,6 +69,7 @@ pub(in crate::shard) struct Core {
     pub(super) replicas: Replicas,
     pub(super) cleaner: Cleaner,
     pub(super) clock: ClockGuard,
+    pub(super) verifier: Verifier,
     pub(super) fetches: Fetches,
     pub(super) lifecycle: Lifecycle,
     pub(super) replication: Replication,

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ringlog_base::metrics::LogDirSpace;
-use ringlog_base::types::{DirectoryId, ShardId, TopicIdPartition};
+use ringlog_base::types::{DirectoryId, ShardId, TopicId, TopicIdPartition};
 use ringlog_control::controller::{DirectorySpace, ReplicaFault};
 use ringlog_machines::metadata::PartitionImage;
 use ringlog_runtime::io::DiskFacts;
@@ -37,6 +37,9 @@ use super::replicas::replica::Replica;
 
 /// The place in `log.dirs` of the one with the metadata log.
 pub(in crate::shard) const METADATA_DIRECTORY: usize = 0;
+
+/// Kafka's ID of the metadata topic (`Uuid.METADATA_TOPIC_ID`).
+pub(in crate::shard) const METADATA_TOPIC_ID: TopicId = TopicId(1_u128.to_be_bytes());
 
 /// Bytes of zeros that one shard may have ahead of its appenders, in each directory.
 const ZERO_AHEAD_BYTES_MAX: u64 = 256 << 20;

@@ -59,6 +59,7 @@ impl Core {
         self.set_clock_gauge();
         super::replicas::blocked_retention::set_gauge(self);
         super::replicas::cleaner::set_gauges(self);
+        super::replicas::verification::set_gauges(self);
         super::replicas::producer_budget::set_gauges(self);
         if let Some(load) = self.reactor.load() {
             metrics.set_gauge(ShardGauge::ReactorTasks, gauge(load.tasks));

@@ -27,6 +27,7 @@ use super::progress::StartupProgress;
 use super::replicas::cleaner::Cleaner;
 use super::replicas::producer_budget::ProducerUsage;
 use super::replicas::state::{OfflinePartitions, Replicas};
+use super::replicas::verification::{VerifiedTimes, Verifier};
 use super::replication::BrokenReplication;
 use super::replication::brokers::PeerAddresses;
 use super::replication::push::window::WindowPool;
@@ -46,6 +47,7 @@ pub(in crate::shard) struct KernelPlan {
     pub(in crate::shard) journals: Journals,
     clock: ClockGuard,
     producer_usage: ProducerUsage,
+    verified_times: VerifiedTimes,
     pub(in crate::shard) broken: Broken,
     pub(in crate::shard) broken_replication: Option<BrokenReplication>,
     throttles: Throttles,
@@ -69,6 +71,7 @@ impl KernelPlan {
             journals: Journals::new(&config),
             clock: ClockGuard::new(&config.settings),
             producer_usage: ProducerUsage::default(),
+            verified_times: VerifiedTimes::new(config.log_dirs.len()),
             broken: Broken::default(),
             broken_replication: None,
             throttles: Throttles::default(),
@@ -124,6 +127,7 @@ impl Core {
             replicas: Replicas::new(plan.offline, plan.producer_usage),
             cleaner: Cleaner::new(&plan.config.settings, plan.cleaner),
             clock: plan.clock,
+            verifier: Verifier::new(plan.verified_times),
             fetches: Fetches::new(plan.budgets.lease_sessions(), reactor),
             budgets: plan.budgets,
             lifecycle: Lifecycle::default(),

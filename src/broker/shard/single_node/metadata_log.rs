@@ -21,11 +21,8 @@ use ringlog_storage::log::{
     AppendPlan, BatchToAppend, Log, LogConfig, LogDirectory, LogError, OpenLog, ReadRequest,
 };
 
-use crate::shard::kernel::directories::with_remedy;
+use crate::shard::kernel::directories::{METADATA_TOPIC_ID, with_remedy};
 use crate::shard::kernel::error::ShardError;
-
-/// Kafka's id of the metadata topic (`Uuid.METADATA_TOPIC_ID`).
-const METADATA_TOPIC_ID: TopicId = TopicId([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
 /// One node has no quorum and no elections.
 const EPOCH: LeaderEpoch = 0;

@@ -11,7 +11,7 @@ use super::journals;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::error::ShardError;
 use crate::shard::kernel::metadata::image::OpenedLogs;
-use crate::shard::kernel::replicas::{cleaner, verification};
+use crate::shard::kernel::replicas::cleaner;
 
 pub(in crate::shard) async fn open_on_all_shards(
     core: &Rc<Core>,
@@ -45,9 +45,6 @@ async fn open_logs(
         core.join_cluster(broker_epoch);
     }
     let opened = core.open_logs(image).await;
-    core.reactor()
-        .spawn(verification::run(Rc::clone(core)))
-        .detach();
     cleaner::start(core);
     if core.is_cluster() {
         core.start_replication();

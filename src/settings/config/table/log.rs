@@ -185,15 +185,16 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(0))
         .doc(
             "The rate at which the broker rereads closed segments and verifies every batch, to \
-             find corruption before a consumer does. 0 disables verification.",
+             find corruption before a consumer does. All shards and log directories share it. 0 \
+             disables verification.",
         ),
     Key::broker("log.verify.interval.ms", Kind::Long)
         .own()
         .default("604800000")
         .valid(Valid::AtLeast(1))
         .doc(
-            "The minimum time between the starts of two verification passes. The first pass \
-             starts within ten minutes of startup.",
+            "The minimum time between the starts of two verification passes over a log directory. \
+             Within ten minutes of startup, the broker resumes an interrupted pass or starts one.",
         ),
     Key::broker("message.max.bytes", Kind::Int)
         .dynamic()

@@ -377,7 +377,7 @@ pub(in crate::log) async fn is_too_long(
 }
 
 /// Whether the batch is there that an entry of the index names.
-async fn is_there(file: &File, entry: IndexStart) -> bool {
+pub(super) async fn is_there(file: &File, entry: IndexStart) -> bool {
     let read = file.read_at(entry.position, HEADER_SIZE, IoClass::Background);
     let read = read.await;
     let header = read.ok().and_then(|bytes| BatchHeader::parse(&bytes).ok());

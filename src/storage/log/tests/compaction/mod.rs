@@ -11,3 +11,4 @@ mod replicas;
 mod rewinding;
 mod transaction_model;
 mod transactions;
+mod verification;
