@@ -67,9 +67,14 @@ fn journaled_bytes_reach_their_segment_without_a_flush() {
 
 #[test]
 fn a_large_group_is_written_while_an_earlier_one_runs() {
-    let sim = Rc::new(simulation(3));
+    // In some seeds, an unrelated write begins during these milliseconds.
+    assert_eq!((0..3).map(writes_of_six_large_groups).min(), Some(4));
+}
+
+fn writes_of_six_large_groups(seed: u64) -> u64 {
+    let sim = Rc::new(simulation(seed));
     let world = Rc::clone(&sim);
-    run(&sim, async move |reactor| {
+    sim.run(MachineId::FIRST, async move |reactor| {
         let (directory, logs) = warm(&reactor, 6).await;
         world.delay_disk(
             MachineId::FIRST,
@@ -81,8 +86,8 @@ fn a_large_group_is_written_while_an_earlier_one_runs() {
             (0..5).for_each(|_| _ = append_sized(&reactor, log, 16_000));
             reactor.sleep(Duration::from_millis(1)).await;
         }
-        assert_eq!(disk_operations(&directory)[0] - before, 4);
-    });
+        disk_operations(&directory)[0] - before
+    })
 }
 
 #[test]
