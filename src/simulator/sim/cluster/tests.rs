@@ -41,7 +41,7 @@ fn assert_caught(broken: BrokenReplication, known_seed: u64) {
 
 #[test]
 fn truncating_to_the_high_watermark_is_caught() {
-    assert_caught(BrokenReplication::TruncatesToHighWatermark, 3);
+    assert_caught(BrokenReplication::TruncatesToHighWatermark, 4);
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn acknowledging_before_the_isr_is_caught() {
 
 #[test]
 fn reporting_before_the_flush_is_caught() {
-    assert_caught(BrokenReplication::ReportsBeforeFlush, 9);
+    assert_caught(BrokenReplication::ReportsBeforeFlush, 37);
 }
 
 #[test]
