@@ -1,40 +1,164 @@
-"""An XFS file system in memory, on a device with a fixed bandwidth and latency. Needs root.
+"""A file system in memory, on a device with a latency and limits. Needs root and a C compiler.
 
-A process serves one file through FUSE, and a loop device turns that file into a disk. Reads and
-writes share one FIFO queue, so a large transfer delays those after it. Flushes take no time.
+emulated_disk.c serves one file through FUSE, and a loop device turns that file into a disk. Reads
+and writes share one FIFO queue, so a large transfer delays those after it. The loop device submits
+nothing while it flushes.
 """
 
 import errno
+import fcntl
 import mmap
-import multiprocessing
 import os
-import select
 import struct
 import subprocess
 import time
-from collections import deque
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-TRANSFER_SIZE_MAX = 1 << 20
-
-# From linux/fuse.h, protocol 7.31.
-FORGET, GETATTR, OPEN, READ, WRITE, STATFS, RELEASE, INIT = 2, 3, 14, 15, 16, 17, 18, 26
-INTERRUPT, BATCH_FORGET = 36, 42
-ASYNC_READ, BIG_WRITES, ASYNC_DIO, MAX_PAGES = 1, 1 << 5, 1 << 15, 1 << 22
-# The opcode, the request's ID and, for a transfer, its position and size. A write's data follows.
-REQUEST = struct.Struct("4xIQ32xQI20x")
-RESPONSE = struct.Struct("IiQ")
-# The seconds for which they are valid, the inode, its size, blocks, mode and links.
-ATTRIBUTES = struct.Struct("Q8x3Q36x2I20x")
-FLAGS = ASYNC_READ | BIG_WRITES | ASYNC_DIO | MAX_PAGES
-FIXED_RESPONSES = {
-    INIT: struct.pack("4I2H2IH34x", 7, 31, 0, FLAGS, 4096, 4096, TRANSFER_SIZE_MAX, 0, 256),
-    OPEN: bytes(16),
-    STATFS: bytes(80),
-    RELEASE: b"",
+SOURCE = Path(__file__).resolve().with_suffix(".c")
+PROGRAM = SOURCE.parents[1] / "target" / "emulated_disk"
+RELEASE_TIMEOUT_S = 60
+MKFS = {
+    "xfs": ["mkfs.xfs", "-qK"],
+    # Lazy initialization would write during a measurement.
+    "ext4": [
+        "mkfs.ext4", "-q", "-b4096", "-Ohas_journal",
+        "-Enodiscard,lazy_itable_init=0,lazy_journal_init=0",
+    ],
 }
+# The two halves of `struct shared`.
+LIMITS, COUNTS = struct.Struct("5q"), struct.Struct("4q")
+# From linux/loop.h.
+LOOP_CTL_ADD, LOOP_CTL_REMOVE = 0x4C80, 0x4C81
+LOOP_NUMBERS = range(1000, 2000)
+
+
+@dataclass(frozen=True)
+class Limits:
+    """A rate of 0 is unlimited. An operation transfers at most 256 KiB."""
+
+    bytes_per_second: float = 0
+    operations_per_second: float = 0
+    latency_s: float = 0
+    # The credit that an idle disk saves up, as time at its full rates.
+    burst_s: float = 0
+    # None for a disk without a write cache, to which the kernel sends no flushes.
+    flush_s: float | None = 0
+
+
+@dataclass(frozen=True)
+class Counts:
+    """Totals of completed requests. Operations include reads."""
+
+    write_count: int
+    written_size: int
+    operation_count: int
+    flush_count: int
+
+
+def build() -> Path:
+    if not PROGRAM.exists() or PROGRAM.stat().st_mtime < SOURCE.stat().st_mtime:
+        PROGRAM.parent.mkdir(exist_ok=True)
+        unfinished = PROGRAM.with_suffix(f".{os.getpid()}")
+        subprocess.check_call(["cc", "-O2", "-Wall", "-Wextra", "-o", unfinished, SOURCE])
+        unfinished.replace(PROGRAM)
+    return PROGRAM
+
+
+def add_loop_device(stack: ExitStack) -> Path:
+    """Creates a device until `stack` closes. An existing one would keep its changed settings."""
+    control = stack.enter_context(Path("/dev/loop-control").open("rb"))
+
+    def remove(number: int) -> None:
+        deadline = time.monotonic() + RELEASE_TIMEOUT_S
+        while True:
+            try:
+                fcntl.ioctl(control, LOOP_CTL_REMOVE, number)
+                return
+            except OSError as error:
+                if error.errno != errno.EBUSY or time.monotonic() > deadline:
+                    raise OSError(f"cannot remove /dev/loop{number}: {error}") from error
+            time.sleep(0.02)
+
+    for number in LOOP_NUMBERS:
+        try:
+            fcntl.ioctl(control, LOOP_CTL_ADD, number)
+        except FileExistsError:
+            continue
+        stack.callback(remove, number)
+        return Path(f"/dev/loop{number}")
+    raise OSError(f"all loop devices in {LOOP_NUMBERS} exist")
+
+
+class Disk:
+    """A disk that is mounted at `directory`, which must not exist, until `stack` closes.
+
+    It starts without limits. Only written blocks need memory, of which `resident_size` bytes are
+    allocated in advance.
+    """
+
+    def __init__(
+        self, directory: Path, file_system: str, size: int, resident_size: int, stack: ExitStack
+    ) -> None:
+        self.directory = directory
+        directory.mkdir()
+        image = directory.with_suffix(".image").resolve()
+        self.shared = self.serve(image, size, resident_size, stack)
+        device = add_loop_device(stack)
+        self.sysfs = Path("/sys/block", device.name)
+        subprocess.check_call(["losetup", "--direct-io=on", device, image])
+        # Detaching an open device takes effect with its last use, even if this process is killed.
+        stack.enter_context(device.open("rb"))
+        subprocess.check_call(["losetup", "--detach", device])
+        (self.sysfs / "queue/scheduler").write_text("none")
+        subprocess.check_call([*MKFS[file_system], device])
+        subprocess.check_call(["mount", device, directory])
+        # The kernel closes the files of a killed broker's io_uring after the process has ended.
+        stack.callback(subprocess.check_call, ["umount", "--lazy", directory])
+        stack.callback(self.limit, Limits())
+
+    @staticmethod
+    def serve(image: Path, size: int, resident_size: int, stack: ExitStack) -> mmap.mmap:
+        """Mounts the emulator's file at `image`, and returns the memory that it shares."""
+        program = build()
+        image.touch()
+        memory = stack.enter_context(open(os.memfd_create("emulated-disk"), "r+b"))
+        memory.truncate(LIMITS.size + COUNTS.size)
+        with Path("/dev/fuse").open("r+b", buffering=0) as connection:
+            files = [connection.fileno(), memory.fileno()]
+            options = f"fd={files[0]},rootmode=100000,user_id=0,group_id=0,allow_other"
+            command = ["mount", "-cin", "-t", "fuse", "-o", options, "emulated", str(image)]
+            subprocess.check_call(command, pass_fds=files)
+            stack.callback(subprocess.check_call, ["umount", "-c", "--lazy", image])
+            server = subprocess.Popen(
+                [str(it) for it in (program, *files, size, resident_size)],
+                stdin=subprocess.PIPE, stdout=subprocess.PIPE, pass_fds=files,
+                start_new_session=True,  # Unmounting after Ctrl-C needs the disk.
+            )
+            stack.enter_context(server)
+        if not server.stdout or not server.stdout.readline():
+            raise OSError(f"the disk emulator ended with status {server.wait()}")
+        return stack.enter_context(mmap.mmap(memory.fileno(), 0))
+
+    def limit(self, limits: Limits) -> None:
+        """Applies to the requests that arrive from now on."""
+        rates = (limits.bytes_per_second, limits.operations_per_second)
+        times_ns = (it * 1e9 for it in (limits.latency_s, limits.burst_s, limits.flush_s or 0))
+        self.shared[: LIMITS.size] = LIMITS.pack(*map(round, (*rates, *times_ns)))
+        cache = self.sysfs / "queue/write_cache"
+        mode = "write through" if limits.flush_s is None else "write back"
+        # Writing the setting drains the device's queue.
+        if cache.read_text().strip() != mode:
+            cache.write_text(mode)
+
+    def limit_dirty_pages(self, size: int) -> None:
+        """Needs Linux 6.2."""
+        (self.sysfs / "bdi/strict_limit").write_text("1")
+        (self.sysfs / "bdi/max_bytes").write_text(str(size))
+
+    def counts(self) -> Counts:
+        return Counts(*COUNTS.unpack_from(self.shared, LIMITS.size))
 
 
 @dataclass(frozen=True)
@@ -44,65 +168,8 @@ class Model:
     latency_s: float
 
 
-def serve(fuse: int, model: Model) -> None:
-    """Responds to the kernel's requests until the file is unmounted."""
-    os.setsid()  # Unmounting after Ctrl-C needs the disk.
-    # Page faults would take the CPU from the programs that are measured.
-    image = memoryview(mmap.mmap(-1, model.size, mmap.MAP_PRIVATE | mmap.MAP_POPULATE))
-    os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(1))  # A device waits for no CPU.
-    request = memoryview(bytearray(2 * TRANSFER_SIZE_MAX))
-    pending: deque[tuple[float, int, bytes | memoryview]] = deque()
-    idle_at = 0.0
-
-    def respond(unique: int, body: bytes | memoryview, error: int = 0) -> None:
-        os.writev(fuse, [RESPONSE.pack(RESPONSE.size + len(body), -error, unique), body])
-
-    while True:
-        while pending and pending[0][0] <= time.monotonic():
-            respond(*pending.popleft()[1:])
-        wait = max(pending[0][0] - time.monotonic(), 0) if pending else None
-        if not select.select([fuse], [], [], wait)[0]:
-            continue
-        try:
-            os.readv(fuse, [request])
-        except OSError as error:
-            if error.errno == errno.ENODEV:
-                return
-            raise
-        opcode, unique, position, size = REQUEST.unpack_from(request)
-        if opcode in (READ, WRITE):
-            idle_at = max(idle_at, time.monotonic()) + size / model.bytes_per_second
-            blocks = image[position : position + size]
-            if opcode == WRITE:
-                blocks[:] = request[REQUEST.size : REQUEST.size + size]
-            body = blocks if opcode == READ else struct.pack("I4x", size)
-            pending.append((idle_at + model.latency_s, unique, body))
-        elif opcode == GETATTR:
-            respond(unique, ATTRIBUTES.pack(86400, 1, model.size, model.size // 512, 0o100600, 1))
-        elif opcode in FIXED_RESPONSES:
-            respond(unique, FIXED_RESPONSES[opcode])
-        elif opcode not in (FORGET, BATCH_FORGET, INTERRUPT):
-            respond(unique, b"", errno.ENOSYS)
-
-
 def mount(directory: Path, model: Model, stack: ExitStack) -> Path:
-    """Mounts a new disk at `directory`, which must not exist, until `stack` closes."""
-    image = directory.with_suffix(".image")
-    directory.mkdir()
-    image.touch()
-    with Path("/dev/fuse").open("r+b", buffering=0) as device:
-        fuse = device.fileno()
-        options = f"fd={fuse},rootmode=100000,user_id=0,group_id=0,allow_other"
-        server = multiprocessing.get_context("fork").Process(target=serve, args=(fuse, model))
-        command = ["mount", "-cin", "-t", "fuse", "-o", options, "emulated", str(image.resolve())]
-        subprocess.check_call(command, pass_fds=[fuse])
-        stack.callback(subprocess.check_call, ["umount", "--lazy", image])
-        server.start()
-    attach = ["losetup", "--direct-io=on", "--find", "--show", str(image)]
-    loop = subprocess.check_output(attach, text=True).strip()
-    stack.callback(subprocess.check_call, ["losetup", "--detach", loop])
-    subprocess.check_call(["mkfs.xfs", "-qK", loop])
-    subprocess.check_call(["mount", loop, directory])
-    # The kernel closes the files of a killed broker's io_uring after the process has ended.
-    stack.callback(subprocess.check_call, ["umount", "--lazy", directory])
+    """Mounts XFS on a new disk with a fixed bandwidth and latency, and free flushes."""
+    disk = Disk(directory, "xfs", model.size, model.size, stack)
+    disk.limit(Limits(model.bytes_per_second, latency_s=model.latency_s))
     return directory

@@ -1,0 +1,247 @@
+"""The namespaces, brokers and producers of bench/disks."""
+
+import ctypes
+import json
+import os
+import re
+import resource
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from emulated_disk import Disk, Limits
+
+TIMEOUT_S = 120
+POLL_INTERVAL_S = 0.05
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
+# From linux/sched.h and linux/prctl.h.
+CLONE_NEWNS, CLONE_NEWNET, PR_SET_PDEATHSIG = 0x20000, 0x40000000, 1
+
+CLUSTER_ID = "ZW11bGF0ZWQtZGlza3MtMQ"
+RINGLOG_PORT, KAFKA_PORT = 19500, 19600
+KAFKA_DIRTY_SIZE_MAX = 256 << 20
+# The defaults of Kafka's scripts. A killed JVM would leave its performance counters in /tmp.
+JAVA = [
+    "java", "-server", "-Xms1G", "-Xmx1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
+    "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent",
+    "-XX:MaxInlineLevel=15", "-XX:+PerfDisableSharedMem", "-Dlog4j2.level=INFO",
+]
+# COMPARE.md gives the reason for each.
+KAFKA_SETTINGS = [
+    "log.index.size.max.bytes=131072", "log.segment.delete.delay.ms=250",
+    "log.initial.task.delay.ms=1000", "offsets.topic.replication.factor=1",
+]
+
+stop_signals: list[int] = []
+
+
+class RunError(Exception):
+    """A run has no result."""
+
+
+def isolate(scratch: Path) -> None:
+    """Continues in a child with its own mounts and network, and a tmpfs at `scratch`.
+
+    The parent forwards signals and exits with the child's status. The child also cleans up if the
+    parent is killed. Signals take effect only in `pause`, so they never interrupt a clean-up.
+    """
+    for number in STOP_SIGNALS:
+        signal.signal(number, lambda received, _: stop_signals.append(received))
+    child = os.fork()
+    if child:
+        for number in STOP_SIGNALS:
+            signal.signal(number, lambda received, _: os.kill(child, received))
+        status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+        sys.exit(status if status >= 0 else 128 - status)
+    os.setsid()
+    libc = ctypes.CDLL(None, use_errno=True)
+    libc.prctl(PR_SET_PDEATHSIG, int(signal.SIGTERM))
+    if libc.unshare(CLONE_NEWNS | CLONE_NEWNET):
+        raise OSError(f"cannot create namespaces: {os.strerror(ctypes.get_errno())}")
+    subprocess.check_call(["mount", "--make-rprivate", "/"])
+    subprocess.check_call(["ip", "link", "set", "lo", "up"])
+    scratch.mkdir(parents=True, exist_ok=True)
+    subprocess.check_call(["mount", "-t", "tmpfs", "scratch", scratch])
+    file_count_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (file_count_max, file_count_max))
+
+
+def pause() -> None:
+    time.sleep(POLL_INTERVAL_S)
+    if stop_signals:
+        sys.exit(128 + stop_signals[0])
+
+
+class Process:
+    """A program that is killed when `stack` closes. Its output goes to files named after `stem`."""
+
+    def __init__(self, stem: Path, command: Sequence[str | Path], stack: ExitStack) -> None:
+        self.name = stem.name
+        self.stdout, self.stderr = stem.with_suffix(".out"), stem.with_suffix(".err")
+        with self.stdout.open("w") as stdout, self.stderr.open("w") as stderr:
+            self.child = subprocess.Popen(
+                ["setpriv", "--pdeathsig=KILL", *command],
+                stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr,
+            )
+        stack.enter_context(self.child)
+        stack.callback(self.child.kill)
+
+    def has_ended(self) -> bool:
+        return self.child.poll() is not None
+
+    def log(self) -> str:
+        return self.stdout.read_text() + self.stderr.read_text()
+
+    def error(self, problem: str) -> RunError:
+        return RunError(f"{self.name} {problem}\n{self.log()[-2000:]}".strip())
+
+    def check_running(self) -> None:
+        if self.has_ended():
+            raise self.error(f"ended with status {self.child.returncode}")
+
+    def wait_for(self, what: str, holds: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + TIMEOUT_S
+        while not holds():
+            self.check_running()
+            if time.monotonic() > deadline:
+                raise self.error(f"did not {what} within {TIMEOUT_S} s")
+            pause()
+
+    def finish(self) -> str:
+        """Waits for a successful exit, and returns the standard output."""
+        deadline = time.monotonic() + TIMEOUT_S
+        while not self.has_ended():
+            if time.monotonic() > deadline:
+                raise self.error(f"did not end within {TIMEOUT_S} s")
+            pause()
+        if self.child.returncode:
+            raise self.error(f"ended with status {self.child.returncode}")
+        return self.stdout.read_text()
+
+
+@dataclass(frozen=True)
+class Cluster:
+    address: str
+    brokers: Sequence[Process]
+    data_disks: Sequence[Disk]
+    journal_disks: Sequence[Disk] = ()
+
+    def limit(self, limits: Limits) -> None:
+        for disk in (*self.data_disks, *self.journal_disks):
+            disk.limit(limits)
+
+
+@dataclass(frozen=True)
+class Report:
+    """The JSON of `bench produce`, and its measured time in seconds since the Unix epoch."""
+
+    json: Any
+    began: float
+    ended: float
+
+    def bytes_per_second(self, began: float, ended: float) -> float:
+        """Returns the rate of acknowledged values in a part of the measured time."""
+        size_mb, previous = 0.0, self.began
+        for point in self.json["timeline"]:
+            end = self.began + point["t_s"]
+            size_mb += point["mb_per_s"] * max(min(end, ended) - max(previous, began), 0)
+            previous = end
+        return size_mb * 1e6 / (ended - began)
+
+
+class Producer:
+    """A running `bench produce`, which keeps its topic."""
+
+    def __init__(self, site: "Site", name: str, address: str, options: Sequence[str]) -> None:
+        self.latencies = site.root / f"{name}.hdr"
+        self.process = site.spawn(
+            name, site.programs / "bench", "produce", "-b", address, "--json", "--keep",
+            "--no-profile", "--raw-seconds=0", f"--hdr-log={self.latencies}", *options,
+        )
+
+    def report(self) -> Report:
+        report = json.loads(self.process.finish())
+        began = float(re.findall(r"BaseTime: ([\d.]+)", self.latencies.read_text())[0])
+        return Report(report, began, began + report["rate"]["elapsed_s"])
+
+
+@dataclass(frozen=True)
+class Site:
+    """A directory for disks and processes, which all end with `stack`."""
+
+    root: Path
+    programs: Path
+    stack: ExitStack
+
+    def spawn(self, name: str, *command: str | Path) -> Process:
+        return Process(self.root / name, command, self.stack)
+
+    def properties(self, name: str, lines: Sequence[str]) -> Path:
+        file = self.root / f"{name}.properties"
+        file.write_text("\n".join(lines))
+        return file
+
+    def start_ringlog(
+        self, data_disks: Sequence[Disk], journal_disks: Sequence[Disk], settings: Sequence[str]
+    ) -> Cluster:
+        """Starts one node for each data disk."""
+        ringlog, brokers = self.programs / "ringlog", []
+        nodes = range(1, len(data_disks) + 1)
+        voters = ",".join(f"{it}@127.0.0.1:{RINGLOG_PORT + 10 + it}" for it in nodes)
+        for node, disk in zip(nodes, data_disks, strict=True):
+            listeners = f"listeners=PLAINTEXT://127.0.0.1:{RINGLOG_PORT + node}"
+            lines = [f"log.dirs={disk.directory}/data"]
+            lines += [f"metrics.listener=127.0.0.1:{RINGLOG_PORT + 20 + node}"]
+            if len(nodes) > 1:
+                listeners += f",CONTROLLER://127.0.0.1:{RINGLOG_PORT + 10 + node}"
+                lines += [f"node.id={node}", f"controller.quorum.voters={voters}"]
+                lines += ["controller.listener.names=CONTROLLER"]
+            if journal_disks:
+                journals = journal_disks[node - 1].directory / "journals"
+                journals.mkdir()
+                lines += [f"shard.journal.dir={journals}"]
+            file = self.properties(f"ringlog-{node}", [listeners, *lines, *settings])
+            if len(nodes) > 1:
+                options = [f"--cluster-id={CLUSTER_ID}", "-c", str(file)]
+                self.spawn("format", ringlog, "format", *options).finish()
+            brokers.append(self.spawn(f"ringlog-{node}", ringlog, "start", "-c", file))
+        for broker in brokers:
+            await_line(broker, " listens on ")
+        return Cluster(f"127.0.0.1:{RINGLOG_PORT + 1}", brokers, data_disks, journal_disks)
+
+    def start_kafka(self, jars: Path, disk: Disk) -> Cluster:
+        address, controller = f"127.0.0.1:{KAFKA_PORT}", f"127.0.0.1:{KAFKA_PORT + 1}"
+        disk.limit_dirty_pages(KAFKA_DIRTY_SIZE_MAX)
+        file = self.properties("kafka", [
+            "node.id=1", "process.roles=broker,controller", f"log.dirs={disk.directory}/data",
+            f"listeners=PLAINTEXT://{address},CONTROLLER://{controller}",
+            "controller.listener.names=CONTROLLER", f"controller.quorum.voters=1@{controller}",
+            *KAFKA_SETTINGS,
+        ])
+        java = [*JAVA, "-cp", f"{jars}/*"]
+        options = [f"--cluster-id={CLUSTER_ID}", "-c", str(file)]
+        self.spawn("format", *java, "kafka.tools.StorageTool", "format", *options).finish()
+        broker = self.spawn("kafka", *java, "kafka.Kafka", file)
+        await_line(broker, "Kafka Server started")
+        return Cluster(address, [broker], [disk])
+
+    def delete_topics(self, cluster: Cluster) -> None:
+        """Lifts the limits of a single node's disk, and waits until the topics' files are gone."""
+        cluster.limit(Limits())
+        topic = [str(self.programs / "ringlog"), "topic", "-b", cluster.address]
+        names = re.findall(r"ringlog-bench\S*", self.spawn("list", *topic, "list").finish())
+        if names:
+            self.spawn("delete", *topic, "delete", *names).finish()
+        data = cluster.data_disks[0].directory / "data"
+        cluster.brokers[0].wait_for("delete", lambda: not any(data.glob("ringlog-bench*")))
+        subprocess.check_call(["sync", "--file-system", data])
+
+
+def await_line(broker: Process, text: str) -> None:
+    broker.wait_for("start", lambda: text in broker.log())
