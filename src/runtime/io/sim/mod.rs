@@ -39,8 +39,8 @@ mod trace;
 mod world;
 
 pub(in crate::io) use disk::{DetachedCachedFile, DetachedFile, zeros};
+pub use disk::{DiskLimits, SimFile, SimFileLock};
 pub(crate) use disk::{SimCachedFile, SimMappedFile, SimSlice};
-pub use disk::{SimFile, SimFileLock};
 pub use faults::{
     DiskFault, FaultCounts, FaultPlan, PACKET_DELAY_MAX, SLOW_DISK_FACTOR, STUCK_DISK_DURATION_MAX,
 };

@@ -485,6 +485,12 @@ impl Simulation {
         world.machine(machine).disk.delays.push((kind, delay));
     }
 
+    /// Sets or changes the limits of the device that `path` is on.
+    #[doc(hidden)]
+    pub fn limit_disk(&self, machine: MachineId, path: &Path, limits: super::DiskLimits) {
+        self.world.lock().machine(machine).disk.limit(path, limits);
+    }
+
     /// Returns how many writes with `RWF_DSYNC` have failed before their flush since the last call.
     #[doc(hidden)]
     pub fn take_failed_durable_writes(&self) -> u64 {

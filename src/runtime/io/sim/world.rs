@@ -215,6 +215,7 @@ impl World {
             counts: &mut self.counts,
         };
         let disk = &mut self.machines[machine as usize].disk;
+        let limited_time = disk.limited_time(&operation, self.now);
         let (id, duration) = disk.submit(process, operation, completion, conditions)?;
         self.trace.record(
             self.now,
@@ -225,7 +226,7 @@ impl World {
             },
         );
         self.events.schedule(
-            self.now + duration,
+            self.now + limited_time + duration,
             Event::Disk {
                 machine: machine as usize,
                 id,

@@ -18,6 +18,7 @@
 
 mod allocation;
 mod damage;
+mod devices;
 mod file;
 mod inode;
 mod mapped;
@@ -30,6 +31,7 @@ mod tests;
 mod units;
 mod zeros;
 
+pub use devices::DiskLimits;
 pub(in crate::io) use file::DetachedFile;
 pub use file::{SimFile, SimFileLock};
 pub(crate) use mapped::SimMappedFile;

@@ -79,6 +79,8 @@ pub(in crate::io::sim) struct DiskState {
     pub(in crate::io::sim) mounts: Vec<PathBuf>,
     pub(in crate::io::sim) fail_rules: Vec<FailRule>,
     pub(in crate::io::sim) slow_factor: u64,
+    /// By device.
+    pub(super) limiters: BTreeMap<u64, super::devices::Limiter>,
     pub(in crate::io::sim) serial_number: Option<String>,
     /// No sync flushes the device; how its facts tell so.
     pub(in crate::io::sim) syncs_alone: Option<fn(&mut DiskFacts)>,
@@ -112,6 +114,7 @@ impl DiskState {
             mounts: Vec::new(),
             fail_rules: Vec::new(),
             slow_factor: 1,
+            limiters: BTreeMap::new(),
             serial_number: None,
             syncs_alone: None,
             sync_age_max: None,
@@ -321,7 +324,7 @@ impl DiskState {
         is_new && is_full && plan.name_error > 0.0 && self.chance.coin()
     }
 
-    fn path_of<'a>(&'a self, operation: &'a DiskOperation) -> &'a Path {
+    pub(super) fn path_of<'a>(&'a self, operation: &'a DiskOperation) -> &'a Path {
         operation.path(|descriptor| &self.descriptors[&descriptor].path)
     }
 
@@ -790,11 +793,5 @@ impl DiskState {
     /// The number of a directory.
     pub(in crate::io::sim) fn find_directory(&self, path: &Path) -> Result<u64> {
         self.names.find_directory(path)
-    }
-
-    /// The number of the device that a path is on.
-    pub(in crate::io::sim) fn device_of(&self, path: &Path) -> u64 {
-        let mounted = self.mounts.iter().rposition(|at| path.starts_with(at));
-        mounted.map_or(0, |index| index as u64 + 1)
     }
 }
