@@ -64,9 +64,13 @@ impl Opening<'_> {
             let waits_for_each_batch = self.options.config.waits_for_each_batch;
             Unflushed::of(unflushed_bytes_max, waits_for_each_batch)
         };
-        let offsets = [end.base_offset, end_offset];
+        let bounds = RestBounds {
+            base_offset: end.base_offset,
+            end_offset,
+            written_at_most: end.scan.written_at_most,
+        };
         let found = self
-            .examine(end.scan, position, offsets, Some(unflushed))
+            .examine(end.scan, position, bounds, Some(unflushed))
             .await?;
         let tail = self.judge(end, &found, unflushed).await?;
         // First, or a crash could leave a truncation that no recovery has reported.
@@ -112,9 +116,12 @@ impl Opening<'_> {
                 aborted: RefCell::default(),
                 ..*end.scan
             };
-            let found = self
-                .examine(&scan, 0, [base_offset, end_offset], None)
-                .await?;
+            let bounds = RestBounds {
+                base_offset,
+                end_offset,
+                written_at_most: scan.written_at_most,
+            };
+            let found = self.examine(&scan, 0, bounds, None).await?;
             let rest = found.remainder;
             judgement.add_rest(&rest, 0)?;
             is_journaled &= restores(base_offset, rest.live_end);
@@ -126,26 +133,22 @@ impl Opening<'_> {
         })
     }
 
-    /// Returns what a segment has from position `from` on. The offsets are the segment's base
-    /// and the log's end.
+    /// Returns what a segment has from position `from` on.
     async fn examine(
         &self,
         scan: &SegmentScan<'_>,
         from: u64,
-        mut offsets: [Offset; 2],
+        mut bounds: RestBounds,
         unflushed: Option<Unflushed>,
     ) -> Result<Findings, LogError> {
         if self.directory.breaks(BrokenRule::BelievesOldBatches) {
-            offsets = [0, 0];
+            bounds.base_offset = 0;
+            bounds.end_offset = 0;
         }
         let search = RestSearch {
             size: scan.size,
             from,
-            bounds: RestBounds {
-                base_offset: offsets[0],
-                end_offset: offsets[1],
-                written_at_most: scan.written_at_most,
-            },
+            bounds,
             unflushed,
         };
         let found = search

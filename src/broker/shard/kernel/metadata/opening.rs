@@ -330,9 +330,9 @@ impl Core {
         } else if failure.can_be_cut() {
             logging::error!(partition = %name, %error,
                 "the partition is offline. If you have no backup, you can recover the records \
-                 before the corrupt batch, but all later records will be permanently lost: stop \
-                 the broker, copy the partition directory, move {CHECKPOINT_FILE} out of it, and \
-                 start the broker");
+                 before the corrupt batch, but the log will lose all later records: stop the \
+                 broker, copy the partition directory, move {CHECKPOINT_FILE} out of it, and start \
+                 the broker");
         } else {
             logging::error!(partition = %name, %error, "the partition is offline");
         }
