@@ -25,7 +25,7 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
     let Some(own_floor) = floor(own) else {
         return Vec::new();
     };
-    let mut findings = server_folders(source);
+    let mut findings = ordered_folders(source);
     for path in source.paths() {
         let Some(other) = top_module(&source.path, &path.segments) else {
             continue;
@@ -49,17 +49,31 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
     findings
 }
 
-/// The folders of `server` form no cycle: each uses only earlier ones.
-fn server_folders(source: &Source) -> Vec<Finding> {
-    const ORDER: [&str; 5] = ["frame_buffer", "audit", "telemetry", "quotas", "handlers"];
-    let rank = |name: &str| ORDER.iter().position(|it| *it == name);
-    let inside = source.path.strip_prefix("src/broker/server/");
-    let Some((own, _)) = inside.and_then(|it| it.split_once('/')) else {
+/// Folders that form no cycle: each uses only the earlier ones of its parent.
+const ORDERS: [(&str, &[&str]); 2] = [
+    (
+        "src/broker/server/",
+        &["frame_buffer", "audit", "telemetry", "quotas", "handlers"],
+    ),
+    ("src/storage/log/", &["plan", "journal", "write"]),
+];
+
+fn ordered_folders(source: &Source) -> Vec<Finding> {
+    let Some((parent, order)) = ORDERS.iter().find(|it| source.path.starts_with(it.0)) else {
         return Vec::new();
     };
+    let rank = |name: &str| order.iter().position(|it| *it == name);
+    let Some((own, _)) = source.path[parent.len()..].split_once('/') else {
+        return Vec::new();
+    };
+    // The other folders of `log` are above these, or still share cycles with them.
+    if rank(own).is_none() && parent.ends_with("/log/") {
+        return Vec::new();
+    }
     let mut findings = Vec::new();
     for path in source.paths() {
-        if let ["crate", "server", other, ..] = path.segments[..]
+        if let ["crate", module, other, ..] = path.segments[..]
+            && parent.ends_with(&format!("/{module}/"))
             && rank(other) > rank(own)
         {
             findings.push(Finding {

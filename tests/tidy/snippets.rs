@@ -350,3 +350,11 @@ fn the_servers_folders_form_no_cycle() {
     );
     green("src/broker/server/handlers/a.rs", text);
 }
+
+#[test]
+fn the_write_path_forms_no_cycle() {
+    let text = "//! x\nuse crate::log::write::writer;\n";
+    red("src/storage/log/journal/a.rs", text, 2, "follow `write`");
+    red("src/storage/log/plan/a.rs", text, 2, "follow `write`");
+    green("src/storage/log/recovery/a.rs", text);
+}

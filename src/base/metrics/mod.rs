@@ -20,6 +20,7 @@
 //!   beyond the largest are counted as the largest.
 
 mod activity;
+mod disks;
 mod groups;
 mod histogram;
 mod mirrors;
@@ -41,6 +42,7 @@ pub use activity::{
     ACTIVITY_INTERVAL, Activity, ConnectionActivity, CreatorActivity, PartitionActivity,
     ShardActivity, StageActivity, TOTAL_STAGE,
 };
+pub use disks::{DiskReport, disks_text};
 pub use groups::{GroupMetrics, GroupScrape};
 pub use histogram::Summary;
 pub use mirrors::{MirrorMetrics, mirrors_text};

@@ -198,6 +198,8 @@ metrics! {
             "Reads that found an object missing or corrupt.";
         ShareDeadLettersIncomplete, "share_dead_letter_incomplete_records", Count,
             "Dead letters without their record's value, which was too large or corrupt.";
+        DiskRounds, "disk_rounds", Count,
+            "Rounds in which a shard wrote the batches that had gathered for a busy disk.";
     }
 }
 
@@ -461,6 +463,31 @@ pub(super) const LOG_DIRECTORY_REJECTED: Metric = Metric {
     doc: "Produced batches that a log directory rejected for lack of disk space.",
 };
 
+/// This and the next three are labelled like [`LOG_DIRECTORY_ONLINE`].
+pub(super) const DISK_BYTE_RATE: Metric = Metric {
+    name: "log_directory_disk_bytes_per_second",
+    unit: Unit::Count,
+    doc: "The disk's bandwidth as configured or measured, or 0 until the disk has been the limit.",
+};
+
+pub(super) const DISK_OPERATION_RATE: Metric = Metric {
+    name: "log_directory_disk_operations_per_second",
+    unit: Unit::Count,
+    doc: "The disk's operation limit as configured or measured, or 0 like its bandwidth.",
+};
+
+pub(super) const DISK_BUSY: Metric = Metric {
+    name: "log_directory_disk_busy_ratio",
+    unit: Unit::Count,
+    doc: "The share of the disk's limits that the broker uses now.",
+};
+
+pub(super) const DISK_AMPLIFICATION: Metric = Metric {
+    name: "log_directory_write_amplification_ratio",
+    unit: Unit::Count,
+    doc: "The bytes that the broker now writes to the disk for each byte of batches.",
+};
+
 /// The rows that are not of a shard.
 pub const FAMILIES: &[Metric] = &[
     REQUEST_TIME,
@@ -477,4 +504,8 @@ pub const FAMILIES: &[Metric] = &[
     LOG_DIRECTORY_FULL,
     LOG_DIRECTORY_RESERVE,
     LOG_DIRECTORY_REJECTED,
+    DISK_BYTE_RATE,
+    DISK_OPERATION_RATE,
+    DISK_BUSY,
+    DISK_AMPLIFICATION,
 ];

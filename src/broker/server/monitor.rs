@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ringlog_base::metrics::{
     Broker, Buckets, CONTENT_TYPE, LogDirSpace, ProcessLimits, ShardCounter, ShardGauge, Snapshot,
-    log_dir_space_text, process_text, prometheus_text_with,
+    disks_text, log_dir_space_text, process_text, prometheus_text_with,
 };
 use ringlog_base::protocol::Api;
 use ringlog_base::types::Monotonic;
@@ -139,7 +139,8 @@ impl Monitor {
         }));
         let (cluster_id, node_id) = (Arc::clone(&self.cluster_id), self.config.node_id);
         let uptime = self.reactor.now().since(self.started);
-        let spaces = log_dir_space_text(&self.shard.log_dir_spaces());
+        let spaces = log_dir_space_text(&self.shard.log_dir_spaces())
+            + &disks_text(&self.shard.disk_reports());
         let process = process_text(self.process_limits, self.reactor.process_cpu_time());
         let render = move || {
             let broker = Broker {

@@ -10,8 +10,9 @@ use super::FormatError;
 use super::first_quorum::FirstQuorum;
 use super::format_version::{
     CLUSTER_FORMAT_VERSION, DATA_FORMAT_KEY, FORMAT_KEY, INITIAL_FORMAT_VERSION,
-    JOURNAL_FORMAT_VERSION, RELEASE, RELEASE_KEY, data_format_version, has_journal,
-    requested_release, requested_release_line,
+    JOURNAL_FOLDER_FORMAT_VERSION, JOURNAL_FOLDER_KEY, JOURNAL_FORMAT_VERSION, RELEASE,
+    RELEASE_KEY, data_format_version, has_journal, journal_folder, requested_release,
+    requested_release_line,
 };
 
 /// The text of a per-directory checkpoint (`recovery-point-offset-checkpoint`,
@@ -190,27 +191,41 @@ impl MetaProperties {
         data_format: u32,
         has_journal: bool,
     ) -> Result<String, FormatError> {
-        MetaProperties::rewrite(text, data_format, has_journal, requested_release(text))
+        let journal = has_journal.then(|| journal_folder(text));
+        MetaProperties::rewrite(text, data_format, journal, requested_release(text))
+    }
+
+    /// Returns `text` with journals in `folder`, or else in the directory itself.
+    #[doc(hidden)]
+    pub fn with_journal(text: &str, folder: Option<&str>) -> Result<String, FormatError> {
+        let format = data_format_version(text)?;
+        MetaProperties::rewrite(text, format, Some(folder), requested_release(text))
     }
 
     /// Returns `text` with an earlier release's feature levels as the initial ones.
     #[doc(hidden)]
     pub fn for_release(text: &str, release: Release) -> Result<String, FormatError> {
         let format = data_format_version(text)?;
-        MetaProperties::rewrite(text, format, has_journal(text), Some(release))
+        let journal = has_journal(text).then(|| journal_folder(text));
+        MetaProperties::rewrite(text, format, journal, Some(release))
     }
 
+    /// `journal` is `None` without journals, and otherwise their [`journal_folder`].
     fn rewrite(
         text: &str,
         data_format: u32,
-        has_journal: bool,
+        journal: Option<Option<&str>>,
         requested: Option<Release>,
     ) -> Result<String, FormatError> {
-        let (mut format, mut more_lines) = (data_format, String::new());
-        if has_journal {
-            format = JOURNAL_FORMAT_VERSION;
-            more_lines = format!("{DATA_FORMAT_KEY}={data_format}\n");
-        }
+        let data_line = format!("{DATA_FORMAT_KEY}={data_format}\n");
+        let (format, mut more_lines) = match journal {
+            None => (data_format, String::new()),
+            Some(None) => (JOURNAL_FORMAT_VERSION, data_line),
+            Some(Some(folder)) => (
+                JOURNAL_FOLDER_FORMAT_VERSION,
+                format!("{data_line}{JOURNAL_FOLDER_KEY}={folder}\n"),
+            ),
+        };
         more_lines += &FirstQuorum::read(text)?.line();
         more_lines.extend(requested.map(requested_release_line));
         Ok(MetaProperties::decode(text)?.encode_with(format, &more_lines))

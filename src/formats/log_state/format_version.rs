@@ -6,11 +6,16 @@ use super::FormatError;
 
 /// The highest version that this release reads and writes. It increases with any change on disk
 /// that the previous release would misread. Lower versions always open (`tests/data/` has samples).
-pub const FORMAT_VERSION: u32 = JOURNAL_FORMAT_VERSION;
+pub const FORMAT_VERSION: u32 = JOURNAL_FOLDER_FORMAT_VERSION;
 
 /// The version of a directory that may have records in a journal. A clean shutdown empties the
 /// journals and restores the version under [`DATA_FORMAT_KEY`].
 pub(super) const JOURNAL_FORMAT_VERSION: u32 = 4;
+
+/// Replaces [`JOURNAL_FORMAT_VERSION`] while the journals are in the folder under
+/// [`JOURNAL_FOLDER_KEY`], where release 0.6.0 would not look.
+pub(super) const JOURNAL_FOLDER_FORMAT_VERSION: u32 = 5;
+pub(super) const JOURNAL_FOLDER_KEY: &str = "ringlog.journal.folder";
 
 /// The key with the version of everything but the journals, in a directory that may have some.
 pub(super) const DATA_FORMAT_KEY: &str = "ringlog.format.data";
@@ -57,7 +62,15 @@ pub fn data_format_version(meta_properties: &str) -> Result<u32, FormatError> {
 
 /// Returns whether a directory may have records in a journal.
 pub fn has_journal(meta_properties: &str) -> bool {
-    format_version(meta_properties) == Ok(Some(JOURNAL_FORMAT_VERSION))
+    matches!(
+        format_version(meta_properties),
+        Ok(Some(JOURNAL_FORMAT_VERSION | JOURNAL_FOLDER_FORMAT_VERSION))
+    )
+}
+
+/// Returns the folder with a directory's journals, unless they are in the directory itself.
+pub fn journal_folder(meta_properties: &str) -> Option<&str> {
+    value_under(JOURNAL_FOLDER_KEY, meta_properties).filter(|_| has_journal(meta_properties))
 }
 
 /// Returns the release of Ringlog that wrote a `meta.properties`, unless Kafka did.

@@ -49,7 +49,8 @@ pub use first_quorum::FirstQuorum;
 pub use format_version::CLUSTER_METADATA_TOPIC;
 pub use format_version::SINGLE_NODE_FORMAT_VERSION;
 pub use format_version::{
-    CLUSTER_FORMAT_VERSION, data_format_version, first_release, has_journal, writing_release,
+    CLUSTER_FORMAT_VERSION, data_format_version, first_release, has_journal, journal_folder,
+    writing_release,
 };
 pub use format_version::{FORMAT_VERSION, format_version};
 pub use index_entry::{AbortedTransaction, OffsetIndexEntry, TimeIndexEntry};

@@ -4,8 +4,8 @@ mod cached;
 mod caveats;
 mod detached;
 mod mapped;
-mod round_trip;
 mod syncs;
+mod transfers;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeSet;
@@ -29,6 +29,7 @@ pub use caveats::{Caveat, FileSystemSetup};
 pub use detached::{DetachedCachedFile, DetachedFile};
 pub use mapped::MappedFile;
 pub use syncs::{DeviceSyncs, Devices, Urgency, may_be_of_flush};
+pub use transfers::Transfers;
 
 /// The unit of a write: its position and size are multiples of it. Never less than the device's
 /// physical block: a smaller write makes the device rewrite acknowledged neighbours.
@@ -165,7 +166,7 @@ pub struct Disk {
     zero_buffers: Rc<RefCell<Vec<WriteBuffer>>>,
     last_changed_at: Rc<Cell<Monotonic>>,
     last_read_at: Rc<Cell<Monotonic>>,
-    shortest_write: Rc<Cell<Option<Duration>>>,
+    meter: Rc<transfers::Meter>,
 }
 
 macro_rules! on_disk {
@@ -188,7 +189,7 @@ impl Disk {
             zero_buffers: Rc::default(),
             last_changed_at: Rc::new(Cell::new(Monotonic(0))),
             last_read_at: Rc::new(Cell::new(Monotonic(0))),
-            shortest_write: Rc::default(),
+            meter: Rc::default(),
         }
     }
 
@@ -203,7 +204,7 @@ impl Disk {
             metrics,
             last_changed_at: Rc::new(Cell::new(Monotonic(0))),
             last_read_at: Rc::new(Cell::new(Monotonic(0))),
-            shortest_write: Rc::default(),
+            meter: Rc::default(),
             ..self
         }
     }
@@ -532,7 +533,9 @@ impl File {
         self.count_write(position, &buffer);
         // Passed by value, each future would be stored twice in the next.
         let writing = pin!(async { self.write_now(buffer, position, true).await.map(drop) });
-        disk.measure_flush(pin!(disk.devices.sync_with(urgency, writing)))
+        disk.metrics.count_one(ShardCounter::DiskFlushes);
+        let measured = (IoClass::Commit, size as usize, Distribution::DiskFlushTime);
+        disk.measure(measured, pin!(disk.devices.sync_with(urgency, writing)))
             .await
     }
 
@@ -738,9 +741,11 @@ impl Disk {
         };
         let submitted = self.reactor.now();
         self.metrics.adjust_gauge(depth, amount);
+        self.meter.adjust_running(1, submitted);
         let result = operation.await;
         self.metrics.adjust_gauge(depth, -amount);
         let now = self.reactor.now();
+        self.meter.adjust_running(-1, now);
         match time {
             Distribution::DiskReadTime => self.last_read_at.set(now),
             _ => self.last_changed_at.set(now),
@@ -748,8 +753,8 @@ impl Disk {
         self.metrics.record_time(time, now.since(submitted));
         if result.is_err() {
             self.metrics.count_one(ShardCounter::DiskErrors);
-        } else if time == Distribution::DiskWriteTime {
-            self.record_write(now.since(submitted));
+        } else if size > 0 {
+            self.meter.record(time, size, now.since(submitted));
         }
         result
     }

@@ -15,7 +15,7 @@ pub(super) mod shard_cpus;
 pub(super) mod together;
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ringlog_base::types::NodeId;
@@ -134,6 +134,7 @@ impl BrokerConfig {
         together::follow_size_keys(&mut settings);
         assignors::normalize(&mut settings);
         let log_dirs = log_dirs(&settings)?;
+        check_journal_dir(&settings, &log_dirs)?;
         tiering::check_on_load(&mut settings, &log_dirs)?;
         check_together(&settings)?;
         localhost::check(&settings)?;
@@ -350,6 +351,25 @@ fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>, ConfigErrors> {
         settings.mistake(CORDONED_LOG_DIRS, reason, "list log directories, or only *")
     })?;
     Ok(dirs)
+}
+
+/// `meta.properties` stores the path without escapes, for tools that run in any directory.
+fn check_journal_dir(settings: &Settings, log_dirs: &[PathBuf]) -> Result<(), ConfigErrors> {
+    const KEY: &str = "shard.journal.dir";
+    let Some(path) = settings.text_if_set(KEY).filter(|it| !it.is_empty()) else {
+        return Ok(());
+    };
+    let reason = if !path.starts_with('/') {
+        "the path is not absolute"
+    } else if path.contains(|it: char| it.is_control() || it == '\\') {
+        "the path has a backslash or a control character"
+    } else if log_dirs.iter().any(|it| Path::new(path).starts_with(it)) {
+        "the path is within a log directory"
+    } else {
+        return Ok(());
+    };
+    let advice = "name a directory on another disk, or remove the key";
+    Err(settings.mistake(KEY, reason.to_owned(), advice))
 }
 
 fn topic_defaults(settings: &Settings) -> Result<TopicConfig, ConfigErrors> {

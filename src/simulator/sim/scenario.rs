@@ -37,8 +37,9 @@ const TIERING_INTERVAL_MS_MIN: u64 = 4;
 pub(super) const RETENTION_MS_MIN: u64 = 20;
 pub(super) const RETENTION_BYTES_MIN: u64 = 500;
 
-/// Draws the journal's settings. Small rings wrap around and overflow all the time.
-pub(super) fn draw_journal_settings(random: &mut Random) -> [String; 2] {
+/// Draws the journal's settings. Small rings wrap around and overflow all the time, and a disk
+/// that is stated to be slow is always written in rounds.
+pub(super) fn draw_journal_settings(random: &mut Random) -> [String; 3] {
     let ring_size = match random.below(5) {
         0 => 0,
         size => (32 << 10) << size,
@@ -46,6 +47,7 @@ pub(super) fn draw_journal_settings(random: &mut Random) -> [String; 2] {
     [
         format!("shard.journal.bytes={ring_size}"),
         format!("shard.journal.cached.enable={}", random.below(4) > 0),
+        format!("log.disk.bytes.per.second={}", random.below(3) / 2 * 1000),
     ]
 }
 

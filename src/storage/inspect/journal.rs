@@ -1,7 +1,7 @@
 //! The batches that a broker left in its journals, and that its next startup appends to the logs.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{ErrorKind, Result};
+use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -14,7 +14,7 @@ use ringlog_formats::log_state::journal::{
 use ringlog_formats::log_state::journal_link::{
     FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
 };
-use ringlog_formats::log_state::{FoundCheckpoints, decode_partition_metadata};
+use ringlog_formats::log_state::{FoundCheckpoints, decode_partition_metadata, journal_folder};
 
 use super::files::{Files, read_small_file};
 use super::report::parse_directory_name;
@@ -43,8 +43,17 @@ impl JournalContents {
             let saved = read_small_file(files, &log_directory.join(set.file_name()))?;
             contents.batches.insert(set, split_batches(saved.into()));
         }
+        let folder = ring_folder(files, log_directory);
+        let entries = files.list(&folder).map_err(|error| {
+            let text = format!(
+                "cannot read the journals in {}: {error}. Mount their disk, or create this folder \
+                 if they are lost",
+                folder.display()
+            );
+            Error::new(error.kind(), text)
+        })?;
         for shard in entries.iter().filter_map(|it| journal_shard(&it.name)) {
-            let path = log_directory.join(Ring::Direct.file_name(shard));
+            let path = folder.join(Ring::Direct.file_name(shard));
             let mut bytes = vec![0; JOURNAL_HEADER_SIZE];
             files.open(&path)?.read_at(0, &mut bytes)?;
             let Some(header) = JournalHeader::decode(&bytes) else {
@@ -57,7 +66,7 @@ impl JournalContents {
             }
             contents.complete.insert(journal);
             for ring in Ring::ALL {
-                let file = match files.open(&log_directory.join(ring.file_name(shard))) {
+                let file = match files.open(&folder.join(ring.file_name(shard))) {
                     Err(error) if error.kind() == ErrorKind::NotFound => continue,
                     opened => opened?,
                 };
@@ -126,6 +135,15 @@ impl JournalContents {
             || files.open(&directory.join(UNREPLAYED_FILE)).is_ok();
         (!is_known).then_some(set.journal)
     }
+}
+
+/// Returns where a log directory has its journals.
+fn ring_folder(files: &dyn Files, log_directory: &Path) -> PathBuf {
+    let bytes = read_small_file(files, &log_directory.join("meta.properties")).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    journal_folder(&text)
+        .map_or(log_directory, Path::new)
+        .to_owned()
 }
 
 /// Returns `None` if the log's newest checkpoint may be lost.

@@ -34,7 +34,7 @@ use super::write::flush_file::{
 use super::write::positions::Positions;
 use super::write::unwritten::{OwnUnwritten, UnwrittenBytes};
 use super::write::write_window::{SmallWrites, WindowShare, WriteWindow};
-use super::write::writer;
+use super::write::{rounds, writer};
 use super::{
     BrokenRule, DirectoryFault, DirectoryState, Landmark, Landmarks, Log, LogError, TailBudget,
 };
@@ -237,6 +237,7 @@ impl LogDirectory {
         directory.high_watermark_file().load(high_watermarks);
         directory.find_quarantines().await;
         reactor.spawn(run_writer(directory.clone())).detach();
+        reactor.spawn(rounds::run(directory.clone())).detach();
         reactor.spawn(Committer::run(directory.clone())).detach();
         reactor.spawn(checkpoint::run(directory.clone())).detach();
         reactor.spawn(removal::run(directory.clone())).detach();
@@ -768,6 +769,7 @@ async fn run_writer(directory: LogDirectory) {
         if let Some(journal) = directory.journal() {
             journal.pacing.acknowledge(&directory);
         }
+        directory.report_traffic();
         if is_idle {
             changed.await;
         } else {

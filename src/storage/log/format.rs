@@ -8,7 +8,8 @@
 use std::cell::Cell;
 
 use ringlog_formats::log_state::{
-    MetaProperties, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
+    FormatError, MetaProperties, SINGLE_NODE_FORMAT_VERSION, data_format_version, has_journal,
+    journal_folder,
 };
 use ringlog_runtime::io::Semaphore;
 
@@ -68,7 +69,10 @@ impl LogDirectory {
     }
 
     async fn write_format_version(&self) -> Result<(), LogError> {
-        let raise = |data: u32, has_journal| (data.max(SINGLE_NODE_FORMAT_VERSION), has_journal);
+        let raise = |text: &str| {
+            let version = data_format_version(text)?.max(SINGLE_NODE_FORMAT_VERSION);
+            MetaProperties::with_format(text, version, has_journal(text))
+        };
         if self.change_format(raise).await? {
             logging::info!(directory = %self.path().display(),
                 version = SINGLE_NODE_FORMAT_VERSION,
@@ -78,31 +82,39 @@ impl LogDirectory {
     }
 
     /// Durably records whether the directory may have records in journals, which makes older
-    /// releases refuse it. No log may be open on another shard.
-    pub(super) async fn set_journal_format(&self, has_journal: bool) -> Result<(), LogError> {
+    /// releases refuse it, and their [`journal_folder`]. No log may be open on another shard.
+    pub(super) async fn set_journal_format(
+        &self,
+        journal: Option<Option<&str>>,
+    ) -> Result<(), LogError> {
         let _turn = self.format_state().raising.acquire(1).await;
-        let changed = self.change_format(|data, _| (data, has_journal)).await;
+        let change = |text: &str| match journal {
+            Some(folder) => MetaProperties::with_journal(text, folder),
+            None => MetaProperties::with_format(text, data_format_version(text)?, false),
+        };
+        let changed = self.change_format(change).await;
         changed.inspect_err(|error| self.fail_if_flush(error))?;
         self.check_works()
     }
 
-    /// Applies `change` to the data format version and the journal flag. Returns whether it
-    /// changed either.
+    pub(super) async fn read_meta_properties(&self) -> Result<String, LogError> {
+        let path = self.path().join(META_PROPERTIES);
+        let bytes = self.disk().read_file(&path, TEXT_SIZE_MAX).await;
+        let bytes = bytes.map_err(|error| LogError::io(&path, error))?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+
+    /// Applies `change` to the text of `meta.properties`. Returns whether that changed the format.
     async fn change_format(
         &self,
-        change: impl Fn(u32, bool) -> (u32, bool),
+        change: impl Fn(&str) -> Result<String, FormatError>,
     ) -> Result<bool, LogError> {
         let (disk, path) = (self.disk(), self.path().join(META_PROPERTIES));
-        let bytes = disk.read_file(&path, TEXT_SIZE_MAX).await;
-        let bytes = bytes.map_err(|error| LogError::io(&path, error))?;
-        let text = String::from_utf8_lossy(&bytes);
-        let corrupt = |error| LogError::corrupt(&path, 0, format!("{error}"));
-        let before = (
-            data_format_version(&text).map_err(corrupt)?,
-            has_journal(&text),
-        );
-        let after = change(before.0, before.1);
-        let changed = MetaProperties::with_format(&text, after.0, after.1).map_err(corrupt)?;
+        let text = self.read_meta_properties().await?;
+        let changed = change(&text);
+        let changed = changed.map_err(|error| LogError::corrupt(&path, 0, format!("{error}")))?;
+        let [before, after] = [&text, &changed]
+            .map(|it| (data_format_version(it), has_journal(it), journal_folder(it)));
         if after != before {
             let own = path.with_added_extension(format!("{}.tmp", self.reactor().shard().0));
             let written = self.space_wait().write_file(&own, changed.as_bytes());

@@ -69,11 +69,12 @@ pub(crate) enum WritePath {
     MediumInDirectRing,
     LargeInDirectRing,
     BulkInDirectRing,
+    Round,
 }
 
 impl WritePath {
     /// Each path with its name in reports.
-    const ALL: [(WritePath, &str); 6] = [
+    const ALL: [(WritePath, &str); 7] = [
         (
             WritePath::DurableSegmentWrite,
             "segment write with RWF_DSYNC",
@@ -83,6 +84,7 @@ impl WritePath {
         (WritePath::MediumInDirectRing, "journal: medium batch"),
         (WritePath::LargeInDirectRing, "journal: large batch"),
         (WritePath::BulkInDirectRing, "journal: bulk"),
+        (WritePath::Round, "wait for a round"),
     ];
 }
 

@@ -592,7 +592,7 @@ impl Log {
             true => Monotonic(0),
             false => directory.disk().last_changed_at(),
         };
-        directory.unwritten().is_stuck(time, changed_at)
+        directory.unwritten().is_stuck(time, changed_at) || directory.is_journal_stuck(time)
     }
 
     /// Written bytes that no flush has made durable.

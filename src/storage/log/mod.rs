@@ -9,6 +9,7 @@
 //! | Module | Job | Rules |
 //! |---|---|---|
 //! | `log`, `segment`, `directory` | The state of a log, a segment and a log directory | 10 |
+//! | `plan` | When and where a busy disk is written, without I/O | |
 //! | `journal` | Acknowledging small appends before their segments are written | 12-14 |
 //! | `write` | The tail, segment writes, group commit and rolls | 1-3, 5, 6 |
 //! | `read`, `zero_copy` | Reads by offset and time, verification, and sending from files | |
@@ -41,6 +42,7 @@ mod landmark;
 )]
 mod log;
 mod offset_files;
+mod plan;
 mod probe;
 mod read;
 mod recovery;
@@ -67,10 +69,11 @@ pub use error::{LogError, may_be_of_flush};
 pub use failed_flush::{FLUSH_FAILED_PREFIX, check_failed_flush, note_failed_flush};
 pub use fault::{DirectoryFault, DirectoryState, FlushFault};
 pub use foreign::is_foreign_entry;
-pub use journal::{BrokenJournal, DiskRoute, JournalOptions, Journals, Route};
+pub use journal::{BrokenJournal, DiskPlanner, JournalOptions, Journals};
 pub use landmark::{DamageReport, Landmark, Landmarks};
 pub use log::{Log, OpenLog, RecoveryReport};
 pub use offset_files::is_rewritten_file;
+pub use plan::{Route, StatedLimits};
 pub use probe::DiskProbe;
 pub use read::read_types::{
     ReadBatches, ReadOutcome, ReadRequest, ReadSource, Rest, TimestampOffset,

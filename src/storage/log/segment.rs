@@ -331,6 +331,9 @@ impl Drop for ReadLease {
     }
 }
 
+/// Bytes of one write at most: beyond 1 MiB the device gains nothing.
+pub(super) const WRITE_SIZE_MAX: u64 = 1 << 20;
+
 /// The start of the unit that contains `position`.
 pub(super) fn align_down(position: u64) -> u64 {
     position & !(UNIT - 1)

@@ -118,7 +118,7 @@ fn a_virtual_machine_has_no_governor_and_no_numa() {
     assert_eq!(
         findings.with_status("not-applicable"),
         "cpu.governor cpu.idle numa.placement numa.balancing numa.zone_reclaim \
-         memory.swappiness limits.io_uring"
+         disk.journal memory.swappiness limits.io_uring"
     );
     assert_eq!(findings.field("disk.scheduler", "recommended"), "none");
     assert_eq!(
@@ -169,6 +169,31 @@ fn log_directories_are_found_through_links_escapes_and_anonymous_devices() {
     assert_eq!(findings.field("fs.type", "current"), "btrfs | overlay");
     assert_eq!(findings.field("disk.scheduler", "subject"), "vda");
     assert_eq!(findings.field("disk.device", "subject"), "/other");
+}
+
+#[test]
+fn the_journal_belongs_on_another_disk_than_a_rotating_one() {
+    let host = FakeHost::virtual_machine();
+    for (name, number) in [("sda", "8:0"), ("sdb", "8:16")] {
+        host.put(&format!("sys/block/{name}/queue/rotational"), "1");
+        host.link(
+            &format!("sys/dev/block/{number}"),
+            &format!("sys/block/{name}"),
+        );
+    }
+    let mounts = "1 0 8:0 / / rw - xfs /dev/sda rw\n2 1 8:16 / /fast rw - ext4 /dev/sdb rw";
+    host.put("proc/self/mountinfo", mounts);
+    for (options, status, current) in [
+        ("", "manual", "in the log directory, on a rotating disk"),
+        ("-o shard.journal.dir=/slow", "manual", "both are on sda"),
+        ("-o shard.journal.dir=/fast", "ok", "/fast"),
+    ] {
+        let findings = host.check(options);
+        assert_eq!(findings.field("disk.journal", "status"), status);
+        assert_eq!(findings.field("disk.journal", "current"), current);
+    }
+    let findings = host.check("-o shard.journal.dir=/fast");
+    assert_eq!(findings.field("disk.scheduler", "subject"), "sda | sdb");
 }
 
 #[test]

@@ -265,13 +265,13 @@ fn what_a_newer_release_wrote_is_refused() {
     assert!(text.contains("ringlog.format=1\n"), "{text}");
     std::fs::write(
         &properties,
-        text.replace("ringlog.format=1", "ringlog.format=5"),
+        text.replace("ringlog.format=1", "ringlog.format=6"),
     )
     .unwrap();
     let before = contents(directory.path());
     let failed = start_in_vain(directory.path(), &SETTINGS, || Ok(()));
     let path = directory.path().to_str().unwrap();
-    failed.check(&[path, "format version 5", "newer release", "log.dirs"]);
+    failed.check(&[path, "format version 6", "newer release", "log.dirs"]);
     assert!(
         contents(directory.path()) == before,
         "something was changed"
@@ -280,7 +280,7 @@ fn what_a_newer_release_wrote_is_refused() {
     assert_eq!(ran.code, Some(1));
     assert!(
         ran.stdout
-            .contains("format version 5 was written by a newer release"),
+            .contains("format version 6 was written by a newer release"),
         "{}",
         ran.stdout
     );

@@ -18,10 +18,10 @@ const LARGE_FRAME: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/forma
 /// Topics and their `flush.before.ack`.
 const TOPICS: [(&str, &str); 2] = [("power-safe", "true"), ("kill-safe", "false")];
 const PARTITION_COUNT: i32 = 2;
-const VALUES: [&str; 3] = ["first", "second", "third"];
+pub(super) const VALUES: [&str; 3] = ["first", "second", "third"];
 
 /// Kills a broker with two shards directly after it has acknowledged [`VALUES`] everywhere.
-fn fill(directory: &Path, more: &[&str]) {
+pub(super) fn fill(directory: &Path, more: &[&str]) {
     let settings = [&["shards=2", "shard.journal.bytes=1048576"], more].concat();
     let mut broker = BrokerProcess::start(directory, &settings);
     let mut wire = broker.connect();
@@ -40,7 +40,7 @@ fn fill(directory: &Path, more: &[&str]) {
 }
 
 /// Starts a broker, reads everything back, and stops the broker cleanly.
-fn check(settings: &[&str], directory: &Path) {
+pub(super) fn check(settings: &[&str], directory: &Path) {
     let mut broker = BrokerProcess::start(directory, settings);
     let mut wire = broker.connect();
     for (name, _) in TOPICS {
@@ -53,11 +53,11 @@ fn check(settings: &[&str], directory: &Path) {
     assert!(broker.wait().success());
 }
 
-fn properties(directory: &Path) -> String {
+pub(super) fn properties(directory: &Path) -> String {
     std::fs::read_to_string(directory.join("meta.properties")).unwrap()
 }
 
-fn dumped_values(partition: &Path) -> Vec<String> {
+pub(super) fn dumped_values(partition: &Path) -> Vec<String> {
     let ran = log("dump", &["--json", "--records"], partition);
     assert_eq!(ran.code, Some(0), "{}", ran.stdout);
     let lines = ran.stdout.lines();

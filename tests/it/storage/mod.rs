@@ -12,6 +12,7 @@ pub(crate) mod full_disk;
 pub(crate) mod hung_disk;
 mod imitated_mark;
 pub(crate) mod journal;
+mod journal_folder;
 pub(crate) mod kafkas_directories;
 pub(crate) mod log_dir_moves;
 pub(crate) mod procedures;

@@ -626,6 +626,8 @@ async fn open(reactor: &Reactor, shared: &Rc<Shared>) -> Result<(LogDirectory, L
     };
     let mut journals = Journals::default();
     journals.pinned_route = shared.regular.and_then(|it| it.load.route);
+    // Without a pinned route, the disk is too slow for any load.
+    journals.stated_limits.bytes_per_second = Some(1000.0);
     let budget = SpaceBudget::unmanaged();
     let directory = LogDirectory::open_shared(reactor, options, budget, journals.clone()).await?;
     if shared.journal().is_some() {

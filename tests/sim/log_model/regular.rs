@@ -60,6 +60,7 @@ impl Regular {
         }
         let journal = JournalOptions {
             ring_size: load.ring_size,
+            ring_size_max: 0,
             is_cached: random.below(4) > 0,
         };
         Regular {

@@ -19,13 +19,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use ringlog_base::metrics::LogDirSpace;
+use ringlog_base::metrics::{DiskReport, LogDirSpace};
 use ringlog_base::types::{DirectoryId, ShardId, TopicId, TopicIdPartition};
 use ringlog_control::controller::{DirectorySpace, ReplicaFault};
 use ringlog_machines::metadata::PartitionImage;
 use ringlog_runtime::io::DiskFacts;
 use ringlog_storage::log::{
-    DirectoryFault, DirectoryOptions, DirectoryState, DiskBudget, DiskRoute, FlushFault, Landmark,
+    DirectoryFault, DirectoryOptions, DirectoryState, DiskBudget, DiskPlanner, Landmark,
     LogDirectory, LogError, SmallWrites, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes,
     default_reserve,
 };
@@ -95,7 +95,7 @@ pub(in crate::shard) struct DirectoryPlan {
     pub(in crate::shard) directory_id: Option<DirectoryId>,
     pub(in crate::shard) fault: DirectoryFault,
     pub(in crate::shard) small_writes: SmallWrites,
-    route: DiskRoute,
+    planner: DiskPlanner,
     pub(in crate::shard) unwritten: UnwrittenBytes,
     disk_budget: Option<Arc<DiskBudget>>,
     pub(in crate::shard) space: SpaceBudget,
@@ -259,21 +259,25 @@ impl Core {
         self: &Rc<Core>,
         prepared: &[PreparedDirectory],
     ) -> Result<Arc<[DirectoryPlan]>, ShardError> {
-        let mut by_disk: BTreeMap<u64, (FlushFault, (SmallWrites, DiskRoute))> = BTreeMap::new();
+        let mut by_disk: BTreeMap<Option<u64>, (SmallWrites, DiskPlanner)> = BTreeMap::new();
         let mut claims = BTreeMap::new();
         let mut directories = Directories::default();
         for (index, prepared) in prepared.iter().enumerate() {
             let disks = prepared.facts.iter().flat_map(|facts| &facts.disks);
-            let (flushes, loads): (Vec<_>, Vec<_>) = disks
-                .map(|disk| by_disk.entry(*disk).or_default().clone())
-                .unzip();
-            let (small_writes, route) = loads.into_iter().next().unwrap_or_default();
+            let flushes = disks
+                .clone()
+                .map(|it| self.journals.flush_fault(*it))
+                .collect();
+            let (small_writes, planner) = by_disk
+                .entry(disks.copied().next())
+                .or_insert_with(|| (SmallWrites::default(), self.journals.planner()))
+                .clone();
             let mut plan = DirectoryPlan {
                 path: prepared.path.clone(),
                 directory_id: prepared.directory_id,
                 fault: DirectoryFault::on(flushes),
                 small_writes,
-                route,
+                planner,
                 unwritten: UnwrittenBytes::default(),
                 disk_budget: DiskBudget::new(&self.config.io_budgets(), self.reactor.shard_count()),
                 space: self.space_budget(prepared, &mut claims),
@@ -392,7 +396,7 @@ impl Core {
         let directory = opened.await?;
         self.share_budgets(index, &directory);
         directory.configure_flushes(&budgets);
-        directory.share_route(plan.route.clone());
+        directory.share_planner(plan.planner.clone());
         if let Some(budget) = &plan.disk_budget {
             directory.share_budget(budget);
         }
@@ -575,6 +579,15 @@ impl Shard {
             rejected_batches: plan.space.rejected_count(),
         });
         spaces.collect()
+    }
+
+    /// Returns each log directory's path, and what is known about its disk.
+    pub(crate) fn disk_reports(&self) -> Vec<(String, DiskReport)> {
+        let directories = self.core.directories.borrow();
+        let plans = directories.plans.iter();
+        plans
+            .map(|it| (it.path.display().to_string(), it.planner.report()))
+            .collect()
     }
 
     pub(crate) fn has_lost_directories(&self) -> bool {

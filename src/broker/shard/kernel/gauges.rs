@@ -92,6 +92,7 @@ impl Core {
     fn set_write_gauges(&self) {
         let (mut window_size, mut route) = (0, 0);
         for (_, directory) in self.opened_directories() {
+            directory.report_traffic();
             window_size += directory.write_window_size();
             route = route.max(directory.route() as i64);
         }

@@ -14,6 +14,7 @@ fn options(core: &Core) -> JournalOptions {
     let settings = &core.config().settings;
     JournalOptions {
         ring_size: core.config().ring_size(core.reactor().shard_count()),
+        ring_size_max: core.config().ring_size_max(),
         is_cached: settings.boolean("shard.journal.cached.enable"),
     }
 }
@@ -23,6 +24,13 @@ pub(in crate::shard) async fn load_on_all_shards(
     core: &Rc<Core>,
     plans: Arc<[DirectoryPlan]>,
 ) -> Result<(), ShardError> {
+    for (_, directory) in core.online_directories() {
+        match directory.locate_journals().await {
+            Err(error) if !core.can_do_without(&directory) => return Err(storage(error)),
+            // An error has taken the directory offline.
+            Ok(()) | Err(_) => {}
+        }
+    }
     on_all_shards(core, async move |core| open_and_load(&core, &plans).await).await
 }
 

@@ -24,7 +24,9 @@ pub(super) struct Host<'a> {
     /// The NUMA nodes that have CPUs.
     pub(super) nodes: Vec<Node>,
     pub(super) log_dirs: Vec<LogDir>,
-    /// The block devices under all log directories, each once.
+    /// `shard.journal.dir`.
+    pub(super) journal_dir: Option<LogDir>,
+    /// The block devices under all those directories, each once.
     pub(super) disks: Vec<Disk>,
     /// The physical interfaces that are up; `None` if the broker listens only on loopback.
     pub(super) interfaces: Option<Vec<Device>>,
@@ -63,7 +65,11 @@ impl<'a> Host<'a> {
             Err(error) => Err(error),
         };
         let log_dirs = storage::log_dirs(tree, &config.log_dirs);
-        let disks = log_dirs.iter().flat_map(|it| it.disks.iter().flatten());
+        let journal_path = config.settings.text_if_set("shard.journal.dir");
+        let journal_path = journal_path.filter(|it| !it.is_empty()).map(PathBuf::from);
+        let journal_dir = storage::log_dirs(tree, journal_path.as_slice()).pop();
+        let directories = log_dirs.iter().chain(&journal_dir);
+        let disks = directories.flat_map(|it| it.disks.iter().flatten());
         let mut disks: Vec<Disk> = disks.cloned().collect();
         disks.sort_by(|one, other| one.path.cmp(&other.path));
         disks.dedup_by(|one, other| one.path == other.path);
@@ -74,6 +80,7 @@ impl<'a> Host<'a> {
             cpus,
             nodes: nodes(tree),
             log_dirs,
+            journal_dir,
             disks,
             interfaces: uses_network(config).then(|| interfaces(tree)),
         })

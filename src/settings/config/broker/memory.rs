@@ -31,6 +31,11 @@ const JOURNAL_MEMORY_FACTOR: u64 = 3;
 /// The default of `shard.journal.bytes`.
 const RING_SIZE_DEFAULT: usize = 32 << 20;
 
+/// Unless that key is set, rings grow up to this size. Those of a shard stay within this fraction
+/// of its tail cache, which gives up the memory.
+const RING_SIZE_MAX: usize = 256 << 20;
+const GROWN_RING_DIVISOR: usize = 4;
+
 /// The pool of rings allows for this fraction more journals than placement intends.
 const SPARE_JOURNALS_DIVISOR: usize = 4;
 
@@ -194,6 +199,16 @@ impl BrokerConfig {
         let expected = (intended + intended / SPARE_JOURNALS_DIVISOR).min(shard_count * count);
         let size = floor + pool.capacity() / expected;
         size.min(RING_SIZE_DEFAULT).max(floor) as u64
+    }
+
+    /// Returns the size up to which a journal's rings may grow, if it is larger than theirs.
+    #[doc(hidden)]
+    pub fn ring_size_max(&self) -> u64 {
+        if self.settings.is_set(JOURNAL_KEY) {
+            return 0;
+        }
+        let size = self.shard_tail_cache_bytes / GROWN_RING_DIVISOR / self.log_dirs.len().max(1);
+        size.min(RING_SIZE_MAX) as u64
     }
 
     /// Pools the shares of `count` holders, unless the user has set their size with `key`.

@@ -70,7 +70,28 @@ pub(super) const KEYS: &[Key] = &[
             "The power-safe batches that are acknowledged from the journal, and so written twice: \
              those below 8 KiB (`small`), below 64 KiB (`medium`) or of any size (`large`). With \
              `all`, a partition's backlog does not bypass the journal either. `auto` follows the \
-             load and the disk's latency. The route changes no guarantee.",
+             load, and writes in rounds while the disk is the limit. No route changes a guarantee.",
+        ),
+    Key::broker("shard.journal.dir", Kind::String).own().doc(
+        "An existing directory on another disk, in which each log directory keeps its journals. \
+         After a crash, a log directory stays offline without them. If unset, the journals are in \
+         the log directory.",
+    ),
+    Key::broker("log.disk.bytes.per.second", Kind::Long)
+        .own()
+        .default("0")
+        .valid(Valid::AtLeast(0))
+        .doc(
+            "The bandwidth of each log directory's disk, for planning writes. It is not a \
+             throttle. 0 measures it under load.",
+        ),
+    Key::broker("log.disk.operations.per.second", Kind::Long)
+        .own()
+        .default("0")
+        .valid(Valid::AtLeast(0))
+        .doc(
+            "The operation limit of each log directory's disk, for planning writes. It is not a \
+             throttle. 0 measures it under load.",
         ),
     Key::broker("shard.journal.bytes", Kind::Long)
         .own()
@@ -79,9 +100,10 @@ pub(super) const KEYS: &[Key] = &[
         .doc(
             "The size of each of the two rings in a shard's journal, in each log directory. Small \
              appends are acknowledged from the journal, and their segments are written later. It \
-             is rounded down to 64 KiB, and the shards together use at most 1/64 of the disk for \
-             each ring. 0 turns the journal off. With more than four shards, the default shrinks \
-             to fit `memory.total.bytes`.",
+             is rounded down to 64 KiB, and the shards together use at most 1/64 of the log \
+             directory's disk for each ring, or 1/4 of a separate one. 0 turns the journal off. \
+             The default shrinks with more than four shards, and grows up to 256 MiB for many \
+             busy partitions, to fit `memory.total.bytes`.",
         ),
     Key::broker("shard.journal.cached.enable", Kind::Boolean)
         .own()
@@ -95,9 +117,9 @@ pub(super) const KEYS: &[Key] = &[
         .own()
         .default("true")
         .doc(
-            "Whether large kill-safe batches are acknowledged at the disk's pace while it is \
-             behind. If false, the journal takes a longer burst at once, but the p99 at full \
-             speed is higher.",
+            "Whether kill-safe batches are acknowledged at the disk's pace while it is behind. If \
+             false, the journal takes a longer burst at once, but at full speed the p99 is higher \
+             and the writes are smaller.",
         ),
     Key::broker("shard.balance.enable", Kind::Boolean)
         .own()

@@ -79,6 +79,7 @@ impl Log {
     #[doc(hidden)]
     pub fn begin_leaving(&self) {
         self.inner.is_leaving.set(true);
+        self.inner.directory.mark_dirty(&self.inner);
     }
 
     #[doc(hidden)]

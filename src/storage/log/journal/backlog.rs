@@ -10,7 +10,8 @@ use ringlog_base::types::TopicIdPartition;
 use ringlog_formats::log_state::journal_link::{FrameSet, JournalId, RetiredJournal};
 use ringlog_settings::config::BrokerConfig;
 
-use super::Route;
+use super::DiskPlanner;
+use crate::log::{FlushFault, Route, StatedLimits};
 
 /// A rule of the journal that a simulation breaks, so that its checks can be seen to fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +42,9 @@ pub struct Journals {
     /// The route under any load.
     pub pinned_route: Option<Route>,
     pub(super) is_unpaced: bool,
+    pub stated_limits: StatedLimits,
+    /// `shard.journal.dir`.
+    pub parent: Option<PathBuf>,
 }
 
 #[derive(Default)]
@@ -49,11 +53,15 @@ pub(super) struct Shared {
     /// Partitions that were moved to another log directory while the broker was not running.
     pub(super) relocated: BTreeSet<TopicIdPartition>,
     are_logs_open: bool,
+    /// By disk, for log directories and journal folders alike.
+    flush_faults: BTreeMap<u64, FlushFault>,
 }
 
 /// The journals of one log directory.
 #[derive(Default)]
 pub(super) struct Backlog {
+    /// Where the journals are, unless in the log directory.
+    pub(super) folder: Option<PathBuf>,
     /// Journal files of an earlier process are on disk.
     pub(super) has_old_files: bool,
     /// The journals on disk, old or running, by the number in their files' names.
@@ -114,11 +122,28 @@ impl Journals {
             "all" => Some(Route::All),
             _ => None,
         };
+        let stated = |key| Some(config.settings.number(key) as f64).filter(|it| *it > 0.0);
+        let parent = config.settings.text_if_set("shard.journal.dir");
         Journals {
             pinned_route,
+            stated_limits: StatedLimits {
+                bytes_per_second: stated("log.disk.bytes.per.second"),
+                operations_per_second: stated("log.disk.operations.per.second"),
+            },
+            parent: parent.filter(|it| !it.is_empty()).map(PathBuf::from),
             is_unpaced: !config.settings.boolean("shard.journal.pacing.enable"),
             ..Journals::default()
         }
+    }
+
+    /// Creates the planner of a disk.
+    pub fn planner(&self) -> DiskPlanner {
+        DiskPlanner::new(self.stated_limits)
+    }
+
+    /// Returns what all users of a disk know about its flushes.
+    pub fn flush_fault(&self, disk: u64) -> FlushFault {
+        self.locked().flush_faults.entry(disk).or_default().clone()
     }
 
     pub(super) fn locked(&self) -> MutexGuard<'_, Shared> {

@@ -21,10 +21,8 @@ use super::coverage::Run;
 use super::placement;
 use super::rings::Journal;
 use crate::log::log::LogInner;
-use crate::log::segment::{align_down, align_up};
+use crate::log::segment::{WRITE_SIZE_MAX, align_down, align_up};
 use crate::log::space::space_wait::is_out_of_space;
-use crate::log::write::tail::CachedBatch;
-use crate::log::write::writer::WRITE_SIZE_MAX;
 use crate::log::{LogDirectory, LogError};
 
 /// A group takes at most this fraction of the ring.
@@ -50,7 +48,9 @@ pub(super) struct Commits {
     durable: Cell<u64>,
     /// Notified when the next group may be due.
     pub(super) changed: Notify,
-    progressed: Notify,
+    pub(super) progressed: Notify,
+    /// When a commit last ended, or began after none.
+    moved_at: Cell<Monotonic>,
 }
 
 #[derive(Default)]
@@ -172,7 +172,55 @@ impl Commits {
     }
 }
 
+impl LogDirectory {
+    /// Waits until a round may add to the journal, so that quiet logs find its queue short.
+    pub(in crate::log) async fn await_short_journal_queue(&self) {
+        let (Some(journal), Some(rounds)) = (self.journal(), self.router().plan().rounds) else {
+            return;
+        };
+        let (commits, head) = (
+            &journal.commits,
+            &journal.spaces[Ring::Direct as usize].head,
+        );
+        let size_max = rounds.journal_queue_size(self.writer_count());
+        let is_short = || head.get() - commits.written.get() < size_max;
+        // After an error, no write starts.
+        let _ = commits.wait_until(self, is_short).await;
+    }
+
+    /// Returns whether a journal's own disk has completed no commit for `time`.
+    pub(in crate::log) fn is_journal_stuck(&self, time: Duration) -> bool {
+        self.journal().is_some_and(|journal| {
+            let commits = &journal.commits;
+            journal.is_separate()
+                && commits.running_count.get() > 0
+                && self.reactor().recent().since(commits.moved_at.get()) > time
+        })
+    }
+}
+
 impl Journal {
+    /// Waits until nothing writes to the rings, which take no frames.
+    pub(super) async fn await_idle_rings(&self, directory: &LogDirectory) -> Result<(), LogError> {
+        let commits = &self.commits;
+        let is_idle = || {
+            commits.running_count.get() == 0
+                && commits.next.borrow().size == 0
+                && !self.spaces.iter().any(|it| it.is_preparing.get())
+        };
+        commits
+            .wait_until(directory, || is_idle() || directory.is_stopped())
+            .await?;
+        directory.check_runs()
+    }
+
+    /// Continues at the head of an idle ring that was resized.
+    pub(super) fn restart_commits(&self) {
+        let head = self.spaces[Ring::Direct as usize].head.get();
+        self.commits.written.set(head);
+        self.commits.durable.set(head);
+    }
+
     fn is_commit_due(&self) -> bool {
         let (next, running_count) = (self.commits.next.borrow(), self.commits.running_count.get());
         // A group can be released while its write is stuck, which must not land on the next lap.
@@ -193,23 +241,24 @@ impl Journal {
     pub(super) fn stage(
         self: &Rc<Self>,
         log: &Rc<LogInner>,
-        batch: &CachedBatch,
+        [head, body]: [&Bytes; 2],
         run: Run,
         is_hurried: bool,
     ) -> bool {
+        let size = head.len() + body.len();
         let mut group = self.commits.next.borrow_mut();
         if group.size > self.ring_size() / GROUP_DIVISOR {
             return false;
         }
-        let Some(position) = self.take(&log.directory, Ring::Direct, batch.size()) else {
+        let Some(position) = self.take(&log.directory, Ring::Direct, size) else {
             return false;
         };
         group.frames.push(Frame {
             position,
-            header: frame_header(self.id.0, position, log.key(), [&batch.head, &batch.body]),
-            batch: [batch.head.clone(), batch.body.clone()],
+            header: frame_header(self.id.0, position, log.key(), [head, body]),
+            batch: [head.clone(), body.clone()],
         });
-        group.size += frame_size(batch.size()) as u64;
+        group.size += frame_size(size) as u64;
         group.is_hurried |= is_hurried;
         group.is_busy |= self.commits.running_count.get() > 0;
         if log.flushes_before_ack() {
@@ -229,7 +278,8 @@ impl Journal {
         let is_allowed = group.follows_flushed
             && !group.is_hurried
             && group.size <= to_end.min(WRITE_SIZE_MAX)
-            && directory.allows_dsync()
+            && self.home.flushes_by_device()
+            && directory.is_dsync_enabled()
             && !directory.breaks_journal(BrokenJournal::SkipsFlush);
         is_allowed.then_some(in_file)
     }
@@ -285,7 +335,7 @@ impl Journal {
             if core.placement.written.add(run) | core.placement.durable.add(run) {
                 directory.unwritten().update(&mut core);
                 drop(core);
-                placement::report_durable(&log);
+                log.tell_progress();
             }
             if has_gathered {
                 directory.mark_dirty(&log);
@@ -344,6 +394,9 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
             group.range().start + group.size,
             "a group ends at the head"
         );
+        if commits.running_count.get() == 0 {
+            commits.moved_at.set(started_at);
+        }
         commits.running_count.update(|it| it + 1);
         directory.unwritten().journal_write_began(group.size);
         let (journal, directory) = (Rc::clone(&journal), directory.clone());
@@ -353,6 +406,7 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
             }
             directory.unwritten().journal_write_ended(group.size);
             journal.commits.running_count.update(|it| it - 1);
+            journal.commits.moved_at.set(directory.reactor().recent());
             journal.commits.progressed.notify_all();
             journal.commit_if_due();
         };

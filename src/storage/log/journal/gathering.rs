@@ -3,13 +3,31 @@
 use std::cell::Cell;
 
 use super::release::KEPT_DIVISOR;
-use crate::log::segment::align_down;
-use crate::log::write::policy::{self, GatheringLimits};
+use crate::log::segment::{WRITE_SIZE_MAX, align_down};
 
 const GATHERED_SIZE_MIN: u64 = 64 << 10;
 
+/// Bounds on these writes.
+struct Limits {
+    write_size_max: u64,
+    /// The bytes that may start at once after a pause.
+    credit_max: u64,
+}
+
+const USUAL: Limits = Limits {
+    write_size_max: WRITE_SIZE_MAX,
+    credit_max: WRITE_SIZE_MAX,
+};
+
+/// While acknowledgements wait for the writes, they are smaller and catch up after each wait for
+/// the window. The backlog would otherwise grow until a release demands all of it at once.
+const BEHIND: Limits = Limits {
+    write_size_max: WRITE_SIZE_MAX / 2,
+    credit_max: 8 * WRITE_SIZE_MAX,
+};
+
 pub(in crate::log) struct Gathering {
-    ring_size: u64,
+    ring_size: Cell<u64>,
     write_size: Cell<u64>,
     /// The bytes that gathered writes may still take.
     credit: Cell<u64>,
@@ -20,13 +38,17 @@ pub(in crate::log) struct Gathering {
 impl Gathering {
     pub(super) fn new(ring_size: u64) -> Gathering {
         let gathering = Gathering {
-            ring_size,
+            ring_size: Cell::new(ring_size),
             write_size: Cell::new(0),
             credit: Cell::new(0),
             behind_size: Cell::new(0),
         };
         gathering.share_among(1);
         gathering
+    }
+
+    pub(super) fn resize(&self, ring_size: u64) {
+        self.ring_size.set(ring_size);
     }
 
     /// Returns the bytes that a log gathers for one write.
@@ -36,16 +58,21 @@ impl Gathering {
 
     /// Notes that an acknowledgement waits for gathered writes, as more will during this lap.
     pub(super) fn fell_behind(&self) {
-        self.behind_size.set(self.ring_size);
+        self.behind_size.set(self.ring_size.get());
     }
 
-    fn limits(&self) -> GatheringLimits {
-        policy::gathering_limits(self.behind_size.get() > 0)
+    fn limits(&self) -> Limits {
+        if self.behind_size.get() > 0 {
+            BEHIND
+        } else {
+            USUAL
+        }
     }
 
     /// Chooses the write size with which `log_count` logs keep ahead of the ring's releases.
     pub(super) fn share_among(&self, log_count: usize) {
-        let size = align_down(self.ring_size / KEPT_DIVISOR * 3 / 4 / log_count.max(1) as u64);
+        let size =
+            align_down(self.ring_size.get() / KEPT_DIVISOR * 3 / 4 / log_count.max(1) as u64);
         self.write_size.set(size.max(GATHERED_SIZE_MIN));
     }
 

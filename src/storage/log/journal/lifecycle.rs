@@ -2,7 +2,7 @@
 //! shutdown.
 //!
 //! Startup has four steps, and all shards finish each before any begins the next:
-//! 1. Every shard calls [`LogDirectory::load_journals`].
+//! 1. One shard calls [`LogDirectory::locate_journals`], then each [`LogDirectory::load_journals`].
 //! 2. One shard calls [`LogDirectory::allow_journals`].
 //! 3. Every shard opens its logs, which replay their batches.
 //! 4. Every shard calls [`LogDirectory::start_journal`] or [`LogDirectory::defer_journal`].
@@ -12,16 +12,20 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::types::{Lease, ShardId, TopicIdPartition};
-use ringlog_runtime::io::{FileSystem, Semaphore};
+use ringlog_runtime::io::{FileLock, FileSystem, Semaphore};
 
 use super::backlog::{BrokenJournal, Journals};
+use super::home::Home;
 use super::rings::Journal;
-use super::routing::{DiskRoute, Route, Router};
+use super::routing::Router;
 use crate::log::recovery::checkpoint;
 use crate::log::{LogDirectory, LogError};
 
 /// The rings of all shards take at most this fraction of the file system each.
 const DISK_DIVISOR: u64 = 64;
+
+/// On a disk of their own, those of all log directories together take this fraction each.
+const SEPARATE_DISK_DIVISOR: u64 = 4;
 
 /// A ring is a multiple of this size.
 const RING_SIZE_MIN: u64 = 64 << 10;
@@ -38,6 +42,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 pub struct JournalOptions {
     /// The size of each ring in bytes; 0 turns the journal off.
     pub ring_size: u64,
+    /// The size up to which the rings may grow, if it is larger.
+    pub ring_size_max: u64,
     /// Whether to use the cached ring.
     pub is_cached: bool,
 }
@@ -55,6 +61,8 @@ pub(in crate::log) struct JournalState {
     /// Limits the checkpoints that end links to old journals.
     pub(super) unlinking: Semaphore,
     pub(super) router: Router,
+    /// Held by the shard that has located or created the journals' folder.
+    pub(super) folder_lock: RefCell<Option<FileLock>>,
     /// This journal's part of the node's ring sizes.
     ring_lease: RefCell<Lease>,
 }
@@ -62,7 +70,8 @@ pub(in crate::log) struct JournalState {
 impl JournalState {
     pub(in crate::log) fn new(shared: Journals) -> JournalState {
         JournalState {
-            router: shared.pinned_route.map(Router::pinned).unwrap_or_default(),
+            router: Router::new(shared.planner(), shared.pinned_route),
+            folder_lock: RefCell::new(None),
             shared,
             running: OnceCell::new(),
             deferred: Cell::new(None),
@@ -78,17 +87,6 @@ impl LogDirectory {
     /// Returns this shard's journal, once it runs.
     pub(in crate::log) fn journal(&self) -> Option<&Rc<Journal>> {
         self.journal_state().running.get()
-    }
-
-    /// Makes this shard choose its route together with the others that use the disk.
-    #[doc(hidden)]
-    pub fn share_route(&self, route: DiskRoute) {
-        self.journal_state().router.disk.replace(route);
-    }
-
-    #[doc(hidden)]
-    pub fn route(&self) -> Route {
-        self.journal_state().router.route.get()
     }
 
     /// Limits the ring size to what `lease` grants when the journal starts.
@@ -126,6 +124,7 @@ impl LogDirectory {
     }
 
     pub(in crate::log) fn wake_journal_tasks(&self) {
+        self.router().held_changed.notify_all();
         self.journal().inspect(|journal| journal.wake_tasks());
     }
 
@@ -137,7 +136,7 @@ impl LogDirectory {
     /// Raises the format version, so that no older release overlooks a journal.
     #[doc(hidden)]
     pub async fn allow_journals(&self) {
-        match self.set_journal_format(true).await {
+        match self.settle_journals().await {
             Ok(()) => self.journals().allow(self.path()),
             Err(error) if error.is_no_space() => logging::warn!(%error,
                 "the log directory has no journal until the broker restarts, so small appends are \
@@ -249,18 +248,15 @@ impl LogDirectory {
         }
         let _turn = changing.acquire(1).await;
         self.check_runs()?;
-        let facts = self.facts();
-        let share = match facts.total_bytes {
-            // A file system in memory may have no size.
-            0 => u64::MAX,
-            total => total / DISK_DIVISOR / self.reactor().shard_count() as u64,
-        };
+        let home = self.journal_home().await?;
+        let share = self.ring_size_limit(&home);
         let wanted = options.ring_size.min(share) as usize;
         let granted = self.journal_state().ring_lease.borrow_mut().resize(wanted);
-        let ring_size = (granted as u64 / RING_SIZE_MIN).max(1) * RING_SIZE_MIN;
+        let whole = |size: u64| (size / RING_SIZE_MIN).max(1) * RING_SIZE_MIN;
+        let ring_size = whole(granted as u64);
         // Elsewhere a store may need new blocks, or wait for a server.
         let writes_in_place = matches!(
-            facts.file_system,
+            home.facts.file_system,
             FileSystem::Ext4 | FileSystem::Xfs | FileSystem::Tmpfs
         );
         if options.is_cached && !writes_in_place && self.reactor().shard() == ShardId(0) {
@@ -268,13 +264,30 @@ impl LogDirectory {
                 "the journal uses the page cache only on ext4 and XFS, so kill-safe appends wait \
                  for a disk write here");
         }
-        let is_cached = options.is_cached && writes_in_place;
-        let journal = Journal::create(self, ring_size, is_cached).await?;
+        let options = JournalOptions {
+            ring_size,
+            ring_size_max: whole(options.ring_size_max.min(share)).max(ring_size),
+            is_cached: options.is_cached && writes_in_place,
+        };
+        let journal = Journal::create(self, home, options).await?;
         journal.start(self).await;
-        self.journal_state().router.ring_size.set(ring_size);
         let was_first = self.journal_state().running.set(journal).is_ok();
         assert!(was_first, "a journal starts once");
         Ok(())
+    }
+
+    /// Returns the largest ring that this shard may have on its file system.
+    fn ring_size_limit(&self, home: &Home) -> u64 {
+        let divisor = if home.is_separate {
+            SEPARATE_DISK_DIVISOR * self.journals().locked().directories.len() as u64
+        } else {
+            DISK_DIVISOR
+        };
+        match home.facts.total_bytes {
+            // A file system in memory may have no size.
+            0 => u64::MAX,
+            total => total / divisor / self.reactor().shard_count() as u64,
+        }
     }
 
     /// Waits for a condition that another shard may fulfil.
@@ -339,10 +352,17 @@ impl LogDirectory {
 
     /// Moves the batches of old journals to their partitions, for a caller that runs no journal.
     pub(in crate::log) async fn dissolve_journals(&self) -> Result<(), LogError> {
+        self.locate_journals().await?;
         self.load_where(|_| true).await?;
         if self.journals().has_old_files(self.path()) {
             self.remove_journals().await?;
         }
+        Ok(())
+    }
+
+    async fn forget_journals(&self) -> Result<(), LogError> {
+        self.set_journal_format(None).await?;
+        self.remove_folder().await;
         Ok(())
     }
 
@@ -352,7 +372,7 @@ impl LogDirectory {
     pub async fn close_journals(&self) -> Result<(), LogError> {
         let removed = self.remove_journals().await;
         let closed = match removed.inspect_err(|error| self.fail_if_flush(error)) {
-            Ok(true) if !self.has_saved_batches().await => self.set_journal_format(false).await,
+            Ok(true) if !self.has_saved_batches().await => self.forget_journals().await,
             kept => kept.map(drop),
         };
         match closed {

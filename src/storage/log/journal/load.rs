@@ -9,8 +9,9 @@ use ringlog_formats::log_state::journal::{
     FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, parse_ring_name, split_batches,
 };
 use ringlog_formats::log_state::journal_link::{FrameSet, RETIRED_FILE, RetiredJournal};
-use ringlog_runtime::io::{DirEntry, File, IoClass, WRITE_UNIT};
+use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
 
+use super::home::{Home, list_files};
 use crate::log::{LogDirectory, LogError};
 
 const READ_SIZE: usize = 1 << 20;
@@ -28,9 +29,15 @@ impl LogDirectory {
     }
 
     pub(super) async fn load_where(&self, is_own: impl Fn(u16) -> bool) -> Result<(), LogError> {
-        let files = self.list_files().await?;
+        let files = list_files(self.disk(), self.path()).await?;
         let names = files.iter().map(|it| it.name.as_str());
-        let rings = names.clone().filter_map(parse_ring_name);
+        let home = self.journal_home().await?;
+        let ring_files = if home.path == self.path() {
+            &files
+        } else {
+            &home.list_files().await?
+        };
+        let rings = ring_files.iter().filter_map(|it| parse_ring_name(&it.name));
         let shards: BTreeSet<_> = rings.map(|(shard, _)| shard).collect();
         self.journals().with(self.path(), |backlog| {
             backlog.has_old_files |= !shards.is_empty();
@@ -48,21 +55,14 @@ impl LogDirectory {
             }
         }
         for shard in shards.into_iter().filter(|&shard| is_own(shard)) {
-            self.load_journal(shard).await?;
+            self.load_journal(&home, shard).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn list_files(&self) -> Result<Vec<DirEntry>, LogError> {
-        let entries = self.disk().list_dir(self.path()).await;
-        let mut entries = entries.map_err(|error| LogError::io(self.path(), error))?;
-        entries.retain(|it| !it.is_dir);
-        Ok(entries)
-    }
-
-    async fn load_journal(&self, shard: u16) -> Result<(), LogError> {
-        let direct = self.open_ring(Ring::Direct, shard).await?;
-        let cached = self.open_ring(Ring::Cached, shard).await?;
+    async fn load_journal(&self, home: &Home, shard: u16) -> Result<(), LogError> {
+        let direct = self.open_ring(home, Ring::Direct, shard).await?;
+        let cached = self.open_ring(home, Ring::Cached, shard).await?;
         let Some(direct) = direct else {
             // A crash while the journal is created leaves an unused cached ring.
             if let Some(cached) = cached
@@ -120,9 +120,14 @@ impl LogDirectory {
 
     /// Opens a ring after the last write of its process (rule 4), and makes it durable, because
     /// recovered records count as durable.
-    async fn open_ring(&self, ring: Ring, shard: u16) -> Result<Option<File>, LogError> {
-        let path = self.path().join(ring.file_name(shard));
-        let opened = self.disk().open(&path, self.locked_for_writing(false));
+    async fn open_ring(
+        &self,
+        home: &Home,
+        ring: Ring,
+        shard: u16,
+    ) -> Result<Option<File>, LogError> {
+        let path = home.path.join(ring.file_name(shard));
+        let opened = home.disk.open(&path, self.locked_for_writing(false));
         let file = match opened.await {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             opened => opened.map_err(|error| LogError::io(&path, error))?,

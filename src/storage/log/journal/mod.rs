@@ -6,13 +6,15 @@
 //! group commit and survives a power loss.
 //!
 //! The journal only adds guarantees. Segments are written, flushed and recovered by the same rules
-//! with and without it, and an append that it does not take is written to its segment at once.
+//! with and without it. `write` chooses the appends that it takes.
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `placement`, `coverage` | Which appends go where, and how far a log may be acknowledged |
-//! | `routing` | Whether the disk's load allows writing a batch twice |
+//! | `placement`, `coverage` | Where appends are, and how far a log may be acknowledged |
+//! | `recording` | Giving a batch to the rings |
+//! | `routing` | The disk's planner, as a shard sees it |
 //! | `rings`, `ring_space` | The files and their free space |
+//! | `home`, `growth` | Their disk, and their size |
 //! | `commit` | The direct ring's group commits |
 //! | `gathering` | The size and pace of the later segment writes |
 //! | `pacing` | Acknowledging kill-safe bulk at the disk's pace |
@@ -28,11 +30,14 @@ pub(super) mod claim;
 mod commit;
 pub(super) mod coverage;
 mod gathering;
+mod growth;
+mod home;
 mod lifecycle;
 pub(super) mod link;
 mod load;
 pub(super) mod pacing;
 pub(super) mod placement;
+mod recording;
 mod release;
 pub(super) mod replay;
 mod retire;
@@ -43,4 +48,6 @@ mod routing;
 pub use backlog::{BrokenJournal, Journals};
 pub use lifecycle::JournalOptions;
 pub(super) use lifecycle::JournalState;
-pub use routing::{DiskRoute, Route};
+pub(super) use recording::{Rings, record};
+pub(super) use rings::Journal;
+pub use routing::DiskPlanner;

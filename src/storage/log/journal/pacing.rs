@@ -13,9 +13,9 @@ use ringlog_base::metrics::ShardCounter;
 
 use super::coverage::Run;
 use super::placement;
-use super::routing::LARGE_SIZE_MIN;
 use crate::log::LogDirectory;
 use crate::log::log::LogInner;
+use crate::log::plan::LARGE_SIZE_MIN;
 
 #[derive(Default)]
 pub(in crate::log) struct Pacing {
@@ -29,7 +29,7 @@ impl Pacing {
     /// Returns whether a kill-safe batch of `size` bytes must wait for its turn.
     pub(super) fn applies(&self, directory: &LogDirectory, size: usize) -> bool {
         size >= LARGE_SIZE_MIN
-            && !directory.journals().is_unpaced
+            && directory.paces_kill_safe_logs()
             && (directory.write_window().is_wanted() || !self.held.borrow().is_empty())
     }
 

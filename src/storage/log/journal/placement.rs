@@ -1,23 +1,29 @@
-//! Decides for each append whether the journal takes it, and when a log's segment is written.
+//! Where a log's appends are, and how far they may be acknowledged.
 
 use std::rc::Rc;
+use std::time::Duration;
 
-use ringlog_base::metrics::ShardCounter;
-use ringlog_base::types::{Monotonic, Offset};
+use ringlog_base::types::Offset;
 
-use super::backlog::BrokenJournal;
 use super::coverage::{Coverage, Run};
-use super::rings::Journal;
-use super::routing::{BACKLOG_SIZE_MAX, LARGE_SIZE_MIN, MEDIUM_SIZE_MIN};
-use crate::log::landmark::WritePath;
 use crate::log::log::{Core, LogInner};
-use crate::log::write::tail::CachedBatch;
-use crate::log::write::{completion, writer};
 use crate::log::{Log, LogError};
 
 /// After [`Log::hurry_write`], this many more bytes are hurried too: the next `acks=1` batch would
 /// wait for them.
 const HURRIED_SIZE: u64 = 1 << 20;
+
+/// What the batches after [`Placement::offered_bytes`] wait for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::log) enum Stage {
+    /// Nothing: the writer places them as they come.
+    Flowing,
+    AwaitsRound,
+    /// A release of their ring.
+    AwaitsRoom,
+    /// Their wait has ended, and the writer places them next.
+    Due,
+}
 
 /// Where a log's appends are. Sizes count the bytes appended since the log was opened.
 pub(in crate::log) struct Placement {
@@ -25,14 +31,18 @@ pub(in crate::log) struct Placement {
     pub(in crate::log) written: Coverage,
     /// The prefix that survives a power loss.
     pub(in crate::log) durable: Coverage,
-    /// The first batch of the tail that was not yet offered to the journal.
-    next_number: u64,
-    offered_bytes: u64,
-    offered_end: Offset,
+    /// The first batch of the tail that has no place yet.
+    pub(in crate::log) next_number: u64,
+    /// The prefix that a ring has, or that is demanded. No later byte is submitted.
+    pub(in crate::log) offered_bytes: u64,
+    pub(in crate::log) offered_end: Offset,
+    pub(in crate::log) stage: Stage,
+    /// The prefix that the rounds have been told of.
+    pub(in crate::log) announced_bytes: u64,
+    /// The log's writes are part of a busy disk's load, so they pass no others, however small.
+    pub(in crate::log) is_bulk: bool,
     /// Power-safe batches within this prefix also go to the cached ring.
     hurried_bytes: u64,
-    /// The end of the batch whose wait for the disk is being timed, and the start of that wait.
-    timed: Option<(u64, Monotonic)>,
     /// The segments must get this prefix now. Later bytes wait for a large write.
     pub(in crate::log) demanded_bytes: u64,
     /// This prefix must also be flushed in the segments.
@@ -49,8 +59,10 @@ impl Placement {
             next_number: 0,
             offered_bytes: 0,
             offered_end: end,
+            stage: Stage::Flowing,
+            announced_bytes: 0,
+            is_bulk: false,
             hurried_bytes: 0,
-            timed: None,
             demanded_bytes: 0,
             flush_demanded_bytes: 0,
             membership: None,
@@ -68,6 +80,33 @@ impl Placement {
     /// Returns whether an acknowledgement may wait for only the write of bytes after `bytes`.
     pub(in crate::log) fn is_hurried_after(&self, bytes: u64) -> bool {
         self.hurried_bytes > bytes
+    }
+
+    /// Returns the prefix that `acks=all` counts in `log`.
+    pub(in crate::log) fn acknowledged_bytes(&self, log: &LogInner) -> u64 {
+        if log.flushes_before_ack() {
+            self.durable.bytes
+        } else {
+            self.written.bytes
+        }
+    }
+
+    /// Ends a wait, if it is this one. Returns where the waiting bytes begin.
+    pub(in crate::log) fn end_wait(&mut self, stage: Stage) -> Option<u64> {
+        if self.stage != stage {
+            return None;
+        }
+        self.stage = Stage::Due;
+        Some(self.offered_bytes)
+    }
+
+    /// Returns the run of the first batch that has no place yet.
+    pub(in crate::log) fn next_run(&self, size: usize, last_offset: Offset) -> Run {
+        Run {
+            from: self.offered_bytes,
+            to: self.offered_bytes + size as u64,
+            end: last_offset + 1,
+        }
     }
 
     /// Moves the end of a log back. All its batches are durable in its segments.
@@ -141,132 +180,6 @@ impl LogInner {
     }
 }
 
-/// Records a log's new batches in the journal, and demands segment writes for all that it does not
-/// take. The writer calls it before it submits anything.
-pub(in crate::log) fn place(log: &Rc<LogInner>) {
-    let mut core = log.core.borrow_mut();
-    if core.placement.offered_bytes == core.appended_bytes {
-        return;
-    }
-    let is_power_safe = log.flushes_before_ack();
-    let router = &log.directory.journal_state().router;
-    let backlog_size = core.appended_bytes - core.placement.durable.bytes;
-    let is_bulk = !router.allows_backlog(backlog_size);
-    let journal = log.directory.journal().filter(|_| {
-        // Acknowledged batches must not depend on space that the disk may not have.
-        let is_held = log.directory.is_low_on_space() || log.transactions.awaits_format.get();
-        // Producers must wait for rolls, or ever more segments would be open.
-        let is_held = is_held || writer::is_sealing_behind(&core, core.active());
-        let is_held = is_held || log.is_leaving.get();
-        log.can_use_journal() && !is_held && !(is_power_safe && is_bulk)
-    });
-    let Core {
-        tail, placement, ..
-    } = &mut *core;
-    let (mut has_grown, mut failure) = (false, None);
-    while let Some(batch) = tail.get(placement.next_number) {
-        let run = Run {
-            from: placement.offered_bytes,
-            to: placement.offered_bytes + batch.size() as u64,
-            end: batch.last_offset + 1,
-        };
-        // Replay could not tell a gap from a lost batch.
-        let mut is_eligible = batch.base_offset == placement.offered_end;
-        if is_power_safe && batch.size() >= MEDIUM_SIZE_MIN {
-            if !router.wants_journal(batch.size()) {
-                is_eligible = false;
-                // Its writes are part of the bulk, however small they are.
-                log.small_writes.set(0);
-            }
-            placement
-                .timed
-                .get_or_insert((run.to, log.reactor.recent()));
-        }
-        let taken = match journal.filter(|it| is_eligible && log.link_to(it)) {
-            Some(journal) => record(journal, log, placement, batch, run),
-            None => Ok(Taken::default()),
-        };
-        let taken = taken.unwrap_or_else(|error| {
-            failure = Some(error);
-            Taken::default()
-        });
-        has_grown |= taken.is_cached && !taken.is_held && placement.written.add(run);
-        if !(taken.is_direct || (taken.is_cached && !is_power_safe)) {
-            placement.demanded_bytes = placement.demanded_bytes.max(run.to);
-        }
-        placement.next_number += 1;
-        (placement.offered_bytes, placement.offered_end) = (run.to, run.end);
-    }
-    assert_eq!(core.placement.offered_bytes, core.appended_bytes);
-    log.directory.unwritten().update(&mut core);
-    drop(core);
-    if let Some(error) = failure {
-        log.directory.fail(&error);
-    } else if has_grown {
-        acknowledge(log);
-    }
-}
-
-/// The rings that have a batch.
-#[derive(Clone, Copy, Default)]
-struct Taken {
-    is_cached: bool,
-    is_direct: bool,
-    /// Its acknowledgement waits for [`super::pacing`].
-    is_held: bool,
-}
-
-fn record(
-    journal: &Rc<Journal>,
-    log: &Rc<LogInner>,
-    placement: &mut Placement,
-    batch: &CachedBatch,
-    run: Run,
-) -> Result<Taken, LogError> {
-    let (directory, is_power_safe) = (&log.directory, log.flushes_before_ack());
-    let wants_cached = !is_power_safe || run.to <= placement.hurried_bytes;
-    let is_cached = wants_cached && journal.store(directory, log.key(), batch)?;
-    let wants_direct = is_power_safe || !journal.has_cached_ring();
-    let is_hurried = (wants_cached && !is_cached) || !journal.has_cached_ring();
-    let is_direct = wants_direct && journal.stage(log, batch, run, is_hurried);
-    let is_held = is_cached && !is_power_safe && journal.pacing.applies(directory, batch.size());
-    if is_held {
-        journal.pacing.hold(log, run);
-        journal.gathering.fell_behind();
-    }
-    if is_cached || is_direct {
-        directory.landmarks().count_path(|| match batch.size() {
-            _ if !is_direct => WritePath::CachedRing,
-            _ if is_power_safe && run.to - placement.durable.bytes > BACKLOG_SIZE_MAX => {
-                WritePath::BulkInDirectRing
-            }
-            ..MEDIUM_SIZE_MIN => WritePath::SmallInDirectRing,
-            MEDIUM_SIZE_MIN..LARGE_SIZE_MIN => WritePath::MediumInDirectRing,
-            LARGE_SIZE_MIN.. => WritePath::LargeInDirectRing,
-        });
-        let needs_flush =
-            is_power_safe && !directory.breaks_journal(BrokenJournal::ReleasesUnflushed);
-        if !is_power_safe {
-            journal.gathering.appended(batch.size() as u64);
-        }
-        journal.enlist(log, &mut placement.membership, run.to, needs_flush);
-        if !batch.body.is_empty() {
-            journal.pin_request(directory.tail_budget());
-        }
-    }
-    let counter = if is_direct || (is_cached && !is_power_safe) {
-        ShardCounter::JournalBytes
-    } else {
-        ShardCounter::JournalOverflowBytes
-    };
-    directory.metrics().count(counter, batch.size() as u64);
-    Ok(Taken {
-        is_cached,
-        is_direct,
-        is_held,
-    })
-}
-
 /// Notes that `run` survives a kill.
 pub(super) fn add_written(log: &Rc<LogInner>, run: Run) {
     let mut core = log.core.borrow_mut();
@@ -278,25 +191,40 @@ pub(super) fn add_written(log: &Rc<LogInner>, run: Run) {
 }
 
 /// Reports that the journal has made more of a log survive a kill.
-fn acknowledge(log: &Rc<LogInner>) {
+pub(in crate::log) fn acknowledge(log: &Rc<LogInner>) {
     if !log.flushes_before_ack() {
-        completion::flush_by_settings(log);
+        flush_by_settings(log);
     }
     log.tell_progress();
 }
 
-/// Reports that more of a log survives a power loss.
-pub(in crate::log) fn report_durable(log: &LogInner) {
-    let mut core = log.core.borrow_mut();
-    let Placement { timed, durable, .. } = &mut core.placement;
-    if let Some((_, since)) = timed.take_if(|(end, _)| *end <= durable.bytes) {
-        let now = log.reactor.recent();
-        log.directory.journal_state().router.waited(
-            now,
-            now.since(since),
-            log.directory.disk().round_trip(),
-        );
+/// Applies `flush.messages` and `flush.ms` to the acknowledged records of a kill-safe log.
+pub(in crate::log) fn flush_by_settings(log: &Rc<LogInner>) {
+    let (flush_messages, flush_ms) = {
+        let config = log.config.borrow();
+        (config.flush_messages, config.flush_ms)
+    };
+    let flush = |log: &Rc<LogInner>| {
+        let written = log.core.borrow().placement.written.bytes;
+        log.demand_flush(written);
+    };
+    let unflushed: Offset = {
+        let placement = &log.core.borrow().placement;
+        placement.written.end - placement.durable.end
+    };
+    if unflushed >= flush_messages {
+        flush(log);
+    } else if flush_ms != i64::MAX && !log.flush_timer_armed.replace(true) {
+        let (weak, reactor) = (Rc::downgrade(log), log.reactor.clone());
+        let wait = Duration::from_millis(flush_ms.max(0) as u64);
+        log.reactor
+            .spawn(async move {
+                reactor.sleep(wait).await;
+                if let Some(log) = weak.upgrade() {
+                    log.flush_timer_armed.set(false);
+                    flush(&log);
+                }
+            })
+            .detach();
     }
-    drop(core);
-    log.tell_progress();
 }

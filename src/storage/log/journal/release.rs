@@ -9,10 +9,10 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use ringlog_base::types::{Monotonic, TopicIdPartition};
-use ringlog_formats::log_state::journal::{JOURNAL_HEADER_SIZE, JournalHeader};
-use ringlog_runtime::io::{IoClass, Notify};
+use ringlog_runtime::io::Notify;
 
 use super::backlog::BrokenJournal;
+use super::placement::Stage;
 use super::rings::Journal;
 use crate::log::log::{Core, LogInner};
 use crate::log::{LogDirectory, LogError, TailBudget};
@@ -51,7 +51,29 @@ pub(super) struct Generations {
     wanted_number: Cell<u64>,
     /// The heads of the rings when the last generation ended.
     last_ends: Cell<[u64; 2]>,
+    /// The logs that have waited for the next release. Some may have found a place since.
+    waiting: RefCell<Vec<Weak<LogInner>>>,
     pub(super) changed: Notify,
+}
+
+impl Generations {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.borrow().is_empty()
+    }
+
+    /// Continues at these heads, without any generation.
+    pub(super) fn restart(&self, heads: [u64; 2]) {
+        self.last_ends.set(heads);
+    }
+
+    fn end_waits(&self) {
+        for log in self.waiting.take().iter().filter_map(Weak::upgrade) {
+            let ended = log.core.borrow_mut().placement.end_wait(Stage::AwaitsRoom);
+            if ended.is_some() {
+                log.directory.mark_dirty(&log);
+            }
+        }
+    }
 }
 
 struct Generation {
@@ -98,6 +120,15 @@ impl Member {
 }
 
 impl Journal {
+    /// Makes the next release come soon, and end the log's [`Stage::AwaitsRoom`].
+    pub(in crate::log) fn await_room(&self, log: &Rc<LogInner>) {
+        self.generations
+            .waiting
+            .borrow_mut()
+            .push(Rc::downgrade(log));
+        self.generations.changed.notify_all();
+    }
+
     /// Notes that the last frames belong to `log`, and end at its byte `bytes`.
     pub(super) fn enlist(
         &self,
@@ -160,7 +191,7 @@ impl Journal {
     fn end_generation(&self) {
         let mut queue = self.generations.queue.borrow_mut();
         if let Some(open) = queue.back_mut().filter(|last| last.ends.is_none()) {
-            let heads = self.spaces.each_ref().map(|space| space.head.get());
+            let heads = self.heads();
             open.ends = Some(heads);
             self.generations.last_ends.set(heads);
             self.generations.changed.notify_all();
@@ -205,6 +236,11 @@ impl Journal {
         let queue = generations.queue.borrow();
         let wanted = generations.wanted_number.get();
         let wanted = wanted.saturating_sub(generations.first_number.get()) as usize;
+        let wanted = if self.growth.is_resizing() {
+            queue.len()
+        } else {
+            wanted.max(usize::from(!generations.waiting.borrow().is_empty()).min(queue.len()))
+        };
         let ended_count = queue.iter().filter(|it| it.ends.is_some()).count();
         let is_displaced = |ends: [u64; 2]| {
             let mut rings = generations.last_ends.get().into_iter().zip(ends);
@@ -234,31 +270,17 @@ impl Journal {
         let members: Vec<_> = (generations.queue.borrow().range(..count))
             .flat_map(|it| it.members.iter().cloned())
             .collect();
+        let (write_count, size) = unsubmitted(&members);
+        self.weigh_release(directory, write_count, size);
         if !directory.breaks_journal(BrokenJournal::ReleasesUnwritten) {
             store_members(&members, WRITING_LOGS_MAX * directory.disk().distance()).await?;
         }
         directory.check_runs()?;
         let starts = generations.queue.borrow()[count - 1].ends;
-        let header = JournalHeader {
-            salt: self.id.0,
-            ring_size: self.ring_size(),
-            starts: starts.expect("a generation ends before it is released"),
-            has_cached_ring: Some(self.has_cached_ring()),
-        };
-        let write = || {
-            let mut buffer = directory.write_buffer(JOURNAL_HEADER_SIZE);
-            buffer.extend(&header.encode());
-            self.file.write_at(buffer.finish(), 0, IoClass::Commit)
-        };
-        let (written, path) = (
-            directory.serving_wait().retry(write).await,
-            self.file.path(),
-        );
-        written.map_err(|error| LogError::io(path, error))?;
-        let synced = self.file.sync_data().await;
-        synced.map_err(|error| LogError::flush(path, error))?;
-        directory.check_works()?;
-        for (space, start) in self.spaces.iter().zip(header.starts) {
+        let starts = starts.expect("a generation ends before it is released");
+        self.write_header(directory, self.ring_size(), starts)
+            .await?;
+        for (space, start) in self.spaces.iter().zip(starts) {
             assert!((space.start.get()..=space.head.get()).contains(&start));
             space.start.set(start);
         }
@@ -267,6 +289,16 @@ impl Journal {
         generations.changed.notify_all();
         Ok(())
     }
+}
+
+/// Returns how many members need a segment write, and the bytes of those writes.
+fn unsubmitted(members: &[Member]) -> (u64, u64) {
+    let sizes = members.iter().filter_map(|member| {
+        let log = member.log.upgrade()?;
+        let core = log.core.borrow();
+        (core.submitted_bytes < member.bytes).then(|| core.unsubmitted_bytes())
+    });
+    sizes.fold((0, 0), |(count, sum), size| (count + 1, sum + size))
 }
 
 /// Waits until the segments hold the members' batches as safely as the journal does.
@@ -296,10 +328,15 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
     while !directory.is_stopped() {
         let now = reactor.now();
         let count = journal.due_count(&directory, now);
-        if count > 0 {
-            if let Err(error) = journal.release_oldest(&directory, count).await {
+        if count > 0 || journal.growth.is_resizing() {
+            let freed = match count {
+                0 => journal.grow(&directory).await,
+                _ => journal.release_oldest(&directory, count).await,
+            };
+            if let Err(error) = freed {
                 directory.fail(&error);
             }
+            generations.end_waits();
             continue;
         }
         let changed = generations.changed.notified();

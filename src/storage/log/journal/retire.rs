@@ -166,7 +166,8 @@ impl LogDirectory {
 
     /// Removes the journals' files, except those that an operator has added since startup.
     async fn remove_rings(&self) -> Result<(), LogError> {
-        let files = self.list_files().await?;
+        let home = self.journal_home().await?;
+        let files = home.list_files().await?;
         let used = files
             .iter()
             .filter(|it| it.size > JOURNAL_HEADER_SIZE as u64);
@@ -181,8 +182,8 @@ impl LogDirectory {
                 let parsed = parse_ring_name(file.name.trim_end_matches(".tmp"));
                 parsed.is_some_and(|(shard, kind)| kind == ring && !unread.contains(&shard))
             });
-            let paths = removed.map(|it| self.path().join(&it.name)).collect();
-            remove_files(self.disk(), self.path(), paths).await?;
+            let paths = removed.map(|it| home.path.join(&it.name)).collect();
+            remove_files(&home.disk, &home.path, paths).await?;
             self.check_works()?;
         }
         Ok(())

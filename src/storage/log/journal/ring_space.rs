@@ -20,7 +20,9 @@ const STEP_TIME_MAX: Duration = Duration::from_millis(500);
 ///
 /// **Invariant:** `start <= head <= min(prepared, start + size)`.
 pub(super) struct RingSpace {
-    pub(super) size: u64,
+    size: Cell<u64>,
+    /// The bytes at the ring's beginning that have blocks.
+    allocated_size: Cell<u64>,
     /// The start that the header on disk has durably.
     pub(super) start: Cell<u64>,
     pub(super) head: Cell<u64>,
@@ -35,7 +37,8 @@ impl RingSpace {
     pub(super) fn new(size: u64) -> RingSpace {
         assert_eq!(size, align_down(size), "a ring has whole units");
         RingSpace {
-            size,
+            size: Cell::new(size),
+            allocated_size: Cell::new(0),
             start: Cell::new(0),
             head: Cell::new(0),
             prepared: Cell::new(0),
@@ -45,10 +48,28 @@ impl RingSpace {
         }
     }
 
-    /// Takes `size` bytes and returns their position. Their last unit may be overwritten whole.
+    pub(super) fn size(&self) -> u64 {
+        self.size.get()
+    }
+
+    /// Continues an empty ring at `start`, where a lap of the new size begins.
+    pub(super) fn restart(&self, size: u64, start: u64) {
+        assert!(size > self.size() && start.is_multiple_of(size) && start > self.head.get());
+        self.size.set(size);
+        for position in [&self.start, &self.head, &self.prepared] {
+            position.set(start);
+        }
+    }
+
+    /// Returns whether `size` bytes fit only after a release. Their last unit may be written whole.
+    pub(super) fn is_full(&self, size: usize) -> bool {
+        align_up(self.head.get() + size as u64) > align_down(self.start.get()) + self.size()
+    }
+
+    /// Takes `size` bytes and returns their position.
     pub(super) fn take(&self, size: usize) -> Option<u64> {
         let (position, end) = (self.head.get(), self.head.get() + size as u64);
-        if align_up(end) > align_down(self.start.get()) + self.size {
+        if self.is_full(size) {
             return None;
         }
         if end > self.prepared.get() {
@@ -63,7 +84,32 @@ impl RingSpace {
         self.prepared.get() - self.head.get() < self.step.get() && !self.is_preparing.get()
     }
 
-    /// Returns the positions to prepare next, which do not wrap around.
+    /// Returns whether the ring has no blocks for `position` yet.
+    pub(super) fn is_new(&self, position: u64) -> bool {
+        position % self.size() >= self.allocated_size.get()
+    }
+
+    /// Notes that the positions of [`RingSpace::next_range`] are prepared.
+    pub(super) fn extend(&self, range: Range<u64>) {
+        if self.is_new(range.start) {
+            self.allocated_size
+                .update(|it| it + range.end - range.start);
+        }
+        self.prepared.set(range.end);
+    }
+
+    /// Counts all blocks as prepared, for a ring that needs nothing else.
+    pub(super) fn skip_allocated(&self) {
+        let (prepared, allocated_size) = (self.prepared.get(), self.allocated_size.get());
+        if allocated_size == self.size() {
+            self.prepared.set(u64::MAX);
+        } else {
+            self.prepared
+                .set(prepared - prepared % self.size() + allocated_size);
+        }
+    }
+
+    /// Returns the positions to prepare next. They do not wrap around, and all or none are new.
     pub(super) fn next_range(&self, now: Monotonic) -> Range<u64> {
         let lasted = now.since(self.prepared_at.replace(now));
         let from = self.prepared.get();
@@ -72,11 +118,19 @@ impl RingSpace {
         } else if lasted > STEP_TIME_MAX {
             self.resize_step(self.step.get() / 2);
         }
-        from..(from + self.step.get()).min((from / self.size + 1) * self.size)
+        let limit = if self.is_new(from) {
+            self.size()
+        } else {
+            self.allocated_size.get()
+        };
+        from..from + self.step.get().min(limit - from % self.size())
     }
 
     fn resize_step(&self, step: u64) {
-        let step = step.clamp(self.size / STEP_DIVISOR_MAX, self.size / STEP_DIVISOR_MIN);
+        let step = step.clamp(
+            self.size() / STEP_DIVISOR_MAX,
+            self.size() / STEP_DIVISOR_MIN,
+        );
         self.step.set(align_up(step));
     }
 }

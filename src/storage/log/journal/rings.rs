@@ -1,25 +1,29 @@
 //! The two rings of a running journal: stores to the cached one, and preparation of both ahead of
 //! their heads.
 
+use std::cell::Cell;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ringlog_base::types::TopicIdPartition;
 use ringlog_formats::log_state::journal::{
-    FRAME_DIVISOR, JournalHeader, Ring, frame_header, frame_size,
+    FRAME_DIVISOR, JOURNAL_HEADER_SIZE, JournalHeader, Ring, frame_header, frame_size,
 };
 use ringlog_formats::log_state::journal_link::JournalId;
 use ringlog_runtime::io::{File, IoClass, MappedFile, WRITE_UNIT};
 
 use super::commit::{self, Commits};
 use super::gathering::Gathering;
+use super::growth::Growth;
+use super::home::Home;
+use super::lifecycle::JournalOptions;
 use super::pacing::Pacing;
 use super::release::{self, Generations};
 use super::ring_space::RingSpace;
 use crate::log::space::space_wait::is_out_of_space;
-use crate::log::write::tail::CachedBatch;
 use crate::log::{LogDirectory, LogError};
 
 /// A ring that could not grow for lack of disk space tries again after this time.
@@ -28,14 +32,17 @@ const GROWTH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The journal of one shard in one log directory.
 pub(in crate::log) struct Journal {
     pub(super) id: JournalId,
+    pub(super) home: Rc<Home>,
     /// Indexed by [`Ring`].
     pub(super) spaces: [RingSpace; 2],
     /// `None` if the file system or `shard.journal.cached.enable` rules a mapping out.
     mapped: Option<MappedFile>,
     mapped_path: PathBuf,
+    has_reported_full: Cell<bool>,
     pub(super) file: File,
     pub(super) commits: Commits,
     pub(super) generations: Generations,
+    pub(super) growth: Growth,
     pub(in crate::log) gathering: Gathering,
     pub(in crate::log) pacing: Pacing,
 }
@@ -44,22 +51,31 @@ impl Journal {
     /// Creates the files. The shard has no others in this directory.
     pub(super) async fn create(
         directory: &LogDirectory,
-        ring_size: u64,
-        is_cached: bool,
+        home: Rc<Home>,
+        options: JournalOptions,
     ) -> Result<Rc<Journal>, LogError> {
-        let (disk, reactor) = (directory.disk(), directory.reactor());
+        let JournalOptions {
+            ring_size,
+            ring_size_max,
+            is_cached,
+        } = options;
+        let (disk, reactor) = (&home.disk, directory.reactor());
         let [mapped_path, path] =
-            Ring::ALL.map(|ring| directory.path().join(ring.file_name(reactor.shard().0)));
+            Ring::ALL.map(|it| home.path.join(it.file_name(reactor.shard().0)));
         let id = JournalId(reactor.random().max(1));
         let id = directory
             .journals()
             .add_running(directory.path(), reactor.shard().0, id);
         let mut mapped = None;
         if is_cached {
-            let created = disk.create_mapped(&mapped_path, ring_size as usize).await;
+            let created = disk
+                .create_mapped(&mapped_path, ring_size_max as usize)
+                .await;
             mapped = Some(created.map_err(|error| LogError::io(&mapped_path, error))?);
             // A header must never name a ring that a power loss can take away.
-            directory.sync_names().await?;
+            let synced = disk.sync_dir(&home.path).await;
+            synced.map_err(|error| LogError::flush(&home.path, error))?;
+            directory.check_works()?;
         }
         let header = JournalHeader {
             salt: id.0,
@@ -72,9 +88,12 @@ impl Journal {
         let file = disk.open(&path, directory.locked_for_writing(false)).await;
         Ok(Rc::new(Journal {
             id,
+            home,
+            growth: Growth::new(ring_size_max),
             spaces: Ring::ALL.map(|_| RingSpace::new(ring_size)),
             mapped,
             mapped_path,
+            has_reported_full: Cell::new(false),
             file: file.map_err(|error| LogError::io(&path, error))?,
             commits: Commits::default(),
             generations: Generations::default(),
@@ -85,10 +104,7 @@ impl Journal {
 
     /// Prepares the start of each ring, and starts the journal's tasks.
     pub(super) async fn start(self: &Rc<Self>, directory: &LogDirectory) {
-        if self.has_cached_ring() {
-            self.prepare(directory, Ring::Cached).await;
-        }
-        if self.prepare(directory, Ring::Direct).await {
+        if self.prepare_starts(directory).await {
             self.time_round_trip(directory).await;
         }
         let reactor = directory.reactor();
@@ -96,6 +112,40 @@ impl Journal {
         reactor.spawn(committing).detach();
         let releasing = release::run(Rc::clone(self), directory.clone());
         reactor.spawn(releasing).detach();
+    }
+
+    /// Prepares the first step of each empty ring. Returns whether the direct one has it.
+    pub(super) async fn prepare_starts(&self, directory: &LogDirectory) -> bool {
+        if self.has_cached_ring() {
+            self.prepare(directory, Ring::Cached).await;
+        }
+        self.spaces[Ring::Direct as usize].skip_allocated();
+        self.prepare(directory, Ring::Direct).await
+    }
+
+    /// Durably sets the rings' size and their starts.
+    pub(super) async fn write_header(
+        &self,
+        directory: &LogDirectory,
+        ring_size: u64,
+        starts: [u64; 2],
+    ) -> Result<(), LogError> {
+        let header = JournalHeader {
+            salt: self.id.0,
+            ring_size,
+            starts,
+            has_cached_ring: Some(self.has_cached_ring()),
+        };
+        let write = || {
+            let mut buffer = directory.write_buffer(JOURNAL_HEADER_SIZE);
+            buffer.extend(&header.encode());
+            self.file.write_at(buffer.finish(), 0, IoClass::Commit)
+        };
+        let written = directory.serving_wait().retry(write).await;
+        written.map_err(|error| LogError::io(self.file.path(), error))?;
+        let synced = self.file.sync_data().await;
+        synced.map_err(|error| LogError::flush(self.file.path(), error))?;
+        directory.check_works()
     }
 
     /// Overwrites a unit of the empty ring, so that the disk's round trip is known before any load.
@@ -112,15 +162,35 @@ impl Journal {
     /// Lets the journal's tasks see that the directory has stopped or failed.
     pub(super) fn wake_tasks(&self) {
         self.commits.changed.notify_all();
+        self.commits.progressed.notify_all();
         self.generations.changed.notify_all();
     }
 
-    pub(super) fn has_cached_ring(&self) -> bool {
+    pub(in crate::log) fn has_cached_ring(&self) -> bool {
         self.mapped.is_some()
     }
 
-    pub(super) fn ring_size(&self) -> u64 {
-        self.spaces[0].size
+    pub(in crate::log) fn ring_size(&self) -> u64 {
+        self.spaces[0].size()
+    }
+
+    pub(super) fn heads(&self) -> [u64; 2] {
+        self.spaces.each_ref().map(|space| space.head.get())
+    }
+
+    /// Returns whether the journal has a disk of its own.
+    pub(in crate::log) fn is_separate(&self) -> bool {
+        self.home.is_separate
+    }
+
+    fn takes_size(&self, batch_size: usize) -> bool {
+        frame_size(batch_size) as u64 <= self.ring_size() / FRAME_DIVISOR
+    }
+
+    /// Returns whether a ring will have space for a batch after the next release, but not before.
+    pub(in crate::log) fn is_full(&self, ring: Ring, batch_size: usize) -> bool {
+        let is_full = self.spaces[ring as usize].is_full(frame_size(batch_size));
+        self.takes_size(batch_size) && (is_full || self.growth.is_resizing())
     }
 
     /// Returns the position for a batch's frame, if the ring has space for it now.
@@ -130,11 +200,11 @@ impl Journal {
         ring: Ring,
         size: usize,
     ) -> Option<u64> {
-        let (space, size) = (&self.spaces[ring as usize], frame_size(size));
-        if size as u64 > space.size / FRAME_DIVISOR {
+        if !self.takes_size(size) || self.growth.is_resizing() {
             return None;
         }
-        let position = space.take(size);
+        let space = &self.spaces[ring as usize];
+        let position = space.take(frame_size(size));
         if space.needs_preparing() {
             space.is_preparing.set(true);
             let (journal, directory) = (Rc::clone(self), directory.clone());
@@ -144,6 +214,7 @@ impl Journal {
                     directory.reactor().sleep(GROWTH_RETRY_INTERVAL).await;
                 }
                 journal.spaces[ring as usize].is_preparing.set(false);
+                journal.commits.progressed.notify_all();
             };
             reactor.spawn(preparing).detach();
         }
@@ -154,22 +225,38 @@ impl Journal {
     async fn prepare(&self, directory: &LogDirectory, ring: Ring) -> bool {
         let space = &self.spaces[ring as usize];
         let Range { start, end } = space.next_range(directory.reactor().now());
-        let new_size = if start < space.size { end - start } else { 0 };
-        if directory.is_stopped() || (new_size > 0 && !directory.space().claim_optional(new_size)) {
+        let is_new = space.is_new(start);
+        let has_own_space = self.home.facts.directory.0 != directory.facts().directory.0;
+        let claimed_size = if is_new && !has_own_space {
+            end - start
+        } else {
+            0
+        };
+        if directory.is_stopped()
+            || (claimed_size > 0 && !directory.space().claim_optional(claimed_size))
+        {
             return false;
         }
-        let (from, _) = ring.locate(start, space.size);
-        let prepared = self.prepare_range(ring, from..from + end - start, new_size > 0);
-        let prepared = prepared.await;
-        directory.space().settle(new_size);
-        if ring == Ring::Direct {
-            directory.journal_state().router.ring_grew(new_size);
-        }
+        let (from, _) = ring.locate(start, space.size());
+        let prepared = self
+            .prepare_range(ring, from..from + end - start, is_new)
+            .await;
+        directory.space().settle(claimed_size);
         match &prepared {
-            // The direct ring needs nothing after its first lap.
-            Ok(()) if ring == Ring::Direct && end == space.size => space.prepared.set(u64::MAX),
-            Ok(()) => space.prepared.set(end),
-            Err(error) if error.is_no_space() => {}
+            Ok(()) => {
+                space.extend(start..end);
+                // The direct ring needs nothing after its first lap.
+                if ring == Ring::Direct {
+                    space.skip_allocated();
+                }
+            }
+            Err(error) if error.is_no_space() => {
+                // The log directory reports its own lack of space.
+                if has_own_space && !self.has_reported_full.replace(true) {
+                    logging::warn!(%error, "the journal's disk is full; small appends are slower \
+                         until it has space");
+                }
+            }
             Err(error) => directory.fail(error),
         }
         prepared.is_ok()
@@ -197,16 +284,16 @@ impl Journal {
         self: &Rc<Self>,
         directory: &LogDirectory,
         partition: TopicIdPartition,
-        batch: &CachedBatch,
+        [head, body]: [&Bytes; 2],
     ) -> Result<bool, LogError> {
         let Some(mapped) = &self.mapped else {
             return Ok(false);
         };
-        let Some(mut position) = self.take(directory, Ring::Cached, batch.size()) else {
+        let Some(mut position) = self.take(directory, Ring::Cached, head.len() + body.len()) else {
             return Ok(false);
         };
-        let header = frame_header(self.id.0, position, partition, [&batch.head, &batch.body]);
-        for mut bytes in [&header[..], &batch.head, &batch.body] {
+        let header = frame_header(self.id.0, position, partition, [head, body]);
+        for mut bytes in [&header[..], head, body] {
             while !bytes.is_empty() {
                 let (in_file, to_end) = Ring::Cached.locate(position, self.ring_size());
                 let (now, later) = bytes.split_at(bytes.len().min(to_end as usize));

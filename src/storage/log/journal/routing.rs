@@ -1,175 +1,221 @@
-//! Measures the load that decides which power-safe batches go through the journals of a disk.
-//!
-//! The journal acknowledges sooner than an append to a new file does, and writes each byte twice.
-//! The choice therefore follows the disk's load. It changes no guarantee.
+//! Shares one planner and one sequence of rounds among the shards and directories of a disk.
 
 use std::cell::{Cell, RefCell};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::rc::{Rc, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ringlog_base::metrics::DiskReport;
 use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::{Notify, SharedNotify};
+use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
 
-pub use crate::log::write::policy::route::Route;
-use crate::log::write::policy::route::{Choice, Load};
+use crate::log::LogDirectory;
+use crate::log::log::LogInner;
+use crate::log::plan::{
+    Plan, Planner, QuietLane, RoundPlan, Rounds, Route, SAMPLE_TIME, StatedLimits, Traffic,
+};
 
-/// Smaller batches always take the journal, because a segment write is padded to whole units.
-pub(super) const MEDIUM_SIZE_MIN: usize = 8 << 10;
-pub(super) const LARGE_SIZE_MIN: usize = 64 << 10;
+/// How often a writing shard adds its traffic to the sample.
+const REPORT_INTERVAL: Duration = Duration::from_millis(1);
 
-/// A log with more bytes waiting for a flush bypasses the journal, because they make a large write
-/// anyway.
-pub(super) const BACKLOG_SIZE_MAX: u64 = 256 << 10;
-
-/// How often a shard adds its measurements, and how often their sum is judged.
-const REPORT_INTERVAL: Duration = Duration::from_millis(10);
-const INTERVAL: Duration = Duration::from_millis(150);
-
-/// An interval also lasts for this many waits for the disk.
-const INTERVAL_WAIT_COUNT: u32 = 6;
-
-/// The medium and large power-safe batches of some time.
-#[derive(Clone, Copy, Default)]
-struct Traffic {
-    size: u64,
-    medium_size: u64,
-    batch_count: u32,
-    /// The zeros with which rings grew.
-    zeroed_size: u64,
-    rings_size: u64,
-    /// The waits of a sample of them.
-    wait_sum: Duration,
-    wait_count: u32,
+/// The planner of one disk. Clones share it.
+#[derive(Clone)]
+pub struct DiskPlanner {
+    shared: Arc<Mutex<Shared>>,
+    /// Notified when [`Rounds::next_start`] may have changed.
+    pub(in crate::log) rounds_changed: SharedNotify,
 }
 
-impl Traffic {
-    fn add(&mut self, other: Traffic) {
-        self.size += other.size;
-        self.medium_size += other.medium_size;
-        self.batch_count = self.batch_count.saturating_add(other.batch_count);
-        self.zeroed_size += other.zeroed_size;
-        self.rings_size += other.rings_size;
-        self.wait_sum += other.wait_sum;
-        self.wait_count += other.wait_count;
-    }
-
-    /// Returns `None` if `time` is too short to judge.
-    fn over(&self, time: Duration, round_trip: Duration) -> Option<Load> {
-        let wait = self.wait_sum.checked_div(self.wait_count)?;
-        let byte_rate = self.size as f64 / time.as_secs_f64();
-        (time >= INTERVAL.max(wait * INTERVAL_WAIT_COUNT)).then(|| Load {
-            byte_rate,
-            batch_rate: f64::from(self.batch_count) / time.as_secs_f64(),
-            wait: wait.as_secs_f64(),
-            rings_size: self.rings_size as f64,
-            round_trip_count: wait.div_duration_f64(round_trip),
-            is_mostly_medium: self.medium_size > self.size / 2,
-            is_growing: self.zeroed_size > self.size / 4,
-        })
-    }
-}
-
-/// The route of one disk. Clones share it.
-#[derive(Clone, Default)]
-pub struct DiskRoute(Arc<Mutex<Shared>>);
-
-#[derive(Default)]
-struct Shared {
-    choice: Choice,
-    traffic: Traffic,
-    since: Option<Monotonic>,
+pub(in crate::log) struct Shared {
+    planner: Planner,
+    pub(in crate::log) rounds: Rounds,
+    sample: Sample,
     /// The shortest that any shard has measured.
     round_trip: Option<Duration>,
 }
 
+#[derive(Default)]
+struct Sample {
+    /// `None` until the first report.
+    since: Option<Monotonic>,
+    traffic: Traffic,
+    /// That of the busiest shard.
+    busy_time: Duration,
+}
+
+impl DiskPlanner {
+    pub(super) fn new(stated: StatedLimits) -> DiskPlanner {
+        let shared = Shared {
+            planner: Planner::new(stated),
+            rounds: Rounds::default(),
+            sample: Sample::default(),
+            round_trip: None,
+        };
+        DiskPlanner {
+            shared: Arc::new(Mutex::new(shared)),
+            rounds_changed: SharedNotify::default(),
+        }
+    }
+
+    pub(in crate::log) fn locked(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn report(&self) -> DiskReport {
+        self.locked().planner.report()
+    }
+}
+
 impl Shared {
-    fn add(&mut self, now: Monotonic, traffic: Traffic, round_trip: Option<Duration>) {
-        self.traffic.add(traffic);
-        self.round_trip = round_trip.into_iter().chain(self.round_trip).min();
-        let time = now.since(*self.since.get_or_insert(now));
-        if let Some(load) = self.traffic.over(time, self.round_trip.unwrap_or_default()) {
-            let before = self.choice.route();
-            self.choice.step(now, load);
-            let (route, bytes_per_second) = (self.choice.route(), load.byte_rate as u64);
-            if route != before {
-                logging::debug!(?route, bytes_per_second, "the journal changes its route");
-            }
-            (self.traffic, self.since) = (Traffic::default(), Some(now));
+    fn end_sample_if_due(&mut self, now: Monotonic) {
+        let time = now.since(*self.sample.since.get_or_insert(now));
+        if time < SAMPLE_TIME {
+            return;
+        }
+        let (sample, before) = (std::mem::take(&mut self.sample), self.planner.plan());
+        self.sample.since = Some(now);
+        let round_trip = self.round_trip.unwrap_or_default();
+        self.planner
+            .step(sample.traffic, time, sample.busy_time, round_trip);
+        let Plan { route, rounds } = self.planner.plan();
+        logging::trace!(?time, ?sample.busy_time, ?sample.traffic, ?route, ?rounds, "sample");
+        if (route, rounds.is_some()) != (before.route, before.rounds.is_some()) {
+            logging::debug!(?route, ?rounds, "the disk has a new plan");
         }
     }
 }
 
-/// One shard's view of a [`DiskRoute`].
-#[derive(Default)]
-pub(super) struct Router {
-    pub(super) disk: RefCell<DiskRoute>,
-    pub(super) route: Cell<Route>,
-    unreported: RefCell<Traffic>,
+/// One shard's view of a [`DiskPlanner`], in one log directory.
+pub(in crate::log) struct Router {
+    pub(in crate::log) disk: RefCell<DiskPlanner>,
+    pinned: Option<Route>,
+    plan: Cell<Plan>,
+    unreported: Cell<Traffic>,
     reported_at: Cell<Monotonic>,
-    /// The size of the direct ring, or 0 without a journal.
-    pub(super) ring_size: Cell<u64>,
-    /// The start of the last interval that has counted that ring.
-    counted_since: Cell<Option<Monotonic>>,
+    /// The disk's busy time at the last report.
+    busy_time: Cell<Duration>,
+    /// The start of the last sample that has a report of this shard, and its busy time in that.
+    sampled: Cell<(Option<Monotonic>, Duration)>,
+    quiet_lane: Cell<QuietLane>,
+    /// The logs that have waited for the next round. Some may have found a lane since.
+    pub(in crate::log) held: RefCell<Vec<Weak<LogInner>>>,
+    pub(in crate::log) held_changed: Notify,
+    /// The bytes that they have got since the last report to the rounds.
+    pub(in crate::log) arrived_size: Cell<u64>,
 }
 
 impl Router {
-    /// Returns a router that keeps `route`, because its next report is never due.
-    pub(super) fn pinned(route: Route) -> Router {
+    pub(super) fn new(disk: DiskPlanner, pinned: Option<Route>) -> Router {
+        let plan = disk.locked().planner.plan();
         Router {
-            route: Cell::new(route),
-            reported_at: Cell::new(Monotonic::MAX),
-            ..Router::default()
+            disk: RefCell::new(disk),
+            pinned,
+            plan: Cell::new(plan),
+            unreported: Cell::default(),
+            reported_at: Cell::default(),
+            busy_time: Cell::default(),
+            sampled: Cell::default(),
+            quiet_lane: Cell::default(),
+            held: RefCell::default(),
+            held_changed: Notify::new(),
+            arrived_size: Cell::new(0),
         }
     }
 
-    /// Counts a medium or large batch, and returns whether the journal should take it.
-    pub(super) fn wants_journal(&self, size: usize) -> bool {
-        let is_medium = size < LARGE_SIZE_MIN;
-        self.unreported.borrow_mut().add(Traffic {
-            size: size as u64,
-            medium_size: if is_medium { size as u64 } else { 0 },
-            batch_count: 1,
-            ..Traffic::default()
-        });
-        match self.route.get() {
-            Route::Small => false,
-            Route::Medium => is_medium,
-            Route::Large | Route::All => true,
-        }
+    pub(in crate::log) fn plan(&self) -> Plan {
+        self.pinned.map_or(self.plan.get(), |route| Plan {
+            route,
+            rounds: None,
+        })
     }
 
-    /// Returns whether a log may use the journal while `size` of its bytes wait for a flush.
-    pub(super) fn allows_backlog(&self, size: u64) -> bool {
-        size <= BACKLOG_SIZE_MAX || self.route.get() == Route::All
+    pub(in crate::log) fn count(&self, traffic: Traffic) {
+        let mut sum = self.unreported.get();
+        sum += traffic;
+        self.unreported.set(sum);
     }
 
-    /// Notes that the direct ring has grown by `size` bytes.
-    pub(super) fn ring_grew(&self, size: u64) {
-        self.unreported.borrow_mut().zeroed_size += size;
+    pub(in crate::log) fn hold(&self, log: &Rc<LogInner>) {
+        self.held.borrow_mut().push(Rc::downgrade(log));
+        self.held_changed.notify_all();
     }
 
-    /// Notes that such a batch has become durable after `wait`.
-    pub(super) fn waited(&self, now: Monotonic, wait: Duration, round_trip: Option<Duration>) {
-        self.unreported.borrow_mut().add(Traffic {
-            wait_sum: wait,
-            wait_count: 1,
-            ..Traffic::default()
-        });
-        if now.since(self.reported_at.get()) >= REPORT_INTERVAL {
-            self.report(now, round_trip);
-        }
-    }
-
-    fn report(&self, now: Monotonic, round_trip: Option<Duration>) {
-        let (disk, mut traffic) = (self.disk.borrow(), self.unreported.take());
-        let mut shared = disk.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.counted_since.replace(shared.since) != shared.since {
-            traffic.rings_size = self.ring_size.get();
-        }
-        shared.add(now, traffic, round_trip);
-        self.route.set(shared.choice.route());
-        self.reported_at.set(now);
+    /// Returns whether `size` bytes of a quiet log may pass the rounds, and charges them if so.
+    pub(in crate::log) fn lets_pass(&self, log: &LogInner, plan: &RoundPlan, size: u64) -> bool {
+        let bandwidth = plan.bandwidth / log.directory.writer_count() as f64;
+        let mut lane = self.quiet_lane.get();
+        let is_taken = lane.take(log.reactor.recent(), bandwidth, size);
+        self.quiet_lane.set(lane);
+        is_taken
     }
 }
 
-#[cfg(test)]
-mod tests;
+impl LogDirectory {
+    pub(in crate::log) fn router(&self) -> &Router {
+        &self.journal_state().router
+    }
+
+    /// Returns among how many shards the disk's budgets are divided. Further ones add to them.
+    pub(in crate::log) fn writer_count(&self) -> usize {
+        self.reactor().shard_count().min(FULL_BUDGET_SHARDS_MAX)
+    }
+
+    pub(in crate::log) fn paces_kill_safe_logs(&self) -> bool {
+        !self.journals().is_unpaced
+    }
+
+    /// Makes this shard plan together with the others that use the disk.
+    #[doc(hidden)]
+    pub fn share_planner(&self, planner: DiskPlanner) {
+        self.router().disk.replace(planner);
+    }
+
+    /// Returns which batches the journal takes at once.
+    #[doc(hidden)]
+    pub fn route(&self) -> Route {
+        let plan = self.router().plan();
+        plan.rounds.map_or(plan.route, |_| Route::Small)
+    }
+
+    /// Tells the planner what has happened since the last call, and takes its plan.
+    #[doc(hidden)]
+    pub fn report_traffic(&self) {
+        let (router, now) = (self.router(), self.reactor().recent());
+        let arrived_size = router.arrived_size.take();
+        if arrived_size > 0 {
+            let disk = router.disk.borrow();
+            let ends_pause = disk.locked().rounds.arrived(arrived_size);
+            if ends_pause {
+                disk.rounds_changed.notify_all();
+            }
+        }
+        if now.since(router.reported_at.get()) >= REPORT_INTERVAL {
+            self.add_to_sample(now);
+        }
+    }
+
+    fn add_to_sample(&self, now: Monotonic) {
+        let (router, disk) = (self.router(), self.disk());
+        let mut traffic = router.unreported.take();
+        traffic.transfers = disk.take_transfers();
+        let total = disk.busy_time();
+        let mut busy_time = total - router.busy_time.replace(total);
+        let planner = router.disk.borrow();
+        let mut shared = planner.locked();
+        let since = *shared.sample.since.get_or_insert(now);
+        let (sampled_since, sampled_time) = router.sampled.get();
+        if sampled_since == Some(since) {
+            busy_time += sampled_time;
+        }
+        router.sampled.set((Some(since), busy_time));
+        // A shard that only reads reports rarely, and its transfers belong to earlier samples.
+        if since.since(router.reported_at.replace(now)) < SAMPLE_TIME {
+            shared.sample.traffic += traffic;
+            shared.sample.busy_time = shared.sample.busy_time.max(busy_time);
+        }
+        shared.round_trip = disk.round_trip().into_iter().chain(shared.round_trip).min();
+        shared.end_sample_if_due(now);
+        router.plan.set(shared.planner.plan());
+    }
+}

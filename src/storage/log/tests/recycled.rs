@@ -15,6 +15,7 @@ const OLD_OFFSET: Offset = BASE_OFFSET % 256;
 
 const JOURNAL: JournalOptions = JournalOptions {
     ring_size: 64 << 10,
+    ring_size_max: 0,
     is_cached: false,
 };
 

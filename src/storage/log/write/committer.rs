@@ -15,7 +15,6 @@ use ringlog_settings::config::IoBudgets;
 
 use super::disk_budget::DiskBudget;
 use super::write_window::WindowShare;
-use crate::log::journal::placement;
 use crate::log::log::{Core, LogInner};
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_state::Unflushed;
@@ -340,5 +339,5 @@ fn finish(log: &Rc<LogInner>, mut mark: FlushMark) {
         log.directory.request_flush(log);
     }
     log.directory.mark_dirty(log);
-    placement::report_durable(log);
+    log.tell_progress();
 }

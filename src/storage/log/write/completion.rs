@@ -1,14 +1,11 @@
 //! What a completed segment write adds to its log's guarantees, and the flush that follows it.
 
 use std::rc::Rc;
-use std::time::Duration;
-
-use ringlog_base::types::Offset;
 
 use super::write_kind::WriteKind;
 use super::write_window::WindowShare;
 use super::writer::Plan;
-use crate::log::journal::placement;
+use crate::log::journal::placement::flush_by_settings;
 use crate::log::log::{Core, LogInner};
 
 /// Records a successful write. Writes complete in any order.
@@ -74,7 +71,7 @@ pub(super) fn completed(log: &Rc<LogInner>, plan: &Plan, share: WindowShare) {
     }
     flush_by_policy(log);
     crate::log::write::zero_ahead::prepare_ahead(log, segment);
-    placement::report_durable(log);
+    log.tell_progress();
 }
 
 /// Moves the ends to that of the gap-free prefix of completed writes; gives the tail's charges for
@@ -109,36 +106,5 @@ fn flush_by_policy(log: &Rc<LogInner>) {
     }
     if !log.flushes_before_ack() {
         flush_by_settings(log);
-    }
-}
-
-/// Applies `flush.messages` and `flush.ms` to the acknowledged records of a kill-safe log.
-pub(in crate::log) fn flush_by_settings(log: &Rc<LogInner>) {
-    let (flush_messages, flush_ms) = {
-        let config = log.config.borrow();
-        (config.flush_messages, config.flush_ms)
-    };
-    let flush = |log: &Rc<LogInner>| {
-        let written = log.core.borrow().placement.written.bytes;
-        log.demand_flush(written);
-    };
-    let unflushed: Offset = {
-        let placement = &log.core.borrow().placement;
-        placement.written.end - placement.durable.end
-    };
-    if unflushed >= flush_messages {
-        flush(log);
-    } else if flush_ms != i64::MAX && !log.flush_timer_armed.replace(true) {
-        let (weak, reactor) = (Rc::downgrade(log), log.reactor.clone());
-        let wait = Duration::from_millis(flush_ms.max(0) as u64);
-        log.reactor
-            .spawn(async move {
-                reactor.sleep(wait).await;
-                if let Some(log) = weak.upgrade() {
-                    log.flush_timer_armed.set(false);
-                    flush(&log);
-                }
-            })
-            .detach();
     }
 }

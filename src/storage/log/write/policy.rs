@@ -2,12 +2,9 @@
 //!
 //! No decision changes a guarantee.
 
-pub(in crate::log) mod route;
-
 use std::time::Duration;
 
 use super::estimate::{Awaited, DiskEstimate};
-use super::writer::WRITE_SIZE_MAX;
 
 /// The window holds what the disk makes durable in this time. A longer target raises other clients'
 /// p99, and a permanently shorter one costs throughput on some disks.
@@ -72,27 +69,6 @@ pub(super) fn window_size(
 /// Returns whether overlapping a flush with the next write is worth the CPU time of a sync.
 pub(super) fn has_long_flushes(disk: DiskEstimate) -> bool {
     disk.longest() >= Some(HELD_TIME_WANTED)
-}
-
-/// Bounds on the segment writes of batches that the journal already has.
-pub(in crate::log) struct GatheringLimits {
-    pub(in crate::log) write_size_max: u64,
-    /// The bytes that may start at once after a pause.
-    pub(in crate::log) credit_max: u64,
-}
-
-/// While acknowledgements wait for these writes, they are smaller and catch up after each wait for
-/// the window. The backlog would otherwise grow until a release demands all of it at once.
-pub(in crate::log) fn gathering_limits(is_disk_behind: bool) -> GatheringLimits {
-    let (write_size_max, credit_max) = if is_disk_behind {
-        (WRITE_SIZE_MAX / 2, 8 * WRITE_SIZE_MAX)
-    } else {
-        (WRITE_SIZE_MAX, WRITE_SIZE_MAX)
-    };
-    GatheringLimits {
-        write_size_max,
-        credit_max,
-    }
 }
 
 #[cfg(test)]

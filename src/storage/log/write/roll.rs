@@ -9,12 +9,12 @@ use ringlog_base::types::Timestamp;
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
 
 use super::committer::FlushPhase;
-use super::writer::WRITE_SIZE_MAX;
 use super::zero_ahead;
 use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log::index_files::IndexFiles;
 use crate::log::log::LogInner;
 use crate::log::retention::removal;
+use crate::log::segment::WRITE_SIZE_MAX;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_index::NO_TIMESTAMP;
 use crate::log::segment_state::SegmentState;

@@ -12,6 +12,7 @@ use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::Reactor;
 
 use crate::log::Log;
+use crate::log::journal::placement::Stage;
 use crate::log::log::Core;
 
 /// A shard publishes its part when it has changed by this many bytes, so that appends on different
@@ -70,7 +71,10 @@ impl OwnUnwritten {
 
     /// Applies the changes of a log.
     pub(in crate::log) fn update(&self, core: &mut Core) {
-        let due_end = core.placement.demanded_bytes.max(core.submitted_bytes);
+        let due_end = match core.placement.stage {
+            Stage::Flowing => core.placement.demanded_bytes.max(core.submitted_bytes),
+            Stage::AwaitsRound | Stage::AwaitsRoom | Stage::Due => core.appended_bytes,
+        };
         let pending = Pending {
             unwritten: core.appended_bytes - core.placement.written.bytes,
             due: due_end - core.written_bytes,

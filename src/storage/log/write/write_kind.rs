@@ -25,8 +25,13 @@ pub(super) enum WriteKind {
 
 impl LogDirectory {
     /// Returns whether writes into allocated blocks may use `RWF_DSYNC` now.
-    pub(in crate::log) fn allows_dsync(&self) -> bool {
-        self.committer().allows_dsync.get() && self.flushes_by_device() && !self.is_low_on_space()
+    fn allows_dsync(&self) -> bool {
+        self.is_dsync_enabled() && self.flushes_by_device()
+    }
+
+    /// Like [`LogDirectory::allows_dsync`], on any file system that suits it.
+    pub(in crate::log) fn is_dsync_enabled(&self) -> bool {
+        self.committer().allows_dsync.get() && !self.is_low_on_space()
     }
 }
 

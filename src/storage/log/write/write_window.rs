@@ -18,9 +18,9 @@ use ringlog_settings::config::FULL_BUDGET_SHARDS_MAX;
 use super::disk_budget::DiskBudget;
 use super::estimate::{Awaited, DiskEstimate, Periods};
 use super::policy::{self, HELD_TIME_BESIDE_SMALL, Pressure};
-use super::writer::WRITE_SIZE_MAX;
 use crate::log::LogDirectory;
 use crate::log::log::LogInner;
+use crate::log::segment::WRITE_SIZE_MAX;
 use crate::log::segment::align_down;
 
 /// So long after a small write that had to wait, another is expected.
@@ -162,19 +162,25 @@ impl WriteWindow {
     /// Takes room for a write; `false` makes the log wait its turn. Small ones do not wait behind
     /// large ones of others.
     pub(in crate::log) fn take(&self, log: &Rc<LogInner>, size: usize) -> bool {
-        let beyond = match size <= SMALL_WRITE_SIZE_MAX {
-            true => self.divided(SMALL_WRITES_SIZE_MAX),
-            false => 0,
+        let beyond = if size <= SMALL_WRITE_SIZE_MAX && !log.core.borrow().placement.is_bulk {
+            self.divided(SMALL_WRITES_SIZE_MAX)
+        } else {
+            0
         };
         let used = self.used.get();
         if used > 0 && used + size > self.limit() + beyond {
-            if !log.waits_for_window.replace(true) {
-                self.waiting.borrow_mut().push_back(Rc::downgrade(log));
-            }
+            self.enqueue(log);
             return false;
         }
         self.set_used(used + size);
         true
+    }
+
+    /// Makes a log wait after all others, unless it waits already.
+    pub(in crate::log) fn enqueue(&self, log: &Rc<LogInner>) {
+        if !log.waits_for_window.replace(true) {
+            self.waiting.borrow_mut().push_back(Rc::downgrade(log));
+        }
     }
 
     /// Returns whether a log waits for space.

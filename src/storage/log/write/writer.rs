@@ -18,16 +18,14 @@ use ringlog_runtime::io::{BufferFiller, File, IoClass, Task, Urgency, WRITE_UNIT
 use super::committer::FlushPhase;
 use super::completion::completed;
 use super::estimate::Awaited;
+use super::placing;
 use super::write_kind::WriteKind;
 use super::write_window::{SMALL_LOG_WRITES, SMALL_WRITE_SIZE_MAX, WindowShare};
-use crate::log::journal::placement;
 use crate::log::landmark::WritePath;
 use crate::log::log::{Core, LogInner};
-use crate::log::segment::{Segment, align_down, align_up, extension, segment_path};
+use crate::log::plan::RoundPlan;
+use crate::log::segment::{Segment, WRITE_SIZE_MAX, align_down, align_up, extension, segment_path};
 use crate::log::{BrokenRule, LogError};
-
-/// Bytes of one write at most: beyond 1 MiB the device gains nothing.
-pub(in crate::log) const WRITE_SIZE_MAX: u64 = 1 << 20;
 
 /// The writes of one log at a time. The write window usually allows fewer.
 const IN_FLIGHT_COUNT_MAX: usize = 64;
@@ -68,12 +66,7 @@ impl Plan {
 
     /// Returns whether an acknowledgement waits for the write, which is not yet submitted.
     fn is_awaited(&self, log: &LogInner, core: &Core) -> bool {
-        let covered = if log.flushes_before_ack() {
-            &core.placement.durable
-        } else {
-            &core.placement.written
-        };
-        covered.bytes < core.submitted_bytes + (self.end - self.start)
+        core.placement.acknowledged_bytes(log) < core.submitted_bytes + (self.end - self.start)
     }
 
     /// Asserts that the write continues its segment with the tail's next bytes.
@@ -102,8 +95,8 @@ impl Plan {
             "the segment has the bytes"
         );
         assert!(
-            end - start <= core.unsubmitted_bytes(),
-            "each byte is submitted once"
+            core.submitted_bytes + (end - start) <= core.placement.offered_bytes,
+            "each byte is submitted once, after it was placed"
         );
         assert!(
             align_up(*end) - align_down(*start) <= WRITE_SIZE_MAX,
@@ -129,12 +122,20 @@ impl Limits {
         } else {
             log.checkpoint.unflushed_bytes_max()
         };
+        let size = log.core.borrow().unsubmitted_bytes();
+        let turn_size = taking_turns(log).map_or(u64::MAX, |it| it.turn_size(size));
         Limits {
-            write_size_max: directory.write_window().write_size_max(),
+            write_size_max: align_down(turn_size).min(directory.write_window().write_size_max()),
             unflushed_max,
             may_overlap: directory.breaks(BrokenRule::OverlapsWrites),
         }
     }
+}
+
+/// Returns the plan, if the log is one of several that wait for a busy disk.
+fn taking_turns(log: &LogInner) -> Option<RoundPlan> {
+    let is_queued = log.core.borrow().placement.is_bulk && log.directory.write_window().is_wanted();
+    log.directory.router().plan().rounds.filter(|_| is_queued)
 }
 
 /// Submits what may be submitted of a log now.
@@ -142,12 +143,14 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
     if log.directory.has_failed() {
         return;
     }
-    placement::place(log);
+    placing::place(log);
     if log.directory.has_failed() || log.transactions.awaits_format.get() {
         return;
     }
     flush_before_limit(log);
-    while let Some(wanted_size) = wanted_size(log) {
+    while !(log.waits_for_window.get() && taking_turns(log).is_some())
+        && let Some(wanted_size) = wanted_size(log)
+    {
         let Some(plan) = plan_write(&log.core.borrow(), wanted_size, &Limits::of(log)) else {
             return;
         };
@@ -166,6 +169,9 @@ pub(in crate::log) fn submit_writes(log: &Rc<LogInner>) {
             journal.pacing.submitted(buffer_size);
         }
         submit(log, plan, buffer_size as usize);
+        if taking_turns(log).is_some() && log.core.borrow().is_write_demanded() {
+            log.directory.write_window().enqueue(log);
+        }
     }
 }
 
@@ -187,7 +193,7 @@ fn wanted_size(log: &LogInner) -> Option<u64> {
     let end = if log.flushes_before_ack() {
         core.placement.durable.bytes
     } else {
-        core.appended_bytes
+        core.placement.offered_bytes
     };
     Some(end.saturating_sub(core.submitted_bytes)).filter(|it| *it >= log.directory.gather_size())
 }

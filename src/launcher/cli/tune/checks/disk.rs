@@ -1,11 +1,11 @@
-//! The I/O scheduler and the write cache of the disks under the log directories.
+//! The I/O scheduler and the write cache of the disks, and which of them has the journals.
 
 use std::path::Path;
 
 use super::setting::compare;
 use crate::cli::tune::finding::{Advice, Finding};
 use crate::cli::tune::host::Host;
-use crate::cli::tune::storage::Disk;
+use crate::cli::tune::storage::{Disk, LogDir};
 use crate::cli::tune::tree::{Tree, name_of, unexpected};
 
 const WRITE_BACK: &str = "write back";
@@ -27,14 +27,47 @@ pub(super) fn check(host: &Host) -> Vec<Finding> {
     without_disk
         .chain(lowest.map(|disk| scheduler(host.tree, &disk.path)))
         .chain(host.disks.iter().map(|disk| write_cache(host.tree, disk)))
+        .chain(host.log_dirs.iter().map(|it| journal(host, it)))
         .collect()
 }
 
-fn scheduler(tree: &Tree, disk: &Path) -> Finding {
+fn rotates(tree: &Tree, disk: &Path) -> bool {
     let name = name_of(disk);
     // Virtual disks claim to rotate whatever backs them, and their host schedules the requests.
     let is_virtual = ["vd", "xvd", "loop"].iter().any(|it| name.starts_with(it));
-    let rotates = !is_virtual && tree.number(disk.join("queue/rotational")).ok() == Some(1);
+    !is_virtual && tree.number(disk.join("queue/rotational")).ok() == Some(1)
+}
+
+fn journal(host: &Host, log_dir: &LogDir) -> Finding {
+    let advice = Advice {
+        check: "disk.journal",
+        subject: log_dir.path.display().to_string(),
+        recommended: "shard.journal.dir on another disk, where that pays".to_owned(),
+        reason: "A journal's own disk pays beside a rotating one, and beside one that is over \
+                 half busy with several hundred partitions or needs a low p99.",
+    };
+    let Some(disks) = &log_dir.disks else {
+        return advice.not_applicable("sysfs shows no block device under the directory");
+    };
+    let Some(journal_dir) = &host.journal_dir else {
+        return if disks.iter().any(|it| rotates(host.tree, &it.path)) {
+            advice.judge(false, "in the log directory, on a rotating disk")
+        } else {
+            advice.not_applicable("in the log directory; whether to move it depends on the load")
+        };
+    };
+    let Some(journal_disks) = &journal_dir.disks else {
+        return advice.unknown("sysfs shows no block device under shard.journal.dir");
+    };
+    let is_shared = |disk: &&Disk| journal_disks.iter().any(|it| it.path == disk.path);
+    match disks.iter().find(is_shared) {
+        Some(disk) => advice.judge(false, format!("both are on {}", name_of(&disk.path))),
+        None => advice.judge(true, journal_dir.path.display().to_string()),
+    }
+}
+
+fn scheduler(tree: &Tree, disk: &Path) -> Finding {
+    let (name, rotates) = (name_of(disk), rotates(tree, disk));
     let (wanted, reason) = match rotates {
         true => (
             "mq-deadline",

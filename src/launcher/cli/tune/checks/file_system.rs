@@ -20,7 +20,8 @@ impl KernelFiles for Tree {
 }
 
 pub(super) fn check(host: &Host) -> Vec<Finding> {
-    let of_each = host.log_dirs.iter().map(|it| findings(host.tree, it));
+    let directories = host.log_dirs.iter().chain(&host.journal_dir);
+    let of_each = directories.map(|it| findings(host.tree, it));
     of_each.flatten().collect()
 }
 

@@ -8,8 +8,12 @@ use super::super::*;
 
 pub(super) const OPTIONS: JournalOptions = JournalOptions {
     ring_size: 1 << 20,
+    ring_size_max: 0,
     is_cached: true,
 };
+
+/// The `shard.journal.dir` of the tests that set it.
+pub(super) const FOLDER_PARENT: &str = "/journals";
 
 pub(super) fn config(is_power_safe: bool) -> LogConfig {
     LogConfig {
@@ -30,6 +34,9 @@ pub(super) async fn load_with_window(
 ) -> LogDirectory {
     let (disk, path) = (reactor.disk(), Path::new(DIRECTORY));
     disk.create_dir_all(path).await.unwrap();
+    if let Some(parent) = &journals.parent {
+        disk.create_dir_all(parent).await.unwrap();
+    }
     disk.sync_dir(Path::new("/")).await.unwrap();
     let properties = path.join("meta.properties");
     if disk.read_file(&properties, 4096).await.is_err() {
@@ -46,6 +53,10 @@ pub(super) async fn load_with_window(
     let budget = SpaceBudget::unmanaged();
     let opened = LogDirectory::open_shared(reactor, options, budget, journals.clone());
     let directory = opened.await.unwrap();
+    let is_first = reactor.shard().index() == 0;
+    if is_first && journals.parent.is_some() {
+        directory.locate_journals().await.unwrap();
+    }
     directory.load_journals().await.unwrap();
     directory.allow_journals().await;
     directory

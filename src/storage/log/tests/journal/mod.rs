@@ -4,6 +4,8 @@ mod behaviour;
 mod costs;
 mod distant;
 pub(super) mod fixture;
+mod folder;
 mod model;
 mod moves;
 mod pacing;
+mod shares;

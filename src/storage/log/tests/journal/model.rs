@@ -6,7 +6,7 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_runtime::io::sim::{DiskFault, Random};
 
 use super::super::*;
-use super::fixture::{load_with_window, timestamps};
+use super::fixture::{FOLDER_PARENT, load_with_window, timestamps};
 
 const SEED_COUNT: u64 = 12;
 /// From this seed on, batches and segments are large enough for segment writes with `RWF_DSYNC`.
@@ -15,6 +15,9 @@ const FIRST_LARGE_SEED: u64 = 1 << 32;
 const FIRST_DISTANT_SEED: u64 = 1 << 33;
 /// From this seed on, the load also fills the write window, so acknowledgements are paced.
 const FIRST_BEHIND_SEED: u64 = 1 << 34;
+/// The seeds from this one up to the next kind have rounds and growing rings, and half of them
+/// keep their journals on another disk.
+const FIRST_PLANNED_SEED: u64 = 1 << 31;
 const TOPICS: [&str; 3] = ["a", "b", "c"];
 
 /// What one log may and must contain. A batch is identified by its timestamp.
@@ -41,6 +44,10 @@ struct World {
     is_large: bool,
     is_distant: bool,
     is_behind: bool,
+    is_planned: bool,
+    has_folder: bool,
+    has_rounds: Cell<bool>,
+    has_grown: Cell<bool>,
     has_paced: Cell<bool>,
     has_durable_write: Cell<bool>,
     is_checked: Cell<bool>,
@@ -123,6 +130,24 @@ impl World {
         if index == 1 && id % 64 == 0 {
             log.hurry_write();
         }
+        if let Some(journal) = log.inner.directory.journal().filter(|_| self.is_planned) {
+            let is_held = !log.inner.directory.router().held.borrow().is_empty();
+            self.has_rounds.update(|it| it || is_held);
+            let has_grown = !journal.ring_size().is_power_of_two();
+            self.has_grown.update(|it| it || has_grown);
+            if id % 50 == 0 {
+                journal.grow_soon();
+            }
+        }
+    }
+
+    fn journals(&self) -> Journals {
+        let mut journals = Journals::default();
+        journals.broken = self.broken;
+        journals.pinned_route = self.is_distant.then_some(Route::All);
+        journals.stated_limits.bytes_per_second = self.is_planned.then_some(1000.0);
+        journals.parent = self.has_folder.then(|| FOLDER_PARENT.into());
+        journals
     }
 
     /// Runs `discard`, which removes the batches from `end` on. A crash may come before its effect.
@@ -175,9 +200,7 @@ impl World {
             }
             reactors[0].sleep(Duration::from_millis(20)).await;
         };
-        let mut journals = Journals::default();
-        journals.broken = self.broken;
-        journals.pinned_route = self.is_distant.then_some(Route::All);
+        let journals = self.journals();
         let mut directories = Vec::new();
         for reactor in &reactors {
             let window_max = self.is_behind.then_some(1 << 20);
@@ -190,8 +213,10 @@ impl World {
         }
         self.is_checked.set(true);
         journals.logs_opened();
+        let ring_size = (if self.is_bulk { 2 << 20 } else { 64 << 10 }) << self.below(3);
         let options = JournalOptions {
-            ring_size: (if self.is_bulk { 2 << 20 } else { 64 << 10 }) << self.below(3),
+            ring_size,
+            ring_size_max: u64::from(self.is_planned) * 3 * ring_size,
             is_cached: self.below(4) > 0,
         };
         for directory in &directories {
@@ -236,7 +261,15 @@ fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<
     if seed >= FIRST_BEHIND_SEED {
         sim.delay_disk(MachineId::FIRST, DiskFault::Write, Duration::from_millis(3));
     }
+    let is_planned = (FIRST_PLANNED_SEED..FIRST_LARGE_SEED).contains(&seed);
+    if is_planned {
+        sim.mount(MachineId::FIRST, Path::new(FOLDER_PARENT));
+    }
     let world = Rc::new(World {
+        is_planned,
+        has_folder: is_planned && seed % 8 >= 4,
+        has_rounds: Cell::new(false),
+        has_grown: Cell::new(false),
         logs: Default::default(),
         random: RefCell::new(sim.random("journal model")),
         next_id: Cell::new(1),
@@ -325,6 +358,13 @@ fn the_same_holds_while_the_journal_takes_bulk() {
 #[test]
 fn the_same_holds_while_acknowledgements_are_paced() {
     check_seeds(FIRST_BEHIND_SEED, 4, |it| it.has_paced.get());
+}
+
+#[test]
+fn the_same_holds_in_rounds_while_rings_grow_on_either_disk() {
+    check_seeds(FIRST_PLANNED_SEED, 16, |it| {
+        it.has_rounds.get() && it.has_grown.get()
+    });
 }
 
 #[test]

@@ -1,0 +1,244 @@
+//! Where a log directory's journals are: in itself, or in its folder in `shard.journal.dir`.
+//!
+//! The folder has the directory's ID as its name. It exists from before `meta.properties` names it
+//! until after a clean shutdown, so a named folder that is absent shows an unmounted disk.
+//!
+//! **Invariant:** only a configured folder is used. A copy of a crashed log directory would
+//! otherwise replay and remove the journals of its original.
+
+use std::io::{Error, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use ringlog_formats::log_state::journal::parse_ring_name;
+use ringlog_formats::log_state::{MetaProperties, journal_folder};
+use ringlog_runtime::io::{Caveat, DirEntry, Disk, DiskFacts, WriteCache};
+
+use crate::log::{DirectoryFault, LogDirectory, LogError};
+
+const LOCK_FILE: &str = ".lock";
+
+/// The place of a directory's journals, as one shard sees it.
+pub(super) struct Home {
+    pub(super) path: PathBuf,
+    pub(super) disk: Disk,
+    pub(super) facts: DiskFacts,
+    caveats: Vec<Caveat>,
+    /// It is on another disk than the log directory.
+    pub(super) is_separate: bool,
+}
+
+impl Home {
+    /// Like [`LogDirectory::flushes_by_device`].
+    pub(super) fn flushes_by_device(&self) -> bool {
+        self.caveats.iter().all(|it| it.allows_shared_flush())
+    }
+
+    pub(super) async fn list_files(&self) -> Result<Vec<DirEntry>, LogError> {
+        list_files(&self.disk, &self.path).await
+    }
+}
+
+pub(super) async fn list_files(disk: &Disk, path: &Path) -> Result<Vec<DirEntry>, LogError> {
+    let entries = disk.list_dir(path).await;
+    let mut entries = entries.map_err(|error| LogError::io(path, error))?;
+    entries.retain(|it| !it.is_dir);
+    Ok(entries)
+}
+
+fn unusable(path: &Path, text: String) -> LogError {
+    LogError::io(path, Error::other(text))
+}
+
+impl LogDirectory {
+    /// Returns the place that the directory's journals have now.
+    pub(super) async fn journal_home(&self) -> Result<Rc<Home>, LogError> {
+        let folder = self.journals().with(self.path(), |it| it.folder.clone());
+        let own = |path: &Path| Home {
+            path: path.to_owned(),
+            disk: self.disk().clone(),
+            facts: self.facts().clone(),
+            caveats: self.caveats().to_vec(),
+            is_separate: false,
+        };
+        let Some(path) = folder else {
+            return Ok(Rc::new(own(self.path())));
+        };
+        let disk = self.reactor().disk().for_directory(self.metrics().clone());
+        let failed = |error| LogError::io(&path, error);
+        let facts = disk.facts(&path).await.map_err(failed)?;
+        let caveats = disk.caveats(&path, &facts).await.map_err(failed)?;
+        let is_separate = facts.disks != self.facts().disks;
+        let disk = if !is_separate {
+            self.disk().clone()
+        } else if facts.write_cache == WriteCache::WriteThrough {
+            disk
+        } else {
+            let faults = facts
+                .disks
+                .iter()
+                .map(|it| self.journals().flush_fault(*it));
+            disk.on_devices(DirectoryFault::on(faults.collect()).devices())
+        };
+        Ok(Rc::new(Home {
+            caveats,
+            path,
+            disk,
+            facts,
+            is_separate,
+        }))
+    }
+
+    /// Finds the folder that `meta.properties` names, and fails the directory without it. One shard
+    /// calls it before any loads the journals.
+    #[doc(hidden)]
+    pub async fn locate_journals(&self) -> Result<(), LogError> {
+        self.locate().await.inspect_err(|error| self.fail(error))
+    }
+
+    async fn locate(&self) -> Result<(), LogError> {
+        let text = match self.read_meta_properties().await {
+            Err(error) if error.is_not_found() => return Ok(()),
+            read => read?,
+        };
+        let Some(named) = journal_folder(&text).map(Path::new) else {
+            return Ok(());
+        };
+        let parent = named.parent().unwrap_or(named).display();
+        let wrong_key = || {
+            let text = format!(
+                "the broker was not shut down cleanly, and {} has its newest records in this \
+                 folder. Set shard.journal.dir={parent}, start the broker and shut it down \
+                 before you change that key",
+                self.path().display()
+            );
+            unusable(named, text)
+        };
+        let folder = self.configured_folder(&text)?.ok_or_else(wrong_key)?;
+        let has_moved = folder == named || !self.has_rings(named).await.unwrap_or(false);
+        // A symbolic link may give one folder both names.
+        if !has_moved && !self.has_rings(&folder).await.unwrap_or(false) {
+            return Err(wrong_key());
+        }
+        match self.take_folder(&folder).await {
+            Err(error) if error.is_not_found() => Err(self.absent_folder(&folder)),
+            taken => taken,
+        }
+    }
+
+    fn absent_folder(&self, folder: &Path) -> LogError {
+        let text = format!(
+            "the broker was not shut down cleanly, and this folder with the newest records of {} \
+             is absent. Mount its disk and restart the broker. If the disk is lost, create the \
+             folder on another one and run `ringlog log accept-loss {0}`",
+            self.path().display()
+        );
+        unusable(folder, text)
+    }
+
+    fn configured_folder(&self, meta_properties: &str) -> Result<Option<PathBuf>, LogError> {
+        let Some(parent) = &self.journals().parent else {
+            return Ok(None);
+        };
+        let properties = MetaProperties::decode(meta_properties)
+            .map_err(|error| unusable(self.path(), format!("meta.properties: {error}")))?;
+        Ok(Some(parent.join(properties.directory_id.to_string())))
+    }
+
+    async fn has_rings(&self, path: &Path) -> Result<bool, LogError> {
+        let files = list_files(self.disk(), path).await?;
+        Ok(files.iter().any(|it| parse_ring_name(&it.name).is_some()))
+    }
+
+    /// Locks a folder, and makes it the place of all shards' journals.
+    async fn take_folder(&self, folder: &Path) -> Result<(), LogError> {
+        let lock = match self.disk().lock_file(&folder.join(LOCK_FILE)).await {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                return Err(unusable(
+                    folder,
+                    self.shared_folder("another broker uses it"),
+                ));
+            }
+            locked => locked.map_err(|error| LogError::io(folder, error))?,
+        };
+        self.journal_state().folder_lock.replace(Some(lock));
+        let folder = Some(folder.to_owned());
+        self.journals().with(self.path(), |it| it.folder = folder);
+        Ok(())
+    }
+
+    fn shared_folder(&self, cause: &str) -> String {
+        format!(
+            "this is the journal folder of {}, but {cause}. A copy of a log directory needs its \
+             own shard.journal.dir",
+            self.path().display()
+        )
+    }
+
+    /// Chooses the place of the new journals, and durably records it.
+    pub(super) async fn settle_journals(&self) -> Result<(), LogError> {
+        let journals = self.journals();
+        let folder = || journals.with(self.path(), |it| it.folder.clone());
+        if journals.parent.is_some() && folder().is_none() {
+            if journals.has_old_files(self.path()) {
+                logging::warn!(directory = %self.path().display(),
+                    "the broker was not shut down cleanly, so the journals stay in the log \
+                     directory; shard.journal.dir applies after the next clean shutdown");
+            } else {
+                self.create_folder().await?;
+            }
+        }
+        if folder().is_some() {
+            self.report_home(&*self.journal_home().await?);
+        }
+        let folder = folder().map(|it| it.to_string_lossy().into_owned());
+        self.set_journal_format(Some(folder.as_deref())).await
+    }
+
+    fn report_home(&self, home: &Home) {
+        let (directory, journals) = (self.path().display(), home.path.display());
+        if !home.is_separate {
+            return logging::warn!(%directory, %journals,
+                "shard.journal.dir is on the log directory's disk; check that its own is mounted");
+        }
+        logging::info!(%directory, %journals, "the journals have their own disk");
+        for caveat in &home.caveats {
+            logging::warn!(%journals, "{caveat}");
+        }
+    }
+
+    async fn create_folder(&self) -> Result<(), LogError> {
+        let text = self.read_meta_properties().await?;
+        let folder = self.configured_folder(&text)?.expect("the key is set");
+        let parent = folder.parent().expect("the folder is in that directory");
+        let created = self.disk().create_dir(&folder).await;
+        created.map_err(|error| match error.kind() {
+            ErrorKind::NotFound => unusable(
+                parent,
+                "shard.journal.dir does not exist; mount its disk or create it".to_owned(),
+            ),
+            _ => LogError::io(&folder, error),
+        })?;
+        if self.has_rings(&folder).await? {
+            let cause = "its journals are those of another run or copy. Move them away only if \
+                         that copy will never start again";
+            return Err(unusable(&folder, self.shared_folder(cause)));
+        }
+        self.take_folder(&folder).await?;
+        let home = self.journal_home().await?;
+        let synced = home.disk.sync_dir(parent).await;
+        synced.map_err(|error| LogError::flush(parent, error))
+    }
+
+    /// Removes the folder once `meta.properties` no longer names it. It may have other files.
+    pub(super) async fn remove_folder(&self) {
+        let Some(folder) = self.journals().with(self.path(), |it| it.folder.take()) else {
+            return;
+        };
+        let removed = self.disk().remove_file(&folder.join(LOCK_FILE)).await;
+        if let Err(error) = removed.and(self.disk().remove_dir(&folder).await) {
+            logging::warn!(path = %folder.display(), %error, "failed to remove the journal folder");
+        }
+        self.journal_state().folder_lock.take();
+    }
+}

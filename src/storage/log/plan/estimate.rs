@@ -1,0 +1,181 @@
+//! Learns a disk's limits from the samples in which it had a queue.
+//!
+//! A disk has a bandwidth and a limit on operations. Their quotient is its *break-even size*: a
+//! smaller transfer costs as much as one of that size. A full queue does not show which limit was
+//! reached. But with the right break-even size, samples of any mix give the same bandwidth.
+
+use std::time::Duration;
+
+use ringlog_runtime::io::Transfers;
+
+/// Consecutive samples are fitted together once they last this long. Writes complete in bursts, so
+/// shorter ones are mostly noise.
+const FITTED_TIME_MIN: Duration = Duration::from_millis(200);
+
+/// The candidates for the break-even size grow from 4 KiB to 256 KiB by a factor of √2.
+const CANDIDATE_COUNT: usize = 13;
+const CANDIDATE_SIZE_MIN: f64 = 4096.0;
+
+/// 45 KiB, which suits a general-purpose cloud volume.
+const INITIAL_CANDIDATE: usize = 7;
+
+/// The weight of a new sample in a candidate's fit, and in the bandwidth.
+const FIT_WEIGHT: f64 = 1.0 / 16.0;
+const BANDWIDTH_WEIGHT: f64 = 1.0 / 2.0;
+
+/// A candidate fits unless its variance exceeds the lowest by this factor, plus that of 4 % noise.
+const VARIANCE_FACTOR_MAX: f64 = 1.5;
+const NOISE_VARIANCE: f64 = 0.04 * 0.04;
+
+/// A size that is too large writes bytes twice, so the next smaller one needs only this advantage.
+const LOWERING_FACTOR: f64 = 0.9;
+
+/// The factor by which a sample raises a bandwidth that is too low.
+const RAISE_FACTOR: f64 = 1.125;
+
+/// What the configuration says about a disk.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct StatedLimits {
+    pub bytes_per_second: Option<f64>,
+    pub operations_per_second: Option<f64>,
+}
+
+/// What a disk has completed in each second of a sample.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rates {
+    pub(super) bytes: f64,
+    pub(super) operations: f64,
+}
+
+impl Rates {
+    fn of(transfers: Transfers, time: Duration) -> Rates {
+        Rates {
+            bytes: transfers.size as f64 / time.as_secs_f64(),
+            operations: transfers.operation_count as f64 / time.as_secs_f64(),
+        }
+    }
+
+    pub(super) fn mean_size(self) -> f64 {
+        self.bytes / self.operations
+    }
+
+    /// Returns the bandwidth that they need on a disk with this break-even size.
+    pub(super) fn cost(self, break_even_size: f64) -> f64 {
+        self.bytes.max(self.operations * break_even_size)
+    }
+}
+
+/// The moving mean and variance of the logarithm of a candidate's costs.
+#[derive(Clone, Copy)]
+struct Fit {
+    mean: f64,
+    variance: f64,
+}
+
+impl Fit {
+    fn add(&mut self, value: f64) {
+        let deviation = value - self.mean;
+        self.mean += FIT_WEIGHT * deviation;
+        self.variance += FIT_WEIGHT * (deviation * deviation - self.variance);
+    }
+}
+
+fn candidate_size(index: usize) -> f64 {
+    CANDIDATE_SIZE_MIN * (index as f64 / 2.0).exp2()
+}
+
+pub(super) struct Estimate {
+    stated: StatedLimits,
+    /// `None` until the disk has had a queue.
+    fits: Option<[Fit; CANDIDATE_COUNT]>,
+    chosen: usize,
+    measured_bandwidth: Option<f64>,
+    /// The latest samples, which were all saturated.
+    unfitted: (Transfers, Duration),
+}
+
+impl Estimate {
+    pub(super) fn new(stated: StatedLimits) -> Estimate {
+        Estimate {
+            stated,
+            fits: None,
+            chosen: INITIAL_CANDIDATE,
+            measured_bandwidth: None,
+            unfitted: Default::default(),
+        }
+    }
+
+    /// Returns the bytes per second, unless the disk has never been the limit.
+    pub(super) fn bandwidth(&self) -> Option<f64> {
+        self.stated.bytes_per_second.or(self.measured_bandwidth)
+    }
+
+    pub(super) fn break_even_size(&self) -> f64 {
+        match (self.bandwidth(), self.stated.operations_per_second) {
+            (Some(bytes), Some(operations)) => bytes / operations,
+            _ => candidate_size(self.chosen),
+        }
+    }
+
+    /// Adds a sample in which the disk was the limit.
+    pub(super) fn add_saturated(&mut self, transfers: Transfers, time: Duration) {
+        let cost = Rates::of(transfers, time).cost(self.break_even_size());
+        self.measured_bandwidth.get_or_insert(cost);
+        self.unfitted.0 += transfers;
+        self.unfitted.1 += time;
+        if self.unfitted.1 >= FITTED_TIME_MIN {
+            let (transfers, time) = std::mem::take(&mut self.unfitted);
+            self.fit(Rates::of(transfers, time));
+        }
+    }
+
+    /// Adds any other sample. If the disk had no queue although the plan took it for the limit, the
+    /// bandwidth `is_too_low`. It would confirm itself, because its plan never asks for more.
+    pub(super) fn add_unsaturated(&mut self, is_too_low: bool) {
+        self.unfitted = Default::default();
+        if is_too_low {
+            self.measured_bandwidth = self.measured_bandwidth.map(|it| it * RAISE_FACTOR);
+        }
+    }
+
+    fn fit(&mut self, rates: Rates) {
+        let values: [f64; CANDIDATE_COUNT] =
+            std::array::from_fn(|index| rates.cost(candidate_size(index)).ln());
+        let first = values.map(|mean| Fit {
+            mean,
+            variance: 0.0,
+        });
+        let fits = self.fits.get_or_insert(first);
+        for (fit, value) in fits.iter_mut().zip(values) {
+            fit.add(value);
+        }
+        self.chosen = next_candidate(fits, self.chosen, rates.mean_size());
+        let cost = rates.cost(self.break_even_size());
+        let before = self.measured_bandwidth.unwrap_or(cost);
+        self.measured_bandwidth = Some(before + BANDWIDTH_WEIGHT * (cost - before));
+    }
+}
+
+/// Keeps a candidate that fits, and otherwise steps towards the best.
+///
+/// Samples with one mean size fit all candidates. The step then leads across that size, so that
+/// the plan changes it. Only small transfers could be made much cheaper, so others need no step.
+fn next_candidate(fits: &[Fit; CANDIDATE_COUNT], chosen: usize, mean_size: f64) -> usize {
+    let by_variance = |a: &usize, b: &usize| fits[*a].variance.total_cmp(&fits[*b].variance);
+    let best = (0..CANDIDATE_COUNT).min_by(by_variance).unwrap_or(chosen);
+    let variance_max = fits[best].variance * VARIANCE_FACTOR_MAX + NOISE_VARIANCE;
+    let goal = if fits[chosen].variance > variance_max {
+        best
+    } else if chosen > 0 && fits[chosen - 1].variance < fits[chosen].variance * LOWERING_FACTOR {
+        chosen - 1
+    } else if fits.iter().any(|it| it.variance > variance_max) {
+        chosen
+    } else if mean_size < candidate_size(chosen) {
+        0
+    } else if mean_size < candidate_size(INITIAL_CANDIDATE) {
+        INITIAL_CANDIDATE
+    } else {
+        chosen
+    };
+    goal.clamp(chosen.saturating_sub(1), chosen + 1)
+}

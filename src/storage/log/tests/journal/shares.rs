@@ -1,0 +1,299 @@
+//! The share of a limited disk's bandwidth that becomes batches, in simulated time.
+
+use std::cell::{Cell, RefCell};
+use std::ops::Range;
+
+use ringlog_runtime::io::sim::DiskLimits;
+
+use super::super::*;
+use super::fixture::{FOLDER_PARENT, OPTIONS, acknowledged, config, load};
+
+const GP3: DiskLimits = DiskLimits {
+    latency: Duration::from_millis(1),
+    operations_per_second: 3000,
+    bytes_per_second: 125_000_000,
+    flush_time: Duration::ZERO,
+    burst: Duration::from_millis(10),
+};
+
+const NVME: DiskLimits = DiskLimits {
+    latency: Duration::from_micros(50),
+    operations_per_second: 20_000,
+    bytes_per_second: 100_000_000,
+    ..GP3
+};
+
+const RING_SIZE: u64 = 32 << 20;
+const SHARD_COUNT: usize = 2;
+const REQUEST_SIZE_MAX: usize = 1 << 20;
+const IN_FLIGHT_COUNT: usize = 5;
+
+/// A producer needs this long to send a request again.
+const TURNAROUND: Duration = Duration::from_millis(2);
+
+#[derive(Clone, Copy)]
+struct Load {
+    log_count: usize,
+    producer_count: usize,
+    value_size: usize,
+    is_power_safe: bool,
+}
+
+const KEYED: Load = Load {
+    log_count: 100,
+    producer_count: 1,
+    value_size: 15_500,
+    is_power_safe: true,
+};
+
+const KEYED_8: Load = Load {
+    producer_count: 8,
+    ..KEYED
+};
+
+const WIDE: Load = Load {
+    log_count: 1000,
+    producer_count: 4,
+    ..KEYED
+};
+
+/// Producers on all shards of a running process.
+struct Rig {
+    sim: Rc<Simulation>,
+    reactor: Reactor,
+    directories: Vec<LogDirectory>,
+}
+
+impl Rig {
+    async fn open(&self, index: usize, is_power_safe: bool) -> Log {
+        let options = OpenLog {
+            partition: TopicPartition::new("t", index as i32),
+            ..open_options(config(is_power_safe))
+        };
+        let opened = Log::open(&self.directories[index % SHARD_COUNT], options);
+        opened.await.unwrap().0
+    }
+
+    fn limit(&self, path: &str, limits: DiskLimits) {
+        self.sim
+            .limit_disk(MachineId::FIRST, Path::new(path), limits);
+    }
+
+    /// Starts producers whose requests have a batch for each of the next logs in turn.
+    async fn produce(&self, load: Load) {
+        let mut logs = Vec::new();
+        for index in 0..load.log_count {
+            logs.push(self.open(index, load.is_power_safe).await);
+        }
+        let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
+        builder.append(1, None, Some(&vec![7; load.value_size]), &[]);
+        let width = load.log_count.min(REQUEST_SIZE_MAX / load.value_size);
+        let shared = Rc::new((logs, builder.close(), Cell::new(0)));
+        for _ in 0..load.producer_count * IN_FLIGHT_COUNT {
+            let (shared, reactor) = (Rc::clone(&shared), self.reactor.clone());
+            let producing = async move {
+                let (logs, batch, next) = &*shared;
+                loop {
+                    reactor.sleep(TURNAROUND).await;
+                    let first = next.replace(next.get() + width);
+                    let chosen = (first..first + width).map(|it| &logs[it % logs.len()]);
+                    let ends = chosen.map(|log| (log, append_bytes(log, batch.clone(), 0, 1) + 1));
+                    for (log, end) in Vec::from_iter(ends) {
+                        let waiting = log.inner.wait_until(|core| {
+                            let placement = &core.placement;
+                            end <= [&placement.written, &placement.durable]
+                                [usize::from(load.is_power_safe)]
+                            .end
+                        });
+                        waiting.await.unwrap();
+                    }
+                }
+            };
+            self.reactor.spawn(producing).detach();
+        }
+    }
+
+    fn acknowledged_size(&self) -> u64 {
+        let logs = self.directories.iter().flat_map(LogDirectory::logs);
+        logs.map(|it| {
+            it.inner
+                .core
+                .borrow()
+                .placement
+                .acknowledged_bytes(&it.inner)
+        })
+        .sum()
+    }
+
+    /// Returns the acknowledged percentage of a disk's bandwidth in a span of milliseconds.
+    async fn percent(&self, limits: DiskLimits, span: Range<u64>) -> u64 {
+        let millis = span.end - span.start;
+        self.reactor.sleep(Duration::from_millis(span.start)).await;
+        let before = self.acknowledged_size();
+        self.reactor.sleep(Duration::from_millis(millis)).await;
+        (self.acknowledged_size() - before) * 100_000 / millis / limits.bytes_per_second
+    }
+}
+
+fn on_disk<T: 'static>(
+    limits: DiskLimits,
+    journals: Journals,
+    ring_size: u64,
+    body: impl AsyncFnOnce(Rig) -> T + 'static,
+) -> T {
+    let sim = Rc::new(Simulation::new(SimOptions::with_seed(1)));
+    sim.mount(MachineId::FIRST, Path::new(FOLDER_PARENT));
+    for path in [DIRECTORY, FOLDER_PARENT] {
+        sim.limit_disk(MachineId::FIRST, Path::new(path), limits);
+    }
+    let reactors = RefCell::new(Vec::new());
+    sim.start(MachineId::FIRST, SHARD_COUNT, |reactor| {
+        reactors.borrow_mut().push(reactor);
+        std::future::pending::<()>()
+    });
+    let (reactors, outcome) = (reactors.take(), Rc::new(RefCell::new(None)));
+    let (reactor, world, told) = (reactors[0].clone(), Rc::clone(&sim), Rc::clone(&outcome));
+    let process = async move {
+        let (planner, mut directories) = (journals.planner(), Vec::new());
+        for reactor in &reactors {
+            directories.push(load(reactor, &journals).await);
+        }
+        journals.logs_opened();
+        for directory in &directories {
+            directory.share_planner(planner.clone());
+            let options = JournalOptions {
+                ring_size,
+                ring_size_max: 256 << 20,
+                ..OPTIONS
+            };
+            directory.start_journal(options).await;
+        }
+        let rig = Rig {
+            sim: world,
+            reactor: reactors[0].clone(),
+            directories,
+        };
+        told.replace(Some(body(rig).await));
+    };
+    reactor.spawn(process).detach();
+    sim.run_until(|_| outcome.borrow().is_some());
+    sim.power_cut(MachineId::FIRST);
+    outcome.take().expect("the body has ended")
+}
+
+fn percent_of(limits: DiskLimits, journals: Journals, load: Load) -> u64 {
+    // Many logs have long rounds, and their checkpoints come every 5 s.
+    let span = if load.log_count > 100 {
+        5000..9000
+    } else {
+        2700..3700
+    };
+    on_disk(limits, journals, RING_SIZE, async move |rig| {
+        rig.produce(load).await;
+        rig.percent(limits, span).await
+    })
+}
+
+fn check(limits: DiskLimits, load: Load, percent_min: u64) {
+    let percent = percent_of(limits, Journals::default(), load);
+    assert!(percent >= percent_min, "{percent} %");
+}
+
+#[test]
+fn sixteen_logs_with_default_batches_fill_a_cloud_volume() {
+    let load = Load {
+        log_count: 16,
+        ..KEYED
+    };
+    check(GP3, load, 88);
+}
+
+#[test]
+fn a_keyed_load_fills_a_cloud_volume_and_follows_its_limits() {
+    let halved = DiskLimits {
+        operations_per_second: GP3.operations_per_second / 2,
+        bytes_per_second: GP3.bytes_per_second / 2,
+        ..GP3
+    };
+    let percents = on_disk(halved, Journals::default(), RING_SIZE, async move |rig| {
+        rig.produce(KEYED).await;
+        let mut percents = vec![rig.percent(halved, 3000..4500).await];
+        for limits in [GP3, halved] {
+            rig.limit(DIRECTORY, limits);
+            percents.push(rig.percent(limits, 500..1500).await);
+        }
+        percents
+    });
+    assert!(percents.iter().all(|it| *it >= 85), "{percents:?}");
+}
+
+#[test]
+fn a_pinned_route_has_no_rounds_and_writes_a_keyed_load_twice() {
+    let mut journals = Journals::default();
+    journals.pinned_route = Some(Route::Medium);
+    let percent = on_disk(GP3, journals, RING_SIZE, async |rig| {
+        rig.produce(KEYED).await;
+        rig.percent(GP3, 800..1800).await
+    });
+    assert!((40..55).contains(&percent), "{percent} %");
+}
+
+#[test]
+fn a_quiet_log_passes_the_rounds_of_eight_producers() {
+    let (percent, waits) = on_disk(GP3, Journals::default(), RING_SIZE, async |rig| {
+        let quiet = rig.open(KEYED_8.log_count, true).await;
+        rig.produce(KEYED_8).await;
+        rig.reactor.sleep(Duration::from_millis(1500)).await;
+        let asking = async {
+            let mut waits = Vec::new();
+            for _ in 0..40 {
+                let began = rig.reactor.now();
+                append_sized(&rig.reactor, &quiet, 1000);
+                acknowledged(&quiet).await;
+                waits.push(rig.reactor.now().since(began).as_millis());
+                rig.reactor.sleep(Duration::from_millis(10)).await;
+            }
+            waits
+        };
+        futures_lite::future::zip(rig.percent(GP3, 0..1500), asking).await
+    });
+    assert!(percent >= 90, "{percent} %");
+    assert!(waits.iter().all(|it| *it <= 40), "{waits:?}");
+}
+
+#[test]
+fn a_thousand_logs_use_both_limits_of_a_cloud_volume() {
+    check(GP3, WIDE, 55);
+}
+
+#[test]
+fn a_thousand_logs_are_written_once_where_operations_are_plenty() {
+    check(NVME, WIDE, 75);
+}
+
+#[test]
+fn a_thousand_logs_fill_a_cloud_volume_with_the_journal_on_another() {
+    let mut journals = Journals::default();
+    journals.parent = Some(FOLDER_PARENT.into());
+    let percent = percent_of(GP3, journals, WIDE);
+    assert!(percent >= 85, "{percent} %");
+}
+
+#[test]
+fn the_rings_grow_until_a_thousand_kill_safe_logs_gather_large_writes() {
+    let load = Load {
+        is_power_safe: false,
+        ..WIDE
+    };
+    let (ring_sizes, percent) = on_disk(GP3, Journals::default(), 16 << 20, async move |rig| {
+        rig.produce(load).await;
+        let percent = rig.percent(GP3, 5000..9000).await;
+        let journals = rig.directories.iter().map(|it| it.journal().unwrap());
+        (Vec::from_iter(journals.map(|it| it.ring_size())), percent)
+    });
+    assert!(
+        ring_sizes.iter().all(|it| *it >= 32 << 20),
+        "{ring_sizes:?}"
+    );
+    assert!(percent >= 85, "{percent} %");
+}
