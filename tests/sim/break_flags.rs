@@ -26,7 +26,7 @@ const STEPS_FEW: u64 = 60;
 
 /// One in which a loss of power takes what a flush was believed to cover, when this was written:
 /// mostly it is enough. So are one in thirty of others with as many operations.
-const LOSING_SEED: u64 = 15;
+const LOSING_SEED: u64 = 40;
 const LOSING_STEPS: u64 = 400;
 
 /// Where the table is, between two lines.

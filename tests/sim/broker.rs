@@ -35,7 +35,7 @@ const COMMON_STATES: [&str; 10] = [
 const CANARY_SEEDS_MAX: u64 = 1_000;
 
 /// Tried first, to save the search. A change to the simulator may call for another one.
-const CANARY_SEED: u64 = 60;
+const CANARY_SEED: u64 = 124;
 
 fn run(options: &SeedOptions) -> Outcome {
     let outcome = run_seed(options);

@@ -193,13 +193,13 @@ impl Cluster {
                     .second_copies
                     .union(&self.nodes[&id].unlisted)
                     .any(|it| name.starts_with(&format!("{it}.")) && name.ends_with("-stray"));
-                // Segments that recovery took out of a log outlive their replica.
+                // Segments and batches that recovery took out of a log outlive their replica.
                 let mut files = self.shared.plan.directories.iter().flat_map(|root| {
                     self.sim
                         .files(self.machine(id), &Path::new(root).join(name))
                 });
-                let is_unserved =
-                    name.ends_with("-stray") && files.all(|it| it.ends_with(".stray"));
+                let is_unserved = name.ends_with("-stray")
+                    && files.all(|it| it.ends_with(".stray") || it.ends_with(".truncated"));
                 if !is_expected
                     && !is_unserved
                     && !is_saved

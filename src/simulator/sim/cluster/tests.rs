@@ -41,7 +41,7 @@ fn assert_caught(broken: BrokenReplication, known_seed: u64) {
 
 #[test]
 fn truncating_to_the_high_watermark_is_caught() {
-    assert_caught(BrokenReplication::TruncatesToHighWatermark, 4);
+    assert_caught(BrokenReplication::TruncatesToHighWatermark, 0);
 }
 
 #[test]

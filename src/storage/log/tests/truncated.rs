@@ -121,3 +121,19 @@ fn a_copy_goes_when_the_log_start_offset_passes_its_offsets() {
         });
     }
 }
+
+#[test]
+fn a_copy_stays_on_the_disk_that_its_replica_leaves() {
+    let sim = killed_with(0, &power_safe(), &corrupt_file());
+    run(&sim, async |reactor| {
+        let (directory, log) = open(&reactor, power_safe()).await;
+        let names = files(&reactor, ".truncated").await;
+        directory.save_unserved(log.partition()).await.unwrap();
+        log.delete().await.unwrap();
+        let entries = reactor.disk().list_dir(directory.path()).await.unwrap();
+        let stray = entries.iter().find(|it| it.name.ends_with("-stray"));
+        let path = directory.path().join(&stray.unwrap().name).join(&names[0]);
+        let saved = reactor.disk().read_file(&path, 1 << 20).await.unwrap();
+        assert!(saved == corrupt_file()[2048..]);
+    });
+}

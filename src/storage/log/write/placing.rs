@@ -221,7 +221,6 @@ fn waits_for_room(core: &Core, choice: Choice, wanted: Rings) -> bool {
         return false;
     };
     let placement = &core.placement;
-    !(wanted.has_direct && placement.is_hurried_after(placement.offered_bytes))
-        && !core.is_write_demanded()
-        && !rounds.is_efficient(core.unsubmitted_bytes())
+    let is_hurried = wanted.has_direct && placement.is_hurried_after(placement.offered_bytes);
+    !is_hurried && !core.is_write_demanded() && !rounds.is_efficient(core.unsubmitted_bytes())
 }

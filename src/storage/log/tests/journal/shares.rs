@@ -24,6 +24,10 @@ const NVME: DiskLimits = DiskLimits {
 };
 
 const RING_SIZE: u64 = 32 << 20;
+
+/// The milliseconds that are measured where the rings first grow, which stalls the load.
+const GROWN_SPAN: Range<u64> = 7000..10_000;
+
 const SHARD_COUNT: usize = 2;
 const REQUEST_SIZE_MAX: usize = 1 << 20;
 const IN_FLIGHT_COUNT: usize = 5;
@@ -138,7 +142,6 @@ impl Rig {
 fn on_disk<T: 'static>(
     limits: DiskLimits,
     journals: Journals,
-    ring_size: u64,
     body: impl AsyncFnOnce(Rig) -> T + 'static,
 ) -> T {
     let sim = Rc::new(Simulation::new(SimOptions::with_seed(1)));
@@ -162,7 +165,7 @@ fn on_disk<T: 'static>(
         for directory in &directories {
             directory.share_planner(planner.clone());
             let options = JournalOptions {
-                ring_size,
+                ring_size: RING_SIZE,
                 ring_size_max: 256 << 20,
                 ..OPTIONS
             };
@@ -181,21 +184,17 @@ fn on_disk<T: 'static>(
     outcome.take().expect("the body has ended")
 }
 
-fn percent_of(limits: DiskLimits, journals: Journals, load: Load) -> u64 {
+fn check(limits: DiskLimits, load: Load, percent_min: u64) {
     // Many logs have long rounds, and their checkpoints come every 5 s.
     let span = if load.log_count > 100 {
         5000..9000
     } else {
         2700..3700
     };
-    on_disk(limits, journals, RING_SIZE, async move |rig| {
+    let percent = on_disk(limits, Journals::default(), async move |rig| {
         rig.produce(load).await;
         rig.percent(limits, span).await
-    })
-}
-
-fn check(limits: DiskLimits, load: Load, percent_min: u64) {
-    let percent = percent_of(limits, Journals::default(), load);
+    });
     assert!(percent >= percent_min, "{percent} %");
 }
 
@@ -215,7 +214,7 @@ fn a_keyed_load_fills_a_cloud_volume_and_follows_its_limits() {
         bytes_per_second: GP3.bytes_per_second / 2,
         ..GP3
     };
-    let percents = on_disk(halved, Journals::default(), RING_SIZE, async move |rig| {
+    let percents = on_disk(halved, Journals::default(), async move |rig| {
         rig.produce(KEYED).await;
         let mut percents = vec![rig.percent(halved, 3000..4500).await];
         for limits in [GP3, halved] {
@@ -231,7 +230,7 @@ fn a_keyed_load_fills_a_cloud_volume_and_follows_its_limits() {
 fn a_pinned_route_has_no_rounds_and_writes_a_keyed_load_twice() {
     let mut journals = Journals::default();
     journals.pinned_route = Some(Route::Medium);
-    let percent = on_disk(GP3, journals, RING_SIZE, async |rig| {
+    let percent = on_disk(GP3, journals, async |rig| {
         rig.produce(KEYED).await;
         rig.percent(GP3, 800..1800).await
     });
@@ -240,7 +239,7 @@ fn a_pinned_route_has_no_rounds_and_writes_a_keyed_load_twice() {
 
 #[test]
 fn a_quiet_log_passes_the_rounds_of_eight_producers() {
-    let (percent, waits) = on_disk(GP3, Journals::default(), RING_SIZE, async |rig| {
+    let (percent, waits) = on_disk(GP3, Journals::default(), async |rig| {
         let quiet = rig.open(KEYED_8.log_count, true).await;
         rig.produce(KEYED_8).await;
         rig.reactor.sleep(Duration::from_millis(1500)).await;
@@ -275,7 +274,10 @@ fn a_thousand_logs_are_written_once_where_operations_are_plenty() {
 fn a_thousand_logs_fill_a_cloud_volume_with_the_journal_on_another() {
     let mut journals = Journals::default();
     journals.parent = Some(FOLDER_PARENT.into());
-    let percent = percent_of(GP3, journals, WIDE);
+    let percent = on_disk(GP3, journals, async |rig| {
+        rig.produce(WIDE).await;
+        rig.percent(GP3, GROWN_SPAN).await
+    });
     assert!(percent >= 85, "{percent} %");
 }
 
@@ -285,14 +287,14 @@ fn the_rings_grow_until_a_thousand_kill_safe_logs_gather_large_writes() {
         is_power_safe: false,
         ..WIDE
     };
-    let (ring_sizes, percent) = on_disk(GP3, Journals::default(), 16 << 20, async move |rig| {
+    let (ring_sizes, percent) = on_disk(GP3, Journals::default(), async move |rig| {
         rig.produce(load).await;
-        let percent = rig.percent(GP3, 5000..9000).await;
+        let percent = rig.percent(GP3, GROWN_SPAN).await;
         let journals = rig.directories.iter().map(|it| it.journal().unwrap());
         (Vec::from_iter(journals.map(|it| it.ring_size())), percent)
     });
     assert!(
-        ring_sizes.iter().all(|it| *it >= 32 << 20),
+        ring_sizes.iter().all(|it| *it > RING_SIZE),
         "{ring_sizes:?}"
     );
     assert!(percent >= 85, "{percent} %");
