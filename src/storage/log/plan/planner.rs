@@ -7,7 +7,7 @@ use ringlog_base::metrics::DiskReport;
 use ringlog_runtime::io::Transfers;
 
 use super::estimate::{Estimate, Rates, StatedLimits};
-use super::lanes::{Plan, RoundPlan, Route};
+use super::lanes::{LARGE_SIZE_MIN, Plan, RoundPlan, Route};
 use super::pausing::Pausing;
 
 /// The shortest sample.
@@ -32,6 +32,10 @@ const COPIED_BYTES_PER_SECOND: f64 = 1e9;
 const LIGHT_SIZE_MIN: f64 = 192e3;
 const LIGHT_SIZE_MAX: f64 = 8e6;
 const HEAVY_FACTOR: f64 = 2.7;
+
+/// The load must have been light for this long, in at least two samples that could have had a large
+/// batch. An idle disk says nothing about the next load.
+const LIGHT_TIME_MIN: Duration = Duration::from_millis(300);
 
 /// The weight of a new sample in the averages. One quiet sample may be the pause before a burst.
 const SAMPLE_WEIGHT: f64 = 0.25;
@@ -95,6 +99,7 @@ pub(in crate::log) struct Planner {
     estimate: Estimate,
     averages: Averages,
     pausing: Pausing,
+    light_time: Duration,
     plan: Plan,
 }
 
@@ -106,6 +111,7 @@ impl Planner {
             estimate: Estimate::new(stated),
             averages: Averages::default(),
             pausing: Pausing::new(),
+            light_time: Duration::ZERO,
             plan: Plan::default(),
         };
         planner.plan.rounds = planner.rounds(f64::INFINITY, Duration::ZERO);
@@ -152,13 +158,16 @@ impl Planner {
         if self.plan.rounds.is_some() {
             self.pausing.add(traffic.batch_size, time);
         }
+        if traffic.batch_size >= LARGE_SIZE_MIN as u64 {
+            self.light_time += time.min(LIGHT_TIME_MIN / 2);
+        }
         self.plan = Plan {
             route: self.route(round_trip),
             rounds: self.rounds(demand, round_trip),
         };
     }
 
-    fn route(&self, round_trip: Duration) -> Route {
+    fn route(&mut self, round_trip: Duration) -> Route {
         let copied_size = 2.0 * round_trip.as_secs_f64() * COPIED_BYTES_PER_SECOND;
         let light_size = copied_size.clamp(LIGHT_SIZE_MIN, LIGHT_SIZE_MAX);
         let size_max = if self.plan.route == Route::Medium {
@@ -167,6 +176,9 @@ impl Planner {
             light_size * HEAVY_FACTOR
         };
         if self.averages.flying_size >= size_max {
+            self.light_time = Duration::ZERO;
+        }
+        if self.light_time < LIGHT_TIME_MIN {
             Route::Medium
         } else if light_size < LIGHT_SIZE_MIN * HEAVY_FACTOR {
             Route::Large

@@ -106,6 +106,16 @@ fn rounds_last_while_the_disk_could_not_write_the_load_twice() {
 }
 
 #[test]
+fn large_batches_take_the_journal_after_a_light_load_but_not_after_none() {
+    let planner = &mut Planner::new(StatedLimits::default());
+    let (light, heavy) = (Transfers::default(), saturated(125e6, 0, 256 * KIB));
+    assert_eq!(run(planner, 100, 0.0, light).route, Route::Medium);
+    assert_eq!(run(planner, 5, 5e6, light).route, Route::Large);
+    assert_eq!(run(planner, 1, 100e6, heavy).route, Route::Medium);
+    assert_eq!(run(planner, 100, 0.0, light).route, Route::Medium);
+}
+
+#[test]
 fn the_report_follows_the_disk_unless_its_limits_are_stated() {
     let stated = StatedLimits {
         bytes_per_second: Some(100e6),
