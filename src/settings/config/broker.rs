@@ -209,6 +209,11 @@ impl BrokerConfig {
     pub fn first_scram_users(&self) -> &[ScramUser] {
         &self.settings.first_metadata().scram_users
     }
+
+    /// Returns `shard.journal.dir`, if it is set.
+    pub fn journal_dir(&self) -> Option<&Path> {
+        journal_dir(&self.settings).map(Path::new)
+    }
 }
 
 /// A number in the field's type; the table keeps it in range.
@@ -353,10 +358,16 @@ fn log_dirs(settings: &Settings) -> Result<Vec<PathBuf>, ConfigErrors> {
     Ok(dirs)
 }
 
+const JOURNAL_DIR: &str = "shard.journal.dir";
+
+fn journal_dir(settings: &Settings) -> Option<&str> {
+    let path = settings.text_if_set(JOURNAL_DIR);
+    path.filter(|it| !it.is_empty())
+}
+
 /// `meta.properties` stores the path without escapes, for tools that run in any directory.
 fn check_journal_dir(settings: &Settings, log_dirs: &[PathBuf]) -> Result<(), ConfigErrors> {
-    const KEY: &str = "shard.journal.dir";
-    let Some(path) = settings.text_if_set(KEY).filter(|it| !it.is_empty()) else {
+    let Some(path) = journal_dir(settings) else {
         return Ok(());
     };
     let reason = if !path.starts_with('/') {
@@ -369,7 +380,7 @@ fn check_journal_dir(settings: &Settings, log_dirs: &[PathBuf]) -> Result<(), Co
         return Ok(());
     };
     let advice = "name a directory on another disk, or remove the key";
-    Err(settings.mistake(KEY, reason.to_owned(), advice))
+    Err(settings.mistake(JOURNAL_DIR, reason.to_owned(), advice))
 }
 
 fn topic_defaults(settings: &Settings) -> Result<TopicConfig, ConfigErrors> {

@@ -46,8 +46,9 @@ impl JournalContents {
         let folder = ring_folder(files, log_directory);
         let entries = files.list(&folder).map_err(|error| {
             let text = format!(
-                "cannot read the journals in {}: {error}. Mount their disk, or create this folder \
-                 if they are lost",
+                "cannot read the journals in {}: {error}. Mount their disk. If you have moved \
+                 them, first start the broker with their new shard.journal.dir. Create this folder \
+                 only if they are lost",
                 folder.display()
             );
             Error::new(error.kind(), text)

@@ -101,7 +101,29 @@ fn a_copy_of_a_killed_directory_leaves_the_journals_to_its_original() {
     for settings in [&[][..], &[&*key(other.path())]] {
         rejects(copy.path(), settings, &[&key(journals.path())]);
     }
+    let told = ["is a copy", data.path().to_str().unwrap()];
+    rejects(copy.path(), &[&key(journals.path())], &told);
+    let copied_journals = copy_of(journals.path());
+    check(&[&key(copied_journals.path())], copy.path());
     check(&[&key(journals.path())], data.path());
+}
+
+#[test]
+fn a_killed_directory_keeps_its_journals_when_it_is_renamed_or_replaces_its_original() {
+    let ((data, journals), other) = (killed(), directory());
+    let renamed = other.path().join("renamed");
+    std::fs::rename(data.path(), &renamed).unwrap();
+    check(&[&key(journals.path())], &renamed);
+
+    let (data, journals) = killed();
+    let (copy, owner) = (
+        copy_of(data.path()),
+        entries(journals.path())[0].join("owner"),
+    );
+    let settings = [&*key(journals.path())];
+    rejects(copy.path(), &settings, &[owner.to_str().unwrap()]);
+    std::fs::remove_file(owner).unwrap();
+    check(&settings, copy.path());
 }
 
 #[test]

@@ -65,8 +65,7 @@ impl<'a> Host<'a> {
             Err(error) => Err(error),
         };
         let log_dirs = storage::log_dirs(tree, &config.log_dirs);
-        let journal_path = config.settings.text_if_set("shard.journal.dir");
-        let journal_path = journal_path.filter(|it| !it.is_empty()).map(PathBuf::from);
+        let journal_path = config.journal_dir().map(PathBuf::from);
         let journal_dir = storage::log_dirs(tree, journal_path.as_slice()).pop();
         let directories = log_dirs.iter().chain(&journal_dir);
         let disks = directories.flat_map(|it| it.disks.iter().flatten());

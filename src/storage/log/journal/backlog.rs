@@ -123,14 +123,13 @@ impl Journals {
             _ => None,
         };
         let stated = |key| Some(config.settings.number(key) as f64).filter(|it| *it > 0.0);
-        let parent = config.settings.text_if_set("shard.journal.dir");
         Journals {
             pinned_route,
             stated_limits: StatedLimits {
                 bytes_per_second: stated("log.disk.bytes.per.second"),
                 operations_per_second: stated("log.disk.operations.per.second"),
             },
-            parent: parent.filter(|it| !it.is_empty()).map(PathBuf::from),
+            parent: config.journal_dir().map(PathBuf::from),
             is_unpaced: !config.settings.boolean("shard.journal.pacing.enable"),
             ..Journals::default()
         }

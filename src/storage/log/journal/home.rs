@@ -3,8 +3,7 @@
 //! The folder has the directory's ID as its name. It exists from before `meta.properties` names it
 //! until after a clean shutdown, so a named folder that is absent shows an unmounted disk.
 //!
-//! **Invariant:** only a configured folder is used. A copy of a crashed log directory would
-//! otherwise replay and remove the journals of its original.
+//! **Invariant:** only a configured folder is used, and only by its owner.
 
 use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -14,6 +13,7 @@ use ringlog_formats::log_state::journal::parse_ring_name;
 use ringlog_formats::log_state::{MetaProperties, journal_folder};
 use ringlog_runtime::io::{Caveat, DirEntry, Disk, DiskFacts, WriteCache};
 
+use super::owner::OWNER_FILE;
 use crate::log::{DirectoryFault, LogDirectory, LogError};
 
 const LOCK_FILE: &str = ".lock";
@@ -162,9 +162,10 @@ impl LogDirectory {
             locked => locked.map_err(|error| LogError::io(folder, error))?,
         };
         self.journal_state().folder_lock.replace(Some(lock));
-        let folder = Some(folder.to_owned());
-        self.journals().with(self.path(), |it| it.folder = folder);
-        Ok(())
+        let has_rings = self.has_rings(folder).await?;
+        let taken = Some(folder.to_owned());
+        self.journals().with(self.path(), |it| it.folder = taken);
+        self.own_folder(folder, has_rings).await
     }
 
     fn shared_folder(&self, cause: &str) -> String {
@@ -235,8 +236,10 @@ impl LogDirectory {
         let Some(folder) = self.journals().with(self.path(), |it| it.folder.take()) else {
             return;
         };
-        let removed = self.disk().remove_file(&folder.join(LOCK_FILE)).await;
-        if let Err(error) = removed.and(self.disk().remove_dir(&folder).await) {
+        // A file that remains makes the folder's removal fail.
+        let files = [OWNER_FILE, LOCK_FILE].map(|it| folder.join(it));
+        self.disk().remove_each(files.into()).await;
+        if let Err(error) = self.disk().remove_dir(&folder).await {
             logging::warn!(path = %folder.display(), %error, "failed to remove the journal folder");
         }
         self.journal_state().folder_lock.take();

@@ -14,7 +14,7 @@
 //! | `recording` | Giving a batch to the rings |
 //! | `routing` | The disk's planner, as a shard sees it |
 //! | `rings`, `ring_space` | The files and their free space |
-//! | `home`, `growth` | Their disk, and their size |
+//! | `home`, `owner`, `growth` | Their disk, their log directory, and their size |
 //! | `commit` | The direct ring's group commits |
 //! | `gathering` | The size and pace of the later segment writes |
 //! | `pacing` | Acknowledging kill-safe bulk at the disk's pace |
@@ -35,6 +35,7 @@ mod home;
 mod lifecycle;
 pub(super) mod link;
 mod load;
+mod owner;
 pub(super) mod pacing;
 pub(super) mod placement;
 mod recording;
