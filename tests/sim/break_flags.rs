@@ -1,5 +1,5 @@
 //! Each promise of the broker, broken on purpose: its simulation must notice. Beside the rules of
-//! durability in `rules` they make the table "Break flags" in docs/reliability.md:
+//! durability in `rules` they make the table "Break flags" in docs/testing.md:
 //!
 //!     UPDATE=1 cargo test --release --test sim break_flags
 //!
@@ -30,7 +30,7 @@ const LOSING_SEED: u64 = 40;
 const LOSING_STEPS: u64 = 400;
 
 /// Where the table is, between two lines.
-const DOCUMENT: &str = "docs/reliability.md";
+const DOCUMENT: &str = "docs/testing.md";
 const BEGIN: &str = "<!-- break flags: UPDATE=1 cargo test --release --test sim break_flags -->";
 const END: &str = "<!-- end of break flags -->";
 

@@ -1,5 +1,5 @@
 //! Bits that flip in the small files beside the segments, between two lives of a broker. None of
-//! that may cost a record, and hardly any of it may be noticed (docs/reliability.md).
+//! that may cost a record, and hardly any of it may be noticed (docs/testing.md).
 
 use std::path::{Path, PathBuf};
 
