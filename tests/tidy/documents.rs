@@ -100,7 +100,7 @@ pub(super) fn check_unfinished(path: &str, text: &str) -> Vec<Finding> {
             findings.push(Finding {
                 path: path.to_owned(),
                 line: index + 1,
-                text: format!("{mark}: finish it, or write it down in docs/roadmap.md"),
+                text: format!("{mark}: finish it, or write it down in docs/limitations.md"),
             });
         }
     }
