@@ -3,16 +3,16 @@
 //!
 //! | here | where it lives |
 //! |---|---|
-//! | [`TimingWheel`] | one a shard, for everything on it that waits for a time |
+//! | [`TimingWheel`] | in each group coordinator: the timers of its groups |
 //! | [`DelayedProduce`] | in a partition's leader: produce requests by the offset they wait for |
-//! | [`DelayedFetch`] | on the connection's shard: one long poll over many owners |
+//! | [`DelayedFetch`] | public API only: the broker's Fetch handler has its own long polling |
 //!
 //! # Non-obvious
 //!
 //! - A produce request costs no timer of its own: a partition arms one for the earliest deadline of
 //!   all its waiters, which in steady state fires about once a request timeout.
-//! - A fetch watches BEFORE it reads, and a watch wakes once. So a wake-up that arrives during the
-//!   read must not be lost: [`DelayedFetch`] remembers it and has the caller read again.
+//! - A caller of [`DelayedFetch`] sets its watches before it reads, and each watch fires once. If
+//!   one fires during the read, `DelayedFetch` has the caller read again.
 
 mod delayed_fetch;
 mod delayed_produce;
