@@ -31,8 +31,8 @@ pub(super) struct Ledger {
     pub(super) topics: RefCell<Topics>,
     pub(super) groups: RefCell<GroupHistory>,
     registry: RefCell<RecordRegistry>,
-    /// The offset after the last record that was acknowledged, in whichever partition.
-    acknowledged_end: Cell<Offset>,
+    /// The offset of the last acknowledged record, minus its number among its producer's.
+    offset_shift: Cell<Offset>,
     random: RefCell<Random>,
     /// How often each state was reached.
     states: RefCell<[u64; State::COUNT]>,
@@ -76,7 +76,7 @@ impl Ledger {
             topics: RefCell::default(),
             groups: RefCell::default(),
             registry: RefCell::default(),
-            acknowledged_end: Cell::new(0),
+            offset_shift: Cell::new(0),
             random: RefCell::new(random),
             states: RefCell::new([0; State::COUNT]),
             decompressor: RefCell::new(Decompressor::new()),
@@ -183,11 +183,12 @@ impl Ledger {
             .scenario
             .regular
             .filter(|_| self.scenario.has_imitations);
-        // Like a real producer, it can only guess how many records are ahead of this one.
-        let guess = |load| Imitation::at(self.acknowledged_end.get() + self.below(4) as i64, &load);
+        let record = self.registry.borrow_mut().next(producer, regular_size);
+        // Like a real producer, it can only assume that nobody else has written since.
+        let offset = (record.number as Offset + self.offset_shift.get()).max(0);
         Record {
-            imitation: load.map(guess),
-            ..self.registry.borrow_mut().next(producer, regular_size)
+            imitation: load.map(|it| Imitation::at(offset, &it)),
+            ..record
         }
     }
 
@@ -211,9 +212,8 @@ impl Ledger {
         records: &[Record],
         seen: Seen,
     ) {
-        self.acknowledged_end
-            .set(base_offset.max(0) + records.len() as Offset);
         for (offset, &record) in (base_offset..).zip(records) {
+            self.offset_shift.set(offset - record.number as Offset);
             self.observe(topic_id, partition, offset, record, seen);
         }
         self.reached(match seen {

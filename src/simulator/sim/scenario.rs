@@ -285,6 +285,8 @@ impl Scenario {
             self.config.log_unflushed_bytes_max <<= random.below(6);
             self.has_imitations = random.coin();
             if self.has_imitations {
+                // An imitation must know its position, which other writers would move.
+                (self.producer_count, self.lane_count) = (1, 0);
                 // A value above the limit can imitate corruption (docs/limitations.md).
                 let limit = &mut self.config.log_unflushed_bytes_max;
                 *limit = (*limit).max(load.batch_size as u64);
