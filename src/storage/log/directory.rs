@@ -707,6 +707,12 @@ impl LogDirectory {
         granted
     }
 
+    /// Returns a log's equal share of the bytes that may be prepared ahead.
+    pub(super) fn zeros_per_log(&self) -> u64 {
+        let count = self.inner.logs.borrow().len().max(1);
+        self.inner.options.zero_ahead_bytes_max / count as u64
+    }
+
     /// Keeps the index of a sealed segment in memory for a while.
     pub(super) fn keep_index(&self, segment: &Rc<Segment>) {
         let Some(index) = segment.loaded_index() else {

@@ -27,7 +27,10 @@ const BEHIND: Limits = Limits {
 };
 
 pub(in crate::log) struct Gathering {
+    first_ring_size: u64,
     ring_size: Cell<u64>,
+    /// The write size for which the rings have grown.
+    efficient_size: Cell<u64>,
     write_size: Cell<u64>,
     /// The bytes that gathered writes may still take.
     credit: Cell<u64>,
@@ -38,7 +41,9 @@ pub(in crate::log) struct Gathering {
 impl Gathering {
     pub(super) fn new(ring_size: u64) -> Gathering {
         let gathering = Gathering {
+            first_ring_size: ring_size,
             ring_size: Cell::new(ring_size),
+            efficient_size: Cell::new(0),
             write_size: Cell::new(0),
             credit: Cell::new(0),
             behind_size: Cell::new(0),
@@ -47,8 +52,9 @@ impl Gathering {
         gathering
     }
 
-    pub(super) fn resize(&self, ring_size: u64) {
+    pub(super) fn resize(&self, ring_size: u64, efficient_size: u64) {
         self.ring_size.set(ring_size);
+        self.efficient_size.set(efficient_size);
     }
 
     /// Returns the bytes that a log gathers for one write.
@@ -69,10 +75,12 @@ impl Gathering {
         }
     }
 
-    /// Chooses the write size with which `log_count` logs keep ahead of the ring's releases.
+    /// Chooses the write size with which `log_count` logs keep ahead of the ring's releases. Grown
+    /// rings gather no more than is efficient, or the disk would be idle while they fill.
     pub(super) fn share_among(&self, log_count: usize) {
-        let size =
-            align_down(self.ring_size.get() / KEPT_DIVISOR * 3 / 4 / log_count.max(1) as u64);
+        let share = |ring_size: u64| ring_size / KEPT_DIVISOR * 3 / 4 / log_count.max(1) as u64;
+        let grown_size = share(self.ring_size.get()).min(self.efficient_size.get());
+        let size = align_down(share(self.first_ring_size).max(grown_size));
         self.write_size.set(size.max(GATHERED_SIZE_MIN));
     }
 
@@ -96,6 +104,17 @@ impl Gathering {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn grown_rings_gather_efficient_writes_and_no_larger_ones() {
+        let gathering = Gathering::new(32 << 20);
+        gathering.resize(256 << 20, 96 << 10);
+        let sizes = [16, 500, 1200, 5000].map(|count| {
+            gathering.share_among(count);
+            gathering.write_size() >> 10
+        });
+        assert_eq!(sizes, [768, 96, 80, 64]);
+    }
 
     #[test]
     fn writes_are_smaller_and_catch_up_for_one_lap_after_the_disk_fell_behind() {

@@ -8,7 +8,7 @@ use std::cell::Cell;
 use super::rings::Journal;
 use crate::log::{LogDirectory, LogError};
 
-/// The rings double when this many more releases have needed many small writes than have not.
+/// The rings grow when this many more releases have needed many small writes than have not.
 const SMALL_RELEASE_COUNT: u32 = 8;
 
 /// A release with fewer writes costs little, whatever their size.
@@ -17,7 +17,7 @@ const WRITE_COUNT_MIN: u64 = 8;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     Open { small_release_count: u32 },
-    Resizing,
+    Resizing { size: u64, write_size: u64 },
 }
 
 pub(super) struct Growth {
@@ -36,7 +36,7 @@ impl Growth {
     }
 
     pub(super) fn is_resizing(&self) -> bool {
-        self.phase.get() == Phase::Resizing
+        matches!(self.phase.get(), Phase::Resizing { .. })
     }
 }
 
@@ -44,7 +44,9 @@ impl Journal {
     #[cfg(test)]
     pub(in crate::log) fn grow_soon(&self) {
         if self.ring_size() < self.growth.size_max {
-            self.growth.phase.set(Phase::Resizing);
+            let size = self.growth.size_max.min(2 * self.ring_size());
+            let write_size = u64::MAX;
+            self.growth.phase.set(Phase::Resizing { size, write_size });
             self.generations.changed.notify_all();
         }
     }
@@ -57,29 +59,37 @@ impl Journal {
         else {
             return;
         };
+        let can_grow = count >= WRITE_COUNT_MIN && self.ring_size() < self.growth.size_max;
         let rounds = directory.router().plan().rounds;
-        let is_small = count >= WRITE_COUNT_MIN
-            && self.ring_size() < self.growth.size_max
-            && rounds.is_some_and(|it| !it.is_efficient(size / count));
-        let small_release_count = if is_small {
-            small_release_count + 1
-        } else {
-            small_release_count.saturating_sub(1)
-        };
-        self.growth.phase.set(match small_release_count {
-            SMALL_RELEASE_COUNT => Phase::Resizing,
-            _ => Phase::Open {
-                small_release_count,
+        let too_small = rounds.filter(|it| can_grow && !it.is_efficient(size / count));
+        self.growth.phase.set(match too_small {
+            None => Phase::Open {
+                small_release_count: small_release_count.saturating_sub(1),
             },
+            Some(_) if small_release_count + 1 < SMALL_RELEASE_COUNT => Phase::Open {
+                small_release_count: small_release_count + 1,
+            },
+            // Each growth stalls the journal, so it aims at twice the efficient size.
+            Some(rounds) => {
+                let write_size = rounds.efficient_size();
+                let factor = (2 * write_size * count).div_ceil(size.max(1));
+                let size = self.ring_size().saturating_mul(factor.next_power_of_two());
+                Phase::Resizing {
+                    size: size.min(self.growth.size_max),
+                    write_size,
+                }
+            }
         });
     }
 
-    /// Doubles the rings. All their frames are released.
+    /// Gives the rings their new size. All their frames are released.
     pub(super) async fn grow(&self, directory: &LogDirectory) -> Result<(), LogError> {
-        assert!(self.growth.is_resizing() && self.generations.is_empty());
+        let Phase::Resizing { size, write_size } = self.growth.phase.get() else {
+            unreachable!("the rings were to grow");
+        };
+        assert!(self.generations.is_empty());
         self.await_idle_rings(directory).await?;
         let (before, heads) = (self.ring_size(), self.heads());
-        let size = self.growth.size_max.min(2 * before);
         // The header with the higher starts is the newer one.
         let starts = heads.map(|head| (head + 1).next_multiple_of(size));
         self.write_header(directory, size, starts).await?;
@@ -89,7 +99,7 @@ impl Journal {
         }
         self.restart_commits();
         self.generations.restart(starts);
-        self.gathering.resize(size);
+        self.gathering.resize(size, write_size);
         // The cached ring's new pages replace as much of the tail cache.
         directory.tail_budget().add_unwritten(size - before);
         self.prepare_starts(directory).await;

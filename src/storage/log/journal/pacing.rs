@@ -1,7 +1,7 @@
 //! Slows kill-safe bulk to the disk's pace before it fills the cached ring.
 //!
 //! A batch that finds the ring full waits for the shard's whole backlog. So while logs wait for the
-//! write window, large batches are acknowledged only as fast as segment writes start.
+//! write window, bulk is acknowledged only as fast as segment writes start.
 //!
 //! **Invariant:** a held batch is in the ring already, so pacing changes no guarantee.
 
@@ -15,7 +15,6 @@ use super::coverage::Run;
 use super::placement;
 use crate::log::LogDirectory;
 use crate::log::log::LogInner;
-use crate::log::plan::LARGE_SIZE_MIN;
 
 #[derive(Default)]
 pub(in crate::log) struct Pacing {
@@ -26,10 +25,9 @@ pub(in crate::log) struct Pacing {
 }
 
 impl Pacing {
-    /// Returns whether a kill-safe batch of `size` bytes must wait for its turn.
-    pub(super) fn applies(&self, directory: &LogDirectory, size: usize) -> bool {
-        size >= LARGE_SIZE_MIN
-            && directory.paces_kill_safe_logs()
+    /// Returns whether kill-safe bulk must wait for its turn.
+    pub(super) fn applies(&self, directory: &LogDirectory) -> bool {
+        directory.paces_kill_safe_logs()
             && (directory.write_window().is_wanted() || !self.held.borrow().is_empty())
     }
 

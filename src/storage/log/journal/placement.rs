@@ -21,7 +21,7 @@ pub(in crate::log) enum Stage {
     AwaitsRound,
     /// A release of their ring.
     AwaitsRoom,
-    /// Their wait has ended, and the writer places them next.
+    /// Their round has come, and the writer places them next.
     Due,
 }
 
@@ -91,12 +91,16 @@ impl Placement {
         }
     }
 
-    /// Ends a wait, if it is this one. Returns where the waiting bytes begin.
+    /// Ends a wait, if it is this one. Returns where the waiting bytes begin. After a release they
+    /// need a round, or all of them would queue at once.
     pub(in crate::log) fn end_wait(&mut self, stage: Stage) -> Option<u64> {
         if self.stage != stage {
             return None;
         }
-        self.stage = Stage::Due;
+        self.stage = match stage {
+            Stage::AwaitsRound => Stage::Due,
+            _ => Stage::Flowing,
+        };
         Some(self.offered_bytes)
     }
 

@@ -2,6 +2,7 @@
 //! their heads.
 
 use std::cell::Cell;
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -13,7 +14,7 @@ use ringlog_formats::log_state::journal::{
     FRAME_DIVISOR, JOURNAL_HEADER_SIZE, JournalHeader, Ring, frame_header, frame_size,
 };
 use ringlog_formats::log_state::journal_link::JournalId;
-use ringlog_runtime::io::{File, IoClass, MappedFile, WRITE_UNIT};
+use ringlog_runtime::io::{File, FileSystem, IoClass, MappedFile, WRITE_UNIT};
 
 use super::commit::{self, Commits};
 use super::gathering::Gathering;
@@ -239,7 +240,7 @@ impl Journal {
         }
         let (from, _) = ring.locate(start, space.size());
         let prepared = self
-            .prepare_range(ring, from..from + end - start, is_new)
+            .prepare_range(directory, ring, from..from + end - start, is_new)
             .await;
         directory.space().settle(claimed_size);
         match &prepared {
@@ -264,6 +265,7 @@ impl Journal {
 
     async fn prepare_range(
         &self,
+        directory: &LogDirectory,
         ring: Ring,
         range: Range<u64>,
         is_new: bool,
@@ -273,8 +275,21 @@ impl Journal {
             return prepared.map_err(|error| LogError::io(&self.mapped_path, error));
         }
         let (file, path) = (&self.file, self.file.path());
-        let zeroed = file.write_zeros(range.start, range.end, IoClass::Background);
-        zeroed.await.map_err(|error| LogError::io(path, error))?;
+        // Zeros spare the first lap's commits the file system's log, but halve a busy disk's rate.
+        let may_allocate = directory.router().plan().rounds.is_some()
+            && matches!(
+                self.home.facts.file_system,
+                FileSystem::Ext4 | FileSystem::Xfs
+            );
+        let mut prepared = Err(ErrorKind::Unsupported.into());
+        if may_allocate {
+            prepared = file.allocate(range.start, range.end - range.start).await;
+        }
+        if matches!(&prepared, Err(error) if error.kind() == ErrorKind::Unsupported) {
+            let zeroing = file.write_zeros(range.start, range.end, IoClass::Background);
+            prepared = zeroing.await;
+        }
+        prepared.map_err(|error| LogError::io(path, error))?;
         let synced = file.sync_data().await;
         synced.map_err(|error| LogError::flush(path, error))
     }

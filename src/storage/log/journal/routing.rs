@@ -217,5 +217,6 @@ impl LogDirectory {
         shared.round_trip = disk.round_trip().into_iter().chain(shared.round_trip).min();
         shared.end_sample_if_due(now);
         router.plan.set(shared.planner.plan());
+        self.write_window().follow(router.plan().rounds);
     }
 }

@@ -30,6 +30,12 @@ const NOISE_VARIANCE: f64 = 0.04 * 0.04;
 /// A size that is too large writes bytes twice, so the next smaller one needs only this advantage.
 const LOWERING_FACTOR: f64 = 0.9;
 
+/// The highest rates fade by this factor with each fit, so by half in over two minutes.
+const PEAK_FADING: f64 = 0.999;
+
+/// The initial candidate stays for this many fits, so that it can show the disk's bandwidth.
+const INITIAL_FIT_COUNT: u32 = 12;
+
 /// The factor by which a sample raises a bandwidth that is too low.
 const RAISE_FACTOR: f64 = 1.125;
 
@@ -41,7 +47,7 @@ pub struct StatedLimits {
 }
 
 /// What a disk has completed in each second of a sample.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Rates {
     pub(super) bytes: f64,
     pub(super) operations: f64,
@@ -90,6 +96,8 @@ pub(super) struct Estimate {
     fits: Option<[Fit; CANDIDATE_COUNT]>,
     chosen: usize,
     measured_bandwidth: Option<f64>,
+    peaks: Rates,
+    fit_count: u32,
     /// The latest samples, which were all saturated.
     unfitted: (Transfers, Duration),
 }
@@ -101,6 +109,8 @@ impl Estimate {
             fits: None,
             chosen: INITIAL_CANDIDATE,
             measured_bandwidth: None,
+            peaks: Rates::default(),
+            fit_count: 0,
             unfitted: Default::default(),
         }
     }
@@ -138,7 +148,23 @@ impl Estimate {
         }
     }
 
+    /// Returns the lowest candidate that the highest rates allow, up to the initial one. Stalls and
+    /// the file system's own operations can mislead the fits, but raise neither rate.
+    fn lowest_candidate(&self) -> usize {
+        let size = self.peaks.mean_size();
+        let is_new = self.fit_count <= INITIAL_FIT_COUNT;
+        (0..=INITIAL_CANDIDATE)
+            .rfind(|it| is_new || candidate_size(*it) <= size)
+            .unwrap_or_default()
+    }
+
     fn fit(&mut self, rates: Rates) {
+        self.fit_count = self.fit_count.saturating_add(1);
+        self.peaks = Rates {
+            bytes: rates.bytes.max(self.peaks.bytes * PEAK_FADING),
+            operations: rates.operations.max(self.peaks.operations * PEAK_FADING),
+        };
+        let lowest = self.lowest_candidate();
         let values: [f64; CANDIDATE_COUNT] =
             std::array::from_fn(|index| rates.cost(candidate_size(index)).ln());
         let first = values.map(|mean| Fit {
@@ -149,31 +175,40 @@ impl Estimate {
         for (fit, value) in fits.iter_mut().zip(values) {
             fit.add(value);
         }
-        self.chosen = next_candidate(fits, self.chosen, rates.mean_size());
+        self.chosen = next_candidate(fits, self.chosen, rates.mean_size()).max(lowest);
         let cost = rates.cost(self.break_even_size());
         let before = self.measured_bandwidth.unwrap_or(cost);
         self.measured_bandwidth = Some(before + BANDWIDTH_WEIGHT * (cost - before));
     }
 }
 
-/// Keeps a candidate that fits, and otherwise steps towards the best.
+/// Keeps a candidate that fits, and otherwise steps towards the best. Noise favours large ones, so
+/// those above the initial candidate need stronger evidence.
 ///
-/// Samples with one mean size fit all candidates. The step then leads across that size, so that
-/// the plan changes it. Only small transfers could be made much cheaper, so others need no step.
+/// Samples with one mean size fit all candidates, so the step must then change that size. Small
+/// transfers become larger with the initial candidate, and others smaller with a smaller one.
 fn next_candidate(fits: &[Fit; CANDIDATE_COUNT], chosen: usize, mean_size: f64) -> usize {
     let by_variance = |a: &usize, b: &usize| fits[*a].variance.total_cmp(&fits[*b].variance);
     let best = (0..CANDIDATE_COUNT).min_by(by_variance).unwrap_or(chosen);
     let variance_max = fits[best].variance * VARIANCE_FACTOR_MAX + NOISE_VARIANCE;
-    let goal = if fits[chosen].variance > variance_max {
+    let is_unfit = |index: usize| {
+        let factor = if index < INITIAL_CANDIDATE { 1.0 } else { 2.0 };
+        fits[index].variance > factor * variance_max
+    };
+    let is_lower_better = || {
+        (chosen > INITIAL_CANDIDATE && !is_unfit(chosen - 1))
+            || fits[chosen - 1].variance < fits[chosen].variance * LOWERING_FACTOR
+    };
+    let goal = if is_unfit(chosen) {
         best
-    } else if chosen > 0 && fits[chosen - 1].variance < fits[chosen].variance * LOWERING_FACTOR {
+    } else if chosen > 0 && is_lower_better() {
         chosen - 1
     } else if fits.iter().any(|it| it.variance > variance_max) {
         chosen
-    } else if mean_size < candidate_size(chosen) {
-        0
-    } else if mean_size < candidate_size(INITIAL_CANDIDATE) {
+    } else if mean_size < candidate_size(INITIAL_CANDIDATE - 1) {
         INITIAL_CANDIDATE
+    } else if mean_size < 2.0 * candidate_size(chosen) {
+        0
     } else {
         chosen
     };

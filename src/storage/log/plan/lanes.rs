@@ -19,6 +19,9 @@ const EFFICIENT_SIZE_MIN: u64 = 96 << 10;
 const QUEUE_TIME: Duration = Duration::from_millis(8);
 const QUEUE_SIZE_MIN: u64 = 128 << 10;
 
+/// The write windows can shrink to this time. Batches can join a log's write only until it starts.
+const WINDOW_TIME_MIN: Duration = Duration::from_millis(12);
+
 /// A quiet log uses less than the first fraction of the bandwidth, and all together the second.
 const QUIET_LOG_DIVISOR: f64 = 512.0;
 const QUIET_LANE_DIVISOR: f64 = 64.0;
@@ -97,9 +100,18 @@ pub(in crate::log) enum Lane {
 }
 
 impl RoundPlan {
-    /// Returns whether a larger write would be hardly cheaper for each byte.
+    /// Returns the size from which a larger write would be hardly cheaper for each byte.
+    pub(in crate::log) fn efficient_size(&self) -> u64 {
+        EFFICIENT_SIZE_MIN.max(2 * self.break_even_size)
+    }
+
     pub(in crate::log) fn is_efficient(&self, size: u64) -> bool {
-        size >= EFFICIENT_SIZE_MIN.max(2 * self.break_even_size)
+        size >= self.efficient_size()
+    }
+
+    /// Returns the bytes that the smallest write windows of all shards hold together.
+    pub(in crate::log) fn window_size_min(&self) -> usize {
+        (self.bandwidth * WINDOW_TIME_MIN.as_secs_f64()) as usize
     }
 
     /// Returns how many of its `size` bytes a log writes before the logs that wait after it. If all

@@ -15,8 +15,9 @@ const SETTLED_PERIOD_COUNT: u32 = 40;
 /// The weight of a period in the rate of the current choice.
 const PERIOD_WEIGHT: f64 = 0.5;
 
-/// Pausing saves the disk work, so it is kept unless it loses more than this share of the rate.
-const PAUSED_RATE_MIN: f64 = 0.97;
+/// Pausing saves the disk work, so it is kept unless it leaves less than this share of the rate.
+/// A period has only about ten rounds, so smaller differences are noise.
+const PAUSED_RATE_MIN: f64 = 0.92;
 
 #[derive(Clone, Copy, Debug)]
 enum Phase {

@@ -19,8 +19,8 @@ const SATURATED_BUSY_MIN: f64 = 0.7;
 const SATURATED_QUEUED_MIN: f64 = 0.5;
 const UNQUEUED_MAX: f64 = 1.0 / 16.0;
 
-/// Rounds begin when the journal's route would use the first share of the disk, and end below the
-/// second.
+/// Rounds begin when the journal's route would use the first share of the disk. If that route
+/// writes bytes twice there, they end only below the second.
 const ROUNDS_LOAD_MIN: f64 = 0.85;
 const SPARE_LOAD_MAX: f64 = 0.7;
 
@@ -114,7 +114,7 @@ impl Planner {
             light_time: Duration::ZERO,
             plan: Plan::default(),
         };
-        planner.plan.rounds = planner.rounds(f64::INFINITY, Duration::ZERO);
+        planner.plan.rounds = planner.rounds(f64::INFINITY, false, Duration::ZERO);
         planner
     }
 
@@ -161,9 +161,10 @@ impl Planner {
         if traffic.batch_size >= LARGE_SIZE_MIN as u64 {
             self.light_time += time.min(LIGHT_TIME_MIN / 2);
         }
+        let is_routed = traffic.routed_size > 0 || traffic.batch_size == 0;
         self.plan = Plan {
             route: self.route(round_trip),
-            rounds: self.rounds(demand, round_trip),
+            rounds: self.rounds(demand, is_routed, round_trip),
         };
     }
 
@@ -187,10 +188,15 @@ impl Planner {
         }
     }
 
-    fn rounds(&self, demand: f64, round_trip: Duration) -> Option<RoundPlan> {
+    fn rounds(&self, demand: f64, is_routed: bool, round_trip: Duration) -> Option<RoundPlan> {
         let bandwidth = self.estimate.bandwidth()?;
+        let spare_load = if is_routed {
+            SPARE_LOAD_MAX
+        } else {
+            ROUNDS_LOAD_MIN
+        };
         let is_limit = if self.plan.rounds.is_some() {
-            self.averages.demand.max(demand) >= bandwidth * SPARE_LOAD_MAX
+            self.averages.demand.max(demand) >= bandwidth * spare_load
         } else {
             demand >= bandwidth * ROUNDS_LOAD_MIN
         };

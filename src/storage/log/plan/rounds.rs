@@ -11,13 +11,14 @@ use ringlog_base::types::Monotonic;
 pub(in crate::log) const ROUND_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A pause lasts at most as long as its round did, and at most this long.
-const PAUSE_MAX: Duration = Duration::from_millis(8);
+const PAUSE_MAX: Duration = Duration::from_millis(10);
 
 /// A shorter round gets no pause, because its disk would be idle for most of the time.
 const PAUSED_ROUND_MIN: Duration = Duration::from_millis(3);
 
-/// A pause ends when the round's bytes have arrived again, but for this fraction.
-const MISSING_DIVISOR: u64 = 128;
+/// A pause ends when as many bytes wait as the round had, but for this fraction. The rest arrive
+/// while most logs are still queued.
+const MISSING_DIVISOR: u64 = 10;
 
 /// What writers have written in a round.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -38,7 +39,7 @@ enum Phase {
     },
     Paused {
         until: Monotonic,
-        missing_size: u64,
+        wanted_size: u64,
     },
 }
 
@@ -47,6 +48,8 @@ pub(in crate::log) struct Rounds {
     /// Of the latest round. The first has 1.
     number: u64,
     phase: Phase,
+    /// The bytes that have come to wait since it began.
+    arrived_size: u64,
 }
 
 impl Rounds {
@@ -72,6 +75,7 @@ impl Rounds {
             return Ok(self.number);
         }
         self.number += 1;
+        self.arrived_size = 0;
         self.phase = Phase::Running {
             since: now,
             writer_count: 1,
@@ -100,10 +104,12 @@ impl Rounds {
             return false;
         }
         let time = now.since(*since);
-        self.phase = if done.wants_pause && time >= PAUSED_ROUND_MIN {
+        let wanted_size = done.size - done.size / MISSING_DIVISOR;
+        let is_wanted = done.wants_pause && self.arrived_size < wanted_size;
+        self.phase = if is_wanted && time >= PAUSED_ROUND_MIN {
             Phase::Paused {
                 until: now + time.min(PAUSE_MAX),
-                missing_size: done.size - done.size / MISSING_DIVISOR,
+                wanted_size,
             }
         } else {
             Phase::Idle
@@ -113,11 +119,11 @@ impl Rounds {
 
     /// Counts bytes that wait for the next round. Returns whether they end the pause.
     pub(in crate::log) fn arrived(&mut self, size: u64) -> bool {
-        let Phase::Paused { missing_size, .. } = &mut self.phase else {
+        self.arrived_size += size;
+        let Phase::Paused { wanted_size, .. } = self.phase else {
             return false;
         };
-        *missing_size = missing_size.saturating_sub(size);
-        let is_complete = *missing_size == 0;
+        let is_complete = self.arrived_size >= wanted_size;
         if is_complete {
             self.phase = Phase::Idle;
         }

@@ -68,6 +68,60 @@ fn a_wrong_break_even_size_does_not_confirm_itself() {
     }
 }
 
+#[test]
+fn the_small_writes_of_new_topics_leave_no_break_even_size_that_rules_out_the_journal() {
+    let mut estimate = Estimate::new(StatedLimits::default());
+    let sizes = (0..1000).map(|index| {
+        // Batches of 16 KiB take the journal only if they cost less twice than one operation does.
+        let is_journaled = index > 20 && estimate.break_even_size() > (32 * KIB) as f64;
+        let size = if is_journaled { 44 } else { 16 };
+        let sample = saturated(125e6, 42 * KIB, size * KIB);
+        (0..4).for_each(|_| estimate.add_saturated(sample, SAMPLE_TIME));
+        size
+    });
+    assert!(sizes.filter(|it| *it == 44).count() > 900);
+}
+
+#[test]
+fn the_file_systems_own_operations_do_not_rule_out_the_journal() {
+    let mut estimate = Estimate::new(StatedLimits::default());
+    let sizes = (0..40).map(|index| {
+        // The first writes of new files take two operations each, unlike those that created them.
+        let (count, size) = match index {
+            0 => (2200, 19),
+            _ if estimate.break_even_size() > (32 * KIB) as f64 => (1500, 52),
+            _ => (1500, 28),
+        };
+        let sample = Transfers {
+            operation_count: count,
+            size: count * size * KIB,
+            ..Transfers::default()
+        };
+        estimate.add_saturated(sample, Duration::from_secs(1));
+        size
+    });
+    let journaled_count = sizes.filter(|it| *it == 52).count();
+    assert!(journaled_count >= 20, "{journaled_count}");
+}
+
+#[test]
+fn rounds_end_early_if_no_batch_would_be_written_twice() {
+    let full = saturated(125e6, 42 * KIB, 256 * KIB);
+    for (routed_share, has_rounds) in [(0, false), (1, true)] {
+        let planner = &mut Planner::new(StatedLimits::default());
+        assert!(run(planner, 10, 125e6, full).rounds.is_some());
+        let size = full.size * 3 / 4;
+        let mut traffic = Traffic {
+            batch_size: size / (1 + routed_share),
+            routed_size: size / 2 * routed_share,
+            ..Traffic::default()
+        };
+        (traffic.transfers.size, traffic.transfers.queued_size) = (size, size / 4);
+        (0..100).for_each(|_| planner.step(traffic, SAMPLE_TIME, SAMPLE_TIME, MS));
+        assert_eq!(planner.plan().rounds.is_some(), has_rounds);
+    }
+}
+
 /// Adds `count` samples in which `rate` bytes a second arrive, and the disk does `transfers`.
 fn run(planner: &mut Planner, count: usize, rate: f64, transfers: Transfers) -> Plan {
     let size = (rate * SAMPLE_TIME.as_secs_f64()) as u64;
@@ -214,10 +268,11 @@ fn a_round_ends_with_its_last_writer_and_pauses_until_its_bytes_return() {
     let mut rounds = Rounds::default();
     assert_eq!([0, 0].map(|it| rounds.join(at(1), it)), [Ok(1), Ok(1)]);
     assert!(!rounds.leave(at(20), 1, part));
+    assert!(!rounds.arrived(200));
     assert_eq!(rounds.join(at(21), 1), Err(at(1) + ROUND_TIME_MAX));
     assert!(rounds.leave(at(40), 1, part));
-    assert!(!rounds.arrived(900));
-    assert_eq!(rounds.join(at(41), 1), Err(at(48)));
+    assert!(!rounds.arrived(600));
+    assert_eq!(rounds.join(at(41), 1), Err(at(50)));
     assert!(rounds.arrived(100));
     assert_eq!(rounds.join(at(42), 1), Ok(2));
 

@@ -23,10 +23,15 @@ use crate::log::space::space_wait::is_out_of_space;
 /// An allocation costs as much as one write on a worker, so it must serve many.
 const AHEAD_WRITE_COUNT: u64 = 16;
 
+/// The write that crosses into the next allocation takes two operations, so on a busy disk each
+/// serves this many, within the log's share of the budget.
+const BUSY_WRITE_COUNT: u64 = 64;
+
 /// It also drains the writes in flight, so a fast log gets half a second, up to this size.
 const RATE_STEP_MAX: u64 = 64 << 20;
 
-/// A file grows by at most its own size, and by at least this.
+/// A file grows by at most its own size, and by at least this. On a busy disk even a smaller file
+/// does, because each write that extends it would take two operations.
 const STEP_MIN: u64 = 256 << 10;
 
 /// What a segment has allocated ahead.
@@ -50,7 +55,12 @@ pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     };
     let submitted = align_up(segment.submitted_position.get());
     let by_rate = (zero_ahead::bytes_per_second(log) / 2).min(RATE_STEP_MAX);
-    let target = submitted.min(by_rate.max(log.mean_write_size.get() * AHEAD_WRITE_COUNT));
+    let (directory, write_size) = (&log.directory, log.mean_write_size.get());
+    let mut target = submitted.min(by_rate.max(write_size * AHEAD_WRITE_COUNT));
+    if submitted > 0 && log.core.borrow().placement.is_bulk {
+        let size = (write_size * BUSY_WRITE_COUNT).min(directory.zeros_per_log() / 2);
+        target = target.max(size.min(submitted)).max(STEP_MIN);
+    }
     let from = align_up(file.size()).max(submitted);
     let to = align_down((from + target).min(log.config.borrow().segment_size_max));
     if target < STEP_MIN || from - submitted >= target / 4 || to <= from {

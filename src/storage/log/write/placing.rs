@@ -149,7 +149,8 @@ fn place_batches(
     choice: Choice,
 ) -> Result<Stage, LogError> {
     let (router, is_power_safe) = (log.directory.router(), log.flushes_before_ack());
-    let is_on_own_disk = !log.directory.journal().is_some_and(|it| it.is_separate());
+    let shares_disk = !log.directory.journal().is_some_and(|it| it.is_separate());
+    let route = router.plan().route;
     while let Some(batch) = core.tail.get(core.placement.next_number) {
         let run = core.placement.next_run(batch.size(), batch.last_offset);
         let (mut taken, mut traffic) = (Rings::default(), Traffic::default());
@@ -172,9 +173,9 @@ fn place_batches(
                 log.small_writes.set(0);
             }
         }
-        let is_routed = is_power_safe && router.plan().route.takes_batch(batch.size());
+        let is_routed = is_power_safe && route.takes_batch(batch.size());
         traffic.batch_size = batch.size() as u64;
-        if is_on_own_disk && (is_routed || taken.has_direct) {
+        if shares_disk && (is_routed || taken.has_direct) {
             traffic.routed_size = traffic.batch_size;
         }
         router.count(traffic);

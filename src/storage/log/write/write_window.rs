@@ -20,6 +20,7 @@ use super::estimate::{Awaited, DiskEstimate, Periods};
 use super::policy::{self, HELD_TIME_BESIDE_SMALL, Pressure};
 use crate::log::LogDirectory;
 use crate::log::log::LogInner;
+use crate::log::plan::RoundPlan;
 use crate::log::segment::WRITE_SIZE_MAX;
 use crate::log::segment::align_down;
 
@@ -96,6 +97,8 @@ pub(in crate::log) struct WriteWindow {
     size: Cell<usize>,
     size_max: usize,
     used: Cell<usize>,
+    /// While the disk is the limit: the bytes that all shards share when their size is the least.
+    planned_size_min: Cell<Option<usize>>,
     estimate: Cell<DiskEstimate>,
     pub(super) shared: OnceCell<Arc<DiskBudget>>,
     /// This shard is counted in [`DiskBudget::writer_count`].
@@ -115,6 +118,7 @@ impl WriteWindow {
             size: Cell::new(SIZE_INITIAL.min(size_max)),
             size_max,
             used: Cell::new(0),
+            planned_size_min: Cell::new(None),
             estimate: Cell::default(),
             shared: OnceCell::new(),
             is_writer: Cell::new(false),
@@ -123,18 +127,39 @@ impl WriteWindow {
         }
     }
 
+    pub(in crate::log) fn follow(&self, rounds: Option<RoundPlan>) {
+        self.planned_size_min
+            .set(rounds.map(|it| it.window_size_min()));
+    }
+
+    fn writer_count(&self) -> usize {
+        let shared = self.shared.get();
+        shared.map_or(1, |it| it.writer_count.load(Ordering::Relaxed))
+    }
+
     /// Returns this shard's part of a per-shard size: all of it unless many shards are writing.
     fn divided(&self, size: usize) -> usize {
-        self.shared.get().map_or(size, |shared| {
-            let count = shared.writer_count.load(Ordering::Relaxed);
-            size * FULL_BUDGET_SHARDS_MAX / count.max(FULL_BUDGET_SHARDS_MAX)
-        })
+        size * FULL_BUDGET_SHARDS_MAX / self.writer_count().max(FULL_BUDGET_SHARDS_MAX)
     }
 
     /// Returns the bytes that this shard may have outstanding now.
     fn limit(&self) -> usize {
-        self.divided(self.size.get())
-            .clamp(DIVIDED_SIZE_MIN, self.size_max)
+        let size = self.size.get();
+        // A second shard may start to write at any moment.
+        let planned = self.planned_size_min.get().map_or(usize::MAX, |total| {
+            total.saturating_mul(size) / SIZE_MIN / self.writer_count().max(2)
+        });
+        let limit = self.divided(size).min(planned);
+        limit.clamp(DIVIDED_SIZE_MIN, self.size_max)
+    }
+
+    /// Returns the free bytes that a write needs. A planned window may be smaller than a few
+    /// writes, and must not run empty between them.
+    fn needed(&self, size: usize) -> usize {
+        match self.planned_size_min.get() {
+            Some(_) => size.min(self.limit() / WRITES_MIN),
+            None => size,
+        }
     }
 
     fn set_used(&self, used: usize) {
@@ -168,7 +193,7 @@ impl WriteWindow {
             0
         };
         let used = self.used.get();
-        if used > 0 && used + size > self.limit() + beyond {
+        if used > 0 && used + self.needed(size) > self.limit() + beyond {
             self.enqueue(log);
             return false;
         }
@@ -235,7 +260,7 @@ impl WriteWindow {
         let released = released.saturating_mul(size) / part.max(DIVIDED_SIZE_MIN);
         let size_max = match self.shared.get() {
             Some(shared) if shared.is_window_max_set => {
-                let count = shared.writer_count.load(Ordering::Relaxed);
+                let count = self.writer_count();
                 self.size_max * count.div_ceil(FULL_BUDGET_SHARDS_MAX).max(1)
             }
             _ => self.size_max,
@@ -247,7 +272,7 @@ impl WriteWindow {
     /// Whether a write of any size has room, so that who waits is called only for something.
     fn has_room(&self) -> bool {
         let used = self.used.get();
-        used == 0 || used + self.write_size_max() as usize <= self.limit()
+        used == 0 || used + self.needed(self.write_size_max() as usize) <= self.limit()
     }
 
     /// The logs whose turn it is: as many as would fill the room. To be called again afterwards,
@@ -425,6 +450,19 @@ mod tests {
         assert_eq!(windows[0].write_size_max(), 128 << 10);
         assert_eq!(settle(&windows, Pressure::Wanted), 64 * MIB);
         assert_eq!(windows[0].write_size_max(), 256 << 10);
+    }
+
+    #[test]
+    fn the_windows_of_a_busy_disk_shrink_to_its_bandwidth_and_can_still_grow() {
+        let windows = &busy_windows(&[])[..8];
+        let shared = windows[0].shared.get().unwrap();
+        shared.writer_count.store(windows.len(), Ordering::Relaxed);
+        assert_eq!(settle(windows, Pressure::Late), 4 * MIB);
+        for window in windows {
+            window.planned_size_min.set(Some(2 * MIB));
+        }
+        assert_eq!(settle(windows, Pressure::Late), 2 * MIB);
+        assert!(settle(windows, Pressure::Wanted) > 8 * MIB);
     }
 
     #[test]

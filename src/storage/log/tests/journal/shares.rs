@@ -287,15 +287,21 @@ fn the_rings_grow_until_a_thousand_kill_safe_logs_gather_large_writes() {
         is_power_safe: false,
         ..WIDE
     };
-    let (ring_sizes, percent) = on_disk(GP3, Journals::default(), async move |rig| {
+    let (ring_sizes, percents) = on_disk(GP3, Journals::default(), async move |rig| {
         rig.produce(load).await;
-        let percent = rig.percent(GP3, GROWN_SPAN).await;
+        let mut percents = vec![rig.percent(GP3, GROWN_SPAN.start..7500).await];
+        for _ in (7500..GROWN_SPAN.end).step_by(500) {
+            percents.push(rig.percent(GP3, 0..500).await);
+        }
         let journals = rig.directories.iter().map(|it| it.journal().unwrap());
-        (Vec::from_iter(journals.map(|it| it.ring_size())), percent)
+        (Vec::from_iter(journals.map(|it| it.ring_size())), percents)
     });
     assert!(
         ring_sizes.iter().all(|it| *it > RING_SIZE),
         "{ring_sizes:?}"
     );
-    assert!(percent >= 85, "{percent} %");
+    let mean = percents.iter().sum::<u64>() / percents.len() as u64;
+    assert!(mean >= 85, "{percents:?}");
+    // Unpaced, the producers would fill the rings and then wait until all logs are written.
+    assert!(percents.iter().all(|it| *it >= 60), "{percents:?}");
 }
