@@ -127,9 +127,10 @@ impl WriteWindow {
         }
     }
 
+    /// A disk with slow flushes shows only the bandwidth that its windows allow, hence the floor.
     pub(in crate::log) fn follow(&self, rounds: Option<RoundPlan>) {
         self.planned_size_min
-            .set(rounds.map(|it| it.window_size_min()));
+            .set(rounds.map(|it| it.window_size_min().max(SIZE_MIN)));
     }
 
     fn writer_count(&self) -> usize {
