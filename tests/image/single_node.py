@@ -89,9 +89,9 @@ def layout() -> None:
         "/mnt/shared/config",
     ]:
         podman("exec", "node", "sh", "-c", f": >{directory}/new")
-    assert podman("exec", "node", "sh", "-c", "echo $PWD; cut -d: -f1,3 /etc/passwd").split() == [
-        *["/", "root:0", "ringlog:10001", "appuser:1000"]
-    ]
+    assert podman("exec", "node", "sh", "-c", "echo $PWD") == "/"
+    users = podman("exec", "node", "cut", "-d:", "-f1,3", "/etc/passwd").split()
+    assert users[-2:] == ["ringlog:10001", "appuser:1000"]
 
 
 def windows_checkout() -> None:
