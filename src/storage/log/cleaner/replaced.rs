@@ -76,9 +76,22 @@ impl Replaced {
 }
 
 impl Log {
+    /// As [`Log::read_cold_in_turn`], and also returns the generation in which
+    /// [`Log::read_as_of`] finds the same batches.
+    #[doc(hidden)]
+    pub async fn measure_cold(
+        &self,
+        request: ReadRequest,
+        mut turn: Turn<'_>,
+    ) -> Result<(ReadBatches, u64, Option<Permit>), LogError> {
+        let (batches, generation) = reader::measure_cold(&self.inner, request, &mut turn).await?;
+        Ok((batches, generation, turn.into_permit()))
+    }
+
     /// Reads the batches that the log had in `generation`. Returns `None` if they are gone.
     ///
-    /// **Invariant:** the caller awaits it to its end.
+    /// **Invariant:** a batch of that generation starts at or contains the offset, and the caller
+    /// awaits this to its end.
     #[doc(hidden)]
     pub async fn read_as_of(
         &self,

@@ -141,12 +141,23 @@ pub(in crate::log) async fn read_cold(
     request: ReadRequest,
     turn: &mut Turn<'_>,
 ) -> Result<ReadBatches, LogError> {
+    Ok(measure_cold(log, request, turn).await?.0)
+}
+
+/// Also returns the generation in which the log had the batches. A swap can come between the call
+/// and the choice of a segment.
+pub(in crate::log) async fn measure_cold(
+    log: &Rc<LogInner>,
+    request: ReadRequest,
+    turn: &mut Turn<'_>,
+) -> Result<(ReadBatches, u64), LogError> {
     log.directory.reached(Landmark::ColdRead);
     let _read = log.directory.cold_reads().begin();
     let mut search_from = request.offset;
     loop {
+        let generation = log.generation.get();
         if let ReadOutcome::Batches(batches) = read(log, &request, usize::MAX)? {
-            return Ok(batches);
+            return Ok((batches, generation));
         }
         let segment = log.core.borrow().segment_of(search_from);
         let Some(segment) = segment else {
@@ -160,7 +171,7 @@ pub(in crate::log) async fn read_cold(
         let found = read_segment(log, &segment, &request, turn).await;
         drop(lease);
         match found {
-            Ok(Some(batches)) => return Ok(batches),
+            Ok(Some(batches)) => return Ok((batches, generation)),
             // The segment was deleted or replaced since it was found: look again.
             Ok(None) | Err(LogError::Io { .. } | LogError::Corrupt { .. })
                 if segment.is_dropped() =>
@@ -182,11 +193,15 @@ pub(in crate::log) async fn read_cold(
             .range(segment.base_offset + 1..)
             .next()
             .map(|(&b, _)| b);
-        match next {
-            Some(base_offset) if base_offset < request.end_bound => search_from = base_offset,
-            Some(_) if segment.is_sealed() => return Ok(ReadBatches::empty(request.end_bound)),
-            _ => return Ok(ReadBatches::empty(request.offset)),
-        }
+        let next_offset = match next {
+            Some(base_offset) if base_offset < request.end_bound => {
+                search_from = base_offset;
+                continue;
+            }
+            Some(_) if segment.is_sealed() => request.end_bound,
+            _ => request.offset,
+        };
+        return Ok((ReadBatches::empty(next_offset), generation));
     }
 }
 

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use futures_lite::future;
+use ringlog_base::batch::BatchHeader;
 use ringlog_base::metrics::{ShardCounter, TrafficCounter};
 use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 use ringlog_machines::partition::Isolation;
@@ -51,7 +52,8 @@ struct ColdFetch {
 }
 
 enum Records {
-    Batches(ReadBatches),
+    /// With the generation in which the log had them.
+    Batches(ReadBatches, u64),
     File(FileRecords),
 }
 
@@ -228,7 +230,7 @@ impl<'a> Fetch<'a> {
                         .as_ref()
                         .map_or(batches.next_offset, |it| it.offset),
                 );
-                self.done(target, log, Records::Batches(batches))
+                self.done(target, log, Records::Batches(batches, log.generation()))
             }
             Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, whole),
             Err(error) => Started::Done(target.failed(error.kafka_code())),
@@ -362,12 +364,8 @@ impl<'a> Fetch<'a> {
         let reserved = request.size_max.min(self.held_left.get());
         self.held_left.update(|left| left - reserved);
         Holding {
-            key: BatchKey {
-                partition: target.partition,
-                generation: target.generation,
-                offset: request.offset,
-            },
-            size_max: request.size_max,
+            partition: target.partition,
+            request: *request,
             reserved,
             unreserved: Rc::clone(&self.held_left),
         }
@@ -418,8 +416,11 @@ impl<'a> Fetch<'a> {
             let Some(holding) = holding else {
                 return Ok(log.read_through_cache(&request).await.map(Records::File));
             };
-            let hold = |batches| Some(Records::Batches(holding.held_or_deferred(&core, batches)));
-            let read = read_in_turn(&log, request, turn, hold).await;
+            let read = log.measure_cold(request, turn).await;
+            let read = read.map(|(batches, generation, _permit)| {
+                let batches = holding.held_or_deferred(&core, batches, generation);
+                Some(Records::Batches(batches, generation))
+            });
             read.map_err(|error| {
                 // Corruption is logged once, where it is found.
                 if !matches!(
@@ -454,8 +455,8 @@ impl Target {
     fn abort_lookup(&self, log: &Log, records: &Records) -> Option<AbortLookup> {
         let start = self.committed_from?;
         let end = match records {
-            Records::Batches(batches) if batches.size == 0 => return None,
-            Records::Batches(batches) => batches.next_offset,
+            Records::Batches(batches, _) if batches.size == 0 => return None,
+            Records::Batches(batches, _) => batches.next_offset,
             Records::File(records) => records.next_offset,
         };
         Some(AbortLookup {
@@ -497,7 +498,7 @@ impl Target {
                 read.is_cut_short = records.next_offset < self.end_bound;
                 read.file = Some(Box::new(records));
             }
-            Records::Batches(batches) => {
+            Records::Batches(batches, generation) => {
                 count_bytes(core, batches.source.into(), &batches.pieces);
                 let is_from_disk = batches.source == ReadSource::Disk;
                 read.is_from_disk = is_from_disk;
@@ -511,7 +512,7 @@ impl Target {
                     size: rest.size,
                     // A direct read exceeds its usual size only for a single large batch.
                     preferred_size: if is_from_disk { rest.size } else { 0 },
-                    generation: Some(self.generation),
+                    generation: Some(generation),
                 });
                 read.rest = rest.map(Box::new);
             }
@@ -549,9 +550,9 @@ pub(in crate::shard) async fn read_in_turn<T>(
 
 /// The memory that a response has for one direct read.
 struct Holding {
-    key: BatchKey,
-    /// The read's limit, which only a single batch exceeds.
-    size_max: usize,
+    partition: TopicIdPartition,
+    /// Only a single batch exceeds its limit.
+    request: ReadRequest,
     reserved: usize,
     /// Shared by the reads of the query.
     unreserved: Rc<Cell<usize>>,
@@ -559,8 +560,13 @@ struct Holding {
 
 impl Holding {
     /// Defers the batches if the response may not hold them.
-    fn held_or_deferred(self, core: &Rc<Core>, mut batches: ReadBatches) -> ReadBatches {
-        let (offset, size) = (self.key.offset, batches.size);
+    fn held_or_deferred(
+        self,
+        core: &Rc<Core>,
+        mut batches: ReadBatches,
+        generation: u64,
+    ) -> ReadBatches {
+        let size = batches.size;
         if let Some(left) = (self.unreserved.get() + self.reserved).checked_sub(size) {
             self.unreserved.set(left);
             if (1..=COPIED_SIZE_MAX).contains(&size) {
@@ -568,8 +574,17 @@ impl Holding {
             }
             return batches;
         }
-        if size > self.size_max {
-            split_batches::keep(core, self.key, &batches);
+        // The fetch offset may lie in a gap at the end of an earlier segment.
+        let first = batches.pieces.first().map(|it| BatchHeader::parse(it));
+        let base_offset = first.and_then(Result::ok).map_or(0, |it| it.base_offset);
+        let offset = self.request.offset.max(base_offset);
+        if size > self.request.size_max {
+            let key = BatchKey {
+                partition: self.partition,
+                generation,
+                offset,
+            };
+            split_batches::keep(core, key, &batches);
         }
         ReadBatches {
             pieces: Vec::new(),

@@ -19,7 +19,7 @@ const EXPIRY_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct BatchKey {
     pub(super) partition: TopicIdPartition,
-    /// The log's generation before the batch was read.
+    /// A generation in which the log had the batch.
     pub(super) generation: u64,
     pub(super) offset: Offset,
 }
