@@ -39,6 +39,9 @@ const INITIAL_FIT_COUNT: u32 = 12;
 /// The factor by which a sample raises a bandwidth that is too low.
 const RAISE_FACTOR: f64 = 1.125;
 
+/// After raises were withdrawn, only a higher measured rate causes another within this time.
+const RAISE_PAUSE: Duration = Duration::from_secs(10);
+
 /// What the configuration says about a disk.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct StatedLimits {
@@ -96,6 +99,9 @@ pub(super) struct Estimate {
     fits: Option<[Fit; CANDIDATE_COUNT]>,
     chosen: usize,
     measured_bandwidth: Option<f64>,
+    /// The measured bandwidth before the raises that no fit has confirmed.
+    raised_from: Option<f64>,
+    raise_pause: Duration,
     peaks: Rates,
     fit_count: u32,
     /// The latest samples, which were all saturated.
@@ -109,6 +115,8 @@ impl Estimate {
             fits: None,
             chosen: INITIAL_CANDIDATE,
             measured_bandwidth: None,
+            raised_from: None,
+            raise_pause: Duration::ZERO,
             peaks: Rates::default(),
             fit_count: 0,
             unfitted: Default::default(),
@@ -141,10 +149,31 @@ impl Estimate {
 
     /// Adds any other sample. If the disk had no queue although the plan took it for the limit, the
     /// bandwidth `is_too_low`. It would confirm itself, because its plan never asks for more.
-    pub(super) fn add_unsaturated(&mut self, is_too_low: bool) {
+    pub(super) fn add_unsaturated(
+        &mut self,
+        transfers: Transfers,
+        time: Duration,
+        is_too_low: bool,
+    ) {
         self.unfitted = Default::default();
-        if is_too_low {
-            self.measured_bandwidth = self.measured_bandwidth.map(|it| it * RAISE_FACTOR);
+        self.raise_pause = self.raise_pause.saturating_sub(time);
+        let cost = Rates::of(transfers, time).cost(self.break_even_size());
+        if let Some(bandwidth) = &mut self.measured_bandwidth
+            && is_too_low
+            && (self.raise_pause.is_zero() || cost > *bandwidth)
+        {
+            self.raised_from.get_or_insert(*bandwidth);
+            *bandwidth *= RAISE_FACTOR;
+        }
+    }
+
+    /// Takes back the raises, because the disk could not carry the plan that they led to. Rounds
+    /// can fill a disk without a queue, and the fits would take a second to correct that.
+    pub(super) fn withdraw_raises(&mut self, transfers: Transfers, time: Duration) {
+        let cost = Rates::of(transfers, time).cost(self.break_even_size());
+        if let Some(before) = self.raised_from.take() {
+            self.measured_bandwidth = self.measured_bandwidth.map(|it| cost.clamp(before, it));
+            self.raise_pause = RAISE_PAUSE;
         }
     }
 
@@ -178,7 +207,11 @@ impl Estimate {
         self.chosen = next_candidate(fits, self.chosen, rates.mean_size()).max(lowest);
         let cost = rates.cost(self.break_even_size());
         let before = self.measured_bandwidth.unwrap_or(cost);
-        self.measured_bandwidth = Some(before + BANDWIDTH_WEIGHT * (cost - before));
+        let bandwidth = before + BANDWIDTH_WEIGHT * (cost - before);
+        self.measured_bandwidth = Some(bandwidth);
+        self.raised_from = self
+            .raised_from
+            .filter(|it| *it < bandwidth && cost < before);
     }
 }
 

@@ -135,10 +135,13 @@ impl Planner {
         let is_busy = busy_time.div_duration_f64(time) >= SATURATED_BUSY_MIN;
         let is_saturated = is_busy && queued >= SATURATED_QUEUED_MIN;
         if is_saturated {
+            if self.plan.rounds.is_none() && traffic.routed_size > 0 {
+                self.estimate.withdraw_raises(transfers, time);
+            }
             self.estimate.add_saturated(transfers, time);
         } else {
             let is_too_low = self.plan.rounds.is_some() && queued < UNQUEUED_MAX;
-            self.estimate.add_unsaturated(is_too_low);
+            self.estimate.add_unsaturated(transfers, time, is_too_low);
         }
         let rate = |size: u64| size as f64 / time.as_secs_f64();
         let mut demand = rate(traffic.batch_size + traffic.routed_size + transfers.read_size);

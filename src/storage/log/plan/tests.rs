@@ -160,6 +160,26 @@ fn rounds_last_while_the_disk_could_not_write_the_load_twice() {
 }
 
 #[test]
+fn rounds_that_fill_the_disk_without_a_queue_are_rarely_left() {
+    let planner = &mut Planner::new(StatedLimits::default());
+    let full = saturated(125e6, 42 * KIB, 64 * KIB);
+    let unqueued = Transfers {
+        queued_size: 0,
+        ..full
+    };
+    let mut plan = run(planner, 10, 62e6, full);
+    let plans = (0..1000).map(|_| {
+        plan = match plan.rounds {
+            Some(_) => run(planner, 1, 110e6, unqueued),
+            None => run(planner, 1, 62e6, full),
+        };
+        plan
+    });
+    let left_count = plans.filter(|it| it.rounds.is_none()).count();
+    assert!((1..20).contains(&left_count), "{left_count}");
+}
+
+#[test]
 fn large_batches_take_the_journal_after_a_light_load_but_not_after_none() {
     let planner = &mut Planner::new(StatedLimits::default());
     let (light, heavy) = (Transfers::default(), saturated(125e6, 0, 256 * KIB));
