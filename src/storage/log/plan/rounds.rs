@@ -16,9 +16,12 @@ const PAUSE_MAX: Duration = Duration::from_millis(10);
 /// A shorter round gets no pause, because its disk would be idle for most of the time.
 const PAUSED_ROUND_MIN: Duration = Duration::from_millis(3);
 
-/// A pause ends when as many bytes wait as the round had, but for this fraction. The rest arrive
-/// while most logs are still queued.
-const MISSING_DIVISOR: u64 = 10;
+/// A pause ends when as many bytes have arrived in it as the round had, but for a fraction. In a
+/// long round, the rest arrive while most logs are still queued. A short one queues no log, so
+/// late bytes would miss it, and split their producer's requests from then on.
+const LONG_ROUND_MIN: Duration = Duration::from_millis(24);
+const LONG_MISSING_DIVISOR: u64 = 8;
+const SHORT_MISSING_DIVISOR: u64 = 50;
 
 /// What writers have written in a round.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
@@ -39,7 +42,7 @@ enum Phase {
     },
     Paused {
         until: Monotonic,
-        wanted_size: u64,
+        missing_size: u64,
     },
 }
 
@@ -48,8 +51,6 @@ pub(in crate::log) struct Rounds {
     /// Of the latest round. The first has 1.
     number: u64,
     phase: Phase,
-    /// The bytes that have come to wait since it began.
-    arrived_size: u64,
 }
 
 impl Rounds {
@@ -75,7 +76,6 @@ impl Rounds {
             return Ok(self.number);
         }
         self.number += 1;
-        self.arrived_size = 0;
         self.phase = Phase::Running {
             since: now,
             writer_count: 1,
@@ -104,12 +104,15 @@ impl Rounds {
             return false;
         }
         let time = now.since(*since);
-        let wanted_size = done.size - done.size / MISSING_DIVISOR;
-        let is_wanted = done.wants_pause && self.arrived_size < wanted_size;
-        self.phase = if is_wanted && time >= PAUSED_ROUND_MIN {
+        let divisor = if time < LONG_ROUND_MIN {
+            SHORT_MISSING_DIVISOR
+        } else {
+            LONG_MISSING_DIVISOR
+        };
+        self.phase = if done.wants_pause && time >= PAUSED_ROUND_MIN {
             Phase::Paused {
                 until: now + time.min(PAUSE_MAX),
-                wanted_size,
+                missing_size: done.size - done.size / divisor,
             }
         } else {
             Phase::Idle
@@ -119,11 +122,11 @@ impl Rounds {
 
     /// Counts bytes that wait for the next round. Returns whether they end the pause.
     pub(in crate::log) fn arrived(&mut self, size: u64) -> bool {
-        self.arrived_size += size;
-        let Phase::Paused { wanted_size, .. } = self.phase else {
+        let Phase::Paused { missing_size, .. } = &mut self.phase else {
             return false;
         };
-        let is_complete = self.arrived_size >= wanted_size;
+        *missing_size = missing_size.saturating_sub(size);
+        let is_complete = *missing_size == 0;
         if is_complete {
             self.phase = Phase::Idle;
         }

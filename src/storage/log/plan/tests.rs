@@ -291,12 +291,13 @@ fn a_round_ends_with_its_last_writer_and_pauses_until_its_bytes_return() {
     assert!(!rounds.arrived(200));
     assert_eq!(rounds.join(at(21), 1), Err(at(1) + ROUND_TIME_MAX));
     assert!(rounds.leave(at(40), 1, part));
-    assert!(!rounds.arrived(600));
+    // What arrived during the round is not its producers' return.
+    assert!(!rounds.arrived(800));
     assert_eq!(rounds.join(at(41), 1), Err(at(50)));
-    assert!(rounds.arrived(100));
+    assert!(rounds.arrived(75));
     assert_eq!(rounds.join(at(42), 1), Ok(2));
 
-    // A short round has no pause.
+    // A round of a millisecond has no pause.
     assert!(rounds.leave(at(43), 2, part));
     assert_eq!([2, 1].map(|it| rounds.join(at(43), it)), [Ok(3), Ok(3)]);
 
@@ -305,4 +306,9 @@ fn a_round_ends_with_its_last_writer_and_pauses_until_its_bytes_return() {
     assert_eq!(rounds.join(at(43) + ROUND_TIME_MAX, 3), Ok(4));
     assert!(!rounds.leave(at(2000), 3, part));
     assert!(rounds.leave(at(2001), 4, part));
+
+    // A round that has queued no log waits for nearly all of its bytes.
+    assert_eq!(rounds.join(at(3000), 4), Ok(5));
+    assert!(rounds.leave(at(3008), 5, part));
+    assert_eq!([480, 10].map(|it| rounds.arrived(it)), [false, true]);
 }
