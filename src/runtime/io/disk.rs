@@ -87,6 +87,14 @@ pub enum FileSystem {
     Other(i64),
 }
 
+impl FileSystem {
+    /// Returns whether a write into allocated blocks is cheaper than one that extends its file.
+    #[doc(hidden)]
+    pub fn gains_from_allocation(self) -> bool {
+        matches!(self, FileSystem::Ext4 | FileSystem::Xfs)
+    }
+}
+
 /// What the block device says of its volatile cache (`queue/write_cache`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteCache {

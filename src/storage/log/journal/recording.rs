@@ -56,8 +56,8 @@ pub(in crate::log) fn record(
         has_cached,
         has_direct,
     };
-    let is_bulk = size >= LARGE_SIZE_MIN || (placement.is_bulk && size >= MEDIUM_SIZE_MIN);
-    if has_cached && !is_power_safe && is_bulk && journal.pacing.applies(directory) {
+    let is_paced = size >= LARGE_SIZE_MIN || (placement.is_bulk && size >= MEDIUM_SIZE_MIN);
+    if has_cached && !is_power_safe && is_paced && journal.pacing.applies(directory) {
         journal.pacing.hold(log, run);
         journal.gathering.fell_behind();
     } else if has_cached {

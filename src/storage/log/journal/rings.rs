@@ -14,7 +14,7 @@ use ringlog_formats::log_state::journal::{
     FRAME_DIVISOR, JOURNAL_HEADER_SIZE, JournalHeader, Ring, frame_header, frame_size,
 };
 use ringlog_formats::log_state::journal_link::JournalId;
-use ringlog_runtime::io::{File, FileSystem, IoClass, MappedFile, WRITE_UNIT};
+use ringlog_runtime::io::{File, IoClass, MappedFile, WRITE_UNIT};
 
 use super::commit::{self, Commits};
 use super::gathering::Gathering;
@@ -277,18 +277,16 @@ impl Journal {
         let (file, path) = (&self.file, self.file.path());
         // Zeros spare the first lap's commits the file system's log, but halve a busy disk's rate.
         let may_allocate = directory.router().plan().rounds.is_some()
-            && matches!(
-                self.home.facts.file_system,
-                FileSystem::Ext4 | FileSystem::Xfs
-            );
-        let mut prepared = Err(ErrorKind::Unsupported.into());
-        if may_allocate {
-            prepared = file.allocate(range.start, range.end - range.start).await;
-        }
-        if matches!(&prepared, Err(error) if error.kind() == ErrorKind::Unsupported) {
-            let zeroing = file.write_zeros(range.start, range.end, IoClass::Background);
-            prepared = zeroing.await;
-        }
+            && self.home.facts.file_system.gains_from_allocation();
+        let zero = || file.write_zeros(range.start, range.end, IoClass::Background);
+        let prepared = if may_allocate {
+            match file.allocate(range.start, range.end - range.start).await {
+                Err(error) if error.kind() == ErrorKind::Unsupported => zero().await,
+                allocated => allocated,
+            }
+        } else {
+            zero().await
+        };
         prepared.map_err(|error| LogError::io(path, error))?;
         let synced = file.sync_data().await;
         synced.map_err(|error| LogError::flush(path, error))

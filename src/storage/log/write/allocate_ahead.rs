@@ -11,7 +11,7 @@
 use std::io::ErrorKind;
 use std::rc::Rc;
 
-use ringlog_runtime::io::{File, FileSystem};
+use ringlog_runtime::io::File;
 
 use super::zero_ahead;
 use crate::log::LogError;
@@ -48,8 +48,8 @@ pub(in crate::log) enum Allocation {
 /// Starts an allocation if the active segment's writes near the end of its file.
 pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     let file_system = log.directory.facts().file_system;
-    let is_supported = matches!(file_system, FileSystem::Ext4 | FileSystem::Xfs)
-        && segment.allocation.get() != Allocation::Rejected;
+    let is_supported =
+        file_system.gains_from_allocation() && segment.allocation.get() != Allocation::Rejected;
     let Some(file) = segment.open_file().filter(|_| is_supported) else {
         return;
     };
