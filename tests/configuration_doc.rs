@@ -3,6 +3,9 @@
 
 #![allow(clippy::disallowed_methods, reason = "a test reads and writes files")]
 
+#[path = "configuration_doc/metrics.rs"]
+mod metrics;
+
 use std::path::Path;
 
 /// Compares a document with what it should be, or makes it that.
