@@ -72,6 +72,18 @@ fn the_house_is_tidy() {
     );
 }
 
+/// CI compiles the example, and thereby the manual's copy of it.
+#[test]
+fn the_manual_shows_the_quick_start_example() {
+    let (page, example) = ("docs/rust-client.md", "examples/quick_start.rs");
+    let source = read(&root(), example);
+    let (_, program) = source.split_once("\nuse ").expect("an import");
+    assert!(
+        read(&root(), page).contains(&format!("```rust\nuse {program}```\n")),
+        "{page} differs from {example}; copy the example, from its first `use`, into the page"
+    );
+}
+
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
