@@ -243,38 +243,37 @@ fn batches_measured_before_a_swap_stay_readable_until_their_files_are_removed() 
 
 #[test]
 fn batches_measured_during_a_swap_are_found_again_in_their_generation() {
-    let overtaken_count = Rc::new(Cell::new(0));
-    for seed in 0..10 {
-        let overtaken_count = Rc::clone(&overtaken_count);
-        run(&formatted(seed), |reactor| async move {
-            let config = LogConfig {
-                file_delete_delay: Duration::from_secs(60),
-                ..small()
-            };
-            let (_directory, log) = open(&reactor, config).await;
-            put_segments(&log, 4).await;
-            let cleaned = log.clone();
-            let cleaning = reactor.spawn(async move { clean(&cleaned).await.unwrap() });
-            let mut measured = Vec::new();
-            while measured.is_empty() || log.is_being_cleaned() {
-                let request = ReadRequest {
-                    offset: measured.len() as Offset * 7 % 40,
-                    size_max: 1,
-                    end_bound: 40,
-                };
-                let (before, turn) = (log.generation(), log.cold_turn(&request).await);
-                let (batches, generation, _) = log.measure_cold(request, turn).await.unwrap();
-                overtaken_count.update(|count| count + u32::from(generation != before));
-                measured.push((request, generation, batches.pieces.concat()));
-            }
-            cleaning.await;
-            for (request, generation, bytes) in measured {
-                let (again, _) = log.read_as_of(generation, request).await.unwrap().unwrap();
-                assert_eq!(again.pieces.concat(), bytes, "seed {seed}");
-            }
-        });
-    }
-    assert!(overtaken_count.get() > 0, "no swap overtook a read");
+    run(&formatted(8), |reactor| async move {
+        let config = LogConfig {
+            file_delete_delay: Duration::from_secs(60),
+            ..small()
+        };
+        let (directory, log) = open(&reactor, config).await;
+        put_segments(&log, 4).await;
+        let (before, cleaned) = (log.generation(), log.clone());
+        let cleaning = reactor.spawn(async move { clean(&cleaned).await.unwrap() });
+        let is_swapping = async || {
+            let entries = directory.disk().list_dir(Path::new(LOG_PATH)).await;
+            entries.unwrap().iter().any(|it| it.name.ends_with(".swap"))
+        };
+        while !is_swapping().await {
+            assert_eq!(log.generation(), before, "the swap was missed");
+        }
+        let request = ReadRequest {
+            offset: 0,
+            size_max: 1,
+            end_bound: 40,
+        };
+        let turn = log.cold_turn(&request).await;
+        let (measured, generation, _) = log.measure_cold(request, turn).await.unwrap();
+        cleaning.await;
+        let read = async |generation| {
+            let read = log.read_as_of(generation, request).await.unwrap();
+            read.unwrap().0.pieces.concat()
+        };
+        assert_eq!(read(generation).await, measured.pieces.concat());
+        assert_ne!(read(before).await, measured.pieces.concat());
+    });
 }
 
 #[test]
