@@ -1,11 +1,11 @@
-"""A single node or a cluster, with a volatile disk for each node."""
+"""A single node or a cluster, whose nodes have their logs and journals on volatile disks."""
 
 import argparse
 import re
 import shutil
 
 from driver.network import Loopback
-from driver.nodes import Nodes
+from driver.nodes import Node, Nodes
 from kill.places import Volatile
 
 SETTINGS = {
@@ -19,14 +19,22 @@ SETTINGS = {
 
 
 class VolatileNodes(Nodes):
+    """A node's first disk has its logs. A second one has its journals."""
+
     def __init__(
-        self, disks: dict[int, Volatile], arguments: argparse.Namespace, network: Loopback
+        self, disks: dict[int, list[Volatile]], arguments: argparse.Namespace, network: Loopback
     ) -> None:
         super().__init__(arguments, network)
         self.disks = disks
         self.all = {node_id: self[node_id] for node_id in disks}
-        for node_id, disk in disks.items():
-            self[node_id].log_dirs = [disk.directory / "data"]
+        for node_id, own in disks.items():
+            self[node_id].log_dirs = [own[0].directory / "data"]
+
+    def journal_settings(self, node: Node) -> dict[str, object]:
+        return {"shard.journal.dir": disk.directory for disk in self.disks[node.id][1:]}
+
+    def configure(self, node: Node, settings: dict[str, object]) -> None:
+        super().configure(node, settings | self.journal_settings(node))
 
     def format(self, settings: dict[str, object]) -> None:
         if len(self.all) > 1:
@@ -34,7 +42,7 @@ class VolatileNodes(Nodes):
             return
         # A single node has no quorum, and formats its own directory.
         (node,) = self.all.values()
-        merged = settings | {
+        merged = settings | self.journal_settings(node) | {
             "node.id": node.id, "listeners": f"PLAINTEXT://{node.address}",
             "log.dirs": node.log_dirs[0], "metrics.listener": "",
         } | dict(each.split("=", 1) for each in self.overrides)
@@ -56,5 +64,7 @@ class VolatileNodes(Nodes):
         for node in self.all.values():
             try:
                 shutil.copytree(node.log_dirs[0], self.directory / f"node-{node.id}")
+                for disk in self.disks[node.id][1:]:
+                    shutil.copytree(disk.directory, self.directory / f"journals-{node.id}")
             except OSError as error:
                 print(f"cannot save the log directory of node {node.id}: {error}")

@@ -122,7 +122,8 @@ class Rounds:
         """Cuts the power during a flush, when the most writes are at risk."""
         processes = {each: self.nodes[each].process for each in node_ids}
         for node_id, process in processes.items():
-            self.nodes.disks[node_id].schedule_power_cut(process.pid, flush_count, size_min)
+            first_to_fail = self.rng.choice(self.nodes.disks[node_id])
+            first_to_fail.schedule_power_cut(process.pid, flush_count, size_min)
         deadline = time.monotonic() + CUT_WAIT_S
         while time.monotonic() < deadline and any(it.poll() is None for it in processes.values()):
             time.sleep(POLL_INTERVAL_S)
@@ -130,12 +131,14 @@ class Rounds:
             self.counts["power cuts"] += 1
             self.counts["cuts in a flush"] += process.poll() is not None
             process.kill()
-            self.nodes.disks[node_id].lose_power()
+            for disk in self.nodes.disks[node_id]:
+                disk.lose_power()
         self.kill_nodes(node_ids)
 
     def restore_power(self, node_ids: list[int]) -> None:
         for node_id in node_ids:
-            self.nodes.disks[node_id].restart()
+            for disk in self.nodes.disks[node_id]:
+                disk.restart()
         for client in self.clients:
             client.ledger.may_lose_end = not client.survives_power_cuts
 

@@ -5,9 +5,12 @@ use std::path::{Path, PathBuf};
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use nix::sys::signal::Signal;
+use ringlog::log::FLUSH_FAILED_PREFIX;
 use ringlog::types::ErrorCode;
 
 use crate::broker::directory;
+use crate::eventually;
+use crate::monitoring::metrics::{free_address, page};
 use crate::process::{BrokerProcess, start_in_vain};
 use crate::records::batch;
 use crate::small_disk::{SmallDisk, WornDisk, can_freeze};
@@ -38,9 +41,13 @@ struct Doomed {
 
 impl Doomed {
     fn start(disk: &Path) -> Doomed {
+        Doomed::start_with(disk, &[])
+    }
+
+    fn start_with(disk: &Path, settings: &[&str]) -> Doomed {
         let (directory, data) = (directory(), disk.join("data"));
         let log = directory.path().join("log");
-        let broker = BrokerProcess::start_logged(&data, &[], &log);
+        let broker = BrokerProcess::start_logged(&data, settings, &log);
         let mut wire = broker.connect();
         let topic = create(&mut wire, "t", 1, &[]);
         assert_eq!(produce(&mut wire, &topic, 0, &batch(&["kept"])), 0);
@@ -72,7 +79,7 @@ impl Doomed {
 
     /// Some record is not acknowledged, and the broker ends with one line of what happened and one
     /// of its end.
-    fn must_end(&mut self) {
+    fn must_end(&mut self, broken: &Path) {
         let is_lost = (0..RECORDS_MAX).any(|_| !self.is_acknowledged());
         assert!(is_lost, "everything was acknowledged");
         assert_eq!(self.broker.wait().code(), Some(1));
@@ -81,7 +88,7 @@ impl Doomed {
         assert_eq!(lines("a write or flush failed"), 1, "{said}");
         assert_eq!(lines("ringlog: the broker ended"), 1, "{said}");
         assert_eq!(lines("holds the metadata log"), 1, "{said}");
-        assert!(said.contains(self.data.to_str().unwrap()), "{said}");
+        assert!(said.contains(broken.to_str().unwrap()), "{said}");
     }
 }
 
@@ -92,7 +99,7 @@ fn the_broker_ends_when_its_disk_takes_no_writes_any_more() {
     };
     let mut doomed = Doomed::start(&disk.path());
     disk.break_down();
-    doomed.must_end();
+    doomed.must_end(&disk.path().join("data"));
 }
 
 #[test]
@@ -102,7 +109,7 @@ fn the_broker_ends_when_a_flush_fails_and_does_not_start_again_on_what_the_syste
     };
     let mut doomed = Doomed::start(&disk.path());
     disk.wear_out();
-    doomed.must_end();
+    doomed.must_end(&disk.path().join("data"));
     let failed = start_in_vain(&doomed.data, &[], || Ok(()));
     failed.check(&["an earlier flush failed", "reboot the machine"]);
 }
@@ -123,6 +130,67 @@ fn a_flush_that_fails_first_after_a_kill_is_known_at_the_next_start() {
     start_in_vain(&doomed.data, &[], || Ok(())).check(&[]);
     let failed = start_in_vain(&doomed.data, &[], || Ok(()));
     failed.check(&["an earlier flush failed", "reboot the machine"]);
+}
+
+fn journal_key(disk: &Path) -> String {
+    format!("shard.journal.dir={}", disk.display())
+}
+
+#[test]
+fn the_broker_ends_when_its_journals_disk_fails_and_keeps_what_it_acknowledged() {
+    let (data, Some(disk)) = (directory(), SmallDisk::mount(4 * SIZE)) else {
+        return;
+    };
+    let key = journal_key(&disk.path());
+    let mut doomed = Doomed::start_with(data.path(), &[&key, "shard.journal.route=all"]);
+    assert!(doomed.is_acknowledged());
+    disk.break_down();
+    doomed.must_end(&disk.path());
+    disk.lose_memory();
+    // If a flush was the first to fail, its marker asks for a reboot. The remount has done as much.
+    for entry in std::fs::read_dir(&doomed.data).unwrap().map(Result::unwrap) {
+        let name = entry.file_name();
+        if name.to_string_lossy().starts_with(FLUSH_FAILED_PREFIX) {
+            std::fs::remove_file(entry.path()).unwrap();
+        }
+    }
+    let broker = BrokerProcess::start(&doomed.data, &[&key]);
+    let found = values(&mut broker.connect(), &doomed.topic, 0);
+    assert!(found[..2] == ["kept".to_owned(), "x".repeat(RECORD_SIZE)]);
+}
+
+#[test]
+fn a_journals_disk_that_hangs_acknowledges_nothing_until_it_works_again() {
+    if !can_freeze() {
+        return;
+    }
+    let (data, Some(disk)) = (directory(), SmallDisk::mount(4 * SIZE)) else {
+        return;
+    };
+    let (key, pages) = (journal_key(&disk.path()), free_address());
+    let metrics = format!("metrics.listener={pages}");
+    let broker = BrokerProcess::start(data.path(), &[&key, &metrics, "shard.journal.route=all"]);
+    let mut wire = broker.connect();
+    let topic = create(&mut wire, "t", 1, &[]);
+    let journaled_size = || page(pages).sum("ringlog_journal_bytes_total", &[]);
+    let mut expected = Vec::new();
+    eventually("the partition uses the journal", || {
+        let size = journaled_size();
+        produce(&mut wire, &topic, 0, &batch(&["before"]));
+        expected.push("before");
+        (journaled_size() > size).then_some(())
+    });
+    let frozen = disk.freeze();
+    let request = produce_request(13, ACKS_ALL, &topic, 0, Some(batch(&["meanwhile"])));
+    let sent = wire.send(13, &request);
+    assert_eq!(values(&mut broker.connect(), &topic, 0), expected);
+    assert!(!wire.has_answer());
+    drop(frozen);
+    let answer = wire.receive(sent);
+    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    expected.push("meanwhile");
+    assert_eq!(values(&mut wire, &topic, 0), expected);
+    stop(broker);
 }
 
 /// Where ext4 journals data, direct IO ends in the system's memory.
@@ -152,7 +220,7 @@ fn a_second_disk_that_breaks_takes_only_its_partitions_away() {
         return;
     };
     let two = Two::on([&first, &disk]);
-    let (pages, setting) = (crate::monitoring::metrics::free_address(), two.setting());
+    let (pages, setting) = (free_address(), two.setting());
     let log = two.above().join("log");
     let metrics = format!("metrics.listener={pages}");
     let broker = BrokerProcess::start_logged(two.above(), &[&setting, &metrics], &log);
@@ -179,7 +247,7 @@ fn a_second_disk_that_breaks_takes_only_its_partitions_away() {
         assert_eq!(produce(&mut wire, &topic, partition, &batch(&["more"])), 1);
     }
     works(&mut wire, "new");
-    let page = crate::monitoring::metrics::page(pages);
+    let page = page(pages);
     let second = two.second();
     let labels = [("directory", second.to_str().unwrap())];
     assert_eq!(page.sum("ringlog_log_directory_online", &labels), 0.0);
