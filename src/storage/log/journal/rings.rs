@@ -14,7 +14,7 @@ use ringlog_formats::log_state::journal::{
     FRAME_DIVISOR, JOURNAL_HEADER_SIZE, JournalHeader, Ring, frame_header, frame_size,
 };
 use ringlog_formats::log_state::journal_link::JournalId;
-use ringlog_runtime::io::{File, IoClass, MappedFile, WRITE_UNIT};
+use ringlog_runtime::io::{File, IoClass, MappedFile, WRITE_UNIT, WriteCache};
 
 use super::commit::{self, Commits};
 use super::gathering::Gathering;
@@ -26,6 +26,9 @@ use super::release::{self, Generations};
 use super::ring_space::RingSpace;
 use crate::log::space::space_wait::is_out_of_space;
 use crate::log::{LogDirectory, LogError};
+
+/// The first flush may include the writes of other shards that start.
+const TIMED_FLUSH_COUNT: usize = 3;
 
 /// A ring that could not grow for lack of disk space tries again after this time.
 const GROWTH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -107,6 +110,7 @@ impl Journal {
     pub(super) async fn start(self: &Rc<Self>, directory: &LogDirectory) {
         if self.prepare_starts(directory).await {
             self.time_round_trip(directory).await;
+            self.time_flushes(directory).await;
         }
         let reactor = directory.reactor();
         let committing = commit::run(Rc::clone(self), directory.clone());
@@ -157,6 +161,27 @@ impl Journal {
             .write_zeros(from, from + WRITE_UNIT as u64, IoClass::Commit);
         if let Some(error) = write.await.err().filter(|it| !is_out_of_space(it)) {
             directory.fail(&LogError::io(self.file.path(), error));
+        }
+    }
+
+    /// Tells the planner how long the disk takes to flush one write from its cache.
+    async fn time_flushes(&self, directory: &LogDirectory) {
+        let (reactor, cache) = (directory.reactor(), self.home.facts.write_cache);
+        // Simulated syncs overlap freely, so a slow one costs rounds nothing.
+        if cache == WriteCache::WriteThrough || self.is_separate() || reactor.is_simulated() {
+            return;
+        }
+        for _ in 0..TIMED_FLUSH_COUNT {
+            self.time_round_trip(directory).await;
+            if directory.has_failed() {
+                return;
+            }
+            let began = reactor.now();
+            if let Err(error) = self.file.sync_data().await {
+                return directory.fail(&LogError::flush(self.file.path(), error));
+            }
+            let time = reactor.now().since(began);
+            directory.router().disk.borrow().add_flush_time(time);
         }
     }
 

@@ -33,6 +33,7 @@ pub(in crate::log) struct Shared {
     sample: Sample,
     /// The shortest that any shard has measured.
     round_trip: Option<Duration>,
+    has_reported_slow_flushes: bool,
 }
 
 #[derive(Default)]
@@ -51,6 +52,7 @@ impl DiskPlanner {
             rounds: Rounds::default(),
             sample: Sample::default(),
             round_trip: None,
+            has_reported_slow_flushes: false,
         };
         DiskPlanner {
             shared: Arc::new(Mutex::new(shared)),
@@ -60,6 +62,10 @@ impl DiskPlanner {
 
     pub(in crate::log) fn locked(&self) -> MutexGuard<'_, Shared> {
         self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn add_flush_time(&self, time: Duration) {
+        self.locked().planner.add_flush_time(time);
     }
 
     pub fn report(&self) -> DiskReport {
@@ -82,6 +88,16 @@ impl Shared {
         logging::trace!(?time, ?sample.busy_time, ?sample.traffic, ?route, ?rounds, "sample");
         if (route, rounds.is_some()) != (before.route, before.rounds.is_some()) {
             logging::debug!(?route, ?rounds, "the disk has a new plan");
+        }
+        if let Some(flush_time) = self.planner.slow_flush_time(round_trip)
+            && self.planner.report().busy_ratio >= 1.0
+            && !std::mem::replace(&mut self.has_reported_slow_flushes, true)
+        {
+            logging::info!(
+                ?flush_time,
+                "a busy disk flushes too slowly for rounds, so batches \
+                below 64 KiB are written twice; set log.disk.bytes.per.second to use rounds anyway"
+            );
         }
     }
 }

@@ -128,6 +128,10 @@ impl Estimate {
         self.stated.bytes_per_second.or(self.measured_bandwidth)
     }
 
+    pub(super) fn is_bandwidth_stated(&self) -> bool {
+        self.stated.bytes_per_second.is_some()
+    }
+
     pub(super) fn break_even_size(&self) -> f64 {
         match (self.bandwidth(), self.stated.operations_per_second) {
             (Some(bytes), Some(operations)) => bytes / operations,

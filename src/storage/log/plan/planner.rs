@@ -24,6 +24,10 @@ const UNQUEUED_MAX: f64 = 1.0 / 16.0;
 const ROUNDS_LOAD_MIN: f64 = 0.85;
 const SPARE_LOAD_MAX: f64 = 0.7;
 
+/// A flush is slow if it takes this much longer than a write. A round syncs many files, which takes
+/// several flushes in a row, so writing twice is faster then.
+const SLOW_FLUSH_MIN: Duration = Duration::from_micros(500);
+
 /// The journal saves a large batch two round trips, and costs it a copy at about this rate.
 const COPIED_BYTES_PER_SECOND: f64 = 1e9;
 
@@ -100,6 +104,8 @@ pub(in crate::log) struct Planner {
     averages: Averages,
     pausing: Pausing,
     light_time: Duration,
+    /// The shortest that was measured before any load.
+    flush_time: Option<Duration>,
     plan: Plan,
 }
 
@@ -112,6 +118,7 @@ impl Planner {
             averages: Averages::default(),
             pausing: Pausing::new(),
             light_time: Duration::ZERO,
+            flush_time: None,
             plan: Plan::default(),
         };
         planner.plan.rounds = planner.rounds(f64::INFINITY, false, Duration::ZERO);
@@ -120,6 +127,17 @@ impl Planner {
 
     pub(in crate::log) fn plan(&self) -> Plan {
         self.plan
+    }
+
+    pub(in crate::log) fn add_flush_time(&mut self, time: Duration) {
+        self.flush_time = Some(self.flush_time.map_or(time, |it| it.min(time)));
+    }
+
+    /// Returns the time of a flush if it rules out rounds. A stated bandwidth asks for them anyway.
+    pub(in crate::log) fn slow_flush_time(&self, round_trip: Duration) -> Option<Duration> {
+        let is_slow = |time: &Duration| *time > round_trip + SLOW_FLUSH_MIN;
+        let flush_time = self.flush_time.filter(is_slow);
+        flush_time.filter(|_| !self.estimate.is_bandwidth_stated())
     }
 
     /// Adds a sample of length `time`, in which the busiest shard used the disk for `busy_time`.
@@ -193,6 +211,9 @@ impl Planner {
 
     fn rounds(&self, demand: f64, is_routed: bool, round_trip: Duration) -> Option<RoundPlan> {
         let bandwidth = self.estimate.bandwidth()?;
+        if self.slow_flush_time(round_trip).is_some() {
+            return None;
+        }
         let spare_load = if is_routed {
             SPARE_LOAD_MAX
         } else {

@@ -180,6 +180,25 @@ fn rounds_that_fill_the_disk_without_a_queue_are_rarely_left() {
 }
 
 #[test]
+fn a_disk_with_slow_flushes_has_rounds_only_if_its_bandwidth_is_stated() {
+    let full = saturated(125e6, 42 * KIB, 64 * KIB);
+    for (flush_times, bytes_per_second, has_rounds) in [
+        ([2 * MS, 9 * MS], None, false),
+        ([MS / 2, 9 * MS], None, true),
+        ([2 * MS, 9 * MS], Some(125e6), true),
+    ] {
+        let planner = &mut Planner::new(StatedLimits {
+            bytes_per_second,
+            ..StatedLimits::default()
+        });
+        for time in flush_times {
+            planner.add_flush_time(time);
+        }
+        assert_eq!(run(planner, 10, 62e6, full).rounds.is_some(), has_rounds);
+    }
+}
+
+#[test]
 fn large_batches_take_the_journal_after_a_light_load_but_not_after_none() {
     let planner = &mut Planner::new(StatedLimits::default());
     let (light, heavy) = (Transfers::default(), saturated(125e6, 0, 256 * KIB));
