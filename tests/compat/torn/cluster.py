@@ -31,7 +31,8 @@ class VolatileNodes(Nodes):
             self[node_id].log_dirs = [own[0].directory / "data"]
 
     def journal_settings(self, node: Node) -> dict[str, object]:
-        return {"shard.journal.dir": disk.directory for disk in self.disks[node.id][1:]}
+        disks = self.disks[node.id]
+        return {"shard.journal.dir": disks[1].directory} if len(disks) > 1 else {}
 
     def configure(self, node: Node, settings: dict[str, object]) -> None:
         super().configure(node, settings | self.journal_settings(node))
