@@ -6,6 +6,9 @@
 //!
 //! A stream is *adaptive* if the greeting and the grant both have a probe interval, which releases
 //! before 0.6.0 ignore. Only then may it carry a [`Control`] other than a heartbeat.
+//!
+//! Both ends lower TCP's minimum retransmission timeout if the request and the response have
+//! [`QUICK_RETRANSMISSION_TAG`], which releases before 0.7.0 ignore.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +18,8 @@ use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 
 /// The tag of the greeting and the grant. A reader ignores further bytes in its value.
 const STREAM_TAG: i32 = 10_100;
+/// Its value is empty.
+pub const QUICK_RETRANSMISSION_TAG: i32 = 10_102;
 /// The most bytes of records in one message, as in a Fetch response.
 pub const RECORDS_SIZE_MAX: usize = 128 << 20;
 /// No message has more bytes besides its records.

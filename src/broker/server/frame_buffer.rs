@@ -153,6 +153,7 @@ impl FrameBuffer {
         }
         while self.buffer.len() < size {
             went_on(self.buffer.len());
+            reader.expect(size - self.buffer.len());
             let read_max = if size > SHARED_FRAME_SIZE_MAX {
                 size - self.buffer.len()
             } else {

@@ -1,7 +1,8 @@
 //! Turns a leader's connection into a replication stream.
 
+use bytes::Bytes;
 use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
-use ringlog_base::protocol::replication_stream::Greeting;
+use ringlog_base::protocol::replication_stream::{Greeting, QUICK_RETRANSMISSION_TAG};
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_runtime::io::{Closer, Reader, Writer};
 
@@ -30,8 +31,15 @@ pub(super) fn greet(
     };
     let mut response = FetchResponse::default();
     match granted {
-        Ok(Some(granted)) => {
-            response.unknown_tagged_fields = granted.grant.to_tags();
+        Ok(Some(mut granted)) => {
+            let tags = &mut response.unknown_tagged_fields;
+            *tags = granted.grant.to_tags();
+            if (request.unknown_tagged_fields).contains_key(&QUICK_RETRANSMISSION_TAG)
+                && call.node.reactor.can_retransmit_quickly()
+            {
+                tags.insert(QUICK_RETRANSMISSION_TAG, Bytes::new());
+                granted.retransmits_quickly = true;
+            }
             call.session.stream.set(Some(granted));
         }
         Ok(None) => {}

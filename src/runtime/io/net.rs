@@ -188,6 +188,18 @@ impl Reader {
         }
     }
 
+    /// Says that the caller can do nothing until `missing_size` more bytes have been read, and that
+    /// the peer sends them unasked. Reads may then wait briefly for many of them at once.
+    #[doc(hidden)]
+    #[inline]
+    pub fn expect(&mut self, missing_size: usize) {
+        if let ReaderSide::Uring(reader) = &mut self.side {
+            // Ciphertext is never shorter than its plaintext.
+            let buffered_size = self.tls.as_ref().map_or(0, TlsReader::buffered_size);
+            reader.expect(missing_size.saturating_sub(buffered_size));
+        }
+    }
+
     /// Enables [`Reader::arrived_at`]. Reads then take no additional system call.
     #[doc(hidden)]
     pub fn track_arrivals(&self) {
@@ -363,6 +375,17 @@ enum CloserSide {
 }
 
 impl Closer {
+    /// Resends a lost packet after 20 ms instead of 200, and delays acknowledgements less. The peer
+    /// must do the same, or its delayed acknowledgements look like losses. Needs
+    /// [`Reactor::can_retransmit_quickly`](super::Reactor::can_retransmit_quickly).
+    #[doc(hidden)]
+    pub fn retransmit_quickly(&self) -> Result<()> {
+        match &self.side {
+            CloserSide::Uring(closer) => closer.retransmit_quickly(),
+            CloserSide::Sim(_) => Err(ErrorKind::Unsupported.into()),
+        }
+    }
+
     /// Estimates the network's delay for a byte that is sent now, with one system call. Returns
     /// `None` after the connection has ended, and in a simulation.
     #[doc(hidden)]

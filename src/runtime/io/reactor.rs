@@ -67,6 +67,12 @@ impl Reactor {
         matches!(self.side, Side::Sim(_))
     }
 
+    /// Returns whether the kernel has a minimum retransmission timeout for each socket.
+    #[doc(hidden)]
+    pub fn can_retransmit_quickly(&self) -> bool {
+        !self.is_simulated() && uring::can_retransmit_quickly()
+    }
+
     /// Returns whether this shard runs on epoll instead of io_uring.
     #[doc(hidden)]
     pub fn uses_epoll(&self) -> bool {
@@ -143,6 +149,17 @@ impl Reactor {
         )
     }
 
+    /// Returns [`Reactor::busy_time`] without the tasks of [`Reactor::spawn_background`]. The two
+    /// clocks differ in precision, so it can decrease by a tick of the kernel.
+    #[doc(hidden)]
+    pub fn foreground_time(&self) -> Option<Duration> {
+        let background_time = match &self.side {
+            Side::Uring(handle) => handle.background_time(),
+            Side::Sim(_) => Duration::ZERO,
+        };
+        Some(self.busy_time()?.saturating_sub(background_time))
+    }
+
     /// Returns how long this shard has polled without finding work.
     #[doc(hidden)]
     pub fn polling_time(&self) -> Duration {
@@ -196,6 +213,19 @@ impl Reactor {
         let (task, body) = Task::of(future);
         on_side!(self, handle => handle.spawn(body));
         task
+    }
+
+    /// Starts a task whose CPU time is not the clients' load. Each poll costs two system calls.
+    #[doc(hidden)]
+    pub fn spawn_background<T: 'static>(
+        &self,
+        future: impl Future<Output = T> + 'static,
+    ) -> Task<T> {
+        let (reactor, mut future) = (self.clone(), Box::pin(future));
+        self.spawn(poll_fn(move |context| match &reactor.side {
+            Side::Uring(handle) => handle.in_background(|| future.as_mut().poll(context)),
+            Side::Sim(_) => future.as_mut().poll(context),
+        }))
     }
 
     /// Keeps a value until this shard has ended with all that it has begun; in a simulation, until

@@ -144,3 +144,30 @@ fn a_stream_needs_cluster_action_the_inter_broker_listener_and_the_leaders_broke
         assert!(response.unknown_tagged_fields.is_empty());
     }
 }
+
+#[test]
+fn a_follower_retransmits_quickly_only_if_its_leader_does() {
+    const QUICK: i32 = 10_102;
+    let mut cluster = TestCluster::new(&[(1, Roles::Combined)], &[]);
+    cluster.format_and_start(&[1]);
+    let release = nix::sys::utsname::uname().unwrap();
+    let numbers = release.release().to_str().unwrap().split(['.', '-']);
+    let version = Vec::from_iter(numbers.take(2).map(|it| it.parse::<u32>().unwrap()));
+    let mut greeting = FetchRequest::default()
+        .with_unknown_tagged_field(10_100, vec![0, 0, 0, 1, 0, 0, 1, 0].into());
+    let is_agreed = |greeting: &FetchRequest| {
+        let mut wire = cluster.connect(1);
+        let responses = (0..100).map(|epoch| {
+            let leader = ReplicaState::default().with_replica_id(1.into());
+            let leader = leader.with_replica_epoch(epoch);
+            wire.call(15, &greeting.clone().with_replica_state(leader))
+        });
+        let grant = responses.into_iter().find(|it| it.error_code == 0);
+        let tags = grant.expect("one epoch is right").unknown_tagged_fields;
+        assert!(tags.contains_key(&10_100));
+        tags.contains_key(&QUICK)
+    };
+    assert!(!is_agreed(&greeting));
+    greeting = greeting.with_unknown_tagged_field(QUICK, Vec::new().into());
+    assert!(is_agreed(&greeting) || version < vec![6, 15]);
+}

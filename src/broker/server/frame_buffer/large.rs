@@ -115,7 +115,9 @@ impl Arriving<'_> {
         self.buffer.advance(arrived);
         self.left -= size;
         while memory.filled_size() < end {
-            (self.went_on)(self.size - self.left - (end - memory.filled_size()));
+            let missing_size = self.left + end - memory.filled_size();
+            (self.went_on)(self.size - missing_size);
+            self.reader.expect(missing_size);
             self.reader.read_into(&mut memory).await?;
         }
         Ok(memory.freeze(end, self.buffer))

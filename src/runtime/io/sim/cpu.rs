@@ -29,6 +29,13 @@ impl Cpus {
             .copied()
             .unwrap_or_default()
     }
+
+    /// Keeps a shard's tasks from running for `time`, after what occupies it already.
+    pub(super) fn occupy(&mut self, process: ProcessId, shard: ShardId, now: u64, time: u64) {
+        let cpu = self.shards.entry((process.0, shard)).or_default();
+        cpu.busy_until = cpu.busy_until.max(now) + time;
+        cpu.charged += time;
+    }
 }
 
 impl Handle {
@@ -36,12 +43,7 @@ impl Handle {
         let mut world = self.world().lock();
         let (now, cpus) = (world.now, &mut world.cpus);
         if let Some(cost) = cpus.batch_cost {
-            let cpu = cpus
-                .shards
-                .entry((self.process().0, self.shard()))
-                .or_default();
-            cpu.busy_until = cpu.busy_until.max(now) + count * cost;
-            cpu.charged += count * cost;
+            cpus.occupy(self.process(), self.shard(), now, count * cost);
         }
     }
 

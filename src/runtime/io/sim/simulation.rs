@@ -518,6 +518,14 @@ impl Simulation {
         hanging.push((below.to_owned(), until));
     }
 
+    /// Stops one shard for `time`, as a call into a frozen file system does.
+    #[doc(hidden)]
+    pub fn block_shard(&self, process: ProcessId, shard: ShardId, time: Duration) {
+        let mut world = self.world.lock();
+        let now = world.now;
+        world.cpus.occupy(process, shard, now, nanos(time));
+    }
+
     /// Makes every message from one shard to another of its process take this much longer.
     pub fn delay_mesh(&self, from: ShardId, to: ShardId, delay: Duration) {
         let delay = nanos(delay);

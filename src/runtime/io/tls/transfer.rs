@@ -35,6 +35,12 @@ pub(in crate::io) struct TlsReader {
 }
 
 impl TlsReader {
+    /// Returns the bytes that have left the socket and have not been read, encrypted or not.
+    pub(in crate::io) fn buffered_size(&self) -> usize {
+        let session = self.session.borrow();
+        session.incoming.len() + session.plaintext.len()
+    }
+
     /// Reads like [`Reader::read`](crate::io::Reader::read).
     pub(in crate::io) async fn read(
         &self,

@@ -36,6 +36,8 @@ pub(super) struct Driver {
     pub(super) recent: Cell<Monotonic>,
     /// The time of all polls that found no work.
     pub(super) spin_time: Cell<Duration>,
+    /// The CPU time of the tasks that serve no client.
+    pub(super) background_time: Cell<Duration>,
     /// Whether [`Polling`] decides which waits poll. Otherwise all do.
     pub(super) adapts_polling: Cell<bool>,
     postponed: RefCell<Vec<Waker>>,
@@ -70,6 +72,7 @@ impl Driver {
             epoch,
             recent: Cell::default(),
             spin_time: Cell::default(),
+            background_time: Cell::default(),
             adapts_polling: Cell::new(false),
             postponed: RefCell::default(),
         }

@@ -21,6 +21,7 @@ use super::driver::Driver;
 use super::memory::{DmaMemory, Pool};
 use super::receive_pool::ReceivePool;
 use super::ring::Ring;
+use super::scheduler_clock::read_clock_ns;
 use super::tasks::Tasks;
 use super::threads::Threads;
 use super::worker_share::WorkerShare;
@@ -218,6 +219,20 @@ impl Handle {
 
     pub(in crate::io) fn spin_time(&self) -> Duration {
         self.driver().spin_time.get()
+    }
+
+    pub(in crate::io) fn background_time(&self) -> Duration {
+        self.driver().background_time.get()
+    }
+
+    /// Adds the CPU time of `poll` to [`Handle::background_time`].
+    pub(in crate::io) fn in_background<T>(&self, poll: impl FnOnce() -> T) -> T {
+        let cpu_ns = || read_clock_ns(nix::libc::CLOCK_THREAD_CPUTIME_ID).unwrap_or_default();
+        let began_ns = cpu_ns();
+        let polled = poll();
+        let time = Duration::from_nanos(cpu_ns().saturating_sub(began_ns));
+        self.driver().background_time.update(|it| it + time);
+        polled
     }
 
     pub(in crate::io) fn recent_wall_clock(&self) -> Timestamp {

@@ -26,7 +26,7 @@
 //! | `polling` | whether to poll before a sleep |
 //! | `topology` | physical cores and NUMA nodes |
 //! | `descriptors` | how many there are |
-//! | `listener`, `stream` | connections |
+//! | `listener`, `stream`, `socket_options` | connections |
 //! | `host_watch`, `socket_times` | evidence for the profile: CPU quotas, pauses, network delays |
 //! | `watchdog` | health checks and disconnects while a shard is blocked |
 //! | `mesh` | messages between shards |
@@ -83,6 +83,7 @@ mod receive_pool;
 mod ring;
 mod sandbox;
 mod scheduler_clock;
+mod socket_options;
 mod socket_times;
 mod start;
 mod stream;
@@ -125,6 +126,7 @@ pub use preflight::{allowed_cpus, check_io_uring, open_file_limit, pinnable_cpus
 pub(in crate::io) use receive_pool::PooledMemory;
 pub use sandbox::{BOOT_ID_PATH, UNKNOWN_BOOT_ID, boot_id, check_pinning, is_gvisor};
 pub(crate) use scheduler_clock::SchedulerClock;
+pub(super) use socket_options::can_retransmit_quickly;
 pub use start::start_with_driver;
 pub use start::{ShardError, Shards, StartError, start};
 pub use stream::{UringCloser, UringReader, UringStream, UringWriter};

@@ -3,6 +3,7 @@
 //! Bytes go straight between the socket and the caller's memory with non-blocking calls; the ring
 //! only waits.
 
+mod low_water;
 mod zero_copy;
 
 use std::cell::Cell;
@@ -18,11 +19,12 @@ use nix::poll::PollFlags;
 use ringlog_base::types::Monotonic;
 use socket2::{Domain, Protocol, Socket, Type};
 
+use self::low_water::LowWater;
 use super::handle::Handle;
 use super::listener::UringSocket;
 use super::ring::{Operation, Registration};
-use super::socket_times;
 use super::watchdog::Watched;
+use super::{socket_options, socket_times};
 use crate::io::SentBytes;
 use crate::io::net::ReadTarget;
 
@@ -79,6 +81,7 @@ pub struct UringReader {
     is_drained: bool,
     /// The wait for more bytes. It outlives a dropped read, so that the next one can continue it.
     readable: Option<Operation<()>>,
+    low_water: LowWater,
 }
 
 /// The writing half.
@@ -169,6 +172,7 @@ impl UringStream {
             read_in_turn: 0,
             is_drained: false,
             readable: None,
+            low_water: LowWater::new(),
         };
         let closer = UringCloser {
             connection: Rc::downgrade(&self.connection),
@@ -327,6 +331,7 @@ impl UringReader {
             }
             if let Some(received) = received {
                 self.read_in_turn += received.size;
+                self.low_water.note_read(received.size);
                 return Ok(received.size);
             }
         }
@@ -344,10 +349,29 @@ impl UringReader {
     }
 
     async fn wait_for_bytes(&mut self) -> Result<()> {
+        let Connection { socket, handle, .. } = &*self.connection;
+        let limit = self.low_water.begin_wait(socket, || handle.now())?;
         let wait = || self.connection.ready(PollFlags::POLLIN);
-        let (waited, ()) = self.readable.get_or_insert_with(wait).await;
-        (self.readable, self.is_drained, self.read_in_turn) = (None, false, 0);
+        let readable = self.readable.get_or_insert_with(wait);
+        let waited = match limit {
+            None => Some(readable.await.0),
+            Some(limit) => {
+                let timed_out = async {
+                    handle.sleep(limit).await;
+                    None
+                };
+                futures_lite::future::or(async { Some(readable.await.0) }, timed_out).await
+            }
+        };
+        self.low_water.end_wait(waited.is_none());
+        (self.is_drained, self.read_in_turn) = (false, 0);
+        let Some(waited) = waited else { return Ok(()) };
+        self.readable = None;
         waited.map(drop)
+    }
+
+    pub(in crate::io) fn expect(&mut self, missing_size: usize) {
+        self.low_water.expect(missing_size);
     }
 
     /// Waits for bytes without reading them.
@@ -356,6 +380,7 @@ impl UringReader {
     }
 
     pub(in crate::io) fn detach(&mut self, peer: SocketAddr) -> Option<UringSocket> {
+        self.low_water.reset(&self.connection.socket).ok()?;
         let descriptor = self.connection.socket.try_clone().ok()?;
         self.connection.is_detached.set(true);
         let watched = self.connection.watched.as_ref();
@@ -471,6 +496,11 @@ impl<'a> Unsent<'a> {
 }
 
 impl UringCloser {
+    pub(in crate::io) fn retransmit_quickly(&self) -> Result<()> {
+        let connection = self.connection.upgrade().ok_or(ErrorKind::NotConnected)?;
+        socket_options::retransmit_quickly(&connection.socket)
+    }
+
     pub(in crate::io) fn delivery_time(&self) -> Option<Duration> {
         Some(socket_times::delivery_time(
             &self.connection.upgrade()?.socket,

@@ -41,7 +41,7 @@ fn shards(shard_count: usize) -> ReactorOptions {
     }
 }
 
-fn run_one<T: Send + 'static, F: Future<Output = T> + 'static>(
+pub(super) fn run_one<T: Send + 'static, F: Future<Output = T> + 'static>(
     body: impl Fn(Reactor) -> F + Clone + Send + 'static,
 ) -> T {
     let mut results = start(shards(1), body).expect("start a shard").join();
@@ -387,4 +387,23 @@ fn a_task_that_is_always_runnable_starves_neither_timers_nor_sockets() {
         listener.accept().await.unwrap();
         assert!(!busy.is_finished());
     });
+}
+
+#[test]
+fn a_background_task_adds_no_foreground_time() {
+    const WORK: Duration = Duration::from_millis(200);
+    let [foreground, background] = run_one(|reactor| async move {
+        let work = async |reactor: Reactor| {
+            let began = reactor.busy_time().unwrap();
+            while reactor.busy_time().unwrap() < began + WORK {}
+        };
+        let began = reactor.foreground_time().unwrap();
+        reactor.spawn(work(reactor.clone())).await;
+        let between = reactor.foreground_time().unwrap();
+        reactor.spawn_background(work(reactor.clone())).await;
+        let ended = reactor.foreground_time().unwrap();
+        [between - began, ended.saturating_sub(between)]
+    });
+    assert!(foreground > WORK / 2, "{foreground:?}");
+    assert!(background < WORK / 2, "{background:?}");
 }

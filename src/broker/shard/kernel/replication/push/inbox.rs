@@ -71,8 +71,10 @@ impl Inbox {
             self.expects_large = true;
         }
         if let Some(large) = &mut self.large {
+            reader.expect(large.size.saturating_sub(large.records.filled_size()));
             return reader.read_into(&mut large.records).await;
         }
+        reader.expect(missing);
         let mut size_max = make_room(&mut self.buffer, missing);
         if self.expects_large {
             size_max = size_max.min(missing + BULK_HEAD_SIZE);

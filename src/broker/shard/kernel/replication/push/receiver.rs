@@ -25,7 +25,7 @@ use super::access::FollowerAccess;
 use super::follower;
 use super::heartbeats::{Heartbeats, heartbeat_ms, probe_ms};
 use super::inbox::Inbox;
-use super::socket::{End, Socket, StreamError};
+use super::socket::{End, Socket, StreamError, retransmit_quickly};
 use super::window::{FLOOR_DIVISOR, Lease, WindowLimits};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::routing::is_held_route;
@@ -43,6 +43,7 @@ pub(crate) struct GrantedStream {
     broker_epoch: i64,
     limits: WindowLimits,
     pub(crate) grant: Grant,
+    pub(crate) retransmits_quickly: bool,
 }
 
 /// The streams whose sockets this shard has.
@@ -118,6 +119,7 @@ impl Shard {
             broker_epoch,
             limits,
             grant,
+            retransmits_quickly: false,
         }))
     }
 
@@ -131,6 +133,9 @@ impl Shard {
         stopping: impl Future<Output = ()>,
     ) {
         let (core, receivers) = (&self.core, &self.core.replication.receivers);
+        if granted.retransmits_quickly {
+            retransmit_quickly(&halves.2);
+        }
         receivers.next_number.update(|number| number + 1);
         let id = StreamId {
             number: receivers.next_number.get(),

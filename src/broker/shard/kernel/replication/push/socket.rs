@@ -273,3 +273,10 @@ impl Socket {
         or(or(self.activated.notified(), woken), due).await;
     }
 }
+
+/// Lowers the minimum retransmission timeout of a stream whose ends have agreed on that.
+pub(super) fn retransmit_quickly(closer: &Closer) {
+    if let Err(error) = closer.retransmit_quickly() {
+        logging::warn!(%error, "failed to lower the retransmission timeout of a stream");
+    }
+}

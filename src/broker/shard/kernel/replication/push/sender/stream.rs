@@ -4,12 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_lite::future;
 use ringlog_base::metrics::ShardCounter;
 use ringlog_base::protocol::messages::FetchRequest;
 use ringlog_base::protocol::messages::fetch_request::ReplicaState;
 use ringlog_base::protocol::replication_stream::{
-    Control, Grant, Greeting, LaneId, LaneMessage, PushedOffsets, StoredOffsets, WindowRequest,
+    Control, Grant, Greeting, LaneId, LaneMessage, PushedOffsets, QUICK_RETRANSMISSION_TAG,
+    StoredOffsets, WindowRequest,
 };
 use ringlog_base::types::KafkaErrorCode;
 use ringlog_machines::partition::{FollowerFetch, SendPermit};
@@ -21,7 +23,9 @@ use crate::shard::kernel::replication::BrokenReplication;
 use crate::shard::kernel::replication::brokers::{Broker, unfenced};
 use crate::shard::kernel::replication::push::heartbeats::{Heartbeats, heartbeat_ms, probe_ms};
 use crate::shard::kernel::replication::push::inbox::Inbox;
-use crate::shard::kernel::replication::push::socket::{End, Halves, StreamError};
+use crate::shard::kernel::replication::push::socket::{
+    End, Halves, StreamError, retransmit_quickly,
+};
 use crate::shard::kernel::replication::push::window::Demand;
 
 const GREETING_FETCH_VERSION: i16 = 15;
@@ -147,16 +151,24 @@ impl Outgoing {
         let leader = ReplicaState::default()
             .with_replica_id(core.config.node_id.into())
             .with_replica_epoch(core.broker_epoch());
+        let mut tags = greeting.to_tags();
+        if core.reactor.can_retransmit_quickly() {
+            tags.insert(QUICK_RETRANSMISSION_TAG, Bytes::new());
+        }
         let request = FetchRequest::default()
             .with_replica_state(leader)
-            .with_unknown_tagged_fields(greeting.to_tags());
+            .with_unknown_tagged_fields(tags);
         let upgraded = connection.upgrade(GREETING_FETCH_VERSION, &request).await;
         let (response, halves) = upgraded.map_err(BrokerCallError::from)?;
         let error = KafkaErrorCode::from_code(response.error_code);
         if error.is_error() {
             return Err(StreamError::Rejected(error));
         }
-        let grant = Grant::from_tags(&response.unknown_tagged_fields);
+        let tags = &response.unknown_tagged_fields;
+        if tags.contains_key(&QUICK_RETRANSMISSION_TAG) {
+            retransmit_quickly(&halves.2);
+        }
+        let grant = Grant::from_tags(tags);
         Ok((halves, grant.ok_or(StreamError::Unsupported)?))
     }
 
