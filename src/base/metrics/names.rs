@@ -103,6 +103,8 @@ metrics! {
         CleanerReadBytes, "cleaner_read_bytes", Bytes, "Bytes read by the log cleaner.";
         CleanerWrittenBytes, "cleaner_written_bytes", Bytes, "Bytes written by the log cleaner.";
         CleanerRemovedRecords, "cleaner_removed_records", Count, "Records removed by compaction.";
+        HurriedRemovalBytes, "hurried_removal_bytes", Bytes,
+            "Bytes of files that were freed in steps above 1 MiB, to keep up or to make space.";
         GroupAssignmentsOffloaded, "group_assignments_offloaded", Count,
             "Target assignments of large groups that were computed on a worker thread.";
         CoordinatorYields, "coordinator_yields", Count,

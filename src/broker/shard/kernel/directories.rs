@@ -396,6 +396,8 @@ impl Core {
         let directory = opened.await?;
         self.share_budgets(index, &directory);
         directory.configure_flushes(&budgets);
+        let step_size_max = (self.config.settings).number("log.segment.delete.step.max.bytes");
+        directory.limit_removal_steps(step_size_max.unsigned_abs());
         directory.share_planner(plan.planner.clone());
         if let Some(budget) = &plan.disk_budget {
             directory.share_budget(budget);

@@ -88,6 +88,14 @@ pub(super) const KEYS: &[Key] = &[
              that retention and deletions keep working. A reserve file holds half as much again, \
              up to 64 MiB. -1: 2% of the file system, between 8 MiB and 256 MiB.",
         ),
+    Key::broker("log.segment.delete.step.max.bytes", Kind::Long)
+        .own()
+        .default("67108864")
+        .valid(Valid::AtLeast(1 << 20))
+        .doc(
+            "The most that one step frees of a deleted file. Steps grow from 1 MiB while removal \
+             falls behind or space is low, and larger ones delay flushes for longer.",
+        ),
     Key::broker("log.segment.delete.delay.ms", Kind::Long)
         .dynamic()
         .default("60000")

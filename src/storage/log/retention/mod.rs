@@ -3,5 +3,6 @@
 pub(super) mod log_start;
 pub(super) mod lower_layer;
 pub(super) mod removal;
+mod removal_pace;
 mod snapshot;
 mod tiering;

@@ -15,21 +15,15 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{File, Notify, OpenOptions};
 
+use super::removal_pace::{Pace, STEP_SIZE_MIN};
 use crate::log::detach::SegmentTable;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 use crate::log::{BrokenRule, LogDirectory, LogError, zero_copy};
-
-/// A file is shrunk by so much at a time before its name goes. A flush waits for what was freed
-/// before it.
-const STEP_SIZE: u64 = 1 << 20;
-
-/// Between two steps at least; otherwise as long as the step before took, so that the device is
-/// left alone for half of the time. 4 GB take 3.5 s (measured).
-const PAUSE_MIN: Duration = Duration::from_micros(600);
 
 /// How much longer a file stays for a response that has yet to send part of it.
 const SEND_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -100,6 +94,14 @@ impl Removal {
         }
     }
 
+    /// Returns the size of its files. That of a directory is not known.
+    fn size(&self) -> u64 {
+        match &self.target {
+            Target::Files(files) => files.iter().map(|(_, size)| size).sum(),
+            Target::Directory { .. } => 0,
+        }
+    }
+
     fn is_being_sent(&self) -> bool {
         let mut segments = self.segments.iter();
         segments.any(|segment| zero_copy::is_being_sent(segment))
@@ -113,6 +115,15 @@ pub(in crate::log) struct Removals {
     due: RefCell<BTreeMap<(Monotonic, u64), Removal>>,
     next_number: Cell<u64>,
     running_in: RefCell<Option<PathBuf>>,
+    pace: Cell<Pace>,
+}
+
+impl LogDirectory {
+    /// Sets the most that one step frees of a deleted file.
+    #[doc(hidden)]
+    pub fn limit_removal_steps(&self, size_max: u64) {
+        self.removals().pace.set(Pace::up_to(size_max));
+    }
 }
 
 impl Removals {
@@ -150,6 +161,17 @@ impl Removals {
             });
     }
 
+    /// Adapts the pace to a removal that has freed `size` bytes between two times.
+    fn note_removal(&self, size: u64, began: Monotonic, ended: Monotonic) {
+        let due = self.due.borrow();
+        let arrived = due
+            .range((began, u64::MAX)..=(ended, u64::MAX))
+            .map(|(_, it)| it.size());
+        let has_backlog = self.next_due().is_some_and(|at| at <= ended);
+        self.pace
+            .set(self.pace.get().after(size, arrived.sum(), has_backlog));
+    }
+
     fn next_due(&self) -> Option<Monotonic> {
         let due = self.due.borrow();
         due.first_key_value().map(|((at, _), _)| *at)
@@ -181,7 +203,9 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
                     removals
                         .running_in
                         .replace(removal.log_path().map(Path::to_owned));
+                    let size = removal.size();
                     remove(&directory, removal).await;
+                    removals.note_removal(size, now, reactor.now());
                     removals.running_in.take();
                 }
             }
@@ -243,12 +267,25 @@ pub(in crate::log) async fn shrink(
 ) -> std::io::Result<()> {
     let reactor = directory.reactor();
     let mut left = file.size();
-    while left > size.saturating_add(STEP_SIZE) && !directory.removes_nothing() {
-        left -= STEP_SIZE;
+    while !directory.removes_nothing() {
+        let mut pace = directory.removals().pace.get();
+        if directory.is_low_on_space() {
+            pace = pace.hurried();
+        }
+        let step_size = pace.step_size.min(left.saturating_sub(size));
+        if step_size > STEP_SIZE_MIN {
+            let metrics = directory.metrics();
+            metrics.count(ShardCounter::HurriedRemovalBytes, step_size);
+        }
+        if left <= size.saturating_add(pace.step_size) {
+            break;
+        }
+        left -= step_size;
         let started = reactor.now();
         file.set_size(left).await?;
-        let pause = (reactor.now() - started).max(PAUSE_MIN);
-        reactor.sleep(pause).await;
+        if let Some(pause) = pace.pause(reactor.now() - started) {
+            reactor.sleep(pause).await;
+        }
     }
     Ok(())
 }
@@ -258,7 +295,7 @@ async fn remove_files(directory: &LogDirectory, files: &[(PathBuf, u64)]) {
     let disk = directory.disk();
     let mut names = Vec::with_capacity(files.len());
     for (path, size) in files {
-        let shrunk = match *size > STEP_SIZE {
+        let shrunk = match *size > STEP_SIZE_MIN {
             true => shrink_to_nothing(directory, path).await,
             false => Ok(()),
         };

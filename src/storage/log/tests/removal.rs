@@ -1,6 +1,10 @@
 //! The files of deleted segments.
 
+use ringlog_base::metrics::ShardCounter;
+use ringlog_runtime::io::sim::DiskFault;
+
 use super::*;
+use crate::log::retention::removal::Target;
 
 const DELAY: Duration = Duration::from_secs(1);
 
@@ -94,4 +98,53 @@ fn a_file_with_another_name_is_not_shrunk() {
         assert_eq!(files(&reactor, ".deleted").await, [""; 0]);
         assert!(world.file_contents(MachineId::FIRST, copy) == copied);
     });
+}
+
+/// Deletes `count` files of 8 MiB, `interval` apart, on a disk that frees 1 MiB in 10 ms at best.
+/// Returns how many are left after the last, and the bytes that were freed in larger steps.
+fn remove_files(count: u32, interval: Duration, step_size_max: u64) -> (usize, u64) {
+    const SIZE: u64 = 8 << 20;
+    let sim = simulation(5);
+    sim.delay_disk(MachineId::FIRST, DiskFault::Name, Duration::from_millis(5));
+    sim.run(MachineId::FIRST, |reactor| async move {
+        let directory = open_directory(&reactor).await;
+        let log = try_open(&directory, small_segments()).await.unwrap();
+        directory.limit_removal_steps(step_size_max);
+        let paths = (0..count).map(|it| log.inner.path.join(format!("{it}.deleted")));
+        for path in paths.clone() {
+            let opened = directory
+                .disk()
+                .open(&path, directory.locked_for_writing(true));
+            opened.await.unwrap().set_size(SIZE).await.unwrap();
+        }
+        for path in paths {
+            let files = Target::Files(vec![(path, SIZE)]);
+            directory.remove_later(Duration::ZERO, files, Vec::new());
+            if !interval.is_zero() {
+                reactor.sleep(interval).await;
+            }
+        }
+        let left_count = files(&reactor, ".deleted").await.len();
+        reactor.sleep(10 * DELAY).await;
+        assert_eq!(files(&reactor, ".deleted").await, [""; 0]);
+        let snapshot = directory.metrics().snapshot();
+        (
+            left_count,
+            snapshot.counter_value(ShardCounter::HurriedRemovalBytes),
+        )
+    })
+}
+
+#[test]
+fn removal_keeps_up_with_the_writes_unless_its_steps_are_limited() {
+    let interval = Duration::from_millis(20);
+    assert!(remove_files(30, interval, 64 << 20).0 <= 5);
+    let (left_count, hurried_size) = remove_files(30, interval, 1 << 20);
+    assert!(left_count > 15 && hurried_size == 0, "{left_count}");
+}
+
+#[test]
+fn steps_stay_small_while_removal_keeps_up() {
+    assert_eq!(remove_files(5, DELAY, 64 << 20), (0, 0));
+    assert_eq!(remove_files(10, Duration::ZERO, 64 << 20).1, 0);
 }
