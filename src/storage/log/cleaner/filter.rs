@@ -130,6 +130,15 @@ impl Filter {
         Ok(retained)
     }
 
+    /// Returns the batches of a slice as they are, once their CRCs have been checked.
+    pub(super) fn copy(&mut self, slice: &[u8]) -> Result<Retained, Fault> {
+        for_each_batch(slice, |_| Ok(()))?;
+        Ok(Retained {
+            bytes: slice.to_vec(),
+            ..Retained::default()
+        })
+    }
+
     fn retain_marker(
         &mut self,
         batch: &BatchView<'_>,

@@ -37,7 +37,7 @@ pub(super) struct Input<'a> {
     path: PathBuf,
     continuity: Continuity,
     /// Of the batches returned so far; its size is the position in the file.
-    digest: BatchDigest,
+    pub(super) digest: BatchDigest,
     /// The bytes from that position on that have been read.
     buffer: Bytes,
     pub(super) last_batch: Option<BatchHeader>,

@@ -8,7 +8,7 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{Monotonic, Offset, Timestamp};
 use ringlog_settings::config::{CleanerConfig, CompactionConfig};
 
-use super::resources::{BrokenCleaning, CleanerResources};
+use super::resources::{BrokenCleaning, CleanerResources, Turn};
 use crate::log::LogError;
 use crate::log::log::LogInner;
 
@@ -17,6 +17,9 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Shorter pauses are saved up.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
+
+/// A pass stops waiting for the key map budget if those that have it do nothing for this long.
+const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// The arguments of [`Log::clean`](crate::log::Log::clean).
 pub struct CleanRequest<'a> {
@@ -92,6 +95,26 @@ impl<'a> Job<'a> {
             }
             reactor.sleep(Duration::from_secs_f64(pause)).await;
         }
+    }
+
+    /// Waits until the pass can have the largest key map, or those ahead of it hang.
+    pub(super) async fn wait_for_turn(&self) -> Result<Turn, LogError> {
+        let (reactor, turn) = (&self.log.reactor, self.request.resources.take_turn());
+        let (mut progress, mut seen_at) = (turn.progress(), reactor.now());
+        while !turn.is_due() {
+            reactor.sleep(PAUSE_MAX).await;
+            self.check()?;
+            if progress != turn.progress() {
+                progress = turn.progress();
+                seen_at = reactor.now();
+            } else if reactor.now().since(seen_at) > STALL_MAX {
+                logging::warn!(log = %self.log.path.display(),
+                    "compacting with a smaller key map, because another pass that has the memory \
+                     makes no progress; check its disk");
+                break;
+            }
+        }
+        Ok(turn)
     }
 
     /// Runs CPU work. Light work runs on the shard, which then serves its requests; heavy work runs

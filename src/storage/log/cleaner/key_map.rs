@@ -79,7 +79,7 @@ pub(super) struct KeyMap {
     /// Per table.
     slot_count_max: usize,
     is_empty: bool,
-    share: PassShare,
+    pub(super) share: PassShare,
 }
 
 impl KeyMap {
@@ -148,7 +148,10 @@ mod tests {
     use super::*;
 
     fn map(size: usize) -> KeyMap {
-        KeyMap::new(CleanerResources::new(1).begin_pass(size), [[1, 2], [3, 4]])
+        KeyMap::new(
+            CleanerResources::new(1).begin_pass(size, None),
+            [[1, 2], [3, 4]],
+        )
     }
 
     fn allocated_size(map: &KeyMap) -> usize {

@@ -13,6 +13,7 @@
 //! | `markers` | which transaction markers are still needed |
 //! | `input`, `filter`, `output` | reading segments, choosing records, writing the new segment |
 //! | `swap`, `swap_recovery` | replacing segments at run time, and after a crash |
+//! | `unchanged` | keeping a segment that loses nothing |
 //! | `state` | what an open log remembers |
 //!
 //! # Non-obvious
@@ -36,6 +37,7 @@ mod state;
 mod swap;
 mod swap_recovery;
 mod transactions;
+mod unchanged;
 
 pub use job::CleanRequest;
 pub use pass::CleanReport;

@@ -1,6 +1,7 @@
 //! Writes a cleaned segment and its auxiliary files under temporary names.
 
 use std::io::{Error, ErrorKind};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -55,7 +56,7 @@ pub(super) struct Output<'a> {
     aborted: Vec<AbortedTransaction>,
 }
 
-fn temporary_path(job: &Job<'_>, base_offset: Offset, extension: &str) -> PathBuf {
+pub(super) fn temporary_path(job: &Job<'_>, base_offset: Offset, extension: &str) -> PathBuf {
     segment_path(&job.log.path, base_offset, extension).with_added_extension(CLEANED)
 }
 
@@ -64,6 +65,23 @@ pub(super) async fn discard(job: &Job<'_>, base_offset: Offset) {
     let extensions = extension::CONTENTS.into_iter().chain([extension::MANIFEST]);
     let paths = extensions.map(|extension| temporary_path(job, base_offset, extension));
     job.log.directory.disk().remove_each(paths.collect()).await;
+}
+
+/// Describes a segment that was cleaned with a key map that ended at `map_end`.
+pub(super) fn manifest(
+    offsets: Range<Offset>,
+    map_end: Offset,
+    delete_horizon: Option<Timestamp>,
+    digest: BatchDigest,
+) -> SegmentManifest {
+    SegmentManifest {
+        base_offset: offsets.start,
+        end_offset: offsets.end,
+        clean_end: offsets.end.min(map_end),
+        // A producer can set any horizon, and the file stores none below 0.
+        delete_horizon: delete_horizon.map(|horizon| horizon.max(0)),
+        digest,
+    }
 }
 
 impl<'a> Output<'a> {
@@ -202,14 +220,8 @@ impl<'a> Output<'a> {
             synced.map_err(|error| LogError::flush(path, error))?;
         }
         self.index.seal();
-        let manifest = SegmentManifest {
-            base_offset: self.index.base_offset,
-            end_offset,
-            clean_end: end_offset.min(map_end),
-            // A producer can set any horizon, and the file stores none below 0.
-            delete_horizon: self.delete_horizon.map(|horizon| horizon.max(0)),
-            digest: self.digest,
-        };
+        let offsets = self.index.base_offset..end_offset;
+        let manifest = manifest(offsets, map_end, self.delete_horizon, self.digest);
         // Even an empty file is written, so that the swap replaces the old one.
         let has_file = |input: &Rc<Segment>| input.aborted.borrow().may_have_file();
         let aborted = self.inputs.iter().any(has_file).then_some(self.aborted);

@@ -1,21 +1,23 @@
 //! One pass over a log: builds the key map, then rewrites and swaps the segments.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use ringlog_base::batch::Decompressor;
 use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::{BatchDigest, SegmentManifest};
 
-use super::filter::{Fault, Filter};
+use super::filter::{Fault, Filter, Retained, earliest};
 use super::input::{Input, Slice};
 use super::job::{CleanRequest, Job};
 use super::key_map::KeyMap;
 use super::markers::Markers;
 use super::output::{self, Cleaned, Output};
 use super::plan::{self, Plan};
-use super::resources::BrokenCleaning;
-use super::swap;
+use super::resources::{BrokenCleaning, Turn};
 use super::transactions::Transactions;
+use super::{swap, unchanged};
 use crate::log::aborts::{aborted, aborted_files};
 use crate::log::recovery::checkpoint;
 use crate::log::segment::Segment;
@@ -26,7 +28,7 @@ use crate::log::{Log, LogError};
 pub struct CleanReport {
     /// No key occurs twice below this offset.
     pub clean_end: Offset,
-    /// Bytes of the segments that were replaced, and of their replacements.
+    /// Bytes of the segments that were cleaned, before and after the pass.
     pub size_before: u64,
     pub size_after: u64,
     pub removed_count: u64,
@@ -63,23 +65,24 @@ async fn run(job: &Job<'_>) -> Result<Option<CleanReport>, LogError> {
     let Some(plan) = plan::plan(job).await? else {
         return Ok(None);
     };
-    let mut pass = Pass {
-        job,
-        filter: Some(Box::new(new_filter(job, &plan)?)),
-    };
-    let outcome = match pass.map_keys(&plan).await {
+    let mut pass = Pass { job, filter: None };
+    let outcome = match pass.build_map(&plan).await {
         Ok(()) => pass.rewrite(&plan).await,
         Err(error) => Err(error),
     };
-    // Freeing a large map takes milliseconds.
-    let filter = pass.filter.take();
-    job.compute(true, move || drop(filter)).await;
+    pass.free_map().await;
     outcome
 }
 
-fn new_filter(job: &Job<'_>, plan: &Plan) -> Result<Filter, LogError> {
+/// `turn` is present if the pass has waited, with the time that it took.
+fn new_filter(
+    job: &Job<'_>,
+    plan: &Plan,
+    turn: Option<(&Turn, Duration)>,
+) -> Result<Filter, LogError> {
     let (log, request) = (job.log, job.request);
-    let share = request.resources.begin_pass(job.check()?.key_map_size);
+    let share = (request.resources).begin_pass(job.check()?.key_map_size, turn.map(|it| it.0));
+    let waited_ms = turn.map_or(0, |it| it.1.as_millis() as i64);
     let secrets = [(); 2].map(|()| [log.reactor.random(), log.reactor.random()]);
     let state = log.state.borrow();
     let last_batches = state.producers.iter().filter_map(|it| it.batches().last());
@@ -98,9 +101,24 @@ fn new_filter(job: &Job<'_>, plan: &Plan) -> Result<Filter, LogError> {
             .collect(),
         now: request.now,
         new_horizon: (request.now)
-            .map(|now| now.saturating_add(request.config.delete_retention_ms)),
+            .map(|now| (now + waited_ms).saturating_add(request.config.delete_retention_ms)),
         keeps_first_values: job.breaks(BrokenCleaning::KeepsFirstValues),
     })
+}
+
+/// What a pass has made of one or more segments.
+enum Outcome {
+    Rewritten(Box<Cleaned>),
+    Unchanged(SegmentManifest),
+}
+
+/// A segment that was read up to its first change.
+struct Examined<'a> {
+    input: Input<'a>,
+    /// Of the slices before that change.
+    unchanged: BatchDigest,
+    /// What remains of the slice with the change. It has the delete horizon of the earlier ones.
+    retained: Retained,
 }
 
 struct Pass<'a> {
@@ -109,7 +127,7 @@ struct Pass<'a> {
     filter: Option<Box<Filter>>,
 }
 
-impl Pass<'_> {
+impl<'a> Pass<'a> {
     fn filter(&mut self) -> &mut Filter {
         self.filter.as_mut().expect("no slice is being processed")
     }
@@ -124,8 +142,30 @@ impl Pass<'_> {
         let bytes = slice.bytes;
         let work = move || (step(&mut filter, &bytes), filter);
         let (outcome, filter) = self.job.compute(slice.is_heavy, work).await;
+        filter.map.share.note_progress();
         self.filter = Some(filter);
         outcome.map_err(|(at, error)| input.corrupt(slice.position + at as u64, error))
+    }
+
+    /// Maps the keys, and does so again in its turn if other passes have kept the map small.
+    async fn build_map(&mut self, plan: &Plan) -> Result<(), LogError> {
+        let (job, began) = (self.job, self.job.log.reactor.now());
+        self.filter = Some(Box::new(new_filter(job, plan, None)?));
+        self.map_keys(plan).await?;
+        if !self.filter().map.share.is_crowded {
+            return Ok(());
+        }
+        self.free_map().await;
+        let turn = job.wait_for_turn().await?;
+        let waited = job.log.reactor.now().since(began);
+        self.filter = Some(Box::new(new_filter(job, plan, Some((&turn, waited)))?));
+        self.map_keys(plan).await
+    }
+
+    /// Freeing a large map takes milliseconds.
+    async fn free_map(&mut self) {
+        let filter = self.filter.take();
+        self.job.compute(true, move || drop(filter)).await;
     }
 
     async fn map_keys(&mut self, plan: &Plan) -> Result<(), LogError> {
@@ -184,17 +224,26 @@ impl Pass<'_> {
         };
         let mut rest = &segments[..];
         while let Some(first) = rest.first() {
-            let written = self.write_segment(rest).await;
-            if written.is_err() && !log.directory.is_lost() {
+            let outcome = self.clean_segments(rest).await;
+            if outcome.is_err() && !log.directory.is_lost() {
                 output::discard(job, first.base_offset).await;
             }
-            let cleaned = written?;
-            rest = &rest[cleaned.inputs.len()..];
-            let removed_count = cleaned.removed_count;
-            report.size_before += cleaned.inputs.iter().map(|it| it.size.get()).sum::<u64>();
-            report.size_after += cleaned.manifest.digest.size;
+            let (count, manifest, removed_count) = match outcome? {
+                Outcome::Unchanged(manifest) => (1, manifest, 0),
+                Outcome::Rewritten(cleaned) => {
+                    let summary = (
+                        cleaned.inputs.len(),
+                        cleaned.manifest,
+                        cleaned.removed_count,
+                    );
+                    swap::swap(job, *cleaned).await?;
+                    summary
+                }
+            };
+            report.size_before += rest[..count].iter().map(|it| it.size.get()).sum::<u64>();
+            report.size_after += manifest.digest.size;
             report.removed_count += removed_count;
-            swap::swap(job, cleaned).await?;
+            rest = &rest[count..];
             // An interrupted pass resumes even if it has lowered the dirty ratio.
             log.cleaner.wanted_end.update(|end| end.max(plan.dirty_end));
             let metrics = log.directory.metrics();
@@ -206,14 +255,26 @@ impl Pass<'_> {
         Ok(Some(report))
     }
 
-    /// Cleans as many of the leading `segments` as fit into one new segment, at least one.
-    async fn write_segment(&mut self, segments: &[Rc<Segment>]) -> Result<Cleaned, LogError> {
-        let job = self.job;
+    /// Keeps the first of `segments`, or cleans as many as fit into one new segment.
+    async fn clean_segments(&mut self, segments: &[Rc<Segment>]) -> Result<Outcome, LogError> {
+        let (job, first) = (self.job, &segments[0]);
         job.check()?;
-        let (log, base_offset) = (job.log, segments[0].base_offset);
+        let (log, base_offset) = (job.log, first.base_offset);
         let snapshot = aborted_files::read_snapshot((&log.directory, &log.path), base_offset);
         if let Some(producers) = snapshot.await? {
             self.filter().markers.add_snapshot(&producers);
+        }
+        let mut examined = None;
+        if unchanged::may_stay(job, first, segments.get(1)) {
+            let read = self.examine(first).await?;
+            let (map_end, horizon) = (self.filter().map_end, read.retained.delete_horizon);
+            if read.unchanged.size == first.size.get()
+                && let Some(manifest) = unchanged::manifest_of(first, &read.input, map_end, horizon)
+            {
+                unchanged::keep(job, first, manifest).await?;
+                return Ok(Outcome::Unchanged(manifest));
+            }
+            examined = Some(read);
         }
         let mut output = Output::create(job, base_offset).await?;
         for segment in segments {
@@ -221,13 +282,67 @@ impl Pass<'_> {
                 break;
             }
             output.begin_input(aborted::load(log, segment).await?.ok_or(LogError::Closed)?);
-            let mut input = Input::open(job, segment).await?;
+            let mut input = match examined.take() {
+                Some(examined) => self.catch_up(segment, examined, &mut output).await?,
+                None => Input::open(job, segment).await?,
+            };
             while let Some(slice) = input.next().await? {
                 let retained = self.process(&input, slice, Filter::retain).await?;
                 output.append(retained).await?;
             }
             output.add_input(segment, input.last_batch);
         }
-        output.finish(self.filter().map_end).await
+        let cleaned = output.finish(self.filter().map_end).await?;
+        Ok(Outcome::Rewritten(Box::new(cleaned)))
+    }
+
+    /// Filters a segment without writing, until a slice changes.
+    async fn examine<'s>(&mut self, segment: &'s Rc<Segment>) -> Result<Examined<'s>, LogError>
+    where
+        'a: 's,
+    {
+        let mut examined = Examined {
+            input: Input::open(self.job, segment).await?,
+            unchanged: BatchDigest::default(),
+            retained: Retained::default(),
+        };
+        while let Some(slice) = examined.input.next().await? {
+            let bytes = slice.bytes.clone();
+            let retained = self.process(&examined.input, slice, Filter::retain).await?;
+            let horizon = earliest(examined.retained.delete_horizon, retained.delete_horizon);
+            let has_changed = retained.bytes != bytes;
+            if has_changed {
+                examined.retained = retained;
+            }
+            examined.retained.delete_horizon = horizon;
+            if has_changed {
+                break;
+            }
+            examined.unchanged = examined.input.digest;
+        }
+        Ok(examined)
+    }
+
+    /// Writes what was examined, and returns the rest. The filter must see each batch only once, so
+    /// the unchanged ones are read again and copied.
+    async fn catch_up<'s>(
+        &mut self,
+        segment: &Rc<Segment>,
+        examined: Examined<'s>,
+        output: &mut Output<'_>,
+    ) -> Result<Input<'s>, LogError> {
+        let mut again = Input::open(self.job, segment).await?;
+        while again.digest.size < examined.unchanged.size
+            && let Some(slice) = again.next().await?
+        {
+            let copied = self.process(&again, slice, Filter::copy).await?;
+            output.append(copied).await?;
+        }
+        // The same bytes give the same slices.
+        if again.digest != examined.unchanged {
+            return Err(again.corrupt(0, "the segment has changed between two reads"));
+        }
+        output.append(examined.retained).await?;
+        Ok(examined.input)
     }
 }

@@ -1,12 +1,16 @@
 //! What the cleanings of all shards and log directories share.
 //!
-//! Each shard cleans one log per directory at a time, so that a hung disk stops no other. Half of
-//! the key map budget is divided evenly among these cleaners, and the other half goes to whichever
-//! needs it first.
+//! Each shard cleans one log per directory at a time, so that a hung disk stops no other. An eighth
+//! of the key map budget is divided evenly among these cleaners, and they borrow from the rest. A
+//! smaller map costs further passes, so a pass that others crowd out waits for a turn instead.
 
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The part of the key map budget that is divided evenly.
+const OWN_DIVISOR: usize = 8;
 
 /// A rule of compaction that a simulation breaks, to show that its checks notice. No configuration
 /// key or command sets one.
@@ -29,8 +33,24 @@ pub struct CleanerResources {
 #[derive(Debug, Default)]
 struct Usage {
     running_count: AtomicUsize,
-    /// Bytes taken from the common half of the key map budget.
-    borrowed_size: AtomicUsize,
+    /// Counts the steps of the passes that have borrowed.
+    progress: AtomicU64,
+    loans: Mutex<Loans>,
+}
+
+/// The common part of the key map budget.
+#[derive(Debug, Default)]
+struct Loans {
+    borrowed_size: usize,
+    /// The numbers of the turns, at most one for each cleaner. Only their passes may borrow.
+    queue: BTreeSet<u64>,
+    next_number: u64,
+}
+
+impl Usage {
+    fn loans(&self) -> MutexGuard<'_, Loans> {
+        self.loans.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl CleanerResources {
@@ -49,15 +69,54 @@ impl CleanerResources {
     }
 
     /// Registers a pass until the result is dropped. `total_size` is the broker's key map budget.
-    pub(super) fn begin_pass(&self, total_size: usize) -> PassShare {
+    pub(super) fn begin_pass(&self, total_size: usize, turn: Option<&Turn>) -> PassShare {
         self.usage.running_count.fetch_add(1, Relaxed);
+        let own_size = total_size / OWN_DIVISOR / self.cleaner_count;
         PassShare {
             usage: Arc::clone(&self.usage),
-            own_size: total_size / 2 / self.cleaner_count,
-            common_size: total_size / 2,
+            own_size,
+            common_size: total_size - own_size * self.cleaner_count,
             used_size: 0,
             borrowed_size: 0,
+            has_turn: turn.is_some(),
+            is_crowded: false,
         }
+    }
+
+    /// Queues for the whole common part.
+    pub(super) fn take_turn(&self) -> Turn {
+        let mut loans = self.usage.loans();
+        let number = loans.next_number;
+        loans.next_number += 1;
+        loans.queue.insert(number);
+        Turn {
+            usage: Arc::clone(&self.usage),
+            number,
+        }
+    }
+}
+
+/// A place in the queue, until it is dropped.
+pub(super) struct Turn {
+    usage: Arc<Usage>,
+    number: u64,
+}
+
+impl Turn {
+    pub(super) fn is_due(&self) -> bool {
+        let loans = self.usage.loans();
+        loans.borrowed_size == 0 && loans.queue.first() == Some(&self.number)
+    }
+
+    /// Returns a number that changes while a pass that has borrowed is working.
+    pub(super) fn progress(&self) -> u64 {
+        self.usage.progress.load(Relaxed)
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        self.usage.loans().queue.remove(&self.number);
     }
 }
 
@@ -68,6 +127,9 @@ pub(super) struct PassShare {
     common_size: usize,
     used_size: usize,
     borrowed_size: usize,
+    has_turn: bool,
+    /// It was refused bytes that it would have got alone.
+    pub(super) is_crowded: bool,
 }
 
 impl PassShare {
@@ -79,23 +141,32 @@ impl PassShare {
     /// Reserves `size` more bytes, if the budget has them.
     pub(super) fn reserve(&mut self, size: usize) -> bool {
         let missing = (self.used_size + size).saturating_sub(self.own_size + self.borrowed_size);
-        let borrow = |sum: usize| Some(sum + missing).filter(|&sum| sum <= self.common_size);
-        let shared = &self.usage.borrowed_size;
-        if missing > 0 && shared.fetch_update(Relaxed, Relaxed, borrow).is_err() {
-            return false;
+        if missing > 0 {
+            let mut loans = self.usage.loans();
+            let may_borrow = self.has_turn || loans.queue.is_empty();
+            if !may_borrow || loans.borrowed_size + missing > self.common_size {
+                self.is_crowded = self.used_size + size <= self.size_max();
+                return false;
+            }
+            loans.borrowed_size += missing;
         }
         self.used_size += size;
         self.borrowed_size += missing;
         true
+    }
+
+    /// Tells the queue that this pass does not hang.
+    pub(super) fn note_progress(&self) {
+        if self.borrowed_size > 0 {
+            self.usage.progress.fetch_add(1, Relaxed);
+        }
     }
 }
 
 impl Drop for PassShare {
     fn drop(&mut self) {
         self.usage.running_count.fetch_sub(1, Relaxed);
-        self.usage
-            .borrowed_size
-            .fetch_sub(self.borrowed_size, Relaxed);
+        self.usage.loans().borrowed_size -= self.borrowed_size;
     }
 }
 
@@ -106,11 +177,28 @@ mod tests {
     #[test]
     fn a_greedy_pass_leaves_the_others_their_own_share() {
         let resources = CleanerResources::new(2);
-        let (mut greedy, mut other) = (resources.begin_pass(1000), resources.begin_pass(1000));
+        let [mut greedy, mut other] = [(); 2].map(|()| resources.begin_pass(1600, None));
         assert_eq!(resources.running_count(), 2);
-        assert!(greedy.reserve(750) && !greedy.reserve(1));
-        assert!(other.reserve(250) && !other.reserve(1));
+        assert!(greedy.reserve(1500) && !greedy.reserve(1) && !greedy.is_crowded);
+        assert!(other.reserve(100) && !other.reserve(1) && other.is_crowded);
         drop(greedy);
-        assert!(other.reserve(500) && !other.reserve(1));
+        assert!(other.reserve(1400) && !other.reserve(1));
+    }
+
+    #[test]
+    fn turns_come_in_order_and_nobody_overtakes_them() {
+        let resources = CleanerResources::new(4);
+        let mut running = resources.begin_pass(3200, None);
+        assert!(running.reserve(200));
+        let [first, second] = [(); 2].map(|()| resources.take_turn());
+        assert!(!first.is_due() && !running.reserve(1) && running.is_crowded);
+        drop(running);
+        assert!(first.is_due() && !second.is_due());
+        let mut large = resources.begin_pass(3200, Some(&first));
+        assert!(large.reserve(2900));
+        drop(first);
+        assert!(!second.is_due());
+        drop(large);
+        assert!(second.is_due());
     }
 }

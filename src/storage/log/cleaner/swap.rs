@@ -68,9 +68,15 @@ async fn commit(job: &Job<'_>, cleaned: &Cleaned) -> Result<(), LogError> {
     let from = segment_path(&log.path, base_offset, extension::MANIFEST);
     let from = from.with_added_extension(CLEANED);
     let to = segment_path(&log.path, base_offset, SWAP_MANIFEST);
-    let renamed = log.directory.disk().rename(&from, &to).await;
+    rename_manifest(job, &from, &to).await
+}
+
+/// After an error, either nothing was renamed or the directory has failed.
+pub(super) async fn rename_manifest(job: &Job<'_>, from: &Path, to: &Path) -> Result<(), LogError> {
+    let log = job.log;
+    let renamed = log.directory.disk().rename(from, to).await;
     renamed.map_err(|error| {
-        let error = LogError::io(&from, error);
+        let error = LogError::io(from, error);
         // After any other error the rename may have happened.
         if !error.is_out_of_space() {
             log.directory.fail(&error);

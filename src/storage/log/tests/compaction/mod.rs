@@ -2,6 +2,7 @@
 
 mod committed;
 mod crashes;
+mod economy;
 mod faults;
 mod fixture;
 mod moves;
