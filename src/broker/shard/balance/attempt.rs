@@ -12,6 +12,7 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_runtime::io::OneshotReceiver;
 
+use super::handover::{Arrivals, Departures, Moving};
 use super::policy::{Move, Reason};
 use super::steps::{self, HoldStep, Obstacle, Outcome, Results};
 use crate::shard::kernel::calls::ReplyTo;
@@ -52,7 +53,7 @@ pub(super) async fn attempt(
     };
     let deadline = core.reactor().now() + limits.preparation + PREPARATION_DELAY_MAX;
     attempt
-        .on_sources(Some(deadline), move |core, to, own| {
+        .on_sources(deadline, move |core, to, own| {
             steps::prepare(core, to, own, limits)
         })
         .await;
@@ -98,9 +99,11 @@ impl Attempt<'_> {
             hold: Hold::Appends,
             shards: shards.into_iter().collect(),
             deadline,
+            arrivals: Arrivals::default(),
+            reason,
         };
         self.hold(&step).await;
-        self.on_sources(Some(deadline), move |core, to, own| {
+        self.on_sources(deadline, move |core, to, own| {
             steps::drain(core, to, own, drained_by)
         })
         .await;
@@ -109,35 +112,47 @@ impl Attempt<'_> {
         }
         step.hold = Hold::Everything;
         self.hold(&step).await;
-        // These replies carry the replicas, so none may be abandoned.
-        let detached = self
-            .on_sources(None, move |core, to, own| {
-                steps::detach(core, to, own, reason, deadline)
-            })
-            .await;
+        let detached = self.detach(deadline).await;
+        self.outcome.moved = detached.iter().map(|it| it.0).collect();
         let mut replies = Vec::new();
         for (target, replicas) in by_shard(detached, |it| it.0.to) {
-            replies.push(self.core.ask(target, move |core: &Rc<Core>, to| {
-                steps::attach(core, replicas, reason);
+            step.arrivals.put(target, replicas);
+            replies.push(self.core.ask(target, |core: &Rc<Core>, to| {
+                steps::attach(core);
                 core.answer(to, ());
             }));
         }
         for reply in replies {
-            reply.await;
+            self.reply_by(deadline, reply).await;
         }
-        self.outcome.moved = std::mem::take(&mut self.remaining);
     }
 
-    /// Runs a step on all sources at once. Returns its values for the moves that remain.
-    async fn on_sources<T: Send + 'static>(
+    /// Returns the replicas that their sources have given up by the deadline.
+    async fn detach(&mut self, deadline: Monotonic) -> Vec<Moving> {
+        let (reason, mut asked, mut detached) = (self.reason, Vec::new(), Vec::new());
+        for (source, moves) in by_shard(std::mem::take(&mut self.remaining), |it| it.from) {
+            let departures = Departures::new(&moves);
+            let own = (moves, departures.clone());
+            let start = move |core: &Rc<Core>, to| steps::detach(core, to, own, reason, deadline);
+            asked.push((departures, self.core.ask(source, start)));
+        }
+        for (departures, reply) in asked {
+            self.reply_by(deadline, reply).await;
+            detached.extend(self.passed(departures.close()));
+        }
+        detached
+    }
+
+    /// Runs a step on all sources at once, and keeps the moves that pass it.
+    async fn on_sources(
         &mut self,
-        deadline: Option<Monotonic>,
-        step: impl FnOnce(&Rc<Core>, ReplyTo<Results<T>>, Vec<Move>) + Copy + Send + 'static,
-    ) -> Vec<(Move, T)> {
-        let (mut asked, mut passed) = (Vec::new(), Vec::new());
+        deadline: Monotonic,
+        step: impl FnOnce(&Rc<Core>, ReplyTo<Results<()>>, Vec<Move>) + Copy + Send + 'static,
+    ) {
+        let mut asked = Vec::new();
         for (source, moves) in by_shard(std::mem::take(&mut self.remaining), |it| it.from) {
             let own = moves.clone();
-            let start = move |core: &Rc<Core>, to: ReplyTo<Results<T>>| step(core, to, own);
+            let start = move |core: &Rc<Core>, to: ReplyTo<Results<()>>| step(core, to, own);
             asked.push((moves, self.core.ask(source, start)));
         }
         for (moves, reply) in asked {
@@ -145,14 +160,20 @@ impl Attempt<'_> {
                 self.abandon(moves);
                 continue;
             };
-            for (of, result) in results {
-                match result {
-                    Ok(value) => passed.push((of, value)),
-                    Err(obstacle) => self.outcome.stayed.push((of, obstacle)),
-                }
+            let passed = self.passed(results);
+            self.remaining.extend(passed.iter().map(|it| it.0));
+        }
+    }
+
+    /// Records the moves that have failed, and returns the others.
+    fn passed<T>(&mut self, results: Results<T>) -> Vec<(Move, T)> {
+        let mut passed = Vec::new();
+        for (of, result) in results {
+            match result {
+                Ok(value) => passed.push((of, value)),
+                Err(obstacle) => self.outcome.stayed.push((of, obstacle)),
             }
         }
-        self.remaining = passed.iter().map(|it| it.0).collect();
         passed
     }
 
@@ -166,7 +187,7 @@ impl Attempt<'_> {
             }));
         }
         for reply in replies {
-            if self.reply_by(Some(step.deadline), reply).await != Some(true) {
+            if self.reply_by(step.deadline, reply).await != Some(true) {
                 let moves = std::mem::take(&mut self.remaining);
                 return self.abandon(moves);
             }
@@ -174,6 +195,7 @@ impl Attempt<'_> {
     }
 
     /// Shard 0 comes last, so that the metadata that it has held follows the step on every shard.
+    /// A blocked shard delays only the next attempt.
     async fn resume(&self, shards: BTreeSet<ShardId>) {
         let (outcome, reason) = (Arc::new(self.outcome.clone()), self.reason);
         let mut replies = Vec::new();
@@ -189,19 +211,10 @@ impl Attempt<'_> {
         }
     }
 
-    async fn reply_by<T>(
-        &self,
-        deadline: Option<Monotonic>,
-        reply: OneshotReceiver<T>,
-    ) -> Option<T> {
+    async fn reply_by<T>(&self, deadline: Monotonic, reply: OneshotReceiver<T>) -> Option<T> {
         let reactor = self.core.reactor();
-        match deadline {
-            Some(at) => reactor
-                .timeout(at.since(reactor.now()), reply)
-                .await
-                .flatten(),
-            None => reply.await,
-        }
+        let replied = reactor.timeout(deadline.since(reactor.now()), reply);
+        replied.await.flatten()
     }
 
     fn abandon(&mut self, moves: Vec<Move>) {

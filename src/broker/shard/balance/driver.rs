@@ -10,11 +10,12 @@ use ringlog_base::types::ShardId;
 use ringlog_runtime::io::Notify;
 
 use super::attempt::{Limits, attempt};
+use super::handover::Arrivals;
 use super::load::{Meter, measure_load};
 use super::overload::{self, OverloadWatch};
 use super::policy::{FOLDED_COUNT_GOAL, Mode, Plan, Policy, Reason, Sample, ShardLoad};
 use super::random::RandomMoves;
-use super::steps::{Obstacle, Outcome};
+use super::steps::{self, Obstacle, Outcome};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::gauges::gauge;
@@ -76,6 +77,8 @@ pub(in crate::shard) struct Balance {
     pub(super) overload: RefCell<Option<OverloadWatch>>,
     /// Shard 0 has not heard of work here since the last sample.
     pub(super) seems_idle: Cell<bool>,
+    /// Present during a hold.
+    pub(super) arrivals: RefCell<Option<(Arrivals, Reason)>>,
     /// On shard 0: the shards that have reported work, and an overload.
     working: RefCell<BTreeSet<ShardId>>,
     overloaded: RefCell<BTreeSet<ShardId>>,
@@ -94,7 +97,7 @@ impl Balance {
     /// Asks to hear of the shard's next work.
     pub(super) fn watch_work(&self, core: &Core, has_folded: bool) {
         let now = core.reactor().now();
-        let begin = || Some(OverloadWatch::new(now, core.reactor().busy_time()?));
+        let begin = || Some(OverloadWatch::new(now, core.reactor().foreground_time()?));
         let watch = self.overload.take().or_else(begin);
         self.overload.replace(watch.filter(|_| has_folded));
         core.report_work_from(now);
@@ -128,6 +131,10 @@ impl Feature for Balance {
         }
     }
 
+    fn message_arrived_in_move(&self, core: &Rc<Core>) {
+        steps::attach(core);
+    }
+
     fn set_gauges(&self, core: &Core) {
         core.metrics()
             .set_gauge(ShardGauge::FoldedPartitions, gauge(core.folded_count()));
@@ -141,7 +148,7 @@ pub(in crate::shard) fn start_balancing(core: &Rc<Core>) {
     }
     if let Some(moves) = Balance::of(core).random_moves.clone() {
         core.reactor().spawn(moves.run(Rc::clone(core))).detach();
-    } else if core.reactor().busy_time().is_some() {
+    } else if core.reactor().foreground_time().is_some() {
         core.reactor().spawn(run(Rc::clone(core))).detach();
     }
 }

@@ -1,7 +1,8 @@
 //! Measures a shard's load from counters that requests already keep.
 //!
 //! The load is the thread's CPU time, so it includes connections, coordinators and the work of
-//! shard 0. Connections and partitions divide it by their estimated work.
+//! shard 0, but not compaction, verification, uploads and copies between log directories.
+//! Connections and partitions divide it by their estimated work.
 
 use std::time::Duration;
 
@@ -98,7 +99,7 @@ pub(super) fn measure_load(core: &Core) -> ShardLoad {
     );
     let meter = Meter {
         at: core.reactor().now(),
-        busy_time: core.reactor().busy_time().unwrap_or_default(),
+        busy_time: core.reactor().foreground_time().unwrap_or_default(),
         connection_work: totals.requests * REQUEST_WORK + totals.received_bytes + totals.sent_bytes,
         partitions: replicas
             .iter()

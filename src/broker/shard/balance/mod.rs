@@ -9,6 +9,7 @@
 //! | `driver` | Shard 0's task, which samples the shards and carries out the policy's plans |
 //! | `attempt` | Moves one group of partitions under one hold |
 //! | `steps` | What each shard does for an attempt |
+//! | `handover` | Holds replicas between their source and their target |
 //! | `random` | Replaces the policy in simulations |
 //!
 //! **Invariant:** no request for a partition, and no command to all shards, is on the mesh while
@@ -16,6 +17,7 @@
 
 mod attempt;
 mod driver;
+mod handover;
 mod load;
 mod overload;
 mod policy;

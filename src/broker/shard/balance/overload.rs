@@ -3,7 +3,7 @@
 //! The shard adds up the CPU time that it uses beyond an allowed share. That share is lower while
 //! messages queue: producers that wait for their responses, and for followers, can be limited by a
 //! shard that is idle half of the time. A queue alone also forms when another process has the core,
-//! which spreading would not help.
+//! which spreading would not help. Background work does not count.
 
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ pub(super) fn check(core: &Core) -> bool {
     };
     let now = core.reactor().now();
     let verdict = (now >= watch.began_at + WINDOW)
-        .then(|| watch.end_window(now, core.reactor().busy_time().unwrap_or_default()));
+        .then(|| watch.end_window(now, core.reactor().foreground_time().unwrap_or_default()));
     core.report_work_from(watch.began_at + WINDOW);
     if verdict == Some(Verdict::Busy) {
         core.tell(core.reactor().shard(), move |core| {

@@ -1,7 +1,8 @@
 //! The steps of an attempt, on the shards that shard 0 sends them to.
 //!
-//! **Invariant:** except for [`detach`], a step changes routes, owners and replicas only before it
-//! returns, in the order of the mesh. Shard 0 may therefore stop waiting for its reply.
+//! **Invariant:** a step changes routes, owners and replicas only before it returns, in the order
+//! of the mesh, or through a [handover](super::handover). Shard 0 may therefore stop waiting for
+//! its reply.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -11,17 +12,20 @@ use ringlog_base::types::{Monotonic, ShardId, TopicIdPartition};
 
 use super::attempt::Limits;
 use super::driver::Balance;
+use super::handover::{Arrivals, Departures};
 use super::policy::{Move, Reason};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replicas::replica::Replica;
-use crate::shard::kernel::replicas::replica::detach::DetachedReplica;
 use crate::shard::kernel::routing::Hold;
 
 /// A wait checks its condition after an eighth of the time that it has taken, within these bounds.
 const POLL_INTERVAL_MIN: Duration = Duration::from_micros(100);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(20);
+
+/// A command that has run for this long is not expected to end during a hold.
+const COMMAND_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Why a partition has stayed on its shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -36,6 +40,8 @@ pub(super) enum Obstacle {
     Appends,
     #[error("a read or another task still uses it")]
     InUse,
+    #[error("a request for it is still running")]
+    Request,
     #[error("a shard is busy")]
     BusyShard,
 }
@@ -49,6 +55,9 @@ pub(super) fn prepare(core: &Rc<Core>, to: ReplyTo<Results<()>>, moves: Vec<Move
         let replica = movable(core, of)?;
         let may_begin = limits.interrupts || !has_long_work(core, &replica);
         require(may_begin, Obstacle::BackgroundWork)?;
+        if limits.preparation.is_zero() {
+            check_no_request(core, of)?;
+        }
         core.features().tell(|it| it.set_leaving(&replica, true));
         replica.log().begin_leaving();
         // The journal's task runs after all these requests, so they share one release.
@@ -64,7 +73,8 @@ pub(super) fn prepare(core: &Rc<Core>, to: ReplyTo<Results<()>>, moves: Vec<Move
         let (leaving, mut results): (Vec<_>, Vec<_>) =
             begun.into_iter().partition(|it| it.1.is_ok());
         let leaving = leaving.into_iter().map(|it| it.0).collect();
-        results.extend(retry_each(&core, leaving, deadline, |of| check_prepared(&core, of)).await);
+        let check = |_, of| check_prepared(&core, of);
+        results.extend(retry_each(&core, leaving, deadline, check).await);
         results
     });
 }
@@ -76,6 +86,8 @@ pub(super) struct HoldStep {
     /// The sources and the targets.
     pub(super) shards: Arc<[ShardId]>,
     pub(super) deadline: Monotonic,
+    pub(super) arrivals: Arrivals,
+    pub(super) reason: Reason,
 }
 
 /// On all shards: holds requests, and replies whether the earlier ones have arrived. For the switch
@@ -86,8 +98,15 @@ pub(super) fn hold(core: &Rc<Core>, to: ReplyTo<bool>, step: HoldStep) {
         hold,
         shards,
         deadline,
+        arrivals,
+        reason,
     } = step;
+    let commands_since = core.move_delays().commands_since();
+    if commands_since.is_some_and(|it| core.reactor().now().since(it) > COMMAND_TIME_MAX) {
+        return core.answer(to, false);
+    }
     core.hold(group, hold);
+    Balance::of(core).arrivals.replace(Some((arrivals, reason)));
     reply_later(core, to, async move |core| {
         let barriers = Vec::from_iter(shards.iter().filter_map(|it| core.barrier(*it)));
         for barrier in barriers {
@@ -95,7 +114,7 @@ pub(super) fn hold(core: &Rc<Core>, to: ReplyTo<bool>, step: HoldStep) {
                 return false;
             }
         }
-        let is_ready = || hold == Hold::Appends || !core.are_moves_delayed();
+        let is_ready = || hold == Hold::Appends || !has_commands(&core);
         poll_until(&core, deadline, is_ready).await
     });
 }
@@ -108,7 +127,7 @@ pub(super) fn drain(
     deadline: Monotonic,
 ) {
     reply_later(core, to, async move |core| {
-        let check = |of: Move| {
+        let check = |_, of: Move| {
             let replica = movable(&core, of)?;
             let is_drained = !replica.is_leader() || replica.has_finished_appends();
             require(is_drained, Obstacle::Appends)?;
@@ -121,31 +140,39 @@ pub(super) fn drain(
 /// On a source: gives up each replica as soon as no task uses it.
 pub(super) fn detach(
     core: &Rc<Core>,
-    to: ReplyTo<Results<Box<DetachedReplica>>>,
-    moves: Vec<Move>,
+    to: ReplyTo<()>,
+    (moves, departures): (Vec<Move>, Departures),
     reason: Reason,
     deadline: Monotonic,
 ) {
     reply_later(core, to, async move |core| {
         let try_detach = |of: Move| {
             let replica = movable(&core, of)?;
-            require(!core.are_moves_delayed(), Obstacle::BusyShard)?;
+            require(!has_commands(&core), Obstacle::BusyShard)?;
+            check_no_request(&core, of)?;
             require(try_leave_journals(&core, of), Obstacle::Journal)?;
             let detached = replica.try_detach(&core).ok_or(Obstacle::InUse)?;
             record_move(&core, of, reason);
             Ok(Box::new(detached))
         };
-        retry_each(&core, moves, deadline, try_detach).await
+        let depart = |index, of| departures.depart(index, || try_detach(of));
+        retry_each(&core, moves, deadline, depart).await;
     });
 }
 
-/// On a target: serves the replicas.
-pub(super) fn attach(core: &Rc<Core>, replicas: Vec<(Move, Box<DetachedReplica>)>, reason: Reason) {
+/// On any shard: serves the replicas that have arrived for it. If shard 0 has stopped waiting for a
+/// target, requests can overtake its message, so this runs before every message in a move.
+pub(super) fn attach(core: &Rc<Core>) {
+    let Some((arrivals, reason)) = Balance::of(core).arrivals.borrow().clone() else {
+        return;
+    };
+    let replicas = arrivals.take(core.reactor().shard());
+    let has_folded = reason == Reason::Fold && !replicas.is_empty();
     for (of, replica) in replicas {
         record_move(core, of, reason);
         replica.attach(core);
     }
-    if reason == Reason::Fold {
+    if has_folded {
         Balance::of(core).watch_work(core, true);
     }
 }
@@ -159,6 +186,7 @@ pub(super) struct Outcome {
 
 /// On all shards that had a step, however far the attempt has come.
 pub(super) fn resume(core: &Rc<Core>, outcome: &Outcome, reason: Reason) {
+    Balance::of(core).arrivals.take();
     for &of in &outcome.moved {
         record_move(core, of, reason);
         core.reroute_pushes(of.partition, of.to);
@@ -206,7 +234,7 @@ async fn retry_each<T>(
     core: &Core,
     moves: Vec<Move>,
     deadline: Monotonic,
-    step: impl Fn(Move) -> Result<T, Obstacle>,
+    step: impl Fn(usize, Move) -> Result<T, Obstacle>,
 ) -> Results<T> {
     let is_final = |it: &Result<T, Obstacle>| matches!(it, Ok(_) | Err(Obstacle::Unmovable));
     let mut results: Results<T> = moves
@@ -214,8 +242,10 @@ async fn retry_each<T>(
         .map(|of| (of, Err(Obstacle::BusyShard)))
         .collect();
     let round = || {
-        for (of, result) in results.iter_mut().filter(|it| !is_final(&it.1)) {
-            *result = step(*of);
+        for (index, (of, result)) in results.iter_mut().enumerate() {
+            if !is_final(result) {
+                *result = step(index, *of);
+            }
         }
         results.iter().all(|it| is_final(&it.1))
     };
@@ -233,6 +263,15 @@ fn movable(core: &Core, of: Move) -> Result<Rc<Replica>, Obstacle> {
     replica.ok_or(Obstacle::Unmovable)
 }
 
+fn has_commands(core: &Core) -> bool {
+    core.move_delays().commands_since().is_some()
+}
+
+fn check_no_request(core: &Core, of: Move) -> Result<(), Obstacle> {
+    let has_request = core.move_delays().has_request_for(of.partition);
+    require(!has_request, Obstacle::Request)
+}
+
 fn has_long_work(core: &Core, replica: &Replica) -> bool {
     replica.log().has_long_work() || core.features().iter().any(|it| it.has_long_work(replica))
 }
@@ -245,6 +284,7 @@ fn try_leave_journals(core: &Core, of: Move) -> bool {
 
 fn check_prepared(core: &Core, of: Move) -> Result<(), Obstacle> {
     let replica = movable(core, of)?;
+    check_no_request(core, of)?;
     require(try_leave_journals(core, of), Obstacle::Journal)?;
     let is_busy = has_long_work(core, &replica) || replica.log().has_background_work();
     require(!is_busy, Obstacle::BackgroundWork)

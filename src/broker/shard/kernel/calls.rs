@@ -62,7 +62,8 @@ pub(in crate::shard) fn command<T: Send + 'static>(
     work: impl AsyncFnOnce(Rc<Core>) -> T + Send + 'static,
 ) -> impl Call<T> {
     move |core: &Rc<Core>, to| {
-        let (serving, delay) = (Rc::clone(core), core.routing.begin_command(moves));
+        let serving = Rc::clone(core);
+        let delay = core.routing.begin_command(moves, core.reactor.recent());
         let serve = async move {
             let reply = work(Rc::clone(&serving)).await;
             drop(delay);
@@ -146,6 +147,9 @@ impl Peers {
 pub(in crate::shard) async fn receive_messages(core: Rc<Core>) {
     while !core.has_ended() {
         let (_, message) = core.peers.mesh.receive().await;
+        if core.routing.holds_everything() {
+            core.features.tell(|it| it.message_arrived_in_move(&core));
+        }
         message(&core);
     }
 }

@@ -55,6 +55,9 @@ pub(in crate::shard) trait Feature: Any {
     /// The shard has records to append or to read; see [`Core::note_work`].
     fn work_arrived(&self, _core: &Core) {}
 
+    /// A message from another shard is about to run, while partitions change their shards.
+    fn message_arrived_in_move(&self, _core: &Rc<Core>) {}
+
     /// A move of the replica to another shard has begun, which interrupts long work, or was
     /// abandoned.
     fn set_leaving(&self, _replica: &Replica, _is_leaving: bool) {}

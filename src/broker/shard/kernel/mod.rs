@@ -22,6 +22,7 @@ pub(super) mod items;
 pub(super) mod lifecycle;
 pub(super) mod links;
 pub(super) mod metadata;
+mod move_delays;
 pub(super) mod plan;
 pub(super) mod profiling;
 pub(super) mod progress;

@@ -11,6 +11,7 @@ use ringlog_base::types::{Monotonic, ShardId, TopicIdPartition};
 
 use super::calls::ShardMoves;
 use super::core::{Core, Shard};
+use super::move_delays::MoveDelays;
 
 /// A route from here on is the index of a held partition. It stands for that partition's owner at
 /// the end of the move, which is not known before: any partition may drop out of its group.
@@ -39,8 +40,7 @@ pub(in crate::shard) struct Routing {
     /// In the order of sending. Like the mesh, it is bounded by the admitted requests and the
     /// windows of the streams.
     held: RefCell<Vec<(ShardId, Held)>>,
-    /// Each clone delays moves.
-    delays: Rc<()>,
+    pub(super) delays: MoveDelays,
     pub(super) is_stopping: Cell<bool>,
     /// The features hear of the first work from this time on.
     pub(super) reports_work_from: Cell<Option<Monotonic>>,
@@ -66,16 +66,14 @@ impl Routing {
         }
     }
 
-    /// Keeps partitions where they are until the result is dropped. A request needs it if it looks
-    /// up its replicas in a task.
-    pub(in crate::shard) fn delay_moves(&self) -> Rc<()> {
-        Rc::clone(&self.delays)
-    }
-
     /// Returns the delay that a command holds while it runs.
-    pub(in crate::shard) fn begin_command(&self, moves: ShardMoves) -> Option<Rc<()>> {
+    pub(in crate::shard) fn begin_command(
+        &self,
+        moves: ShardMoves,
+        now: Monotonic,
+    ) -> Option<Rc<()>> {
         self.is_stopping.update(|it| it || moves == ShardMoves::End);
-        (moves != ShardMoves::Continue).then(|| self.delay_moves())
+        (moves != ShardMoves::Continue).then(|| self.delays.begin_command(now))
     }
 
     /// Returns the route of a partition that is under at least this hold.
@@ -142,9 +140,8 @@ impl Core {
         self.replication.receivers.reroute(partition, to);
     }
 
-    /// Returns whether a running request or command needs the partitions to stay where they are.
-    pub(in crate::shard) fn are_moves_delayed(&self) -> bool {
-        Rc::strong_count(&self.routing.delays) > 1
+    pub(in crate::shard) fn move_delays(&self) -> &MoveDelays {
+        &self.routing.delays
     }
 
     /// Returns whether the broker is stopping, so that no move may begin.

@@ -146,7 +146,7 @@ impl Leadership {
             this.record(outcome);
             this.session.changed.notify_all();
         };
-        self.core.reactor().spawn(running).detach();
+        self.core.reactor().spawn_background(running).detach();
     }
 
     async fn round(&self) -> Result<(), Failure> {

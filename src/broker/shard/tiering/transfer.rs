@@ -111,7 +111,7 @@ impl Transfer {
     fn spawn(&mut self, request: impl Future<Output = Result<(), Failure>> + 'static) {
         let (base_offset, incomplete) = (self.base_offset, Rc::clone(&self.incomplete));
         let this = self.leadership.clone();
-        let request = self.leadership.core.reactor().spawn(async move {
+        let request = self.leadership.core.reactor().spawn_background(async move {
             if let Err(failure) | Ok(Err(failure)) = this.unless_leaving(request).await {
                 let mut first = incomplete.borrow_mut();
                 if first.as_ref().is_none_or(|it| base_offset < it.0) {

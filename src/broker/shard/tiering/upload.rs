@@ -298,7 +298,7 @@ impl Leadership {
         if !log.may_read_cold(HANGS_AFTER) {
             return Err(hung());
         }
-        let started = (reactor.now(), reactor.spawn(reading));
+        let started = (reactor.now(), reactor.spawn_background(reading));
         unless_it_hangs(reactor, log, started)
             .await
             .ok_or_else(hung)

@@ -21,7 +21,7 @@ const IN_FLIGHT_MAX: u32 = 5;
 /// A record with this timestamp rolls a segment whose records have the timestamp 0.
 const MUCH_LATER: i64 = 30 * 24 * 3600 * 1000;
 
-fn start(seed: u64, node_count: usize, batch_cost_us: u64, settings: &[&str]) -> Rig {
+pub(super) fn start(seed: u64, node_count: usize, batch_cost_us: u64, settings: &[&str]) -> Rig {
     let sim = Simulation::new(SimOptions::with_seed(seed));
     sim.set_batch_cost(Duration::from_micros(batch_cost_us));
     let has_store = settings.iter().any(|it| it.starts_with("remote."));
@@ -38,7 +38,12 @@ fn start(seed: u64, node_count: usize, batch_cost_us: u64, settings: &[&str]) ->
 }
 
 /// Returns a request with one record for each partition of the topics.
-fn keyed(topics: &[&str], partition_count: i32, size: usize, timestamp: i64) -> ProduceRequest {
+pub(super) fn keyed(
+    topics: &[&str],
+    partition_count: i32,
+    size: usize,
+    timestamp: i64,
+) -> ProduceRequest {
     let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
     builder.append(timestamp, Some(&b"key"[..]), Some(&vec![7; size]), &[]);
     let data = PartitionProduceData::default().with_records(Some(builder.close()));
@@ -54,21 +59,28 @@ fn keyed(topics: &[&str], partition_count: i32, size: usize, timestamp: i64) -> 
 }
 
 /// Repeats a request without retries. An error or an offset out of order fails the test.
-struct Producer {
+pub(super) struct Producer {
     process: ProcessId,
-    progress: Rc<Progress>,
+    pub(super) progress: Rc<Progress>,
 }
 
 #[derive(Default)]
-struct Progress {
+pub(super) struct Progress {
     /// Requests a second. At 0, the producer ends.
     rate: Cell<u32>,
-    acknowledged: Cell<u32>,
-    latency_max: Cell<Duration>,
+    /// Other producers write to its partitions, so its offsets have gaps.
+    has_others: Cell<bool>,
+    pub(super) acknowledged: Cell<u32>,
+    pub(super) latency_max: Cell<Duration>,
 }
 
 impl Producer {
-    fn start(rig: &Rig, leader: NodeId, request: &ProduceRequest, rate: u32) -> Producer {
+    pub(super) fn start(
+        rig: &Rig,
+        leader: NodeId,
+        request: &ProduceRequest,
+        rate: u32,
+    ) -> Producer {
         let (address, progress) = (rig.address(leader), Rc::new(Progress::default()));
         progress.rate.set(rate);
         let process = rig.sim.start(MachineId::FIRST, 1, |reactor| {
@@ -86,7 +98,18 @@ impl Producer {
         Producer { process, progress }
     }
 
-    fn stop(&self, rig: &Rig) {
+    pub(super) fn start_among_others(
+        rig: &Rig,
+        leader: NodeId,
+        request: &ProduceRequest,
+        rate: u32,
+    ) -> Producer {
+        let producer = Producer::start(rig, leader, request, rate);
+        producer.progress.has_others.set(true);
+        producer
+    }
+
+    pub(super) fn stop(&self, rig: &Rig) {
         self.progress.rate.set(0);
         rig.sim.run_until(|sim| sim.has_finished(self.process));
     }
@@ -115,8 +138,9 @@ async fn produce(reactor: &Reactor, mut wire: Wire, request: &ProduceRequest, pr
             for (index, result) in results.enumerate() {
                 let expected = offsets.insert(index, result.base_offset + 1);
                 assert_eq!(result.error_code, 0, "{result:?}");
+                let gap = expected.map_or(0, |it| result.base_offset - it);
                 assert!(
-                    expected.is_none_or(|it| it == result.base_offset),
+                    gap == 0 || (gap > 0 && progress.has_others.get()),
                     "{result:?}"
                 );
             }

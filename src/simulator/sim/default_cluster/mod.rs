@@ -7,6 +7,7 @@ mod connections;
 mod folding;
 mod interrupted_changes;
 mod large_changes;
+mod move_limits;
 mod rig;
 mod slow_links;
 mod streams;

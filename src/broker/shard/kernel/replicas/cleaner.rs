@@ -94,7 +94,8 @@ impl Cleaner {
 /// Starts this shard's cleaning of each log directory.
 pub(in crate::shard) fn start(core: &Rc<Core>) {
     for (_, directory) in core.opened_directories() {
-        core.reactor.spawn(run(Rc::clone(core), directory)).detach();
+        let cleaning = run(Rc::clone(core), directory);
+        core.reactor.spawn_background(cleaning).detach();
     }
 }
 

@@ -40,6 +40,8 @@ pub(in crate::shard) fn start(
     to: ReplyTo<Vec<Result<Offset, KafkaErrorCode>>>,
     items: Vec<(DeleteRecordsItem, Duration)>,
 ) {
+    let partitions = items.iter().map(|it| it.0.partition);
+    let delay = core.move_delays().begin_request(partitions);
     let deleting: Vec<_> = items
         .into_iter()
         .map(|(item, timeout)| {
@@ -50,7 +52,6 @@ pub(in crate::shard) fn start(
         })
         .collect();
     let answering = Rc::clone(core);
-    let delay = core.routing.delay_moves();
     let finish = async move {
         let _delay = delay;
         let mut starts = Vec::with_capacity(deleting.len());

@@ -54,8 +54,9 @@ pub(in crate::shard) fn start(
     to: ReplyTo<Vec<OffsetResult>>,
     queries: Vec<OffsetQuery>,
 ) {
+    let partitions = queries.iter().map(|it| it.item.partition);
+    let delay = core.move_delays().begin_request(partitions);
     let listing = Rc::clone(core);
-    let delay = core.routing.delay_moves();
     let list = async move {
         let _delay = delay;
         // Partitions wait for their histories together, so that a request has one timeout.

@@ -173,6 +173,8 @@ pub(in crate::shard) fn start(
     to: ReplyTo<Vec<KafkaErrorCode>>,
     items: Vec<MoveRequest>,
 ) {
+    let partitions = items.iter().map(|it| it.partition);
+    let delay = core.move_delays().begin_request(partitions);
     let spawn = |item| {
         let own = Rc::clone(core);
         core.reactor.spawn(async move {
@@ -184,7 +186,6 @@ pub(in crate::shard) fn start(
     };
     let altering: Vec<_> = items.into_iter().map(spawn).collect();
     let answering = Rc::clone(core);
-    let delay = core.routing.delay_moves();
     let finish = async move {
         let _delay = delay;
         let mut results = Vec::with_capacity(altering.len());
@@ -246,7 +247,7 @@ async fn alter(core: &Rc<Core>, request: MoveRequest) -> Result<(), KafkaErrorCo
         let mut running = moves.running.borrow_mut();
         running.insert(partition, Rc::clone(&started));
         let moving = mover::run(Rc::clone(core), Rc::clone(&started), replica.log().clone());
-        core.reactor.spawn(moving).detach();
+        core.reactor.spawn_background(moving).detach();
         break started;
     };
     let has_copy = |it: &Move| it.future.borrow().is_some();

@@ -218,7 +218,7 @@ impl Scan {
             // The log could move before a task starts, but not once the task refers to it.
             let (log, owner) = (find_log(core, index, partition), Rc::clone(core));
             let stepping = async move { owner.answer(to, step(log, cursor, pace).await) };
-            core.reactor.spawn(stepping).detach();
+            core.reactor.spawn_background(stepping).detach();
         };
         self.core.ask(owner, call).await
     }
