@@ -55,6 +55,12 @@ metrics! {
             "Connections that waited because of max.connection.creation.rate.";
         ConnectionsIdleClosed, "connections_idle_closed", Count,
             "Connections closed because they were idle.";
+        ConnectionAffinityMoves, "connection_affinity_moves", Count,
+            "Connections of sequential producers moved to the shard of their partition.";
+        ConnectionBalanceMoves, "connection_balance_moves", Count,
+            "Heavy connections moved to a shard with less traffic.";
+        ConnectionMovesAbandoned, "connection_moves_abandoned", Count,
+            "Attempts to move a connection that left it on its shard.";
         RequestsMalformed, "requests_malformed", Count,
             "Invalid requests that caused their connection to be closed.";
         ReceivedBytes, "received_bytes", Bytes, "Request bytes received, including size prefixes.";

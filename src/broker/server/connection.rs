@@ -15,31 +15,30 @@
 //!   waited for, or a disk that hangs would keep each connection of a client that comes again and
 //!   again. What has begun to change something goes on.
 
+mod writer;
+
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
-use ringlog_base::metrics::{
-    Distribution, RequestStage, ShardCounter, ShardGauge, TrafficCounter, Unread,
-};
+use ringlog_base::metrics::{ShardCounter, ShardGauge, TrafficCounter, Unread};
 use ringlog_base::protocol::{
     Api, FRAME_PREFIX_SIZE, OnDisconnect, OrderingClass, request_frame_size,
 };
-use ringlog_base::types::{Monotonic, ShardId};
-use ringlog_runtime::io::{Accepted, Closer, Notify, Reader, SentBytes, Stream, Writer};
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::{Closer, Notify, Reader, SentBytes, Writer};
 
-use super::affinity::Affinity;
-use super::answer::Answer;
-use super::authentication::{open_session, paced};
+use self::writer::send_replies;
+use super::authentication::paced;
 use super::connection_memory::{ConnectionMemory, RequestCharge};
-use super::connections::{ConnectionCounts, REAP_INTERVAL};
-use super::dispatch::{self, Arrival, CloseReason, Dispatched, ReplyFuture, SharedClock, lap};
+use super::connections::REAP_INTERVAL;
+use super::dispatch::{self, Arrival, CloseReason, Dispatched, ReplyFuture, SharedClock};
 use super::follower_memory::FOLLOWER_HEAD_SIZE;
 use super::frame_buffer::{Destination, Frame, FrameBuffer};
+use super::moves::{self, Affinity, Departure, Move, Weight};
 use super::node::Node;
 use super::replication_stream;
 use super::request_memory::{Part, RequestMemory, RequestPermit};
@@ -48,9 +47,6 @@ use crate::profile::Client;
 
 /// Requests of one connection that were read and not yet answered.
 const REQUESTS_IN_FLIGHT_MAX: usize = 128;
-
-/// Ready answers are sent together up to this many bytes.
-const GATHER_SIZE_MAX: usize = 1 << 20;
 
 /// A request that began to arrive must have arrived whole after this time, and a large one after
 /// the time that it takes at [`REQUEST_RATE_MIN`] more.
@@ -68,13 +64,41 @@ const STALLED_TIME_MAX: Duration = Duration::from_secs(2);
 /// a slow network the kernel takes much at a time.
 const UNREAD_TIME_MAX: Duration = Duration::from_secs(30);
 
+/// A connection that no task serves: it is new, or about to move, or has just moved.
+pub(super) struct Connection {
+    pub(super) session: Rc<Session>,
+    pub(super) halves: (Reader, Writer, Closer),
+    /// The bytes that were already read.
+    pub(super) frames: FrameBuffer,
+    pub(super) affinity: Affinity,
+    pub(super) weight: Weight,
+}
+
+impl Connection {
+    pub(super) fn new(
+        node: &Node,
+        session: Session,
+        halves: (Reader, Writer, Closer),
+        frames: FrameBuffer,
+    ) -> Connection {
+        Connection {
+            weight: node.mover.new_weight(node.reactor.now(), &session),
+            session: Rc::new(session),
+            halves,
+            frames,
+            affinity: Affinity::default(),
+        }
+    }
+}
+
 /// What the reaper looks at, and how it ends a connection.
 pub(super) struct ConnectionState {
     pub(super) peer: SocketAddr,
-    session: Rc<Session>,
+    pub(super) session: Rc<Session>,
     pub(super) client: Client,
     pub(super) traffic: TrafficCounter,
-    affinity: Affinity,
+    pub(super) affinity: Affinity,
+    pub(super) weight: RefCell<Weight>,
     closer: Closer,
     last_activity: Cell<Monotonic>,
     /// When the request that has begun to arrive must be there; `None` between requests, and while
@@ -91,12 +115,16 @@ pub(super) struct ConnectionState {
     changed: Notify,
     pub(super) memory: Rc<ConnectionMemory>,
     reader_done: Cell<bool>,
+    /// The reader has ended because the connection moves.
+    is_leaving: Cell<bool>,
     /// The reader has seen the end of the stream.
     is_client_gone: Cell<bool>,
     client_gone: Notify,
     stop_reading: Cell<bool>,
     /// Requests that were read and whose answers are not sent yet.
     unanswered: Cell<usize>,
+    /// Requests that were read after the last one that may wait long.
+    count_since_poll: Cell<usize>,
     /// Something is being sent.
     is_sending: Cell<bool>,
     sent: SentBytes,
@@ -132,18 +160,20 @@ struct Queued {
 
 impl ConnectionState {
     fn new(
-        peer: SocketAddr,
-        session: Session,
+        session: Rc<Session>,
+        affinity: Affinity,
+        weight: Weight,
         closer: Closer,
         sent: SentBytes,
         now: Monotonic,
     ) -> ConnectionState {
         ConnectionState {
-            peer,
-            session: Rc::new(session),
-            client: Client::new(peer),
+            peer: session.peer,
+            client: Client::new(session.peer),
+            session,
             traffic: TrafficCounter::default(),
-            affinity: Affinity::default(),
+            affinity,
+            weight: RefCell::new(weight),
             closer,
             last_activity: Cell::new(now),
             arrival_deadline: Cell::new(None),
@@ -154,10 +184,12 @@ impl ConnectionState {
             changed: Notify::new(),
             memory: Rc::default(),
             reader_done: Cell::new(false),
+            is_leaving: Cell::new(false),
             is_client_gone: Cell::new(false),
             client_gone: Notify::new(),
             stop_reading: Cell::new(false),
             unanswered: Cell::new(0),
+            count_since_poll: Cell::new(usize::MAX),
             is_sending: Cell::new(false),
             sent,
             seen_sent: Cell::new((0, now)),
@@ -272,7 +304,7 @@ impl ConnectionState {
         }
     }
 
-    async fn fewer_unanswered_than(&self, count: usize) {
+    pub(super) async fn fewer_unanswered_than(&self, count: usize) {
         loop {
             let changed = self.changed.notified();
             if self.unanswered.get() < count || self.stop_reading.get() {
@@ -299,9 +331,52 @@ impl ConnectionState {
         }
     }
 
+    fn enqueue(&self, queued: Queued) {
+        self.count_since_poll.set(match queued.on_disconnect {
+            OnDisconnect::Cancel => 0,
+            _ => self.count_since_poll.get().saturating_add(1),
+        });
+        self.unanswered.set(self.unanswered.get() + 1);
+        self.queue.borrow_mut().push_back(queued);
+        self.changed.notify_all();
+    }
+
+    /// Returns whether an unanswered request may wait long.
+    pub(super) fn has_long_poll(&self) -> bool {
+        self.count_since_poll.get() < self.unanswered.get()
+    }
+
+    /// Returns whether all requests are answered, and the connection will read another.
+    pub(super) fn is_between_requests(&self) -> bool {
+        self.unanswered.get() == 0 && !self.stop_reading.get()
+    }
+
     fn answered(&self, count: usize) {
         self.unanswered.set(self.unanswered.get() - count);
         self.changed.notify_all();
+    }
+
+    /// Notifies the writer, which still sends the responses to earlier requests.
+    fn reader_ended(&self, node: &Node, end: &Result<Option<Move>, CloseReason>) {
+        self.reader_done.set(true);
+        self.is_leaving.set(matches!(end, Ok(Some(_))));
+        self.changed.notify_all();
+        let has_ended = match end {
+            Ok(Some(_)) => false,
+            Ok(None) => !self.stop_reading.get() && self.session.stream.get().is_none(),
+            Err(reason) => matches!(reason, CloseReason::Io(_)),
+        };
+        if has_ended {
+            self.is_client_gone.set(true);
+            self.client_gone.notify_all();
+        }
+        if let Err(reason) = end {
+            reason.log(self.peer);
+            if reason.is_malformed() {
+                let metrics = node.shard.metrics();
+                metrics.count_one(ShardCounter::RequestsMalformed);
+            }
+        }
     }
 
     pub(super) fn close(&self) {
@@ -314,39 +389,21 @@ fn arrival_time_max(size: usize) -> Duration {
     REQUEST_ARRIVAL_TIME_MAX + Duration::from_secs(size as u64) / REQUEST_RATE_MIN
 }
 
-/// Serves a connection until it ends, or returns it with the shard that it moves to.
-pub(super) async fn serve(
-    node: Rc<Node>,
-    counts: &ConnectionCounts,
-    stream: Stream,
-    listener: usize,
-) -> Option<(ShardId, Accepted)> {
-    let peer = stream.peer_address();
-    let (stream, session) = open_session(&node, stream, listener).await?;
-    let halves = match stream.split() {
-        Ok(halves) => halves,
-        Err(error) => {
-            logging::warn!(%peer, %error, "connection closed: failed to set up its socket");
-            return None;
-        }
-    };
-    if let Some(handshake) = session.handshake() {
-        handshake.close_with(&halves.2);
-    }
-    serve_session(node, counts, session, halves, FrameBuffer::new()).await
-}
-
-/// Like [`serve`], after the TLS handshake. `frames` holds the bytes that were already read.
+/// Serves a connection until it ends, or returns it when it is ready to move.
 pub(super) async fn serve_session(
     node: Rc<Node>,
-    counts: &ConnectionCounts,
-    session: Session,
-    (mut reader, writer, closer): (Reader, Writer, Closer),
-    frames: FrameBuffer,
-) -> Option<(ShardId, Accepted)> {
-    let (peer, now) = (session.peer, node.reactor.now());
-    let state = ConnectionState::new(peer, session, closer, writer.sent_bytes(), now);
-    let state = Rc::new(state);
+    connection: Connection,
+) -> Option<Box<Departure>> {
+    let (mut reader, writer, closer) = connection.halves;
+    let mut frames = connection.frames;
+    let state = Rc::new(ConnectionState::new(
+        connection.session,
+        connection.affinity,
+        connection.weight,
+        closer,
+        writer.sent_bytes(),
+        node.reactor.now(),
+    ));
     if node.shard.recorder().is_enabled() {
         reader.track_arrivals();
     }
@@ -356,26 +413,8 @@ pub(super) async fn serve_session(
     let sending = node
         .reactor
         .spawn(send_replies(Rc::clone(&node), Rc::clone(&state), writer));
-    let end = read_requests(&node, counts, &state, &mut reader, frames).await;
-    state.reader_done.set(true);
-    state.changed.notify_all();
-    let has_ended = match &end {
-        Ok(_) => !state.stop_reading.get() && state.session.stream.get().is_none(),
-        Err(reason) => matches!(reason, CloseReason::Io(_)),
-    };
-    if has_ended {
-        state.is_client_gone.set(true);
-        state.client_gone.notify_all();
-    }
-    if let Err(reason) = &end {
-        // What was answered before still goes out.
-        reason.log(peer);
-        if reason.is_malformed() {
-            node.shard
-                .metrics()
-                .count_one(ShardCounter::RequestsMalformed);
-        }
-    }
+    let end = read_requests(&node, &state, &mut reader, &mut frames).await;
+    state.reader_ended(&node, &end);
     let writer = sending.await;
     node.shard
         .take_subscription(state.session.subscription_id.take());
@@ -385,66 +424,50 @@ pub(super) async fn serve_session(
             .close_share_sessions(&state.session.share_connection);
     }
     drop(registration);
-    if let Some((granted, writer)) = state.session.stream.get().zip(writer) {
-        let halves = (reader, writer, state.closer.clone());
-        Box::pin(replication_stream::serve(
-            &node,
-            &state.session,
-            granted,
-            halves,
-        ))
-        .await;
+    let halves = writer.map(|writer| (reader, writer, state.closer.clone()));
+    let mut departure = None;
+    match (halves, state.session.stream.get(), end) {
+        (Some(halves), Some(granted), _) => {
+            // The stream does not count as a connection's load, and would keep its last sample.
+            drop(state.weight.borrow_mut().take());
+            let serving = replication_stream::serve(&node, &state.session, granted, halves);
+            Box::pin(serving).await;
+        }
+        (Some(halves), None, Ok(Some(planned))) => {
+            let connection = Connection {
+                session: Rc::clone(&state.session),
+                halves,
+                frames,
+                affinity: state.affinity.clone(),
+                weight: state.weight.borrow_mut().take(),
+            };
+            departure = Some(Box::new(Departure {
+                planned,
+                connection,
+            }));
+        }
+        _ => {}
     }
     metrics.adjust_gauge(ShardGauge::Connections, -1);
-    end.ok().flatten()
+    departure
 }
 
-/// Waits for the next request of a connection that should move, and detaches its socket with that
-/// request unread. `None` if the connection stays.
-async fn leave(
-    node: &Node,
-    counts: &ConnectionCounts,
-    state: &ConnectionState,
-    reader: &mut Reader,
-) -> Option<(ShardId, Accepted)> {
-    let here = node.reactor.shard();
-    let to = state.affinity.take_destination(here)?;
-    // A session's keys and principal stay on this shard.
-    if !state.session.security.is_plaintext() || !counts.has_room(to.index()) {
-        return None;
-    }
-    let stopped = async {
-        state.told_to_stop_reading().await;
-        false
-    };
-    // Share sessions end with the connection's task.
-    let is_movable = !state.session.share_connection.is_used();
-    let is_readable = is_movable && future::or(stopped, reader.can_detach()).await;
-    let pause = state.session.throttle.time_left(node.reactor.now());
-    if !is_readable || state.unanswered.get() > 0 || !pause.is_zero() {
-        return None;
-    }
-    let socket = reader.detach(state.peer)?;
-    counts.moved(here.index(), to.index());
-    Some((to, socket))
-}
-
+/// Reads and dispatches requests until the connection ends, or is ready for the returned move.
 async fn read_requests(
     node: &Rc<Node>,
-    counts: &ConnectionCounts,
     state: &ConnectionState,
     reader: &mut Reader,
-    mut frames: FrameBuffer,
-) -> Result<Option<(ShardId, Accepted)>, CloseReason> {
+    frames: &mut FrameBuffer,
+) -> Result<Option<Move>, CloseReason> {
     loop {
         state.room_for_request(node).await;
-        if frames.is_empty()
-            && let Some(moved) = leave(node, counts, state, reader).await
+        if let Some(planned) = moves::next_move(node, state, frames)
+            && Box::pin(moves::wait_to_leave(node, state, planned, frames, reader)).await?
         {
-            return Ok(Some(moved));
+            return Ok(Some(planned));
         }
         // Who stops answers what it has read; half a request was not read.
-        let next = future::or(read_request(node, state, &mut frames, reader), async {
+        let next = future::or(read_request(node, state, frames, reader), async {
             state.told_to_stop_reading().await;
             Ok(None)
         });
@@ -471,14 +494,12 @@ async fn read_requests(
             true => dispatching.await?,
             false => Box::pin(paced(node, &state.session, dispatching)).await?,
         };
-        state.unanswered.set(state.unanswered.get() + 1);
-        state.queue.borrow_mut().push_back(Queued {
+        state.enqueue(Queued {
             reply,
             on_disconnect,
             clock,
             charge,
         });
-        state.changed.notify_all();
         if state.session.stream.get().is_some() {
             return Ok(None);
         }
@@ -560,6 +581,10 @@ async fn read_request(
         (FRAME_PREFIX_SIZE + size) as u64,
     );
     state.traffic.add_in(FRAME_PREFIX_SIZE + size, 1);
+    state
+        .weight
+        .borrow_mut()
+        .add_traffic(FRAME_PREFIX_SIZE + size);
     Ok(Some(Received {
         frame,
         memory,
@@ -649,146 +674,4 @@ async fn gone<T>(
         return future::pending().await;
     }
     Err(CloseReason::Io(error))
-}
-
-/// The next queued answer; `None` when the reader has ended and everything is answered.
-async fn next_queued(state: &ConnectionState) -> Option<Queued> {
-    loop {
-        let changed = state.changed.notified();
-        if let Some(queued) = state.queue.borrow_mut().pop_front() {
-            return Some(queued);
-        }
-        if state.reader_done.get() {
-            return None;
-        }
-        changed.await;
-    }
-}
-
-/// Returns the writer if the connection continues as a replication stream.
-async fn send_replies(
-    node: Rc<Node>,
-    state: Rc<ConnectionState>,
-    mut writer: Writer,
-) -> Option<Writer> {
-    let mut carried: Option<Queued> = None;
-    loop {
-        let first = match carried.take() {
-            Some(queued) => queued,
-            None => match next_queued(&state).await {
-                Some(queued) => queued,
-                None if state.session.stream.get().is_some() => return Some(writer),
-                None => break,
-            },
-        };
-        let sent = send_one_gather(&node, &state, first, &mut carried, &mut writer).await;
-        state.last_activity.set(node.reactor.recent());
-        match sent {
-            Ok(count) => state.answered(count),
-            Err(reason) => {
-                reason.log(state.peer);
-                break;
-            }
-        }
-        if state.session.is_stranded() {
-            state.stop_reading();
-        }
-    }
-    // Ends the reader too, which may wait for bytes that nobody would answer.
-    state.queue.borrow_mut().clear();
-    state.stop_reading();
-    state.closer.close();
-    None
-}
-
-/// Awaits one answer, adds those behind it that are ready already, and sends them together.
-/// Returns how many.
-async fn send_one_gather(
-    node: &Node,
-    state: &ConnectionState,
-    first: Queued,
-    carried: &mut Option<Queued>,
-    writer: &mut Writer,
-) -> Result<usize, CloseReason> {
-    let Queued {
-        reply,
-        on_disconnect,
-        clock,
-        charge,
-    } = first;
-    let mut answer = match on_disconnect {
-        OnDisconnect::Cancel => future::or(reply, state.gone()).await?,
-        _ => reply.await?,
-    };
-    charge.shrink_to(answer.size_beside_records());
-    lap(node, &clock, RequestStage::ReplyQueue);
-    let mut answered = vec![(clock, charge)];
-    let mut failed = None;
-    while !answer.has_deferred() && answer.ready_size() < GATHER_SIZE_MAX {
-        let Some(mut next) = state.queue.borrow_mut().pop_front() else {
-            break;
-        };
-        match poll_once(&mut next.reply).await {
-            None => {
-                *carried = Some(next);
-                break;
-            }
-            Some(Ok(more)) => {
-                next.charge.shrink_to(more.size_beside_records());
-                lap(node, &next.clock, RequestStage::ReplyQueue);
-                answer.append(more);
-                answered.push((next.clock, next.charge));
-            }
-            Some(Err(reason)) => {
-                failed = Some(reason);
-                break;
-            }
-        }
-    }
-    send(node, state, answer, writer).await?;
-    for (clock, _) in &answered {
-        lap(node, clock, RequestStage::Send);
-        let clock = clock.get();
-        node.shard
-            .recorder()
-            .request_finished(&clock, &state.client);
-        state.affinity.request_answered(&clock);
-        clock.finish(node.shard.metrics(), clock.last_lap_at());
-    }
-    failed.map_or(Ok(answered.len()), Err)
-}
-
-/// Sends an answer, window by window.
-async fn send(
-    node: &Node,
-    state: &ConnectionState,
-    mut answer: Answer,
-    writer: &mut Writer,
-) -> Result<(), CloseReason> {
-    let deferred_read = &state.client.deferred_read;
-    deferred_read.set(Duration::ZERO);
-    let mut reading_since = answer.has_deferred().then(|| node.reactor.now());
-    while let Some(window) = future::or(answer.next_window(node), state.gone()).await? {
-        let now = reading_since.map_or(node.reactor.recent(), |_| node.reactor.now());
-        deferred_read.update(|time| time + now.since(reading_since.unwrap_or(now)));
-        state.seen_sent.set((state.sent.get(), now));
-        state.is_sending.set(true);
-        let sent = match &window.file {
-            Some(file) => node.zero_copy.send(writer, &window.pieces, file).await,
-            None => writer.send(&window.pieces).await,
-        };
-        state.is_sending.set(false);
-        sent.map_err(CloseReason::Io)?;
-        let size = window.size();
-        let metrics = node.shard.metrics();
-        metrics.count(ShardCounter::SentBytes, size as u64);
-        state.traffic.add_out(size);
-        metrics.record(Distribution::SendSize, size as u64);
-        reading_since = reading_since.map(|_| node.reactor.now());
-    }
-    Ok(())
-}
-
-async fn poll_once(reply: &mut ReplyFuture) -> Option<Result<Answer, CloseReason>> {
-    future::poll_once(Pin::new(reply)).await
 }

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -13,6 +13,7 @@ use ringlog_base::metrics::{Baseline, ConnectionActivity, ShardCounter};
 use ringlog_runtime::io::{Notify, Reactor};
 
 use super::connection::{ConnectionState, Overdue};
+use super::moves;
 use super::node::Node;
 use super::peer_allowance::PeerAllowance;
 use super::request_memory::{RequestMemory, SMALL_REQUEST_SIZE_MAX};
@@ -223,7 +224,8 @@ impl Connections {
     /// do not read their answers; the longest quiet first. While others wait for memory, who
     /// stopped in the middle is given less time, and who holds much of it ends its long polls and
     /// has to read at a pace; if that was not enough at the next look, who holds little does, too,
-    /// and who holds next to nothing if that is all that is missing.
+    /// and who holds next to nothing if that is all that is missing. Each look also weighs the
+    /// connections.
     pub(super) async fn reap(&self, node: &Node) {
         let mut others_waited = false;
         while !self.inner.draining.get() {
@@ -231,6 +233,7 @@ impl Connections {
                 self.inner.changed.notified().await;
             }
             node.reactor.sleep(REAP_INTERVAL).await;
+            moves::sample(node, self.inner.open.borrow().values().map(Rc::as_ref));
             let now = node.reactor.now();
             let spared_size_max = match others_waited {
                 false => SMALL_REQUEST_SIZE_MAX,
@@ -257,41 +260,41 @@ impl Connections {
             }
             overdue.sort_by_key(|(quiet, ..)| Reverse(*quiet));
             for (_, why, state) in overdue {
-                let peer = state.peer;
-                match why {
-                    Overdue::Idle => {
-                        let metrics = node.shard.metrics();
-                        metrics.count_one(ShardCounter::ConnectionsIdleClosed);
-                        logging::debug!(%peer, "connection closed: idle");
-                    }
-                    // Health checks and the controller's watch never authenticate.
-                    Overdue::Unauthenticated => {
-                        logging::debug!(%peer, "connection closed: not authenticated in time");
-                    }
-                    Overdue::HalfRequest => logging::warn!(
-                        %peer,
-                        "connection closed: timed out waiting for the rest of a request"
-                    ),
-                    Overdue::Stalled => logging::warn!(
-                        %peer,
-                        "connection closed: the client is sending a request too slowly while other \
-                         connections wait for memory"
-                    ),
-                    Overdue::Unread => {
-                        logging::warn!(%peer,
-                            "connection closed: the client is not reading its responses");
-                    }
-                    Overdue::Slow => {
-                        logging::warn!(
-                            %peer,
-                            "connection closed: the client is reading responses too slowly, or not \
-                             at all, while other connections wait for memory"
-                        );
-                    }
-                }
+                report_overdue(node, state.peer, why);
                 state.close();
             }
         }
+    }
+}
+
+fn report_overdue(node: &Node, peer: SocketAddr, why: Overdue) {
+    match why {
+        Overdue::Idle => {
+            let metrics = node.shard.metrics();
+            metrics.count_one(ShardCounter::ConnectionsIdleClosed);
+            logging::debug!(%peer, "connection closed: idle");
+        }
+        // Health checks and the controller's watch never authenticate.
+        Overdue::Unauthenticated => {
+            logging::debug!(%peer, "connection closed: not authenticated in time");
+        }
+        Overdue::HalfRequest => logging::warn!(
+            %peer,
+            "connection closed: timed out waiting for the rest of a request"
+        ),
+        Overdue::Stalled => logging::warn!(
+            %peer,
+            "connection closed: the client is sending a request too slowly while other \
+             connections wait for memory"
+        ),
+        Overdue::Unread => {
+            logging::warn!(%peer, "connection closed: the client is not reading its responses");
+        }
+        Overdue::Slow => logging::warn!(
+            %peer,
+            "connection closed: the client is reading responses too slowly, or not at all, while \
+             other connections wait for memory"
+        ),
     }
 }
 

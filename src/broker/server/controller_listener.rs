@@ -13,8 +13,7 @@ use ringlog_runtime::io::Semaphore;
 use ringlog_settings::security::listener::ListenerSecurity;
 
 use super::authentication::controller_session;
-use super::connection::serve_session;
-use super::connections::ConnectionCounts;
+use super::connection::{Connection, serve_session};
 use super::frame_buffer::FrameBuffer;
 use super::node::Node;
 
@@ -51,7 +50,7 @@ pub(super) const CONTROLLER_APIS: &[Api] = &[
 ];
 
 /// Serves the clients that the quorum hands over from now on.
-pub(super) fn serve_clients(node: &Rc<Node>, counts: ConnectionCounts, security: ListenerSecurity) {
+pub(super) fn serve_clients(node: &Rc<Node>, security: ListenerSecurity) {
     let (weak, security) = (Rc::downgrade(node), Arc::new(security));
     let slots = Semaphore::new(CLIENT_COUNT_MAX);
     let accept = move |client: KafkaClient| -> Result<(), AcceptError> {
@@ -61,15 +60,15 @@ pub(super) fn serve_clients(node: &Rc<Node>, counts: ConnectionCounts, security:
             return Err(AcceptError::TooManyClients { count_max });
         };
         let session = controller_session(&node, Arc::clone(&security), &client);
-        let (reactor, counts) = (node.reactor.clone(), counts.clone());
+        let reactor = node.reactor.clone();
         let serving = async move {
             let frames = FrameBuffer::starting_with(client.received);
             node.shard
                 .metrics()
                 .count_one(ShardCounter::ConnectionsAccepted);
-            let moved =
-                serve_session(Rc::clone(&node), &counts, session, client.halves, frames).await;
-            debug_assert!(moved.is_none(), "only producers move to other shards");
+            let connection = Connection::new(&node, session, client.halves, frames);
+            let departure = serve_session(Rc::clone(&node), connection).await;
+            debug_assert!(departure.is_none(), "a controller's clients do not move");
             node.shard
                 .metrics()
                 .count_one(ShardCounter::ConnectionsClosed);

@@ -1,13 +1,12 @@
 //! The broker as its clients see it: listeners, connections, dispatch, one handler file an API.
 //!
-//! Shard 0 accepts connections and hands each to the shard with the fewest; from then on a
-//! connection lives on one shard, which reads its requests, asks the shards that own the
-//! partitions, and answers in order. [`Broker`] starts all shards on this machine;
+//! Shard 0 accepts connections and hands each to the shard with the fewest. That shard reads
+//! its requests, asks the shards that own the partitions, and answers in order, until the
+//! connection ends or moves. [`Broker`] starts all shards on this machine;
 //! [`run_shard`] is what one shard does, on either side of [`ringlog_runtime::io`].
 
 mod acceptor;
 mod activity;
-mod affinity;
 mod answer;
 mod audit;
 mod authentication;
@@ -31,6 +30,7 @@ mod listeners;
 mod loggers;
 mod metadata_listings;
 mod monitor;
+mod moves;
 mod node;
 mod origin;
 mod pages;

@@ -16,6 +16,7 @@ use super::connections::Connections;
 use super::creators::Creators;
 use super::follower_memory::FollowerMemory;
 use super::metadata_listings::Listings;
+use super::moves::Mover;
 use super::quotas::QuotaBuckets;
 use super::request_memory::{RequestMemory, RequestPermit};
 use super::response_memory::ResponseMemory;
@@ -42,6 +43,7 @@ pub(super) struct Node {
     pub(super) unpacking: Semaphore,
     pub(super) zero_copy: ZeroCopy,
     pub(super) connections: Connections,
+    pub(super) mover: Mover,
     pub(super) gate: Gate,
     pub(super) creators: Creators,
     pub(super) listings: Listings,

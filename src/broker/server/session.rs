@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -75,6 +76,46 @@ pub struct Session {
     pub(super) failed_lookups: Cell<u8>,
 }
 
+/// An authenticated [`Session`] between two shards.
+pub(super) struct DetachedSession {
+    principal: OnceCell<String>,
+    peer: SocketAddr,
+    security: Arc<ListenerSecurity>,
+    mechanism: OnceCell<String>,
+    deadline: Option<Monotonic>,
+    software: OnceCell<[String; 2]>,
+    paused: Range<Monotonic>,
+    produce_window: ProduceWindow,
+    failed_lookups: u8,
+}
+
+impl DetachedSession {
+    pub(super) fn attach(self) -> Session {
+        // No field has a default here, so a new one needs a decision about moves.
+        Session {
+            principal: self.principal,
+            peer: self.peer,
+            is_on_controller: false,
+            security: self.security,
+            phase: Cell::new(Phase::Authenticated),
+            exchange: RefCell::new(None),
+            mechanism: self.mechanism,
+            deadline: Cell::new(self.deadline),
+            frame_count: Cell::new(0),
+            handshake: RefCell::new(None),
+            has_uncounted_handshake: Cell::new(false),
+            software: self.software,
+            throttle: Throttle::with_pauses(self.paused),
+            produce_window: RefCell::new(self.produce_window),
+            share_connection: ShareConnection::default(),
+            request_arrived: Notify::new(),
+            stream: Cell::new(None),
+            subscription_id: Cell::new(None),
+            failed_lookups: Cell::new(self.failed_lookups),
+        }
+    }
+}
+
 impl std::fmt::Debug for Session {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} at {}", self.principal(), self.peer)
@@ -112,6 +153,29 @@ impl Session {
             stream: Cell::new(None),
             subscription_id: Cell::new(None),
             failed_lookups: Cell::new(0),
+        }
+    }
+
+    /// Returns whether another shard could continue the session. Share sessions end with the
+    /// connection's task, and the controller listener has only shard 0.
+    pub(super) fn can_move(&self) -> bool {
+        self.is_authenticated() && !self.is_on_controller && !self.share_connection.is_used()
+    }
+
+    /// Takes the state for another shard. All requests must be answered.
+    pub(super) fn detach(&self) -> DetachedSession {
+        // The target treats the session as authenticated.
+        assert!(self.is_authenticated() && !self.is_on_controller);
+        DetachedSession {
+            principal: self.principal.clone(),
+            peer: self.peer,
+            security: Arc::clone(&self.security),
+            mechanism: self.mechanism.clone(),
+            deadline: self.deadline.get(),
+            software: self.software.clone(),
+            paused: self.throttle.paused(),
+            produce_window: self.produce_window.take(),
+            failed_lookups: self.failed_lookups.get(),
         }
     }
 
@@ -243,6 +307,25 @@ mod tests {
             assert_eq!(is_admitted, row.key == Api::SaslHandshake, "{}", row.name);
         }
         assert!(!session.is_overdue(at(61)));
+    }
+
+    #[test]
+    fn a_move_neither_extends_nor_shortens_a_session() {
+        let session = session();
+        assert!(session.begin("User:a", Some(at(60))));
+        let moved = session.detach().attach();
+        assert_eq!(moved.principal(), "User:a");
+        assert!(moved.admit(Api::Metadata, at(60)).is_ok());
+        assert!(moved.admit(Api::Metadata, at(61)).is_err());
+    }
+
+    #[test]
+    fn a_session_stays_while_it_authenticates() {
+        let session = session();
+        for phase in [Phase::Handshake, Phase::Exchange, Phase::Rejected] {
+            session.phase.set(phase);
+            assert!(!session.can_move(), "{phase:?}");
+        }
     }
 
     #[test]

@@ -11,26 +11,29 @@ use ringlog_base::metrics::{ProcessLimits, ShardCounter, ShardGauge};
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_machines::metadata::Endpoint;
 use ringlog_runtime::io::{
-    Listener, OneshotSender, Reactor, Semaphore, SocketBuffers, StopSignal, Watchdog, oneshot,
+    Accepted, Listener, OneshotSender, Reactor, Semaphore, SocketBuffers, StopSignal, Watchdog,
+    oneshot,
 };
 use ringlog_settings::config::BrokerConfig;
 use ringlog_settings::security::listener::ListenerSecurity;
 use ringlog_storage::log::{BrokenCleaning, BrokenJournal, Landmarks};
 
 use super::acceptor::{Acceptor, IpLimits, THROTTLED_COUNT_MAX, Told, Waiting};
-use super::authentication::Gate;
+use super::authentication::{Gate, open_session};
 use super::authorization::Authorizer;
 use super::broker::BrokerInfo;
-use super::connection::serve;
+use super::connection::Connection;
 use super::connections::{ConnectionCounts, Connections};
 use super::controller_listener;
 use super::creators::Creators;
 use super::descriptor_share::DescriptorShare;
 use super::follower_memory::FollowerMemory;
+use super::frame_buffer::FrameBuffer;
 use super::handshakes::Handshakes;
 use super::listeners;
 use super::metadata_listings::{ListingCache, Listings};
 use super::monitor::{self, Monitor, SnapshotRequests};
+use super::moves::{self, Mover, Routes, Source};
 use super::node::Node;
 use super::pages::Pages;
 use super::peer_allowance::PeerAllowance;
@@ -61,6 +64,7 @@ pub struct BrokerPlan {
     shards: ShardPlan,
     response_pools: ResponsePools,
     counts: ConnectionCounts,
+    routes: Routes,
     creators: Creators,
     listings: ListingCache,
     stop: StopSignal,
@@ -95,6 +99,7 @@ impl BrokerPlan {
             telemetry: config.telemetry_size_max().map(Telemetry::new),
             config,
             counts: ConnectionCounts::new(shard_count, peers),
+            routes: Routes::new(shard_count),
             creators: Creators::default(),
             listings: ListingCache::default(),
             stop,
@@ -367,7 +372,7 @@ async fn start(
     shard.start_servers(&start).await;
     let node = serve_connections(reactor, plan, shard, start);
     if let Some(security) = controller_security {
-        controller_listener::serve_clients(&node, plan.counts.clone(), security);
+        controller_listener::serve_clients(&node, security);
     }
     let names = plan.config.listeners.iter().map(|l| l.name.clone());
     let info = BrokerInfo {
@@ -472,6 +477,7 @@ fn serve_connections(
             shard.metrics().clone(),
         ),
         connections: Connections::new(),
+        mover: Mover::new(plan.routes.clone(), plan.counts.clone(), reactor.shard()),
         telemetry: plan.telemetry.clone(),
         gate: Gate::new(&plan.config, &security.listeners, handshakes),
         creators: plan.creators.clone(),
@@ -504,21 +510,22 @@ fn serve_connections(
     let (sampled, shard_index) = (node.connections.clone(), reactor.shard().index());
     shard.on_activity_sample(Box::new(move || sampled.sample(shard_index)));
     let reaped = Rc::clone(&node);
-    let reaping = async move { reaped.connections.reap(&reaped).await };
+    let reaping =
+        async move { or(reaped.connections.reap(&reaped), moves::receive(&reaped)).await };
     reactor.spawn(reaping).detach();
-    let (told, counts) = (Rc::downgrade(&node), plan.counts.clone());
+    let told = Rc::downgrade(&node);
     shard.on_server_event(Rc::new(move |event| {
         if let Some(node) = told.upgrade() {
-            handle(&node, &counts, event);
+            handle(&node, event);
         }
     }));
     node
 }
 
-fn handle(node: &Rc<Node>, counts: &ConnectionCounts, event: ServerEvent) {
+fn handle(node: &Rc<Node>, event: ServerEvent) {
     match event {
         ServerEvent::Connection(incoming) => {
-            let serving = serve_incoming(Rc::clone(node), counts.clone(), incoming);
+            let serving = serve_incoming(Rc::clone(node), incoming);
             node.reactor.spawn(serving).detach();
         }
         ServerEvent::Drain(done) => {
@@ -533,30 +540,36 @@ fn handle(node: &Rc<Node>, counts: &ConnectionCounts, event: ServerEvent) {
     }
 }
 
-async fn serve_incoming(node: Rc<Node>, counts: ConnectionCounts, incoming: Incoming) {
+async fn serve_incoming(node: Rc<Node>, incoming: Incoming) {
     let metrics = node.shard.metrics();
-    if !incoming.accepted.has_moved() {
-        metrics.count_one(ShardCounter::ConnectionsAccepted);
-    }
-    let moved = match node.reactor.adopt(incoming.accepted) {
-        Ok(stream) => serve(Rc::clone(&node), &counts, stream, incoming.listener).await,
+    metrics.count_one(ShardCounter::ConnectionsAccepted);
+    let source = Source {
+        listener: incoming.listener,
+        ip: incoming.ip,
+    };
+    let Some(connection) = set_up(&node, incoming.accepted, source.listener).await else {
+        return source.closed(&node);
+    };
+    moves::serve(&node, connection, source).await;
+}
+
+/// Prepares a new connection, which includes its TLS handshake. `None` if it has ended.
+async fn set_up(node: &Node, accepted: Accepted, listener: usize) -> Option<Connection> {
+    let stream = node.reactor.adopt(accepted);
+    let stream = stream.inspect_err(|error| logging::warn!(%error, "failed to serve a connection"));
+    let (stream, session) = open_session(node, stream.ok()?, listener).await?;
+    let halves = match stream.split() {
+        Ok(halves) => halves,
         Err(error) => {
-            logging::warn!(%error, "failed to serve a connection");
-            None
+            let peer = session.peer;
+            logging::warn!(%peer, %error, "connection closed: failed to set up its socket");
+            return None;
         }
     };
-    if let Some((to, accepted)) = moved {
-        node.shard.hand_over(
-            to,
-            Incoming {
-                accepted,
-                ..incoming
-            },
-        );
-    } else {
-        metrics.count_one(ShardCounter::ConnectionsClosed);
-        counts.remove(incoming.listener, incoming.ip, node.reactor.shard().index());
+    if let Some(handshake) = session.handshake() {
+        handshake.close_with(&halves.2);
     }
+    Some(Connection::new(node, session, halves, FrameBuffer::new()))
 }
 
 /// One shard's budget for requests.

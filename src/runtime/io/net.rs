@@ -70,7 +70,7 @@ impl Accepted {
         }
     }
 
-    /// Whether it comes from [`Reader::detach`] instead of a listener.
+    /// Whether it comes from another shard instead of a listener.
     #[doc(hidden)]
     pub fn has_moved(&self) -> bool {
         matches!(self, Accepted::Uring(socket) if socket.has_moved)
@@ -217,25 +217,13 @@ impl Reader {
         }
     }
 
-    /// Waits until a read would not, without reading. Returns whether [`Reader::detach`] may
-    /// follow; a simulated or TLS connection returns `false` at once.
+    /// Waits until a read would not, without reading. Returns whether the wait succeeded; a
+    /// simulated or TLS connection returns `false` at once.
     #[doc(hidden)]
     pub async fn can_detach(&mut self) -> bool {
         match &mut self.side {
             ReaderSide::Uring(reader) if self.tls.is_none() => reader.can_detach().await,
             _ => false,
-        }
-    }
-
-    /// Returns the connection for another shard to adopt. Its halves and closer here then no longer
-    /// end it, and must not be used. `None`, without any change, if no descriptor is free.
-    #[doc(hidden)]
-    pub fn detach(&mut self, peer: SocketAddr) -> Option<Accepted> {
-        match &mut self.side {
-            ReaderSide::Uring(reader) if self.tls.is_none() => {
-                reader.detach(peer).map(Accepted::Uring)
-            }
-            _ => None,
         }
     }
 }

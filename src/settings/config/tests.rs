@@ -136,6 +136,7 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "shard.journal.cached.enable",
     "shard.journal.pacing.enable",
     "shard.balance.enable",
+    "shard.balance.connections.enable",
     "shard.balance.fold.enable",
     "shard.balance.interval.ms",
     "shard.kernel.workers.max",

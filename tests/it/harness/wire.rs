@@ -11,6 +11,7 @@ use ringlog::protocol::{
     FRAME_PREFIX_SIZE, decode_response, encode_request_frame, response_correlation_id,
     response_frame_size,
 };
+use rustls::ClientConnection;
 use socket2::{Domain, Socket, Type};
 
 use crate::DEADLINE;
@@ -23,6 +24,7 @@ const CLIENT_ID: &str = "it";
 /// A connection. Whatever takes longer than [`DEADLINE`] is a failed test.
 pub(crate) struct Wire {
     stream: TcpStream,
+    tls: Option<ClientConnection>,
     next_correlation_id: i32,
 }
 
@@ -65,8 +67,15 @@ impl Wire {
         stream.set_write_timeout(Some(DEADLINE)).unwrap();
         Wire {
             stream,
+            tls: None,
             next_correlation_id: 1,
         }
+    }
+
+    /// Encrypts all requests. The handshake runs with the first one.
+    pub(crate) fn with_tls(mut self, tls: ClientConnection) -> Wire {
+        self.tls = Some(tls);
+        self
     }
 
     /// Sends a request and reads its answer.
@@ -116,7 +125,11 @@ impl Wire {
 
     /// Sends bytes as they are. A connection that the broker has closed takes them too.
     pub(crate) fn write(&mut self, bytes: &[u8]) {
-        match self.stream.write_all(bytes) {
+        let written = match &mut self.tls {
+            Some(tls) => rustls::Stream::new(tls, &mut self.stream).write_all(bytes),
+            None => self.stream.write_all(bytes),
+        };
+        match written {
             Ok(()) => {}
             Err(error) if is_closed(error.kind()) => {}
             Err(error) => panic!("the broker does not read: {error}"),
@@ -175,7 +188,11 @@ impl Wire {
     }
 
     fn fill(&mut self, buffer: &mut [u8]) -> bool {
-        match self.stream.read_exact(buffer) {
+        let read = match &mut self.tls {
+            Some(tls) => rustls::Stream::new(tls, &mut self.stream).read_exact(buffer),
+            None => self.stream.read_exact(buffer),
+        };
+        match read {
             Ok(()) => true,
             Err(error) if is_closed(error.kind()) => false,
             Err(error) => panic!("no answer: {error}"),

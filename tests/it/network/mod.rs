@@ -3,6 +3,7 @@
 pub(crate) mod api_versions;
 pub(crate) mod bad_bodies;
 pub(crate) mod bad_frames;
+pub(crate) mod connection_balance;
 pub(crate) mod connection_moves;
 pub(crate) mod connections;
 pub(crate) mod heavy_requests;

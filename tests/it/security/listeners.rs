@@ -16,19 +16,21 @@ const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
 const ILLEGAL_SASL_STATE: i16 = 34;
 const SASL_AUTHENTICATION_FAILED: i16 = 58;
 
-/// Starts a broker whose only listener has SASL PLAIN. A user's password is `NAME-secret`.
+/// The only listener has SASL PLAIN. A user's password is `NAME-secret`.
+pub(crate) const SETTINGS: [&str; 6] = [
+    "listeners=SASL_PLAINTEXT://127.0.0.1:0",
+    "security.inter.broker.protocol=SASL_PLAINTEXT",
+    "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
+    "sasl.mechanism.inter.broker.protocol=PLAIN",
+    "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
+     org.apache.kafka.common.security.plain.PlainLoginModule required \
+     user_alice=\"alice-secret\" user_bob=\"bob-secret\";",
+    "connection.failed.authentication.delay.ms=0",
+];
+
+/// Starts a broker with [`SETTINGS`].
 pub(crate) fn start(more: &[&str]) -> TestBroker {
-    let own = [
-        "listeners=SASL_PLAINTEXT://127.0.0.1:0",
-        "security.inter.broker.protocol=SASL_PLAINTEXT",
-        "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256",
-        "sasl.mechanism.inter.broker.protocol=PLAIN",
-        "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
-         org.apache.kafka.common.security.plain.PlainLoginModule required \
-         user_alice=\"alice-secret\" user_bob=\"bob-secret\";",
-        "connection.failed.authentication.delay.ms=0",
-    ];
-    TestBroker::start(&[&own[..], more].concat())
+    TestBroker::start(&[&SETTINGS[..], more].concat())
 }
 
 pub(crate) fn handshake(wire: &mut Wire, version: i16, mechanism: &str) -> i16 {

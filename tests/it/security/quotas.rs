@@ -16,7 +16,12 @@ use crate::topics::{
 use crate::wire::Wire;
 
 /// Sets or removes a quota of one entity. `None` as the name is the default entity.
-fn set(wire: &mut Wire, (kind, name): (&str, Option<&str>), key: &str, value: Option<f64>) {
+pub(crate) fn set(
+    wire: &mut Wire,
+    (kind, name): (&str, Option<&str>),
+    key: &str,
+    value: Option<f64>,
+) {
     let entity = EntityData::default()
         .with_entity_type(text(kind))
         .with_entity_name(name.map(text));

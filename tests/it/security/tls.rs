@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use crate::broker::{TestBroker, directory};
 use crate::monitoring::metrics::page;
 use crate::program::ringlog;
-use crate::wire::Outcome;
+use crate::wire::{Outcome, Wire};
 use crate::{DEADLINE, eventually};
 
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
@@ -34,14 +34,14 @@ fn issue(authority: &Authority, common_name: &str, validity: Validity) -> Issued
 }
 
 /// A broker with one SSL listener, its CA, and the files `node.pem` and `ca.pem`.
-struct Secured {
-    broker: TestBroker,
+pub(crate) struct Secured {
+    pub(crate) broker: TestBroker,
     authority: Authority,
     files: TempDir,
 }
 
 impl Secured {
-    fn start(more: &[&str]) -> Secured {
+    pub(crate) fn start(more: &[&str]) -> Secured {
         let (authority, files) = (Authority::new("test CA").unwrap(), directory());
         let node = issue(&authority, "node", Validity::Days(1));
         let (key_store, trust_store) = (files.path().join("node.pem"), files.path().join("ca.pem"));
@@ -63,8 +63,7 @@ impl Secured {
         std::fs::rename(new, self.files.path().join(name)).unwrap();
     }
 
-    /// Connects and completes one request.
-    fn connect(&self, trusted: &Authority, own: Option<&Issued>) -> Result<Tls> {
+    fn client(&self, trusted: &Authority, own: Option<&Issued>) -> ClientConnection {
         let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(certificate(trusted.certificate_pem())).unwrap();
@@ -81,9 +80,20 @@ impl Secured {
             }
             None => builder.with_no_client_auth(),
         };
-        let address = self.broker.address();
-        let connection = ClientConnection::new(Arc::new(config), address.ip().into()).unwrap();
-        let socket = TcpStream::connect(address)?;
+        ClientConnection::new(Arc::new(config), self.broker.address().ip().into()).unwrap()
+    }
+
+    /// Connects, with a client certificate if there is a `common_name`.
+    pub(crate) fn wire(&self, common_name: Option<&str>) -> Wire {
+        let own = common_name.map(|name| issue(&self.authority, name, Validity::Days(1)));
+        let client = self.client(&self.authority, own.as_ref());
+        self.broker.connect().with_tls(client)
+    }
+
+    /// Connects and completes one request.
+    fn connect(&self, trusted: &Authority, own: Option<&Issued>) -> Result<Tls> {
+        let connection = self.client(trusted, own);
+        let socket = TcpStream::connect(self.broker.address())?;
         socket.set_read_timeout(Some(DEADLINE))?;
         let mut tls = StreamOwned::new(connection, socket);
         call(&mut tls, 12, &MetadataRequest::default())?;

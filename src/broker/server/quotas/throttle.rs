@@ -34,6 +34,15 @@ pub(in crate::server) struct Throttle {
 }
 
 impl Throttle {
+    /// Continues the pauses of a connection that has moved. Its next request finds its buckets.
+    pub(in crate::server) fn with_pauses(paused: Range<Monotonic>) -> Throttle {
+        Throttle {
+            paused_since: Cell::new(paused.start),
+            paused_until: Cell::new(paused.end),
+            meter: RefCell::default(),
+        }
+    }
+
     /// Returns the latest series of pauses.
     pub(in crate::server) fn paused(&self) -> Range<Monotonic> {
         self.paused_since.get()..self.paused_until.get()

@@ -126,6 +126,14 @@ pub(super) const KEYS: &[Key] = &[
         .dynamic()
         .default("true")
         .doc("Whether partitions move between shards by their load. If false, nothing is folded."),
+    Key::broker("shard.balance.connections.enable", Kind::Boolean)
+        .own()
+        .dynamic()
+        .default("true")
+        .doc(
+            "Whether heavy client connections move to shards with less traffic. It needs \
+             `shard.balance.enable`. If false, connections that have moved stay where they are.",
+        ),
     Key::broker("shard.balance.fold.enable", Kind::Boolean)
         .own()
         .dynamic()

@@ -107,6 +107,7 @@ const READ_EACH_TIME: &[&str] = &[
     "producer.state.eviction.idle.ms",
     "producer.state.max.bytes",
     "shard.balance.enable",
+    "shard.balance.connections.enable",
     "shard.balance.fold.enable",
     "transaction.partition.verification.enable",
     "group.assignment.inline.max.size",

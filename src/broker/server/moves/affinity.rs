@@ -2,7 +2,7 @@
 //!
 //! A producer that waits for each response pays two cross-core wake-ups per request if another
 //! shard owns its partition. Other connections stay: bulk producers gain from using two cores, and
-//! fetch sessions cannot move.
+//! a connection that fetches would rebuild its watches with each move.
 
 use std::cell::Cell;
 
@@ -16,20 +16,20 @@ const STREAK_MIN: u32 = 32;
 /// A larger request ends the streak.
 const REQUEST_SIZE_MAX: usize = 16 << 10;
 
-#[derive(Default)]
-pub(super) struct Affinity {
+#[derive(Clone, Default)]
+pub(in crate::server) struct Affinity {
     streak: Cell<Option<(ShardId, u32)>>,
     has_fetched: Cell<bool>,
 }
 
 impl Affinity {
-    pub(super) fn request_read(&self, size: usize, unanswered: usize) {
+    pub(in crate::server) fn request_read(&self, size: usize, unanswered: usize) {
         if size > REQUEST_SIZE_MAX || unanswered > 0 {
             self.streak.set(None);
         }
     }
 
-    pub(super) fn request_answered(&self, clock: &StageClock) {
+    pub(in crate::server) fn request_answered(&self, clock: &StageClock) {
         if clock.api_key() == Api::Fetch.code() {
             self.has_fetched.set(true);
         } else if clock.api_key() == Api::Produce.code() {
@@ -42,12 +42,19 @@ impl Affinity {
         }
     }
 
+    fn owner(&self) -> Option<ShardId> {
+        let (owner, count) = self.streak.get()?;
+        (count >= STREAK_MIN && !self.has_fetched.get()).then_some(owner)
+    }
+
+    /// Returns whether the connection gains from staying `here`, whatever its load.
+    pub(super) fn holds_on(&self, here: ShardId) -> bool {
+        self.owner() == Some(here)
+    }
+
     /// Returns the shard to move to, if it is not `here`. The next move needs a new streak.
     pub(super) fn take_destination(&self, here: ShardId) -> Option<ShardId> {
-        let (owner, count) = self.streak.get()?;
-        if owner == here || count < STREAK_MIN || self.has_fetched.get() {
-            return None;
-        }
+        let owner = self.owner().filter(|&owner| owner != here)?;
         self.streak.set(None);
         Some(owner)
     }
@@ -76,7 +83,11 @@ mod tests {
         interruption(&affinity);
         answer(&affinity, Api::Produce, 1, 1, 1);
         assert_eq!(affinity.take_destination(ShardId(1)), None);
-        affinity.take_destination(ShardId(0))
+        assert!(!affinity.holds_on(ShardId(0)));
+        let is_held = affinity.holds_on(ShardId(1));
+        let destination = affinity.take_destination(ShardId(0));
+        assert_eq!(is_held, destination.is_some());
+        destination
     }
 
     #[test]

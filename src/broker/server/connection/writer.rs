@@ -1,0 +1,162 @@
+//! Sends a connection's responses in the order of its requests.
+
+use std::pin::Pin;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_lite::future;
+use ringlog_base::metrics::{Distribution, RequestStage, ShardCounter};
+use ringlog_base::protocol::OnDisconnect;
+use ringlog_runtime::io::Writer;
+
+use super::{ConnectionState, Queued};
+use crate::server::answer::Answer;
+use crate::server::dispatch::{CloseReason, ReplyFuture, lap};
+use crate::server::node::Node;
+
+/// Ready answers are sent together up to this many bytes.
+const GATHER_SIZE_MAX: usize = 1 << 20;
+
+/// The next queued answer; `None` when the reader has ended and everything is answered.
+async fn next_queued(state: &ConnectionState) -> Option<Queued> {
+    loop {
+        let changed = state.changed.notified();
+        if let Some(queued) = state.queue.borrow_mut().pop_front() {
+            return Some(queued);
+        }
+        if state.reader_done.get() {
+            return None;
+        }
+        changed.await;
+    }
+}
+
+/// Returns the writer if the connection moves, or continues as a replication stream.
+pub(super) async fn send_replies(
+    node: Rc<Node>,
+    state: Rc<ConnectionState>,
+    mut writer: Writer,
+) -> Option<Writer> {
+    let mut carried: Option<Queued> = None;
+    loop {
+        let first = match carried.take() {
+            Some(queued) => queued,
+            None => match next_queued(&state).await {
+                Some(queued) => queued,
+                None if state.session.stream.get().is_some() => return Some(writer),
+                None if state.is_leaving.get() => return Some(writer),
+                None => break,
+            },
+        };
+        let sent = send_one_gather(&node, &state, first, &mut carried, &mut writer).await;
+        state.last_activity.set(node.reactor.recent());
+        match sent {
+            Ok(count) => state.answered(count),
+            Err(reason) => {
+                reason.log(state.peer);
+                break;
+            }
+        }
+        if state.session.is_stranded() {
+            state.stop_reading();
+        }
+    }
+    // Ends the reader too, which may wait for bytes that nobody would answer.
+    state.queue.borrow_mut().clear();
+    state.stop_reading();
+    state.closer.close();
+    None
+}
+
+/// Awaits one answer, adds those behind it that are ready already, and sends them together.
+/// Returns how many.
+async fn send_one_gather(
+    node: &Node,
+    state: &ConnectionState,
+    first: Queued,
+    carried: &mut Option<Queued>,
+    writer: &mut Writer,
+) -> Result<usize, CloseReason> {
+    let Queued {
+        reply,
+        on_disconnect,
+        clock,
+        charge,
+    } = first;
+    let mut answer = match on_disconnect {
+        OnDisconnect::Cancel => future::or(reply, state.gone()).await?,
+        _ => reply.await?,
+    };
+    charge.shrink_to(answer.size_beside_records());
+    lap(node, &clock, RequestStage::ReplyQueue);
+    let mut answered = vec![(clock, charge)];
+    let mut failed = None;
+    while !answer.has_deferred() && answer.ready_size() < GATHER_SIZE_MAX {
+        let Some(mut next) = state.queue.borrow_mut().pop_front() else {
+            break;
+        };
+        match poll_once(&mut next.reply).await {
+            None => {
+                *carried = Some(next);
+                break;
+            }
+            Some(Ok(more)) => {
+                next.charge.shrink_to(more.size_beside_records());
+                lap(node, &next.clock, RequestStage::ReplyQueue);
+                answer.append(more);
+                answered.push((next.clock, next.charge));
+            }
+            Some(Err(reason)) => {
+                failed = Some(reason);
+                break;
+            }
+        }
+    }
+    send(node, state, answer, writer).await?;
+    for (clock, _) in &answered {
+        lap(node, clock, RequestStage::Send);
+        let clock = clock.get();
+        node.shard
+            .recorder()
+            .request_finished(&clock, &state.client);
+        state.affinity.request_answered(&clock);
+        clock.finish(node.shard.metrics(), clock.last_lap_at());
+    }
+    failed.map_or(Ok(answered.len()), Err)
+}
+
+/// Sends an answer, window by window.
+async fn send(
+    node: &Node,
+    state: &ConnectionState,
+    mut answer: Answer,
+    writer: &mut Writer,
+) -> Result<(), CloseReason> {
+    let deferred_read = &state.client.deferred_read;
+    deferred_read.set(Duration::ZERO);
+    let mut reading_since = answer.has_deferred().then(|| node.reactor.now());
+    while let Some(window) = future::or(answer.next_window(node), state.gone()).await? {
+        let now = reading_since.map_or(node.reactor.recent(), |_| node.reactor.now());
+        deferred_read.update(|time| time + now.since(reading_since.unwrap_or(now)));
+        state.seen_sent.set((state.sent.get(), now));
+        state.is_sending.set(true);
+        let sent = match &window.file {
+            Some(file) => node.zero_copy.send(writer, &window.pieces, file).await,
+            None => writer.send(&window.pieces).await,
+        };
+        state.is_sending.set(false);
+        sent.map_err(CloseReason::Io)?;
+        let size = window.size();
+        let metrics = node.shard.metrics();
+        metrics.count(ShardCounter::SentBytes, size as u64);
+        state.traffic.add_out(size);
+        state.weight.borrow_mut().add_traffic(size);
+        metrics.record(Distribution::SendSize, size as u64);
+        reading_since = reading_since.map(|_| node.reactor.now());
+    }
+    Ok(())
+}
+
+async fn poll_once(reply: &mut ReplyFuture) -> Option<Result<Answer, CloseReason>> {
+    future::poll_once(Pin::new(reply)).await
+}
