@@ -72,7 +72,7 @@ enum Command {
     Profile(ProfileArgs),
     /// Show the busiest cores, partitions and connections of a broker or cluster
     Top(TopArgs),
-    /// Check and tune the host for the broker, and measure its disks
+    /// Check and tune the host for the broker, and measure its disks and links
     Tune(TuneArgs),
     /// Inspect and verify Ringlog or Kafka log files on disk
     Log(LogArgs),

@@ -23,6 +23,7 @@ use super::image;
 use super::ownership::OwnerGuard;
 use super::terminal::signals::FirstSignal;
 use super::time_options::convert_durations;
+use super::tune::warn_of_fixed_buffers;
 
 /// Printed when a second signal interrupts the shutdown. No acknowledged record is lost.
 const FAREWELL: &str = "ringlog: a second signal has ended the broker immediately; the logs will \
@@ -132,6 +133,7 @@ pub fn run_and_announce(args: &ConfigArgs, announce: &dyn Fn()) -> Result<()> {
     directories::check_persistent(&config)?;
     directories::log_sandbox_errors(&config);
     directories::log_upgrade_notices(&config);
+    warn_of_fixed_buffers(&config);
     let owner = OwnerGuard::new(&config.log_dirs);
     owner.warn_of_crash();
     let stop = StopSignal::new();

@@ -20,5 +20,7 @@ pub(crate) mod sim;
 pub(crate) mod topic;
 pub(crate) mod transaction;
 pub(crate) mod tune_apply;
+mod tune_buffers;
 pub(crate) mod tune_check;
 pub(crate) mod tune_io;
+mod tune_link;

@@ -13,13 +13,14 @@ fn apply_is_idempotent_and_undo_restores_the_values_before_the_first_apply() {
     let host = FakeHost::server();
     host.set_mode("proc/irq/316/smp_affinity_list", 0o444);
     let before = host.values();
-    assert!(host.tune("apply --yes").contains("Changed 53 of 53"));
+    assert!(host.tune("apply --yes").contains("Changed 54 of 54"));
     assert_eq!(host.check("").with_status("fixable"), "");
     assert_eq!(
         host.get(&format!("{CPU}/cpu63/cpufreq/scaling_governor")),
         "performance"
     );
     assert_eq!(host.get(SEND_BUFFER), "4096 16384 16777216");
+    assert_eq!(host.get("proc/sys/net/ipv4/tcp_slow_start_after_idle"), "0");
     let affinity = |number: u32| host.get(&format!("proc/irq/{number}/smp_affinity_list"));
     assert_eq!([301, 302, 315].map(affinity), ["32", "33", "46"]);
     // A control interrupt, a read-only one and an NVMe queue.
@@ -74,12 +75,12 @@ fn a_failed_write_stops_neither_apply_nor_undo() {
         output.contains("scheduler to none: it is read-only"),
         "{output}"
     );
-    assert!(output.contains("Changed 3 of 4"), "{output}");
+    assert!(output.contains("Changed 4 of 5"), "{output}");
     host.set_mode(SCHEDULER, 0o644);
     assert!(host.tune("apply --yes").contains("Changed 1 of 1"));
 
     host.set_mode(HUGE_PAGES, 0o444);
-    assert!(host.tune_fails("undo --yes").contains("Restored 3 of 4"));
+    assert!(host.tune_fails("undo --yes").contains("Restored 4 of 5"));
     host.set_mode(HUGE_PAGES, 0o644);
     assert!(host.tune("undo --yes").contains("Restored 1 of 1"));
     assert_eq!(host.values(), before);
@@ -95,7 +96,7 @@ fn undo_skips_what_someone_else_changed_or_removed() {
     for text in [
         "changed by someone else",
         "no longer exists",
-        "Restored 2 of 4",
+        "Restored 3 of 5",
     ] {
         assert!(output.contains(text), "{output}");
     }

@@ -13,7 +13,7 @@ fn a_two_socket_server_is_checked_down_to_its_nvme_queues() {
     assert_eq!(
         findings.with_status("fixable"),
         "cpu.governor numa.balancing irq.network disk.scheduler disk.scheduler memory.thp \
-         memory.swappiness net.send_buffer"
+         memory.swappiness net.send_buffer net.slow_start"
     );
     assert_eq!(findings.with_status("manual"), "");
     assert_eq!(findings.with_status("unknown"), "");
@@ -41,7 +41,7 @@ fn a_two_socket_server_is_checked_down_to_its_nvme_queues() {
     assert!(text.contains("[fixable] cpu.governor: CPUs 0-63\n    current:     powersave\n"));
     assert!(text.rfind("[fixable]") < text.find("[ok]"), "{text}");
     assert!(text.lines().all(|line| line.len() <= 80), "{text}");
-    assert!(host.tune_fails("check --strict").contains("in 8 of"));
+    assert!(host.tune_fails("check --strict").contains("in 9 of"));
     assert_eq!(host.values(), before);
     assert!(!host.path("var").exists());
 }
@@ -118,7 +118,8 @@ fn a_virtual_machine_has_no_governor_and_no_numa() {
     assert_eq!(
         findings.with_status("not-applicable"),
         "cpu.governor cpu.idle numa.placement numa.balancing numa.zone_reclaim \
-         disk.journal memory.swappiness limits.io_uring"
+         disk.journal memory.swappiness net.replication_receive net.replication_send \
+         limits.io_uring"
     );
     assert_eq!(findings.field("disk.scheduler", "recommended"), "none");
     assert_eq!(

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::finding::{Finding, Status, write_report};
 use super::host::Host;
 use super::io::{self, IoArgs};
+use super::link::{self, LinkArgs};
 use super::tree::Tree;
 use super::{apply, checks, undo};
 use crate::cli::start::ConfigArgs;
@@ -35,6 +36,8 @@ enum Action {
     Undo(UndoArgs),
     /// Measure the disk of each log directory, and derive the broker's I/O budgets
     Io(IoArgs),
+    /// Measure the network link to another host, and recommend TCP settings
+    Link(LinkArgs),
 }
 
 #[derive(ValueEnum, Serialize, Clone, Copy, PartialEq, Eq, Debug)]
@@ -132,6 +135,7 @@ pub fn run(args: &TuneArgs) -> Result<()> {
         }
         Action::Undo(args) => undo::run(&Tree::open(&args.tree.root)?, &args.consent),
         Action::Io(args) => io::run(args),
+        Action::Link(args) => link::run(args),
     }
 }
 

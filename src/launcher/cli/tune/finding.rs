@@ -148,7 +148,7 @@ pub(super) fn write_report(out: &mut impl Write, findings: &[Finding]) -> io::Re
     Ok(())
 }
 
-fn write_field(out: &mut impl Write, label: &str, text: &str) -> io::Result<()> {
+pub(super) fn write_field(out: &mut impl Write, label: &str, text: &str) -> io::Result<()> {
     let mut line = format!("{INDENT}{label:LABEL_WIDTH$}");
     let start = line.len();
     for word in escape_control(text).split(' ') {

@@ -1,4 +1,4 @@
-//! `ringlog tune`: checks and changes the host's settings, and measures its disks.
+//! `ringlog tune`: checks and changes the host's settings, and measures its disks and links.
 //!
 //! | File | Contents |
 //! |---|---|
@@ -8,6 +8,7 @@
 //! | `finding`, `checks/` | The result of a check, and the checks by area |
 //! | `apply`, `undo`, `record` | Change the host, restore it, and store the original values |
 //! | `io/` | Measures disks and derives I/O budgets |
+//! | `link/` | Measures the network to another host and recommends TCP settings |
 //! | `replace` | Replaces a file atomically |
 //!
 //! **Invariant:** a kernel setting changes only after its original value is durable, and only if
@@ -19,10 +20,12 @@ mod command;
 mod finding;
 mod host;
 mod io;
+mod link;
 mod record;
 mod replace;
 mod storage;
 mod tree;
 mod undo;
 
+pub(super) use checks::warn_of_fixed_buffers;
 pub use command::{TuneArgs, run};

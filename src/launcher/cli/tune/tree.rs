@@ -56,6 +56,10 @@ impl Tree {
         Ok(Tree { root })
     }
 
+    pub(super) fn of_this_host() -> Tree {
+        Tree { root: "/".into() }
+    }
+
     pub(super) fn is_this_host(&self) -> bool {
         self.root == Path::new("/")
     }

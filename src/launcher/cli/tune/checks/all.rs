@@ -1,6 +1,6 @@
 //! The list of checks.
 
-use super::{cpu, disk, file_system, interrupts, limits, memory, network, numa};
+use super::{cpu, disk, file_system, interrupts, limits, memory, network, numa, replication};
 use crate::cli::tune::finding::Finding;
 use crate::cli::tune::host::Host;
 
@@ -14,6 +14,7 @@ pub(in crate::cli::tune) fn all(host: &Host, pid: Option<u32>) -> Vec<Finding> {
         file_system::check(host),
         memory::check(host),
         network::check(host),
+        replication::check(host),
         limits::check(host, pid),
     ]
     .concat()

@@ -9,6 +9,8 @@ mod limits;
 mod memory;
 mod network;
 mod numa;
+mod replication;
 mod setting;
 
 pub(super) use all::all;
+pub(in crate::cli) use replication::warn_of_fixed_buffers;

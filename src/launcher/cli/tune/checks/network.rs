@@ -1,7 +1,6 @@
 //! Socket buffers and other TCP settings. Limits are raised, never lowered.
 
 use super::setting::{compare, sysctl, sysctl_within};
-use crate::cli::tune::command::Profile;
 use crate::cli::tune::finding::{Advice, Finding};
 use crate::cli::tune::host::Host;
 use crate::cli::tune::tree::{Tree, unexpected};
@@ -42,10 +41,7 @@ pub(super) fn check(host: &Host) -> Vec<Finding> {
             config.socket_send_buffer_bytes,
         ),
         sysctl_within(tree, backlog, BACKLOG_MIN..=u64::MAX),
-        match host.profile {
-            Profile::Latency => sysctl_within(tree, slow_start, 0..=0),
-            Profile::Throughput => slow_start.not_applicable("only the latency profile sets it"),
-        },
+        sysctl_within(tree, slow_start, 0..=0),
     ]
 }
 
