@@ -51,20 +51,11 @@ impl DirectoryPlacer {
         brokers: impl IntoIterator<Item = (NodeId, Vec<DirectorySpace>)>,
         image: &MetadataImage,
     ) -> DirectoryPlacer {
-        let mut brokers: BTreeMap<NodeId, Vec<(DirectorySpace, u64)>> = brokers
-            .into_iter()
-            .map(|(id, spaces)| (id, spaces.into_iter().map(|space| (space, 0)).collect()))
-            .collect();
-        // With one directory per broker there is nothing to choose.
-        if brokers.values().any(|directories| directories.len() > 1) {
-            let partitions = image.topics().flat_map(|topic| &topic.partitions);
-            for (id, own) in partitions.flat_map(|p| p.replicas.iter().zip(&p.directories)) {
-                let mut known = brokers.get_mut(id).into_iter().flatten();
-                if let Some((_, count)) = known.find(|(space, _)| space.directory_id == *own) {
-                    *count += 1;
-                }
-            }
-        }
+        let counted = |(id, spaces): (NodeId, Vec<DirectorySpace>)| {
+            let count = |space: &DirectorySpace| image.replica_count_in(id, space.directory_id);
+            (id, spaces.iter().map(|it| (*it, count(it))).collect())
+        };
+        let brokers = brokers.into_iter().map(counted).collect();
         DirectoryPlacer { brokers }
     }
 

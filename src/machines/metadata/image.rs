@@ -3,6 +3,8 @@
 mod cluster;
 mod difference;
 mod mirrors;
+mod replica_counts;
+mod shared_map;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +19,8 @@ use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
 
 use self::cluster::{DeletedTopics, TopicExtras};
 use self::mirrors::Mirrors;
+use self::replica_counts::ReplicaCounts;
+use self::shared_map::SharedMap;
 use super::cluster_record::BrokerStatus;
 use super::delta::MetadataDelta;
 use super::record::{
@@ -29,9 +33,10 @@ use super::security::{ClientQuotas, SecurityState};
 /// `Arc<MetadataImage>` is what shards hold.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MetadataImage {
-    topics: Arc<BTreeMap<TopicId, Arc<TopicImage>>>,
-    topics_by_name: Arc<BTreeMap<Arc<str>, Arc<TopicImage>>>,
-    configs: Arc<BTreeMap<ConfigResource, Arc<BTreeMap<String, String>>>>,
+    topics: SharedMap<TopicId, Arc<TopicImage>>,
+    topics_by_name: SharedMap<Arc<str>, Arc<TopicImage>>,
+    replica_counts: ReplicaCounts,
+    configs: SharedMap<ConfigResource, Arc<BTreeMap<String, String>>>,
     group_configs: Arc<BTreeMap<Arc<str>, Arc<Overrides>>>,
     client_metrics: Arc<BTreeMap<Arc<str>, Arc<Overrides>>>,
     brokers: Arc<BTreeMap<NodeId, Arc<BrokerImage>>>,
@@ -41,7 +46,7 @@ pub struct MetadataImage {
     /// The cordoned log directories of the brokers that have any.
     cordoned: Arc<BTreeMap<NodeId, Vec<DirectoryId>>>,
     withdrawals: Arc<BTreeMap<NodeId, Withdrawal>>,
-    extras: Arc<BTreeMap<TopicId, Arc<TopicExtras>>>,
+    extras: SharedMap<TopicId, Arc<TopicExtras>>,
     deleted: DeletedTopics,
     security: SecurityState,
     mirrors: Mirrors,
@@ -362,11 +367,13 @@ impl MetadataImage {
         match topic.partitions.get_mut(index) {
             Some(known) => {
                 known.check_successor(&image)?;
+                self.replica_counts.subtract(known);
                 *known = image;
             }
             None if index == count => topic.partitions.push(image),
             None => return Err(out_of_order),
         }
+        self.replica_counts.add(&topic.partitions[index]);
         self.put_topic(topic);
         delta.partitions_changed.insert(TopicIdPartition {
             topic_id,
@@ -380,16 +387,16 @@ impl MetadataImage {
         topic_id: TopicId,
         delta: &mut MetadataDelta,
     ) -> Result<(), ApplyError> {
-        let topic = Arc::make_mut(&mut self.topics)
+        let topic = self
+            .topics
             .remove(&topic_id)
             .ok_or(ApplyError::UnknownTopic(topic_id))?;
-        Arc::make_mut(&mut self.topics_by_name).remove(&topic.name);
+        self.topics_by_name.remove(&topic.name);
         let resource = ConfigResource::topic(topic.name.clone());
-        if self.configs.contains_key(&resource) {
-            Arc::make_mut(&mut self.configs).remove(&resource);
-        }
-        if self.extras.contains_key(&topic_id) {
-            Arc::make_mut(&mut self.extras).remove(&topic_id);
+        self.configs.remove(&resource);
+        self.extras.remove(&topic_id);
+        for partition in &topic.partitions {
+            self.replica_counts.subtract(partition);
         }
         self.mirrors.remove_topic(topic_id);
         self.deleted.push(topic_id);
@@ -398,8 +405,11 @@ impl MetadataImage {
     }
 
     fn apply_config(&mut self, record: &ConfigRecord, delta: &mut MetadataDelta) {
-        let configs = Arc::make_mut(&mut self.configs);
-        set_value(configs, &record.resource, &record.key, &record.value);
+        let mut values = self.configs.remove(&record.resource).unwrap_or_default();
+        set_override(&mut values, &record.key, &record.value);
+        if !values.is_empty() {
+            self.configs.insert(record.resource.clone(), values);
+        }
         delta.configs_changed.insert(record.resource.clone());
     }
 
@@ -479,17 +489,19 @@ impl MetadataImage {
 
     /// Takes a topic out to change it: copied only when another image shares it.
     fn take_topic(&mut self, topic_id: TopicId) -> Result<TopicImage, ApplyError> {
-        let topic = Arc::make_mut(&mut self.topics)
+        let topic = self
+            .topics
             .remove(&topic_id)
             .ok_or(ApplyError::UnknownTopic(topic_id))?;
-        Arc::make_mut(&mut self.topics_by_name).remove(&topic.name);
+        self.topics_by_name.remove(&topic.name);
         Ok(Arc::unwrap_or_clone(topic))
     }
 
     fn put_topic(&mut self, topic: TopicImage) {
         let topic = Arc::new(topic);
-        Arc::make_mut(&mut self.topics_by_name).insert(topic.name.clone(), topic.clone());
-        Arc::make_mut(&mut self.topics).insert(topic.topic_id, topic);
+        self.topics_by_name
+            .insert(topic.name.clone(), topic.clone());
+        self.topics.insert(topic.topic_id, topic);
     }
 }
 
@@ -575,14 +587,19 @@ fn set_value<R: Ord + Clone>(
     key: &str,
     value: &Option<String>,
 ) {
-    let values = Arc::make_mut(configs.entry(resource.clone()).or_default());
+    let values = configs.entry(resource.clone()).or_default();
+    set_override(values, key, value);
+    if values.is_empty() {
+        configs.remove(resource);
+    }
+}
+
+fn set_override(values: &mut Arc<Overrides>, key: &str, value: &Option<String>) {
+    let values = Arc::make_mut(values);
     match value {
         Some(value) => values.insert(key.to_owned(), value.clone()),
         None => values.remove(key),
     };
-    if values.is_empty() {
-        configs.remove(resource);
-    }
 }
 
 fn only_forward(what: &'static str, from: i64, to: i64) -> Result<(), ApplyError> {

@@ -13,8 +13,8 @@
 //!   fit the image is corruption, and the process must stop rather than guess (KAFKA-14275).
 //! - A single node's [`RegisterBroker`] bumps the leader epoch of every partition that the broker
 //!   leads, because the process that led them is gone. A cluster writes partition records instead.
-//! - A cloned image shares everything with the original; a change copies one topic and the map of
-//!   pointers to topics, and only if the old image is still held somewhere.
+//! - A cloned image shares everything with the original; a change copies one topic and the path to
+//!   it in the maps of topics, and only if the old image is still held somewhere.
 
 mod cluster_record;
 mod codec;

@@ -1,5 +1,6 @@
 //! Tests of the metadata image and its records.
 
+mod many_topics;
 mod topic_page;
 
 use std::collections::BTreeMap;

@@ -24,6 +24,7 @@ TOPICS_PER_REQUEST = 50
 GROUP_LIMIT = "group.coordinator.memory.bytes"
 TRANSACTION_LIMIT = "transaction.coordinator.memory.bytes"
 PRODUCER_LIMIT = "producer.state.max.bytes"
+KEY_MAP_SIZE = 16 * MIB
 # Each adds to the memory formula. A crowd can change them.
 LIMITS = {GROUP_LIMIT: 64 * MIB, TRANSACTION_LIMIT: MIB, PRODUCER_LIMIT: MIB}
 # With one shard and one coordinator of each kind, the crowd and the bystanders share them.
@@ -35,7 +36,7 @@ SETTINGS: dict[str, object] = formula.SETTINGS | LIMITS | {
     "offsets.topic.num.partitions": 1,
     "transaction.state.log.num.partitions": 1,
     "share.coordinator.state.topic.num.partitions": 1,
-    "log.cleaner.dedupe.buffer.size": 16 * MIB,
+    "log.cleaner.dedupe.buffer.size": KEY_MAP_SIZE,
 }
 
 
@@ -133,3 +134,9 @@ class Crowd:
     nodes: type[CrowdedNodes] = CrowdedNodes
     # The kind of coordinator whose node is the target.
     key_type: int = GROUP
+    # Settings that apply in proportion to the size of a run, with their values at the full size.
+    scaled_settings: dict[str, int] = field(default_factory=dict)
+
+    def settings_at(self, size: int) -> dict[str, object]:
+        scaled = {key: value * size // self.size for key, value in self.scaled_settings.items()}
+        return SETTINGS | self.settings | scaled

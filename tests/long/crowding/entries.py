@@ -12,6 +12,7 @@ import frames
 from crowding.bed import (
     GROUP,
     GROUP_LIMIT,
+    KEY_MAP_SIZE,
     PRODUCER_LIMIT,
     TRANSACTION,
     TRANSACTION_LIMIT,
@@ -157,6 +158,26 @@ def expire(kind: Kind, bed: Bed) -> None:
     wait_for_metric(bed, kind.count_metric, lambda count: count <= 1)
 
 
+def wait_for_cleaner(bed: Bed) -> None:
+    wait_for_metric(bed, "ringlog_cleaner_dirty_bytes", lambda size: size == 0)
+
+
+def fill_and_compact(bed: Bed) -> None:
+    fill(GROUPS, bed)
+    wait_for_cleaner(bed)
+
+
+def expire_and_compact(bed: Bed) -> None:
+    """Expires the groups, and waits until their tombstones have replaced their offsets."""
+    read_before = bed.metric("ringlog_cleaner_read_bytes_total")
+    expire(GROUPS, bed)
+    wait_for_cleaner(bed)
+    read_size = bed.metric("ringlog_cleaner_read_bytes_total") - read_before
+    bed.note("cleaner_read_mib", round(read_size / MIB))
+    if bed.is_long:
+        check(bed.metric("ringlog_cleaner_removed_records_total") > 0, "nothing was compacted")
+
+
 def delete_topic(bed: Bed) -> None:
     before = bed.metric("ringlog_group_memory_bytes")
     request = {"TopicNames": [TOPIC], "TimeoutMs": 60_000}
@@ -219,6 +240,9 @@ def short_lived_producers(bed: Bed) -> None:
 
 
 NO_EXPIRY: dict[str, object] = {"offsets.retention.check.interval.ms": 86_400_000}
+PROMPT_CLEANING: dict[str, object] = {
+    "log.cleaner.backoff.ms": 100, "log.cleaner.min.cleanable.ratio": 0,
+}
 CROWDS: dict[str, Crowd] = {
     f"{adjective}-{noun}": Crowd(
         partial(act, kind), size, partial(prepare, kind), NO_EXPIRY, key_type=kind.key_type
@@ -228,11 +252,14 @@ CROWDS: dict[str, Crowd] = {
         ("abandoned", make_room, overfill), ("expiring", fill, expire), ("moving", fill, reload)
     )
 } | {
-    # Only the full size fills segments, so compaction would add to its time alone. The next crowd
-    # writes as many tombstones with compaction.
+    # Both sizes must fill equally many segments and key maps. Otherwise only the full size is
+    # compacted, or in ten times as many passes, each of which reads ten times as much.
     "expiring-groups": Crowd(
-        partial(expire, GROUPS), 100_000, partial(fill, GROUPS),
-        NO_EXPIRY | {"log.cleaner.enable": "false"},
+        expire_and_compact, 100_000, fill_and_compact, NO_EXPIRY | PROMPT_CLEANING,
+        scaled_settings={
+            "offsets.topic.segment.bytes": 100 * MIB,
+            "log.cleaner.dedupe.buffer.size": KEY_MAP_SIZE,
+        },
     ),
     "deleted-topic": Crowd(delete_topic, 100_000, partial(fill, GROUPS), NO_EXPIRY),
     "short-lived-producers": Crowd(

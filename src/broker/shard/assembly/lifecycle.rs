@@ -352,7 +352,7 @@ async fn write_checkpoints(core: Rc<Core>, index: usize) {
             return;
         }
         if core.is_open() {
-            core.persist_created_replicas().await;
+            core.refresh_created_replicas().await;
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_lite::future;
 use ringlog_base::types::{NodeId, TopicIdPartition};
 use ringlog_control::controller::{ClusterReply, ClusterRequest, Heartbeat};
-use ringlog_machines::metadata::MetadataImage;
+use ringlog_machines::metadata::{MetadataDelta, MetadataImage};
 
 use super::forward::{NodeReply, NodeRequest};
 use super::load;
@@ -33,8 +33,11 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
     while !node.is_stopped() {
         let (changed, began) = (node.changed.notified(), reactor.now());
         if !Arc::ptr_eq(&image, &core.image()) {
-            image = core.image();
-            leaderless = without_leader(&image, core.config().node_id);
+            let before = std::mem::replace(&mut image, core.image());
+            // Most changes leave every partition with a leader, and need no scan of all of them.
+            if !leaderless.is_empty() || changed_without_leader(&before, &image) {
+                leaderless = without_leader(&image, core.config().node_id);
+            }
         }
         let mut heartbeat = heartbeat(&core, &node);
         if !leaderless.is_empty() {
@@ -140,6 +143,13 @@ pub(super) async fn send_last(core: &Core, node: &ClusterNode) {
         // If this fails, the controller notices the closed listener.
         let _ = node.call(&request, LAST_HEARTBEAT_TIME_MAX).await;
     }
+}
+
+/// Returns whether a partition that is new or has changed since `before` has no leader.
+fn changed_without_leader(before: &MetadataImage, image: &MetadataImage) -> bool {
+    let changed = MetadataDelta::between(before, image).partitions_changed;
+    let mut states = changed.into_iter().filter_map(|of| image.partition(of));
+    states.any(|it| it.leader < 0)
 }
 
 fn without_leader(image: &MetadataImage, node_id: NodeId) -> Vec<TopicIdPartition> {

@@ -293,14 +293,14 @@ impl MetadataImage {
             topic_id: of.topic_id,
             partition: of.partition,
         })?;
-        let topics = Arc::make_mut(&mut self.extras);
-        let extras = Arc::make_mut(topics.entry(of.topic_id).or_default());
+        let mut of_topic = self.extras.remove(&of.topic_id).unwrap_or_default();
+        let extras = Arc::make_mut(&mut of_topic);
         match *extra == NO_EXTRA {
             true => extras.remove(&of.partition),
             false => extras.insert(of.partition, extra.clone()),
         };
-        if extras.is_empty() {
-            topics.remove(&of.topic_id);
+        if !extras.is_empty() {
+            self.extras.insert(of.topic_id, of_topic);
         }
         Ok(())
     }

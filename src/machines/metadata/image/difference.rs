@@ -20,7 +20,7 @@ impl MetadataDelta {
         };
         delta.compare_topics(old, new);
         delta.compare_extras(old, new);
-        for resource in changed_keys(&old.configs, &new.configs, is_same) {
+        for resource in old.configs.changed_keys(&new.configs, is_same) {
             let went_with_topic = resource.resource_type == ConfigResourceType::Topic
                 && new.topic_by_name(&resource.name).is_none();
             if !went_with_topic {
@@ -40,7 +40,7 @@ impl MetadataDelta {
     }
 
     fn compare_topics(&mut self, old: &MetadataImage, new: &MetadataImage) {
-        for topic_id in changed_keys(&old.topics, &new.topics, Arc::ptr_eq) {
+        for topic_id in old.topics.changed_keys(&new.topics, Arc::ptr_eq) {
             let before = old.topic(topic_id);
             let Some(after) = new.topic(topic_id) else {
                 let deleted = before.map(|topic| (topic_id, Arc::clone(topic)));
@@ -62,7 +62,7 @@ impl MetadataDelta {
     }
 
     fn compare_extras(&mut self, old: &MetadataImage, new: &MetadataImage) {
-        for topic_id in changed_keys(&old.extras, &new.extras, Arc::ptr_eq) {
+        for topic_id in old.extras.changed_keys(&new.extras, Arc::ptr_eq) {
             if new.topic(topic_id).is_none() {
                 continue;
             }

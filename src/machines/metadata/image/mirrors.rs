@@ -108,7 +108,10 @@ impl MetadataImage {
         name: &str,
     ) -> impl Iterator<Item = (&TopicImage, &MirroredTopic)> {
         let own = (self.mirrored_topics()).filter(move |(_, it)| &*it.mirror == name);
-        own.map(|(topic_id, mirrored)| (&*self.topics[&topic_id], mirrored))
+        own.map(|(topic_id, mirrored)| {
+            let topic = self.topic(topic_id).expect("a mirrored topic exists");
+            (&**topic, mirrored)
+        })
     }
 
     /// Returns a mirror's partitions in order, each with its topic's name.

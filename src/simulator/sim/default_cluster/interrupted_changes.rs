@@ -1,5 +1,7 @@
 //! A crash while replicas are created or deleted raises no alarm, but a possible loss does.
 
+mod large_list;
+
 use std::path::Path;
 
 use ringlog_base::protocol::messages::alter_partition_reassignments_request::{

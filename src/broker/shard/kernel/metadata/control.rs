@@ -53,8 +53,9 @@ impl Core {
             }
         }
         if !delta.topics_deleted.is_empty() {
-            let is_deleted = |topic_id| delta.topics_deleted.contains_key(&topic_id);
-            self.created_replicas().remove_topics(is_deleted);
+            for &topic_id in delta.topics_deleted.keys() {
+                self.created_replicas().remove_topic(topic_id);
+            }
             // A deletion must not need space before it frees any.
             if !self.metadata_directory().is_low_on_space() {
                 self.persist_created_replicas().await;

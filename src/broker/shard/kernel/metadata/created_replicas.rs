@@ -21,18 +21,18 @@ use std::io::ErrorKind;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ringlog_base::types::{ShardId, TopicId, TopicIdPartition};
+use ringlog_base::types::{PartitionIndex, ShardId, TopicId, TopicIdPartition};
 use ringlog_machines::metadata::{CLUSTER_METADATA_TOPIC, MetadataDelta, MetadataImage};
 use ringlog_runtime::io::OpenOptions;
 use ringlog_storage::log::{LogDirectory, LogError};
 
+use super::list_file::{FILE_SIZE_MAX, ListFile};
 use super::replica_list::{self, Creation, ReplicaList};
 use crate::shard::kernel::calls::{ShardMoves, command};
 use crate::shard::kernel::core::Core;
 
 /// In the first log directory.
 const FILE: &str = "ringlog-partitions";
-const FILE_SIZE_MAX: usize = 64 << 20;
 
 /// Shared by the shards of a node. Shard 0 writes the file.
 #[derive(Clone, Default)]
@@ -41,6 +41,7 @@ pub(in crate::shard) struct CreatedReplicas(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     list: ReplicaList,
+    file: ListFile,
     /// The replicas that had never held a record when this process started.
     unused: BTreeSet<TopicIdPartition>,
     /// Identifies this process in the seal.
@@ -49,8 +50,24 @@ struct State {
     is_sealed: bool,
     /// Counts the changes.
     version: u64,
-    /// The file has the changes up to this version, or else is not sealed.
+    /// The file has the new entries up to this version, or else is not sealed.
     settled_version: u64,
+}
+
+impl State {
+    fn set(&mut self, of: TopicIdPartition, creation: Creation) {
+        if self.list.insert(of, creation) != Some(creation) {
+            self.file.record_change(of);
+            self.version += 1;
+        }
+    }
+
+    fn remove(&mut self, of: TopicIdPartition) {
+        if self.list.remove(&of).is_some() {
+            self.file.record_removal(of);
+            self.version += 1;
+        }
+    }
 }
 
 impl CreatedReplicas {
@@ -68,21 +85,24 @@ impl CreatedReplicas {
     }
 
     pub(in crate::shard) fn insert(&self, of: TopicIdPartition) {
-        let state = &mut *self.state();
-        state.version += u64::from(state.list.insert(of, Creation::Done) != Some(Creation::Done));
+        self.state().set(of, Creation::Done);
     }
 
     pub(super) fn remove(&self, of: TopicIdPartition) {
         let state = &mut *self.state();
         state.unused.remove(&of);
-        state.version += u64::from(state.list.remove(&of).is_some());
+        state.remove(of);
     }
 
-    pub(super) fn remove_topics(&self, is_deleted: impl Fn(TopicId) -> bool) {
+    pub(super) fn remove_topic(&self, topic_id: TopicId) {
         let state = &mut *self.state();
-        let count = state.list.len();
-        state.list.retain(|of, _| !is_deleted(of.topic_id));
-        state.version += u64::from(state.list.len() < count);
+        let of = |partition| TopicIdPartition {
+            topic_id,
+            partition,
+        };
+        while let Some((&first, _)) = state.list.range(of(0)..=of(PartitionIndex::MAX)).next() {
+            state.remove(first);
+        }
     }
 }
 
@@ -160,8 +180,7 @@ impl Core {
         {
             let mut state = self.created_replicas().state();
             if lacks_witness(self, image, of) && !state.list.contains_key(&of) {
-                state.list.insert(of, Creation::Pending);
-                state.version += 1;
+                state.set(of, Creation::Pending);
                 has_added = true;
             }
         }
@@ -196,8 +215,17 @@ impl Core {
         is_settled
     }
 
+    /// On shard 0, periodically: persists the list, without the entries of removed replicas.
+    pub(in crate::shard) async fn refresh_created_replicas(self: &Rc<Core>) {
+        {
+            let state = &mut *self.created_replicas().state();
+            state.version += u64::from(state.file.replace_if_outdated());
+        }
+        self.persist_created_replicas().await;
+    }
+
     /// On shard 0: writes the list if it has changed, or if the last write failed.
-    pub(in crate::shard) async fn persist_created_replicas(self: &Rc<Core>) {
+    pub(super) async fn persist_created_replicas(self: &Rc<Core>) {
         let version = {
             let state = &mut *self.created_replicas().state();
             state.version += u64::from(!state.is_sealed);
@@ -248,15 +276,14 @@ async fn read(core: &Core) -> Option<Vec<u8>> {
 async fn settle(core: &Core, version: u64) -> bool {
     let _permit = core.metadata.listing.acquire(1).await;
     let (created, directory) = (core.created_replicas(), core.metadata_directory());
-    let (text, latest, was_sealed) = {
+    let (latest, was_sealed) = {
         let state = created.state();
         if state.settled_version >= version {
             return true;
         }
-        let text = replica_list::encode(&state.list, &state.writer);
-        (text, state.version, state.is_sealed)
+        (state.version, state.is_sealed)
     };
-    let is_written = !directory.has_failed() && write(&directory, text).await;
+    let is_written = patch(created, &directory).await || replace(created, &directory).await;
     if directory.is_lost() {
         return false;
     }
@@ -269,10 +296,42 @@ async fn settle(core: &Core, version: u64) -> bool {
     }
     let mut state = created.state();
     (state.settled_version, state.is_sealed) = (latest, is_written);
+    if is_written {
+        state.file.confirm();
+    }
     true
 }
 
-async fn write(directory: &LogDirectory, text: String) -> bool {
+/// Adds the new entries to a large file. Returns whether it now has them durably.
+async fn patch(created: &CreatedReplicas, directory: &LogDirectory) -> bool {
+    let patch = {
+        let state = &mut *created.state();
+        state.file.plan_patch(&state.list, &state.writer)
+    };
+    let Some(patch) = patch.filter(|_| !directory.has_failed()) else {
+        return false;
+    };
+    let path = directory.path().join(FILE);
+    let written = patch.write(directory.disk(), &path).await;
+    match &written {
+        Ok(()) => {}
+        Err(error @ LogError::Flush { .. }) => directory.fail(error),
+        Err(error) => {
+            logging::warn!(%error, "failed to extend the list of partitions; replacing the file");
+        }
+    }
+    written.is_ok()
+}
+
+/// Writes a new file. Returns whether it is durable.
+async fn replace(created: &CreatedReplicas, directory: &LogDirectory) -> bool {
+    let text = {
+        let state = &mut *created.state();
+        state.file.plan_replacement(&state.list, &state.writer)
+    };
+    if directory.has_failed() {
+        return false;
+    }
     let written = directory.replace_file(FILE, text).await;
     if let Err(error) = &written {
         logging::warn!(%error, "failed to persist the list of partitions; retrying later");

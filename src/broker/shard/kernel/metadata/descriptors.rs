@@ -75,9 +75,7 @@ pub(in crate::shard) fn check_start(core: &Core, image: &MetadataImage) -> Resul
 }
 
 fn taken_by(core: &Core, image: &MetadataImage) -> u64 {
-    let partitions = image.topics().flat_map(|topic| &topic.partitions);
-    let own = partitions.filter(|it| it.replicas.contains(&core.config.node_id));
-    PER_PARTITION * own.count() as u64
+    PER_PARTITION * image.replica_count(core.config.node_id)
 }
 
 fn has_room(descriptors: Descriptors, taken: u64) -> bool {

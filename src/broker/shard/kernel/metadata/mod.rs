@@ -4,6 +4,7 @@ pub(in crate::shard) mod control;
 mod created_replicas;
 pub(in crate::shard) mod descriptors;
 pub(in crate::shard) mod image;
+mod list_file;
 pub(in crate::shard) mod log_work;
 mod opening;
 pub(in crate::shard) mod partition_file;

@@ -31,23 +31,35 @@ impl Creation {
 
 pub(super) type ReplicaList = BTreeMap<TopicIdPartition, Creation>;
 
-/// Returns the last line of a file, which ties the preceding lines to their writer.
-fn seal(lines: &str, writer: &str) -> String {
-    let checksum = crc32c::crc32c_append(crc32c::crc32c(lines.as_bytes()), writer.as_bytes());
+pub(super) const SEAL_SIZE: usize = "sealed 01234567\n".len();
+
+/// Returns the last line of a file, which ties the preceding lines to their writer. `checksum` is
+/// that of the bytes before `lines`, or 0 if there are none.
+pub(super) fn seal(checksum: u32, lines: &str, writer: &str) -> String {
+    let checksum = crc32c::crc32c_append(checksum, lines.as_bytes());
+    let checksum = crc32c::crc32c_append(checksum, writer.as_bytes());
     format!("sealed {checksum:08x}\n")
 }
 
-/// Returns whether `text` is exactly what [`encode`] returned for `writer`.
+/// Returns whether `text` is exactly what `writer` has sealed.
 pub(super) fn is_sealed_by(text: &str, writer: &str) -> bool {
     text.rfind("sealed ")
-        .is_some_and(|at| text[at..] == seal(&text[..at], writer))
+        .is_some_and(|at| text[at..] == seal(0, &text[..at], writer))
 }
 
 pub(super) fn encode(list: &ReplicaList, writer: &str) -> String {
+    let mut text = encode_lines(list, usize::MAX);
+    text.push_str(&seal(0, &text, writer));
+    text
+}
+
+/// Returns the entries without a seal, in lines of at most `partition_count_max` partitions.
+pub(super) fn encode_lines(list: &ReplicaList, partition_count_max: usize) -> String {
     let mut text = String::new();
     for creation in Creation::ALL {
         let replicas = Vec::from_iter(list.iter().filter(|it| *it.1 == creation).map(|it| it.0));
-        for of_topic in replicas.chunk_by(|a, b| a.topic_id == b.topic_id) {
+        let topics = replicas.chunk_by(|a, b| a.topic_id == b.topic_id);
+        for of_topic in topics.flat_map(|it| it.chunks(partition_count_max)) {
             let _ = write!(text, "{}{}", creation.prefix(), of_topic[0].topic_id);
             for of in of_topic {
                 let _ = write!(text, " {}", of.partition);
@@ -55,7 +67,6 @@ pub(super) fn encode(list: &ReplicaList, writer: &str) -> String {
             text.push('\n');
         }
     }
-    text.push_str(&seal(&text, writer));
     text
 }
 
