@@ -69,12 +69,6 @@ impl Accepted {
             Accepted::Sim(socket) => socket.peer_address(),
         }
     }
-
-    /// Whether it comes from another shard instead of a listener.
-    #[doc(hidden)]
-    pub fn has_moved(&self) -> bool {
-        matches!(self, Accepted::Uring(socket) if socket.has_moved)
-    }
 }
 
 /// Sizes of a connection's buffers in the kernel, bytes; `None` leaves them to the kernel, which
@@ -214,16 +208,6 @@ impl Reader {
         match &self.side {
             ReaderSide::Uring(reader) => reader.arrived_at(),
             ReaderSide::Sim(_) => None,
-        }
-    }
-
-    /// Waits until a read would not, without reading. Returns whether the wait succeeded; a
-    /// simulated or TLS connection returns `false` at once.
-    #[doc(hidden)]
-    pub async fn can_detach(&mut self) -> bool {
-        match &mut self.side {
-            ReaderSide::Uring(reader) if self.tls.is_none() => reader.can_detach().await,
-            _ => false,
         }
     }
 }

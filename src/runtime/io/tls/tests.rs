@@ -133,7 +133,6 @@ fn buffers_of_any_size_arrive_in_order_in_both_directions() {
             zip(echo, zip(send, receive)).await;
             assert!(received == pieces.concat());
             assert!(client.1.sent_bytes().get() > received.len() as u64);
-            assert!(!client.0.can_detach().await);
         });
     }
 }

@@ -33,7 +33,6 @@ pub struct UringSocket {
     pub(super) watched: Option<Watched>,
     pub(super) stream: TcpStream,
     pub(super) peer: SocketAddr,
-    pub(in crate::io) has_moved: bool,
 }
 
 impl Handle {
@@ -111,7 +110,6 @@ impl UringListener {
         Ok(UringSocket {
             peer: stream.peer_addr()?,
             stream,
-            has_moved: false,
             watched: None,
         })
     }

@@ -374,11 +374,6 @@ impl UringReader {
         self.low_water.expect(missing_size);
     }
 
-    /// Waits for bytes without reading them.
-    pub(in crate::io) async fn can_detach(&mut self) -> bool {
-        self.wait_for_bytes().await.is_ok()
-    }
-
     pub(in crate::io) fn detach(&mut self, peer: SocketAddr) -> Option<UringSocket> {
         self.low_water.reset(&self.connection.socket).ok()?;
         let descriptor = self.connection.socket.try_clone().ok()?;
@@ -388,7 +383,6 @@ impl UringReader {
             watched: watched.map(|it| it.duplicate(&descriptor)),
             stream: descriptor.into(),
             peer,
-            has_moved: true,
         })
     }
 }

@@ -100,7 +100,7 @@ mod tests {
     use super::*;
     use crate::io::net::ReaderSide;
     use crate::io::uring::tests::run_one;
-    use crate::io::{Reactor, Reader};
+    use crate::io::{Accepted, Reactor, Reader};
 
     const LARGE_SIZE: usize = 40 << 10;
 
@@ -174,7 +174,10 @@ mod tests {
             let (mut reader, peer) = connection(&reactor).await;
             reader.expect(LARGE_SIZE);
             assert_eq!(mark_in_wait(&mut reader).await, LARGE_SIZE);
-            let moved = reader.detach(peer.local_addr().unwrap()).unwrap();
+            let ReaderSide::Uring(side) = &mut reader.side else {
+                unreachable!("the socket is real")
+            };
+            let moved = Accepted::Uring(side.detach(peer.local_addr().unwrap()).unwrap());
             let (reader, ..) = reactor.adopt(moved).unwrap().split().unwrap();
             assert_eq!(mark_of(&reader), ANY_BYTE);
         });
