@@ -53,7 +53,14 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
 const ORDERS: [(&str, &[&str]); 2] = [
     (
         "src/broker/server/",
-        &["frame_buffer", "audit", "telemetry", "quotas", "handlers"],
+        &[
+            "frame_buffer",
+            "audit",
+            "telemetry",
+            "quotas",
+            "moves",
+            "handlers",
+        ],
     ),
     ("src/storage/log/", &["plan", "journal", "write"]),
 ];

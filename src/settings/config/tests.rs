@@ -119,6 +119,7 @@ const CHECKED_ELSEWHERE: &[&str] = &[
     "producer.state.eviction.idle.ms",
     "producer.state.max.bytes",
     "log.disk.reserve.bytes",
+    "log.segment.delete.step.max.bytes",
     "log.retention.clock.check.enable",
     "log.retention.clock.jump.pause.ms",
     "shard.cpus",

@@ -125,7 +125,7 @@ impl Pipeliner {
         }
     }
 
-    /// Writes the rest of a Produce request, incremental fetches and half a Produce request at once.
+    /// Writes the rest of a Produce request, incremental fetches and half of the next at once.
     fn round(&mut self, topic: &Topic) {
         let fetches = [(); FETCH_COUNT].map(|()| {
             self.session_epoch += 1;

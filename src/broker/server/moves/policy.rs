@@ -52,8 +52,8 @@ pub(super) fn find_target(shards: &[ShardLoad], here: ShardId) -> Option<Target>
 }
 
 impl Target {
-    /// Returns whether a connection with `load` is worth moving. One that nearly fills the gap would
-    /// only swap the roles of the two shards.
+    /// Returns whether a connection with `load` is worth moving. One that nearly fills the gap
+    /// would only swap the roles of the two shards.
     pub(super) fn fits(self, load: Load) -> bool {
         let margin = HEAVY_MIN.max(self.gap / 4);
         load >= HEAVY_MIN && load + margin <= self.gap

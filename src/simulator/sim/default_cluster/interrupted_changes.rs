@@ -303,7 +303,7 @@ fn create_unlisted(rig: &Rig) {
     let checkpoint = Path::new(PARTITION).join("ringlog-checkpoint");
     rig.send(1, 7, creation("t", 1, &[1]));
     sim.run_until(|_| sim.file_contents(machine, &checkpoint).is_some());
-    sim.set_disk_capacity(machine, 0);
+    sim.set_disk_capacity(machine, sim.disk_usage(machine, "/data".as_ref()).0);
     sim.run_for(SECOND / 20);
     sim.set_disk_capacity(machine, 1 << 40);
     sim.run_for(10 * SECOND);

@@ -9,7 +9,7 @@ use ringlog_base::protocol::messages::delete_records_request::{
 use ringlog_base::types::ShardId;
 
 use super::folding::{Producer, keyed, start};
-use super::rig::{Rig, SECOND, production};
+use super::rig::{Rig, SECOND, creation, production};
 use crate::sim::wire::topic_name;
 
 #[test]
@@ -41,6 +41,8 @@ fn a_waiting_request_delays_only_the_moves_of_its_own_partitions() {
 
 const HOP: Duration = Duration::from_millis(2);
 const PARTITION_COUNT: i32 = 4;
+/// Folding prefers the first shard after shard 0.
+const TARGET: u16 = 1;
 
 /// Starts a node with a slow mesh, whose partitions are about to fold. Each has two producers,
 /// whose connections are on different shards.
@@ -71,7 +73,7 @@ fn a_shard_that_blocks_at_any_step_of_a_move_stops_only_its_own_partitions() {
     let move_end = rig.sim.now().since(began);
     rig.sim.run_for(SECOND / 10);
     assert_eq!(rig.metric("shard_moves_total"), 3.0);
-    for (hop_count, shard) in (1..12).flat_map(|count| [(count, 1), (count, 2)]) {
+    for (hop_count, shard) in (1..12).flat_map(|count| [(count, TARGET), (count, 2)]) {
         let (rig, producers) = about_to_fold();
         rig.sim.run_for(move_end - HOP * hop_count);
         rig.sim
@@ -82,11 +84,16 @@ fn a_shard_that_blocks_at_any_step_of_a_move_stops_only_its_own_partitions() {
         };
         rig.sim.run_for(SECOND / 2);
         let before = counts();
+        // At least one of these connections is not on the blocked shard.
+        (0..4).for_each(|it| rig.send(1, 7, creation(&format!("new{it}"), 4, &[1])));
         rig.sim.run_for(SECOND / 4);
         let stopped = before.iter().zip(counts()).filter(|(a, b)| *a == b).count();
+        let names = rig.sim.directories(rig.node(1).machine, "/data".as_ref());
+        let has_created = names.iter().any(|it| it.starts_with("new"));
+        // The target may own all four partitions by now.
         assert!(
-            stopped <= 1,
-            "{stopped} at hop {hop_count} of shard {shard}"
+            has_created && (stopped <= 1 || shard == TARGET),
+            "{has_created}, {stopped} at hop {hop_count} of shard {shard}"
         );
         rig.sim.run_for(SECOND / 2);
         producers.iter().flatten().for_each(|it| it.stop(&rig));

@@ -29,6 +29,14 @@ fn is_list(path: &Path) -> bool {
     path == Path::new(LIST)
 }
 
+/// Restarts the node, which must know that it had the removed partition.
+#[track_caller]
+fn assert_offline(rig: &mut Rig) {
+    let alarms = warnings_during(|| rig.restart(SETTINGS)).join("\n");
+    assert!(alarms.contains(OFFLINE), "{alarms}");
+    assert_eq!(rig.produce(1, "t", 0), None);
+}
+
 #[test]
 fn a_creation_changes_only_the_last_block_and_a_deletion_waits_for_the_next_minute() {
     let rig = start(1);
@@ -94,7 +102,7 @@ fn a_patch_needs_no_free_space_and_survives_a_power_cut() {
     assert_eq!(rig.produce(1, "t", 0), Some(0));
     cut_power(&rig);
     remove_partition(&rig);
-    assert_alarms(&mut rig, &[OFFLINE]);
+    assert_offline(&mut rig);
 }
 
 #[test]
@@ -105,7 +113,7 @@ fn the_file_is_replaced_after_a_failed_patch() {
     let warnings = warnings_during(|| fill(&rig, &[1]));
     assert!(warnings.concat().contains("replacing the file"));
     remove_partition(&rig);
-    assert_alarms(&mut rig, &[OFFLINE]);
+    assert_offline(&mut rig);
 }
 
 #[test]
