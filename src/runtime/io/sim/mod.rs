@@ -47,6 +47,8 @@ pub use faults::{
 pub use handle::Handle;
 pub use ids::{MachineId, ProcessId};
 pub use mesh::{SimMesh, SimMeshBuilder};
+#[doc(hidden)]
+pub use network::Link;
 pub use network::PortFault;
 pub use network::{SimCloser, SimListener, SimReader, SimSocket, SimStream, SimWriter};
 pub use options::SimOptions;

@@ -697,6 +697,12 @@ impl Simulation {
         self.world.lock().network.ports.set(from, to, fault);
     }
 
+    /// Gives the path between two machines a latency and a bandwidth.
+    #[doc(hidden)]
+    pub fn set_link(&self, a: MachineId, b: MachineId, link: super::Link) {
+        self.world.lock().network.links.set(a, b, link);
+    }
+
     /// Ends a partition in one direction.
     #[doc(hidden)]
     pub fn heal_one_way(&self, from: MachineId, to: MachineId) {

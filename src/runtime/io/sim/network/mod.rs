@@ -10,12 +10,14 @@
 //! - A connection whose process was killed ends either in order or by a reset, as it does in a
 //!   kernel that finds unread bytes or not.
 
+mod links;
 mod ports;
 mod state;
 mod stream;
 #[cfg(test)]
 mod tests;
 
+pub use links::Link;
 pub use ports::PortFault;
 pub(super) use state::{Network, NetworkEvent};
 pub use stream::{SimCloser, SimListener, SimReader, SimSocket, SimStream, SimWriter};

@@ -13,6 +13,7 @@ use super::super::random::Random;
 use super::super::trace::Step;
 use super::super::world::World;
 use super::super::{MachineId, ProcessId};
+use super::links::{self, Links};
 use super::ports::{PortFault, PortFaults};
 
 /// Connections that a listener holds until they are accepted; more are refused.
@@ -128,6 +129,7 @@ pub(in crate::io::sim) struct Network {
     listeners: BTreeMap<u64, ListenerState>,
     blocked: BTreeSet<(MachineId, MachineId)>,
     pub(in crate::io::sim) ports: PortFaults,
+    pub(in crate::io::sim) links: Links,
     pub(in crate::io::sim) packet_count: u64,
     next_id: u64,
     next_port: u16,
@@ -157,6 +159,7 @@ impl Network {
             listeners: BTreeMap::new(),
             blocked: BTreeSet::new(),
             ports: PortFaults::default(),
+            links: Links::default(),
             packet_count: 0,
             next_id: 1,
             next_port: FIRST_EPHEMERAL_PORT,
@@ -245,7 +248,8 @@ impl Network {
         } else {
             NETWORK_LATENCY
         };
-        self.random.latency(usual)
+        let distance = self.links.get(from, to).map(|it| it.round_trip / 2);
+        self.random.latency(usual) + distance.map_or(0, |it| it.as_nanos() as u64)
     }
 
     pub(super) fn draw(&mut self, probability: f64) -> bool {
@@ -344,6 +348,9 @@ impl Network {
             latency += network.random.below(PACKET_DELAY_MAX.as_nanos() as u64);
             world.counts.delayed_packets += 1;
         }
+        if let Packet::Data(bytes) = &packet {
+            latency += (network.links).transmit((from, machine), bytes.len(), world.now);
+        }
         let transmission = match (&packet, network.port_fault(to)) {
             (Packet::Data(bytes), Some(fault)) => fault.transmission_nanos(bytes.len()),
             _ => 0,
@@ -368,7 +375,11 @@ impl Network {
             world.counts.answers_reset += u64::from(from.is_accepted());
             Network::reset_connection(world, from.connection);
         }
-        let (window_size, fault) = (world.network.window_size, world.network.port_fault(from));
+        let network = &world.network;
+        let ends = network.connections.get(&from.connection);
+        let link = ends.and_then(|it| network.links.get(it[0].machine, it[1].machine));
+        let window_size = link.map_or(network.window_size, |it| it.window_size);
+        let fault = network.port_fault(from);
         let Some(end) = world.network.end(from) else {
             return Poll::Ready(Err(reset()));
         };
@@ -386,6 +397,7 @@ impl Network {
             return Poll::Pending;
         }
         let size_max = fault.map_or(usize::MAX, PortFault::packet_size_max);
+        let size_max = link.map_or(size_max, |_| size_max.min(links::PACKET_SIZE_MAX));
         let size = room.min(bytes.len()).min(size_max);
         peer.unread_size += size;
         Network::send_packet(world, from.peer(), Packet::Data(bytes.slice(..size)));
