@@ -47,6 +47,7 @@ fn classify(name: &str) -> Option<(Family, &'static str, &'static str)> {
         "produced_records_total" => (Family::ProducedRecords, "shard", ""),
         "produced_bytes_total" => (Family::ProducedBytes, "shard", ""),
         "fetched_memory_bytes_total"
+        | "fetched_copied_bytes_total"
         | "fetched_direct_bytes_total"
         | "fetched_remote_bytes_total"
         | "fetched_sendfile_bytes_total"

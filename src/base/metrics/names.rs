@@ -104,6 +104,8 @@ metrics! {
         MeshMessages, "mesh_messages", Count, "Messages sent to other shards.";
         FetchedBytesSendfile, "fetched_sendfile_bytes", Bytes, "Bytes served by sendfile.";
         FetchedBytesSplice, "fetched_splice_bytes", Bytes, "Bytes served by splice.";
+        FetchedBytesCopied, "fetched_copied_bytes", Bytes,
+            "Bytes copied from the page cache for TLS connections.";
         CleanerPasses, "cleaner_passes", Count, "Completed passes of the log cleaner.";
         CleanerFailures, "cleaner_failures", Count, "Passes of the log cleaner that failed.";
         CleanerReadBytes, "cleaner_read_bytes", Bytes, "Bytes read by the log cleaner.";

@@ -55,7 +55,7 @@ subset! {
         AuthorizationsDenied, RequestsThrottled, ThrottleTime, CertificateReloads, JournalBytes,
         JournalOverflowBytes, DiskExtendingWrites, ShareDeadLettered, RemoteCopiedBytes,
         RemoteCopiedSegments, RemoteExpiredSegments, RemoteDownloadedBytes, FetchedBytesRemote,
-        RemoteErrors, RemoteCorruptions,
+        RemoteErrors, RemoteCorruptions, FetchedBytesCopied,
     }
 }
 

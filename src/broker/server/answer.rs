@@ -5,6 +5,8 @@
 //!   are slices of files, or ranges of offsets that are read one window at a time: at most
 //!   [`WINDOW_SIZE_MAX`] or one larger batch. Under pressure windows shrink to [`WINDOW_SIZE_MIN`]
 //!   and split batches.
+//! - If pages leave the cache before they are sent, the rest of their slice becomes a range. It is
+//!   thus read off the shard, and verified again.
 //! - If records are deleted or truncated after the response has announced their size, the frame
 //!   cannot be completed and the connection is closed.
 
@@ -13,18 +15,17 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use ringlog_base::protocol::{Api, FRAME_PREFIX_SIZE, FramePiece, throttle_time_position};
 use ringlog_base::types::KafkaErrorCode;
-use ringlog_runtime::io::FileSlice;
 
 use super::dispatch::CloseReason;
 use super::node::Node;
 use super::response_memory::{Reservation, WINDOW_SIZE_MAX, WINDOW_SIZE_MIN};
-use crate::shard::{DeferredRange, DeferredRecords, RangeChunk, RangeQuery};
+use crate::shard::{DeferredRange, DeferredRecords, RangeChunk, RangeQuery, ResidentRecords};
 
 /// A part of an answer.
 enum Piece {
     Bytes(Bytes),
     Range(DeferredRange),
-    File(FileSlice),
+    File(Box<ResidentRecords>),
 }
 
 impl Piece {
@@ -39,13 +40,14 @@ pub(super) struct Answer {
     pieces: VecDeque<Piece>,
     /// For the records among the pieces.
     memory: Vec<Reservation>,
+    is_for_follower: bool,
 }
 
 impl From<Bytes> for Answer {
     fn from(frame: Bytes) -> Answer {
         Answer {
             pieces: VecDeque::from([Piece::Bytes(frame)]),
-            memory: Vec::new(),
+            ..Answer::default()
         }
     }
 }
@@ -72,15 +74,35 @@ impl Answer {
             assert_eq!(records.size(), size, "the records fill their gap");
             match records {
                 DeferredRecords::Range(range) => pieces.push_back(Piece::Range(range)),
-                DeferredRecords::File(file) => {
-                    pieces.push_back(Piece::File(file.slice));
-                    pieces.extend((!file.tail.is_empty()).then_some(Piece::Bytes(file.tail)));
-                }
+                DeferredRecords::File(file) => pieces.push_back(Piece::File(file)),
             }
         }
         Answer {
             pieces,
             memory: memory.into_iter().collect(),
+            is_for_follower: false,
+        }
+    }
+
+    /// Lets its windows use the memory that is reserved for followers.
+    pub(super) fn for_follower(self, is_for_follower: bool) -> Answer {
+        Answer {
+            is_for_follower,
+            ..self
+        }
+    }
+
+    /// Queues what is left of the last window's records.
+    pub(super) fn continue_after(&mut self, file: ResidentRecords) {
+        let ResidentRecords { records, range } = file;
+        if records.slice.size() > 0 {
+            self.pieces.push_front(Piece::Range(DeferredRange {
+                skipped_size: range.size - records.size(),
+                size: records.size(),
+                ..range
+            }));
+        } else if !records.tail.is_empty() {
+            self.pieces.push_front(Piece::Bytes(records.tail));
         }
     }
 
@@ -88,6 +110,7 @@ impl Answer {
     pub(super) fn append(&mut self, mut other: Answer) {
         self.pieces.append(&mut other.pieces);
         self.memory.append(&mut other.memory);
+        self.is_for_follower |= other.is_for_follower;
     }
 
     /// Returns the bytes of the whole response.
@@ -95,7 +118,7 @@ impl Answer {
         let sizes = self.pieces.iter().map(|piece| match piece {
             Piece::Bytes(bytes) => bytes.len(),
             Piece::Range(deferred) => deferred.size,
-            Piece::File(slice) => slice.size(),
+            Piece::File(file) => file.records.size(),
         });
         sizes.sum()
     }
@@ -131,7 +154,8 @@ impl Answer {
     pub(super) fn size_beside_records(&self) -> usize {
         let there = self.pieces.iter().map(|piece| match piece {
             Piece::Bytes(bytes) => bytes.len(),
-            Piece::Range(_) | Piece::File(_) => 0,
+            Piece::File(file) => file.records.tail.len(),
+            Piece::Range(_) => 0,
         });
         let records: usize = self.memory.iter().map(Reservation::size).sum();
         there.sum::<usize>().saturating_sub(records)
@@ -169,7 +193,8 @@ impl Answer {
 
     /// Reads the ranges at the front, as far as there is memory.
     async fn read_window(&mut self, node: &Node) -> Result<Window, CloseReason> {
-        let mut memory = node.response_memory.reserve(self.window_size(node));
+        let wanted = (node.response_memory).allowed(self.window_size(node), self.is_for_follower);
+        let mut memory = node.response_memory.reserve(wanted);
         let mut left = memory.size().max(WINDOW_SIZE_MIN);
         let (mut queries, mut pending) = (Vec::new(), Vec::new());
         let mut fits = |piece: &mut Piece| match *piece {
@@ -265,15 +290,15 @@ impl Answer {
 /// What is sent at once; its memory is given back when it is dropped.
 pub(super) struct Window {
     pub(super) pieces: Vec<Bytes>,
-    /// Sent after the pieces.
-    pub(super) file: Option<FileSlice>,
+    /// Its slice is sent after the pieces, and it then goes to [`Answer::continue_after`].
+    pub(super) file: Option<Box<ResidentRecords>>,
     _memory: Vec<Reservation>,
 }
 
 impl Window {
     /// Size in bytes.
     pub(super) fn size(&self) -> usize {
-        let file_size = self.file.as_ref().map_or(0, FileSlice::size);
+        let file_size = self.file.as_ref().map_or(0, |it| it.records.slice.size());
         self.pieces.iter().map(Bytes::len).sum::<usize>() + file_size
     }
 }

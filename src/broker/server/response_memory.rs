@@ -29,6 +29,9 @@ const EXTRA_SIZE_MAX: usize = 16 << 20;
 const WINDOW_FREE_EIGHTHS: usize = 4;
 const EXTRA_FREE_EIGHTHS: usize = 5;
 
+/// The eighths that consumers' reads from disk leave to followers.
+const FOLLOWER_EIGHTHS: usize = 1;
+
 /// One large batch, and the pending reads of one directory, get the budget divided by these.
 const BATCH_DIVISOR: usize = 4;
 const DIRECTORY_DIVISOR: usize = 4;
@@ -82,6 +85,14 @@ impl ResponseMemory {
     /// Reserves as much of `size` as is available.
     pub(super) fn reserve(&self, size: usize) -> Reservation {
         self.records.reserve(size)
+    }
+
+    /// Returns how much of `size` a reader may reserve for a read.
+    pub(super) fn allowed(&self, size: usize, is_follower: bool) -> usize {
+        match is_follower {
+            true => size,
+            false => size.min(self.records.spare(FOLLOWER_EIGHTHS)),
+        }
     }
 
     /// Counts as much of `size` as possible among the pending reads of a partition's directory.
@@ -189,6 +200,15 @@ mod tests {
         assert_eq!(other.cached_size_max(MIB), 2 * MIB);
         drop(held);
         assert_eq!(other.reserve(usize::MAX).size(), 160 * MIB);
+    }
+
+    #[test]
+    fn consumers_leave_a_reserve_to_followers() {
+        let [memory, _] = shards("shard.response.memory.bytes=8388608");
+        let reserve = |is_follower| memory.reserve(memory.allowed(MIB, is_follower));
+        let held = [false; 20].map(reserve);
+        assert_eq!(held.iter().map(Reservation::size).sum::<usize>(), 7 * MIB);
+        assert_eq!(reserve(true).size(), MIB);
     }
 
     #[test]

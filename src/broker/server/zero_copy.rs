@@ -41,19 +41,21 @@ impl ZeroCopy {
         DiskPath::PageCache { backlog_size_max }
     }
 
-    /// Sends `before`, then `slice`.
+    /// Sends `before`, then as much of `slice` as is still resident.
     pub(super) async fn send(
         &self,
-        writer: &mut Writer,
+        (writer, is_encrypted): (&mut Writer, bool),
         before: &[Bytes],
-        slice: &FileSlice,
+        slice: &mut FileSlice,
     ) -> Result<()> {
         let (call, counter) = match self.path {
+            _ if is_encrypted => (SendCall::Sendfile, ShardCounter::FetchedBytesCopied),
             FetchPath::Splice => (SendCall::Splice, ShardCounter::FetchedBytesSplice),
             _ => (SendCall::Sendfile, ShardCounter::FetchedBytesSendfile),
         };
+        let size = slice.size();
         writer.send_file(before, slice, call).await?;
-        self.metrics.count(counter, slice.size() as u64);
+        self.metrics.count(counter, (size - slice.size()) as u64);
         Ok(())
     }
 }

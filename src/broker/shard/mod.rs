@@ -43,8 +43,8 @@ pub use kernel::directories::LogDirState;
 pub use kernel::error::ShardError;
 pub(crate) use kernel::fetch::delivery::DELIVERED_SIZE_MAX;
 pub(crate) use kernel::fetch::query::{
-    DeferredRange, DeferredRecords, DirectReads, DiskPath, FetchQuery, FetchReader, PartitionQuery,
-    PartitionRead, RangeChunk, RangeQuery,
+    Announcing, DeferredRange, DeferredRecords, DirectReads, DiskPath, FetchQuery, FetchReader,
+    PartitionQuery, PartitionRead, RangeChunk, RangeQuery, ResidentRecords,
 };
 pub use kernel::fetch::released::{FetchOutcome, FetchWait};
 pub(crate) use kernel::fetch::subscription::{Subscription, SubscriptionTerms};

@@ -1,5 +1,6 @@
 //! Files and directories.
 
+mod budget;
 mod cached;
 mod caveats;
 mod detached;
@@ -22,8 +23,8 @@ use ringlog_base::types::Monotonic;
 
 use super::buffer::{BufferFiller, BufferSide};
 use super::reactor::Side;
-use super::shared_semaphore::{SharedPermit, SharedSemaphore};
-use super::{Permit, Reactor, Semaphore, Task, WriteBuffer, sim, uring};
+use super::shared_semaphore::SharedSemaphore;
+use super::{Reactor, Semaphore, Task, WriteBuffer, sim, uring};
 pub use cached::{CachedFile, FileSlice, FileStamp};
 pub use caveats::{Caveat, FileSystemSetup};
 pub use detached::{DetachedCachedFile, DetachedFile};
@@ -610,7 +611,7 @@ impl File {
     pub fn read_at(&self, position: u64, size: usize, class: IoClass) -> Task<Result<Bytes>> {
         let file = self.clone();
         self.disk.reactor.spawn(async move {
-            let _permit = file.disk.budget(class, size).await;
+            let _permit = file.disk.read_budget(class, size).await;
             let reading =
                 async { on_file!(&file.side, file => file.read_at(position, size).await) };
             let measured = (class, size, Distribution::DiskReadTime);
@@ -717,24 +718,6 @@ impl Disk {
         if buffer.size() == ZERO_WRITE_SIZE && spare.len() < ZERO_BUFFERS_MAX {
             spare.push(buffer);
         }
-    }
-
-    async fn budget(&self, class: IoClass, size: usize) -> Option<(Permit, Option<SharedPermit>)> {
-        if class == IoClass::Commit {
-            return None;
-        }
-        let asked = self.reactor.now();
-        self.metrics.adjust_gauge(ShardGauge::BackgroundWaiting, 1);
-        let permit = self.background.acquire(size).await;
-        let shared = match self.shared_background.get() {
-            Some(shared) => Some(shared.acquire(permit.amount()).await),
-            None => None,
-        };
-        self.metrics.adjust_gauge(ShardGauge::BackgroundWaiting, -1);
-        let waited = self.reactor.now().since(asked);
-        self.metrics
-            .record_time(Distribution::BackgroundWaitTime, waited);
-        Some((permit, shared))
     }
 
     /// Counts an operation as long as it is at the disk, and how long that is.

@@ -4,7 +4,7 @@ mod detached;
 mod receive_buffer;
 
 use std::cell::Cell;
-use std::io::{Error, ErrorKind, Result};
+use std::io::{ErrorKind, Result};
 use std::net::SocketAddr;
 use std::rc::Rc;
 
@@ -287,19 +287,18 @@ impl Writer {
         }
     }
 
-    /// Sends `before`, then `slice` without copying it. If pages have left the cache since the
-    /// slice was made, loads them off the reactor. Fails if the slice is revoked or the connection
-    /// uses TLS; nothing more may be sent after an error.
+    /// Sends `before`, then takes bytes from `slice` and sends them: without a copy, or in small
+    /// pieces with TLS. It stops before pages that have left the cache, which stay in the slice.
+    /// Fails if the slice is revoked; nothing more may be sent after an error.
     #[doc(hidden)]
     pub async fn send_file(
         &mut self,
         before: &[Bytes],
-        slice: &FileSlice,
+        slice: &mut FileSlice,
         call: SendCall,
     ) -> Result<()> {
-        if self.tls.is_some() {
-            let message = "file pages cannot be sent directly on a TLS connection";
-            return Err(Error::new(ErrorKind::Unsupported, message));
+        if let Some(tls) = &self.tls {
+            return tls.send_file(&mut self.side, before, slice).await;
         }
         match (&mut self.side, slice) {
             (WriterSide::Uring(writer), FileSlice::Uring(slice)) => {
@@ -307,7 +306,7 @@ impl Writer {
             }
             (WriterSide::Sim(writer), FileSlice::Sim(slice)) => {
                 writer.send(before).await?;
-                writer.send(&[slice.bytes()?]).await
+                writer.send(slice.take(usize::MAX)?.as_slice()).await
             }
             _ => panic!("a slice of the other I/O backend"),
         }

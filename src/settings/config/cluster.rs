@@ -68,6 +68,7 @@ pub struct ClusterConfig {
     pub replica_fetch_backoff: Duration,
     pub replica_socket_timeout: Duration,
     pub replica_fetch_size_max: i32,
+    pub is_replica_fetch_size_set: bool,
     pub replica_fetch_response_size_max: i32,
     pub high_watermark_checkpoint_interval: Duration,
     pub controlled_shutdown: bool,
@@ -182,6 +183,7 @@ impl ClusterConfig {
             replica_fetch_backoff: time("replica.fetch.backoff.ms"),
             replica_socket_timeout: time("replica.socket.timeout.ms"),
             replica_fetch_size_max: size("replica.fetch.max.bytes"),
+            is_replica_fetch_size_set: settings.is_set("replica.fetch.max.bytes"),
             replica_fetch_response_size_max: size("replica.fetch.response.max.bytes"),
             high_watermark_checkpoint_interval: time(
                 "replica.high.watermark.checkpoint.interval.ms",

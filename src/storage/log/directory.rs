@@ -1,7 +1,7 @@
 //! One log directory (an entry of `log.dirs`), as one shard sees it.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
@@ -17,6 +17,7 @@ use ringlog_runtime::io::{
 use super::aborts::aborted::AbortCache;
 use super::failed_flush::{check_failed_flush, note_failed_flush};
 use super::format::FormatState;
+use super::index_cache::IndexCache;
 use super::journal::{JournalState, Journals};
 use super::log::LogInner;
 use super::read::cold_reads::ColdReads;
@@ -41,12 +42,6 @@ use super::{
 
 /// Logs that are zeroed ahead at the same time, per directory and shard.
 const ZEROING_LOGS_MAX: usize = 8;
-
-/// Bytes of sealed segments' indexes in memory, per directory and shard.
-const SEALED_INDEX_BYTES_MAX: usize = 32 << 20;
-
-/// What an index costs beside its entries: its segment's memory stays as long as it is counted.
-const INDEX_OVERHEAD: usize = 512;
 
 /// How a log directory is opened.
 #[derive(Clone)]
@@ -140,9 +135,7 @@ struct DirectoryInner {
     delete_delay: Cell<Duration>,
     zeroed_ahead: Cell<u64>,
     zeroing: Semaphore,
-    /// Sealed segments with their index in memory, oldest first, and its size.
-    indexes: RefCell<VecDeque<(Weak<Segment>, usize)>>,
-    index_bytes: Cell<usize>,
+    index_cache: IndexCache,
     cold_reads: ColdReads,
     /// What of [`DirectoryOptions::fault`] has been acted on.
     noticed: Cell<DirectoryState>,
@@ -215,8 +208,7 @@ impl LogDirectory {
                 delete_delay: Cell::new(options.delete_delay),
                 zeroed_ahead: Cell::new(0),
                 zeroing: Semaphore::new(ZEROING_LOGS_MAX),
-                indexes: RefCell::default(),
-                index_bytes: Cell::new(0),
+                index_cache: IndexCache::default(),
                 cold_reads,
                 noticed: Cell::default(),
                 is_noted: Cell::new(false),
@@ -713,24 +705,8 @@ impl LogDirectory {
         self.inner.options.zero_ahead_bytes_max / count as u64
     }
 
-    /// Keeps the index of a sealed segment in memory for a while.
-    pub(super) fn keep_index(&self, segment: &Rc<Segment>) {
-        let Some(index) = segment.loaded_index() else {
-            return;
-        };
-        let size = index.borrow().memory_size() + INDEX_OVERHEAD;
-        let mut indexes = self.inner.indexes.borrow_mut();
-        indexes.push_back((Rc::downgrade(segment), size));
-        let mut total = self.inner.index_bytes.get() + size;
-        while total > SEALED_INDEX_BYTES_MAX
-            && let Some((oldest, size)) = indexes.pop_front()
-        {
-            total -= size;
-            if let Some(oldest) = oldest.upgrade() {
-                oldest.index.replace(None);
-            }
-        }
-        self.inner.index_bytes.set(total);
+    pub(super) fn index_cache(&self) -> &IndexCache {
+        &self.inner.index_cache
     }
 
     /// Each directory has its own, so that reads that hang delay no other directory.

@@ -1,44 +1,120 @@
-//! The two index files of a segment, as they are written: both, and whole.
+//! Reads and writes the two index files of a segment.
 
+use std::ops::Range;
 use std::path::Path;
 
 use ringlog_base::types::Offset;
-use ringlog_runtime::io::Disk;
+use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
+use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 
 use super::recovery::cut::remove_files;
 use super::segment::{extension, segment_path};
-use super::segment_index::SegmentIndex;
+use super::segment_index::{BLOCK_LENGTH, Entry, SegmentIndex, decode_entries};
 use super::space::space_wait::is_out_of_space;
 use super::{LogDirectory, LogError};
 
-/// What both files of a segment hold.
+/// The largest index file that is read: that of `segment.index.bytes` and more.
+pub(super) const FILE_SIZE_MAX: usize = 256 << 20;
+
+/// The entries of one read.
+const READ_LENGTH_MAX: usize = 64 * BLOCK_LENGTH;
+
+/// Returns the entries in `range`, or those before the first that is missing or corrupt.
+pub(super) async fn read_entries<E: Entry>(
+    file: &File,
+    range: Range<usize>,
+) -> std::io::Result<Vec<E>> {
+    let mut entries = Vec::new();
+    for start in range.clone().step_by(READ_LENGTH_MAX) {
+        let end = range.end.min(start + READ_LENGTH_MAX);
+        let (position, size) = (start * E::ENCODED_SIZE, (end - start) * E::ENCODED_SIZE);
+        let bytes = file.read_at(position as u64, size, IoClass::Background);
+        decode_entries(&bytes.await?, &mut entries);
+        if range.start + entries.len() < end {
+            break;
+        }
+    }
+    Ok(entries)
+}
+
+/// The end of an index file.
+pub(super) struct FileEnd {
+    pub(super) extension: &'static str,
+    /// The file already has the bytes before it. A multiple of the write unit.
+    pub(super) position: usize,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl FileEnd {
+    /// Writes it durably, and cuts off what the file has after it.
+    async fn write(&self, disk: &Disk, path: &Path) -> Result<(), LogError> {
+        let failed = |error| LogError::io(path, error);
+        let mut whole = Vec::new();
+        if self.position > 0 {
+            let options = OpenOptions {
+                write: true,
+                create: true,
+                lock_within: None,
+            };
+            let file = disk.open(path, options).await.map_err(failed)?;
+            if file.has_one_name().map_err(failed)? {
+                let size = self.bytes.len();
+                let mut buffer = disk.buffer(size.next_multiple_of(WRITE_UNIT));
+                buffer.as_mut_slice()[..size].copy_from_slice(&self.bytes);
+                let written = file.write_at(buffer, self.position as u64, IoClass::Background);
+                written.await.map_err(failed)?;
+                let cut = file.set_size((self.position + size) as u64);
+                cut.await.map_err(failed)?;
+                let synced = file.sync_all().await;
+                return synced.map_err(|error| LogError::flush(path, error));
+            }
+            // A backup that consists of hard links keeps its own file.
+            whole = disk.read_file(path, FILE_SIZE_MAX).await.map_err(failed)?;
+            whole.resize(self.position, 0);
+        }
+        whole.extend_from_slice(&self.bytes);
+        let written = disk.write_file(path, whole).await;
+        written.map_err(|error| LogError::replacing(path, error))
+    }
+}
+
+/// What a segment's index has in memory, as the ends of both files.
 pub(super) struct IndexFiles {
     base_offset: Offset,
-    contents: [(&'static str, Vec<u8>); 2],
+    pub(super) ends: [FileEnd; 2],
 }
 
 impl IndexFiles {
     pub(super) fn of(index: &SegmentIndex) -> IndexFiles {
+        let [offset_count, time_count] = index.stored_counts;
         IndexFiles {
             base_offset: index.base_offset,
-            contents: [
-                (extension::INDEX, index.encode_offsets()),
-                (extension::TIME_INDEX, index.encode_times()),
+            ends: [
+                FileEnd {
+                    extension: extension::INDEX,
+                    position: offset_count * OffsetIndexEntry::SIZE,
+                    bytes: index.encode_offsets(),
+                },
+                FileEnd {
+                    extension: extension::TIME_INDEX,
+                    position: time_count * TimeIndexEntry::SIZE,
+                    bytes: index.encode_times(),
+                },
             ],
         }
     }
 
-    /// Replaces the files in the directory of a log.
+    /// Completes the files in the directory of a log. A crash can leave zeros at their ends, so the
+    /// recovery point may pass the segment only afterwards.
     pub(super) async fn write(&self, disk: &Disk, log: &Path) -> Result<(), LogError> {
-        for (extension, bytes) in &self.contents {
-            let path = segment_path(log, self.base_offset, extension);
-            let written = disk.write_file(&path, bytes.clone()).await;
-            written.map_err(|error| LogError::replacing(&path, error))?;
+        for end in &self.ends {
+            let path = segment_path(log, self.base_offset, end.extension);
+            end.write(disk, &path).await?;
         }
         Ok(())
     }
 
-    /// Replaces the files, and waits briefly for free space if the disk is full.
+    /// Completes the files, and waits briefly for free space if the disk is full.
     pub(super) async fn write_with_retries(
         &self,
         directory: &LogDirectory,
@@ -53,7 +129,7 @@ impl IndexFiles {
         }
     }
 
-    /// Replaces the files of a sealed segment, or removes the outdated ones if the disk stays full.
+    /// Completes the files of a sealed segment, or removes them if the disk stays full.
     /// Missing indexes are rebuilt when needed, and retention can only delete a sealed segment.
     pub(super) async fn write_or_remove(
         &self,
@@ -65,14 +141,8 @@ impl IndexFiles {
                 directory.check_works()?;
                 logging::warn!(path = %path.display(), %error,
                     "failed to write a segment's indexes; they will be rebuilt when needed");
-                let path =
-                    |(extension, _): &(&str, _)| segment_path(log, self.base_offset, extension);
-                remove_files(
-                    directory.disk(),
-                    log,
-                    self.contents.iter().map(path).collect(),
-                )
-                .await
+                let path = |end: &FileEnd| segment_path(log, self.base_offset, end.extension);
+                remove_files(directory.disk(), log, self.ends.iter().map(path).collect()).await
             }
             outcome => outcome,
         }

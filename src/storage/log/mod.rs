@@ -33,6 +33,7 @@ mod failed_flush;
 mod fault;
 mod foreign;
 mod format;
+mod index_cache;
 mod index_files;
 mod journal;
 mod landmark;

@@ -11,6 +11,7 @@ use ringlog_runtime::io::{File, Notify, WRITE_UNIT};
 
 use super::LogError;
 use super::aborts::aborted::AbortIndex;
+use super::index_cache::FileFacts;
 use super::log::LogInner;
 use super::segment_index::SegmentIndex;
 use super::segment_state::{Phase, Preparation, Presence, SegmentState, Unflushed};
@@ -81,8 +82,11 @@ pub(super) struct Segment {
     pub(super) written_position: Cell<u64>,
     /// Offset after the last record.
     pub(super) end_offset: Cell<Offset>,
-    /// In memory for the active segment, on demand for sealed ones.
+    /// The newest entries, until the segment is sealed.
     pub(super) index: RefCell<Option<Rc<RefCell<SegmentIndex>>>>,
+    pub(super) index_facts: Cell<FileFacts>,
+    /// A read has failed, so a response must not announce batches before it has read them.
+    pub(super) has_failed_read: Cell<bool>,
     pub(super) aborted: RefCell<AbortIndex>,
     /// When the segment was made, for rolling by time without timestamps.
     pub(super) created_at: Cell<Timestamp>,
@@ -167,6 +171,8 @@ impl Segment {
             written_position: Cell::new(size),
             end_offset: Cell::new(end_offset),
             index: RefCell::new(None),
+            index_facts: Cell::default(),
+            has_failed_read: Cell::new(false),
             aborted: RefCell::new(AbortIndex::in_memory(base_offset, Vec::new(), false)),
             created_at: Cell::new(0),
             modified_at: Cell::new(now),
@@ -235,7 +241,7 @@ impl Segment {
         self.changed.notify_all();
     }
 
-    /// The index of a segment that has it in memory, as the active one always does.
+    /// Returns the newest index entries of a segment that is not sealed.
     pub(super) fn loaded_index(&self) -> Option<Rc<RefCell<SegmentIndex>>> {
         self.index.borrow().clone()
     }

@@ -1,17 +1,99 @@
-//! The two sparse indexes of a segment, in memory.
+//! The part of a segment's two sparse indexes that is in memory: the entries that its files lack,
+//! and their last block.
 
 use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
 
+use super::segment::extension;
+
 /// `timestamp` when there is none.
 pub(super) const NO_TIMESTAMP: Timestamp = -1;
+
+/// The entries that are read and cached together. A block of either index is a multiple of the
+/// write unit.
+pub(super) const BLOCK_LENGTH: usize = 1024;
+
+/// An entry of either index.
+pub(super) trait Entry: Copy + 'static {
+    /// Its place in arrays that have an element for each index.
+    const KIND: usize;
+    const EXTENSION: &'static str;
+    const ENCODED_SIZE: usize;
+
+    fn from_bytes(bytes: &[u8]) -> Self;
+
+    /// Returns whether it can come after `previous`, or be the first that is known.
+    fn can_follow(&self, previous: Option<&Self>) -> bool;
+
+    fn in_memory(index: &SegmentIndex) -> &[Self];
+}
+
+impl Entry for OffsetIndexEntry {
+    const KIND: usize = 0;
+    const EXTENSION: &'static str = extension::INDEX;
+    const ENCODED_SIZE: usize = Self::SIZE;
+
+    fn from_bytes(bytes: &[u8]) -> Self {
+        Self::decode(bytes.try_into().expect("one entry"))
+    }
+
+    fn can_follow(&self, previous: Option<&Self>) -> bool {
+        previous.map_or(self.relative_offset > 0 || self.position > 0, |it| {
+            it.relative_offset < self.relative_offset && it.position < self.position
+        })
+    }
+
+    fn in_memory(index: &SegmentIndex) -> &[Self] {
+        &index.offsets
+    }
+}
+
+impl Entry for TimeIndexEntry {
+    const KIND: usize = 1;
+    const EXTENSION: &'static str = extension::TIME_INDEX;
+    const ENCODED_SIZE: usize = Self::SIZE;
+
+    fn from_bytes(bytes: &[u8]) -> Self {
+        Self::decode(bytes.try_into().expect("one entry"))
+    }
+
+    fn can_follow(&self, previous: Option<&Self>) -> bool {
+        previous.is_none_or(|it| {
+            it.timestamp < self.timestamp && it.relative_offset <= self.relative_offset
+        })
+    }
+
+    fn in_memory(index: &SegmentIndex) -> &[Self] {
+        &index.times
+    }
+}
+
+/// Appends the entries in `bytes` up to the first that does not increase, which is corrupt.
+pub(super) fn decode_entries<E: Entry>(bytes: &[u8], entries: &mut Vec<E>) {
+    entries.reserve(bytes.len() / E::ENCODED_SIZE);
+    for entry in bytes.chunks_exact(E::ENCODED_SIZE).map(E::from_bytes) {
+        if !entry.can_follow(entries.last()) {
+            return;
+        }
+        entries.push(entry);
+    }
+}
+
+/// Returns the number of entries before the last block of a file that has `count`.
+pub(super) fn before_last_block(count: usize) -> usize {
+    count.saturating_sub(1) / BLOCK_LENGTH * BLOCK_LENGTH
+}
 
 /// Offset index, time index, and what decides about their next entries. As Kafka's `LogSegment`
 /// keeps them, so that the files come out the same for the same batches.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct SegmentIndex {
     pub(super) base_offset: Offset,
+    /// The entries before `offsets` and before `times`, which only the files have.
+    ///
+    /// **Invariant:** they are whole blocks, durable, and followed by an entry in memory.
+    pub(super) stored_counts: [usize; 2],
     pub(super) offsets: Vec<OffsetIndexEntry>,
     pub(super) times: Vec<TimeIndexEntry>,
     pub(super) bytes_since_entry: u64,
@@ -29,6 +111,15 @@ pub(super) struct IndexedTime {
     pub(super) offset: Offset,
 }
 
+impl IndexedTime {
+    pub(super) fn of(base_offset: Offset, entry: TimeIndexEntry) -> IndexedTime {
+        IndexedTime {
+            timestamp: entry.timestamp,
+            offset: base_offset + i64::from(entry.relative_offset),
+        }
+    }
+}
+
 /// Where a search in a segment begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct IndexStart {
@@ -37,10 +128,21 @@ pub(super) struct IndexStart {
     pub(super) last_offset: Option<Offset>,
 }
 
+impl IndexStart {
+    /// Without an entry, it is the start of the segment.
+    pub(super) fn of(base_offset: Offset, entry: Option<OffsetIndexEntry>) -> IndexStart {
+        IndexStart {
+            position: entry.map_or(0, |entry| u64::from(entry.position)),
+            last_offset: entry.map(|entry| base_offset + i64::from(entry.relative_offset)),
+        }
+    }
+}
+
 impl SegmentIndex {
     pub(super) fn new(base_offset: Offset) -> SegmentIndex {
         SegmentIndex {
             base_offset,
+            stored_counts: [0; 2],
             offsets: Vec::new(),
             times: Vec::new(),
             bytes_since_entry: 0,
@@ -54,26 +156,8 @@ impl SegmentIndex {
     /// damaged, end it.
     pub(super) fn decode(base_offset: Offset, offsets: &[u8], times: &[u8]) -> SegmentIndex {
         let mut index = SegmentIndex::new(base_offset);
-        for bytes in offsets.as_chunks::<{ OffsetIndexEntry::SIZE }>().0 {
-            let entry = OffsetIndexEntry::decode(bytes);
-            let grows = index.offsets.last().is_none_or(|last| {
-                entry.relative_offset > last.relative_offset && entry.position > last.position
-            });
-            if !grows || (entry.relative_offset == 0 && entry.position == 0) {
-                break;
-            }
-            index.offsets.push(entry);
-        }
-        for bytes in times.as_chunks::<{ TimeIndexEntry::SIZE }>().0 {
-            let entry = TimeIndexEntry::decode(bytes);
-            let grows = index.times.last().is_none_or(|last| {
-                entry.timestamp > last.timestamp && entry.relative_offset >= last.relative_offset
-            });
-            if !grows {
-                break;
-            }
-            index.times.push(entry);
-        }
+        decode_entries(offsets, &mut index.offsets);
+        decode_entries(times, &mut index.times);
         if let Some(last) = index.times.last() {
             index.max_timestamp = last.timestamp;
             index.max_timestamp_offset = base_offset + i64::from(last.relative_offset);
@@ -83,22 +167,39 @@ impl SegmentIndex {
 
     /// Whether the entries are in the order in which they are searched.
     pub(super) fn is_growing(&self) -> bool {
-        let offsets = self.offsets.is_sorted_by(|one, next| {
-            one.relative_offset < next.relative_offset && one.position < next.position
-        });
-        let times = self.times.is_sorted_by(|one, next| {
-            one.timestamp < next.timestamp && one.relative_offset <= next.relative_offset
-        });
-        offsets && times
+        (self.offsets).is_sorted_by(|one, next| next.can_follow(Some(one)))
+            && (self.times).is_sorted_by(|one, next| next.can_follow(Some(one)))
+    }
+
+    /// Returns the number of entries in the offset index and in the time index.
+    pub(super) fn counts(&self) -> [usize; 2] {
+        let [offsets, times] = self.stored_counts;
+        [offsets + self.offsets.len(), times + self.times.len()]
+    }
+
+    /// Frees all but the last block of the first `durable_counts` entries.
+    pub(super) fn forget(&mut self, durable_counts: [usize; 2]) {
+        fn forget_in<E>(entries: &mut Vec<E>, stored_count: &mut usize, durable_count: usize) {
+            let count = before_last_block(durable_count).saturating_sub(*stored_count);
+            if count > 0 {
+                assert!(count < entries.len(), "the last entry stays in memory");
+                *entries = entries.split_off(count);
+                *stored_count += count;
+            }
+        }
+        let [offsets, times] = &mut self.stored_counts;
+        forget_in(&mut self.offsets, offsets, durable_counts[0]);
+        forget_in(&mut self.times, times, durable_counts[1]);
     }
 
     /// What a checkpoint says of the segment and its index, all of which the files have; the rest
     /// is the caller's.
     pub(super) fn checkpoint(&self) -> RecoveryCheckpoint {
+        let [offset_count, time_count] = self.counts();
         RecoveryCheckpoint {
             segment_base_offset: self.base_offset,
-            offset_index_entry_count: self.offsets.len() as u32,
-            time_index_entry_count: self.times.len() as u32,
+            offset_index_entry_count: offset_count as u32,
+            time_index_entry_count: time_count as u32,
             bytes_since_index_entry: self.bytes_since_entry,
             max_timestamp: self.max_timestamp,
             max_timestamp_offset: self.max_timestamp_offset,
@@ -150,6 +251,7 @@ impl SegmentIndex {
 
     /// Returns the index from which a replay continues at `position`, which has an offset entry.
     pub(super) fn up_to(&self, position: u64) -> SegmentIndex {
+        assert_eq!(self.stored_counts, [0; 2], "all entries are in memory");
         let mut index = SegmentIndex::new(self.base_offset);
         let offsets = self.offsets.iter().copied();
         index.offsets = offsets
@@ -158,7 +260,8 @@ impl SegmentIndex {
         let last = index.offsets.last().map_or(0, |it| it.relative_offset);
         let times = self.times.iter().copied();
         index.times = times.take_while(|it| it.relative_offset <= last).collect();
-        if let Some(latest) = index.last_time_that(|_| true) {
+        if let Some(&last) = index.times.last() {
+            let latest = IndexedTime::of(self.base_offset, last);
             (index.max_timestamp, index.max_timestamp_offset) = (latest.timestamp, latest.offset);
         }
         index.first_timestamp = self.first_timestamp;
@@ -187,63 +290,6 @@ impl SegmentIndex {
         u32::try_from(offset - self.base_offset).expect("a segment holds below 2^31 offsets")
     }
 
-    /// Where a batch begins at or before the one that contains `offset`, or the first one behind
-    /// it: what is missing before this segment is looked for here, too.
-    pub(super) fn start_of(&self, offset: Offset) -> IndexStart {
-        let relative = offset.max(self.base_offset) - self.base_offset;
-        let relative = u32::try_from(relative).unwrap_or(u32::MAX);
-        let after = self
-            .offsets
-            .partition_point(|entry| entry.relative_offset <= relative);
-        self.start_before_entry(after)
-    }
-
-    /// The start before the one at `position`, which is not that of the segment.
-    pub(super) fn start_before(&self, position: u64) -> IndexStart {
-        let at = self
-            .offsets
-            .partition_point(|entry| u64::from(entry.position) < position);
-        self.start_before_entry(at)
-    }
-
-    fn start_before_entry(&self, index: usize) -> IndexStart {
-        let entry = index.checked_sub(1).map(|at| self.offsets[at]);
-        IndexStart {
-            position: entry.map_or(0, |entry| u64::from(entry.position)),
-            last_offset: entry.map(|entry| self.base_offset + i64::from(entry.relative_offset)),
-        }
-    }
-
-    /// The first entry behind `position`.
-    pub(super) fn start_after(&self, position: u64) -> Option<IndexStart> {
-        let after = self
-            .offsets
-            .partition_point(|entry| u64::from(entry.position) <= position);
-        (after < self.offsets.len()).then(|| self.start_before_entry(after + 1))
-    }
-
-    /// The last entry of the time index that is earlier than `timestamp`: the first record that is
-    /// not lies at its offset or behind it.
-    pub(super) fn time_before(&self, timestamp: Timestamp) -> Option<IndexedTime> {
-        self.last_time_that(|entry| entry.timestamp < timestamp)
-    }
-
-    /// The last entry of the time index whose batch ends below `end_offset`: of the records up to
-    /// there the first with the largest timestamp lies in its batch or behind it.
-    pub(super) fn time_below(&self, end_offset: Offset) -> Option<IndexedTime> {
-        let relative = end_offset - self.base_offset;
-        self.last_time_that(|entry| i64::from(entry.relative_offset) < relative)
-    }
-
-    fn last_time_that(&self, holds: impl Fn(&TimeIndexEntry) -> bool) -> Option<IndexedTime> {
-        let after = self.times.partition_point(holds);
-        let entry = &self.times[after.checked_sub(1)?];
-        Some(IndexedTime {
-            timestamp: entry.timestamp,
-            offset: self.base_offset + i64::from(entry.relative_offset),
-        })
-    }
-
     /// The largest timestamp; [`NO_TIMESTAMP`] if there is none.
     pub(super) fn latest(&self) -> IndexedTime {
         IndexedTime {
@@ -256,10 +302,11 @@ impl SegmentIndex {
     pub(super) fn is_full(&self, size_max: usize) -> bool {
         let offsets_max = size_max / OffsetIndexEntry::SIZE;
         let times_max = (size_max / TimeIndexEntry::SIZE).saturating_sub(1);
-        self.offsets.len() >= offsets_max || self.times.len() >= times_max
+        let [offset_count, time_count] = self.counts();
+        offset_count >= offsets_max || time_count >= times_max
     }
 
-    /// Bytes of the `.index` file.
+    /// Returns the bytes of the `.index` file after its stored entries.
     pub(super) fn encode_offsets(&self) -> Vec<u8> {
         self.offsets
             .iter()
@@ -267,15 +314,9 @@ impl SegmentIndex {
             .collect()
     }
 
-    /// Bytes of the `.timeindex` file.
+    /// Returns the bytes of the `.timeindex` file after its stored entries.
     pub(super) fn encode_times(&self) -> Vec<u8> {
         self.times.iter().flat_map(|entry| entry.encode()).collect()
-    }
-
-    /// Bytes in memory.
-    pub(super) fn memory_size(&self) -> usize {
-        self.offsets.len() * size_of::<OffsetIndexEntry>()
-            + self.times.len() * size_of::<TimeIndexEntry>()
     }
 }
 

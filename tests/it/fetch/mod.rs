@@ -1,5 +1,6 @@
 //! Reading records and looking up offsets.
 
+mod backlogs;
 mod idle;
 pub(crate) mod immediate;
 pub(crate) mod leader_epochs;

@@ -27,7 +27,8 @@ pub(crate) const FETCH_PATHS: [&str; 4] = [
 const ZERO_COPY_PATHS: [&str; 2] = ["fetch.path=sendfile", "fetch.path=splice"];
 
 /// Only clients read from disk, and they read everything from there.
-const FROM_DISK: [&str; 2] = ["shard.tail.cache.bytes=0", "log.verify.bytes.per.second=0"];
+pub(super) const FROM_DISK: [&str; 2] =
+    ["shard.tail.cache.bytes=0", "log.verify.bytes.per.second=0"];
 
 const PAGE_SIZE_MAX: u64 = 64 << 10;
 
@@ -41,7 +42,12 @@ fn value(index: usize, size: usize) -> String {
 }
 
 /// Produces one batch per size; returns the values and the bytes stored.
-fn fill(wire: &mut Wire, topic: &Topic, partition: i32, sizes: &[usize]) -> (Vec<String>, u64) {
+pub(super) fn fill(
+    wire: &mut Wire,
+    topic: &Topic,
+    partition: i32,
+    sizes: &[usize],
+) -> (Vec<String>, u64) {
     let values: Vec<String> = (0..).zip(sizes).map(|(i, &size)| value(i, size)).collect();
     let stored = values.iter().map(|value| {
         let batch = batch(&[value]);
@@ -65,12 +71,12 @@ fn bytes_by_path(broker: &TestBroker, total: u64) -> [u64; 3] {
     })
 }
 
-fn evict(segment: &Path) {
+pub(super) fn evict(segment: &Path) {
     let file = File::open(segment).unwrap();
     posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED).unwrap();
 }
 
-fn first_segment(broker: &TestBroker, partition: i32) -> std::path::PathBuf {
+pub(super) fn first_segment(broker: &TestBroker, partition: i32) -> std::path::PathBuf {
     let name = format!("t-{partition}/00000000000000000000.log");
     broker.directory().join(name)
 }

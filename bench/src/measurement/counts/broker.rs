@@ -15,7 +15,7 @@ const SCRAPE_SIZE_MAX: u64 = 64 << 20;
 const DEFAULT_PORT: u16 = 9640;
 
 /// The name in the report, and the metric that adds to it.
-const COUNTERS: [(&str, &str); 11] = [
+const COUNTERS: [(&str, &str); 12] = [
     ("broker_writes", "disk_writes"),
     ("broker_flushes", "disk_flushes"),
     ("journal_bytes", "journal_bytes"),
@@ -27,6 +27,7 @@ const COUNTERS: [(&str, &str); 11] = [
     ("fetched_file_bytes", "fetched_direct_bytes"),
     ("fetched_file_bytes", "fetched_sendfile_bytes"),
     ("fetched_file_bytes", "fetched_splice_bytes"),
+    ("fetched_file_bytes", "fetched_copied_bytes"),
 ];
 
 fn totals(requests: u64, value_of: impl Fn(&str) -> Option<u64>) -> Totals {

@@ -135,18 +135,26 @@ async fn send(
     let deferred_read = &state.client.deferred_read;
     deferred_read.set(Duration::ZERO);
     let mut reading_since = answer.has_deferred().then(|| node.reactor.now());
-    while let Some(window) = future::or(answer.next_window(node), state.gone()).await? {
+    while let Some(mut window) = future::or(answer.next_window(node), state.gone()).await? {
         let now = reading_since.map_or(node.reactor.recent(), |_| node.reactor.now());
         deferred_read.update(|time| time + now.since(reading_since.unwrap_or(now)));
         state.seen_sent.set((state.sent.get(), now));
         state.is_sending.set(true);
-        let sent = match &window.file {
-            Some(file) => node.zero_copy.send(writer, &window.pieces, file).await,
+        let mut size = window.size();
+        let sent = match &mut window.file {
+            Some(file) => {
+                let socket = (&mut *writer, state.session.security.tls.is_some());
+                let slice = &mut file.records.slice;
+                node.zero_copy.send(socket, &window.pieces, slice).await
+            }
             None => writer.send(&window.pieces).await,
         };
         state.is_sending.set(false);
         sent.map_err(CloseReason::Io)?;
-        let size = window.size();
+        if let Some(file) = window.file.take() {
+            size -= file.records.slice.size();
+            answer.continue_after(*file);
+        }
         let metrics = node.shard.metrics();
         metrics.count(ShardCounter::SentBytes, size as u64);
         state.traffic.add_out(size);

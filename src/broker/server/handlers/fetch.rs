@@ -157,6 +157,7 @@ fn answer(
             Err(error) => return session_error(call, error, fetch.session_id()),
         },
     };
+    let is_follower = reading.subscription.reader().replica.is_some();
     let kept = call.node.shard.keep_subscription(reading.subscription);
     call.session.subscription_id.set(kept);
     let mut reads = reading.reads.into_iter();
@@ -195,7 +196,7 @@ fn answer(
     let mut parts = response(KafkaErrorCode::NONE, session_id, topics);
     name_leaders(call, &mut parts);
     let frame = parts.encode_for(&call.header)?;
-    Ok(Answer::with_deferred(frame, deferred, Some(reading.memory)))
+    Ok(Answer::with_deferred(frame, deferred, Some(reading.memory)).for_follower(is_follower))
 }
 
 /// What a session keeps of an answer.

@@ -19,7 +19,7 @@ use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::shard::{
-    DELIVERED_SIZE_MAX, DirectReads, DiskPath, FetchQuery, FetchReader, FollowerAccess,
+    Announcing, DELIVERED_SIZE_MAX, DirectReads, DiskPath, FetchQuery, FetchReader, FollowerAccess,
     PartitionQuery, PartitionRead, Subscription, SubscriptionTerms, TopicView,
 };
 
@@ -192,6 +192,7 @@ impl Reading {
             log_start_offset: asked.log_start_offset,
             size_max: asked.partition_max_bytes as usize,
             earlier_size: 0,
+            announcing: Announcing::Nothing,
             slot: self.subscription.enter(partition, index),
         };
         let known = self
@@ -276,11 +277,7 @@ impl Reading {
                 taken_size_max: taken_size_max.saturating_sub(held_size) / owner_count,
                 cold_size_max: 0,
                 reader: self.subscription.reader().clone(),
-                disk_path: match call.session.security.tls {
-                    // Records are encrypted in this process, so they must pass through it.
-                    Some(_) => DiskPath::Direct,
-                    None => call.node.zero_copy.disk_path(owner_count),
-                },
+                disk_path: call.node.zero_copy.disk_path(owner_count),
                 direct_reads: DirectReads::Estimate,
             };
             (owner, (indexes, query))
@@ -342,21 +339,34 @@ impl Reading {
         while !unread.is_empty() {
             let size_before = self.size;
             let size_left = self.size_max.saturating_sub(self.size);
-            let mut plan = DirectPlan::new(&call.node, size_left, owner_count);
+            let is_follower = self.subscription.reader().replica.is_some();
+            let mut plan = DirectPlan::new(&call.node, is_follower, size_left, owner_count);
+            let grants = Vec::from_iter(unread.iter().map(|&index| {
+                let partition = self.queries[index].expect("it was read").partition;
+                plan.admit(partition, self.reads[index].direct_size as usize)
+            }));
+            let mut grants = grants.into_iter();
             let mut queries: BTreeMap<ShardId, (Vec<usize>, FetchQuery)> = BTreeMap::new();
             unread.retain(|&index| {
                 let mut item = self.queries[index].expect("it was read");
-                let size = self.reads[index].direct_size as usize;
-                let Some(granted) = plan.admit(item.partition, size) else {
-                    return true;
+                let granted = grants.next().expect("one for each index");
+                let wanted = self.reads[index].backlog_size as usize;
+                let announced = plan.announce(wanted.saturating_sub(granted.unwrap_or(0)));
+                item.announcing = match (granted, announced) {
+                    (None, 0) => return true,
+                    (Some(_), 0) => Announcing::Nothing,
+                    (Some(held), _) => Announcing::UpTo(held + announced),
+                    (None, _) => Announcing::Only(announced),
                 };
                 let entry = queries.entry(call.node.shard.route(item.partition));
                 let (indexes, query) = entry.or_insert_with(|| (Vec::new(), self.direct_query()));
-                item.size_max = item.size_max.min(granted).min(size_left);
+                if let Some(granted) = granted {
+                    item.size_max = item.size_max.min(granted).min(size_left);
+                    query.cold_size_max += granted;
+                }
                 indexes.push(index);
                 query.items.push(item);
-                query.cold_size_max += granted;
-                false
+                granted.is_none()
             });
             self.ask(call, queries).await?;
             // Partitions without records stay at a session's front, and must not starve the rest.

@@ -10,6 +10,7 @@ use std::io::Result;
 use std::ops::Range;
 use std::path::Path;
 
+use bytes::Bytes;
 use ringlog_base::metrics::{Distribution, ShardCounter};
 
 use super::{Disk, File, FileSide, IoClass};
@@ -44,11 +45,22 @@ pub enum FileSlice {
 }
 
 impl FileSlice {
-    /// Size in bytes.
+    /// The bytes that have not been sent.
     pub fn size(&self) -> usize {
         match self {
             FileSlice::Uring(slice) => slice.size(),
             FileSlice::Sim(slice) => slice.size(),
+        }
+    }
+
+    /// Takes up to `size_max` bytes from the start without blocking, unless they were evicted.
+    pub(in crate::io) fn take_copy(&mut self, size_max: usize) -> Result<Option<Bytes>> {
+        if self.size() == 0 {
+            return Ok(None);
+        }
+        match self {
+            FileSlice::Uring(slice) => slice.take_copy(size_max),
+            FileSlice::Sim(slice) => slice.take(size_max),
         }
     }
 }
@@ -91,7 +103,7 @@ impl CachedFile {
         inspect: impl FnOnce(Vec<u8>) -> T + Send + 'static,
     ) -> Result<T> {
         let size = (range.end - range.start) as usize;
-        let _permit = self.disk.budget(IoClass::Background, size).await;
+        let _permit = self.disk.read_budget(IoClass::Background, size).await;
         let inspect = |bytes: Vec<u8>| (bytes.len(), inspect(bytes));
         let loading = async { on_cached!(self, file => file.load(range, inspect).await) };
         let measured = (IoClass::Background, size, Distribution::DiskReadTime);

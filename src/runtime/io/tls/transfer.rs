@@ -8,6 +8,7 @@ use std::rc::{Rc, Weak};
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::session::{Action, Session};
+use crate::io::FileSlice;
 use crate::io::net::{ReadTarget, ReaderSide, WriterSide};
 
 /// The maximum plaintext in one record.
@@ -154,6 +155,28 @@ impl TlsWriter {
             sends += 1;
         }
         self.session.borrow_mut().is_output_blocked = false;
+        Ok(())
+    }
+
+    /// Sends like [`Writer::send_file`](crate::io::Writer::send_file).
+    pub(in crate::io) async fn send_file(
+        &self,
+        socket: &mut WriterSide,
+        before: &[Bytes],
+        slice: &mut FileSlice,
+    ) -> Result<()> {
+        let mut pieces = before.to_vec();
+        for count in 1_usize.. {
+            pieces.extend(slice.take_copy(SEND_SIZE)?);
+            if pieces.is_empty() {
+                break;
+            }
+            self.send(socket, &pieces).await?;
+            pieces.clear();
+            if count.is_multiple_of(SENDS_PER_TURN) {
+                socket.yield_now().await;
+            }
+        }
         Ok(())
     }
 

@@ -64,7 +64,6 @@ impl Handle {
                 Ok((file, metadata.dev(), name.is_symlink(), is_allowed))
             })
             .await?;
-        self.register_device(device);
         primer::prime(self, parent_of(path), device).await?;
         let file = UringFile {
             handle: self.clone(),

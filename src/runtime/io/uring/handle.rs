@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::io::Result;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -35,9 +35,6 @@ const WIND_UP_ROUNDS_MAX: usize = 10;
 /// Blocking calls of one log directory at a time.
 pub(super) const BLOCKING_CALLS_MAX: usize = 4;
 
-/// Loads of evicted pages that a shard's connections run at a time on one file system.
-const RELOADS_MAX: usize = 2;
-
 /// The reactor of one shard, on the real machine. Stays on its thread.
 #[derive(Clone)]
 pub struct Handle {
@@ -48,7 +45,6 @@ pub struct Handle {
 /// The threads that one log directory may occupy, or all work that belongs to none.
 struct Share {
     blocking_calls: Semaphore,
-    reloads: Semaphore,
     workers: Option<WorkerShare>,
     /// `None` on io_uring.
     disk_threads: Option<Rc<DiskThreads>>,
@@ -58,7 +54,6 @@ impl Share {
     fn new(workers: Option<WorkerShare>, disk_threads: Option<Rc<DiskThreads>>) -> Rc<Share> {
         Rc::new(Share {
             blocking_calls: Semaphore::new(BLOCKING_CALLS_MAX),
-            reloads: Semaphore::new(RELOADS_MAX),
             workers,
             disk_threads,
         })
@@ -70,8 +65,6 @@ struct HandleInner {
     shard_count: usize,
     directory_count: usize,
     worker_count: u32,
-    /// With several log directories, the share of the first on each file system (`st_dev`).
-    device_shares: RefCell<BTreeMap<u64, Rc<Share>>>,
     driver: Driver,
     /// A reading of the wall clock, and the value of [`Handle::recent`] then.
     wall_clock: Cell<(Monotonic, Timestamp)>,
@@ -129,7 +122,6 @@ impl Handle {
                 shard_count: options.shard_count,
                 directory_count: options.directory_count,
                 worker_count,
-                device_shares: RefCell::default(),
                 driver,
                 wall_clock: Cell::new((Monotonic::MAX, 0)),
                 threads,
@@ -172,29 +164,6 @@ impl Handle {
 
     pub(super) fn worker_share(&self) -> Option<&WorkerShare> {
         self.share.workers.as_ref()
-    }
-
-    /// Records the file system of this handle's directory for [`Handle::for_device`].
-    pub(super) fn register_device(&self, device: u64) {
-        if self.share.workers.is_some() {
-            let mut shares = self.inner.device_shares.borrow_mut();
-            shares
-                .entry(device)
-                .or_insert_with(|| Rc::clone(&self.share));
-        }
-    }
-
-    /// Returns the handle for a file that may belong to another shard.
-    pub(super) fn for_device(&self, device: u64) -> Handle {
-        let shares = self.inner.device_shares.borrow();
-        Handle {
-            inner: Rc::clone(&self.inner),
-            share: Rc::clone(shares.get(&device).unwrap_or(&self.share)),
-        }
-    }
-
-    pub(super) fn reloads(&self) -> &Semaphore {
-        &self.share.reloads
     }
 
     pub(in crate::io) fn shard(&self) -> ShardId {

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use bytes::Bytes;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::libc;
 use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
@@ -20,6 +21,12 @@ use crate::io::{FileStamp, WRITE_UNIT};
 
 /// File times advance once per kernel tick, which is at most 10 ms.
 const STAMP_AGE_MIN: Duration = Duration::from_millis(20);
+
+/// Pages that were resident this recently are assumed to be resident still.
+const RESIDENT_TIME_MAX: Duration = Duration::from_millis(100);
+
+/// The bytes whose residency is checked again at a time.
+const CHECKED_SIZE: u64 = 1 << 20;
 
 /// How often a revocation checks whether the last system call on the file has returned.
 const REVOKE_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -49,8 +56,9 @@ impl SharedFile {
 pub struct UringSlice {
     shared: Arc<SharedFile>,
     pub(super) range: Range<u64>,
-    /// When all of `range` was resident.
-    pub(super) resident_at: Instant,
+    /// The bytes before this position were resident at `resident_at`.
+    resident_end: u64,
+    resident_at: Instant,
 }
 
 impl UringSlice {
@@ -61,6 +69,44 @@ impl UringSlice {
     /// Returns the open file. The caller must not keep it while it waits for a client.
     pub(super) fn file(&self) -> Result<Arc<File>> {
         self.shared.get()
+    }
+
+    /// Returns up to `size_max` resident bytes at the start, or `None` after an eviction.
+    pub(super) fn resident_start(&mut self, size_max: u64) -> Result<Option<Range<u64>>> {
+        let Range { start, end } = self.range;
+        if start >= self.resident_end || self.resident_at.elapsed() > RESIDENT_TIME_MAX {
+            let checked = start..end.min(start + CHECKED_SIZE);
+            if !is_resident(&*self.file()?, checked.clone()) {
+                return Ok(None);
+            }
+            (self.resident_end, self.resident_at) = (checked.end, Instant::now());
+        }
+        Ok(Some(start..self.resident_end.min(start + size_max)))
+    }
+
+    /// Takes a copy of up to `size_max` bytes from the start, or returns `None` after an eviction.
+    pub(in crate::io) fn take_copy(&mut self, size_max: usize) -> Result<Option<Bytes>> {
+        // A read of a missing page would start to load it, and nobody would verify it.
+        let Some(range) = self.resident_start(size_max as u64)? else {
+            return Ok(None);
+        };
+        let (file, size) = (self.file()?, (range.end - range.start) as usize);
+        let mut bytes = Vec::with_capacity(size);
+        let read = match append_with(&file, range.start, size, libc::RWF_NOWAIT, &mut bytes) {
+            // Some file systems lack the flag. As with sendfile, the check above must do.
+            Err(error) if error.raw_os_error() == Some(libc::EOPNOTSUPP) => {
+                append_some(&file, range.start, size, &mut bytes)
+            }
+            read => read,
+        };
+        match read {
+            Ok(0) => Ok(None),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),
+            read => {
+                self.range.start += read? as u64;
+                Ok(Some(bytes.into()))
+            }
+        }
     }
 }
 
@@ -100,6 +146,7 @@ impl UringCachedFile {
         let file = self.shared.get().ok()?;
         is_resident(&file, range.clone()).then(|| UringSlice {
             shared: Arc::clone(&self.shared),
+            resident_end: range.end,
             range,
             resident_at: Instant::now(),
         })
@@ -183,10 +230,30 @@ pub(super) fn append_some(
     size: usize,
     bytes: &mut Vec<u8>,
 ) -> Result<usize> {
-    let target = bytes.spare_capacity_mut()[..size].as_mut_ptr().cast();
+    append_with(file, position, size, 0, bytes)
+}
+
+/// As [`append_some`], with the flags of preadv2(2).
+fn append_with(
+    file: &File,
+    position: u64,
+    size: usize,
+    flags: libc::c_int,
+    bytes: &mut Vec<u8>,
+) -> Result<usize> {
+    let target = libc::iovec {
+        iov_base: bytes.spare_capacity_mut()[..size].as_mut_ptr().cast(),
+        iov_len: size,
+    };
+    let (descriptor, position) = (file.as_raw_fd(), position as libc::off_t);
     loop {
         // SAFETY: `target` has room for `size` bytes.
-        let count = unsafe { libc::pread(file.as_raw_fd(), target, size, position as libc::off_t) };
+        let count = unsafe {
+            match flags {
+                0 => libc::pread(descriptor, target.iov_base, size, position),
+                _ => libc::preadv2(descriptor, &raw const target, 1, position, flags),
+            }
+        };
         match usize::try_from(count).map_err(|_| Error::last_os_error()) {
             Ok(count) => {
                 // SAFETY: the kernel has initialised `count` more bytes.

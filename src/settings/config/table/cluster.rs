@@ -121,7 +121,8 @@ pub(in crate::config) const KEYS: &[Key] = &[
         ),
     at_least("replica.fetch.max.bytes", Kind::Int, "1048576", 0).doc(
         "The maximum number of bytes that a follower fetches from one partition in one request. \
-         The first batch is returned even if it is larger.",
+         The first batch is returned even if it is larger. Unless it is set, replicas that are \
+         catching up divide `replica.fetch.response.max.bytes` among them.",
     ),
     at_least("replica.fetch.response.max.bytes", Kind::Int, "10485760", 0).doc(
         "The maximum size of the records in one response to a follower. The first batch is \

@@ -1,6 +1,7 @@
 //! Scenarios on a simulated cluster with the default timeouts, which `cluster` shortens.
 
 mod balancer;
+mod catching_up;
 mod clocks;
 mod connection_limits;
 mod connections;

@@ -10,7 +10,6 @@
 //! Readers keep the files that they have open. Those that need to open one wait for the log's
 //! `names` lock, and then find the new segment.
 
-use std::cell::RefCell;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -171,10 +170,7 @@ fn install(log: &Rc<LogInner>, cleaned: Cleaned, retired: &[PathBuf]) -> Vec<Rc<
         segment.aborted.replace(index);
     }
     segment.remember_max_timestamp(&cleaned.index);
-    segment
-        .index
-        .replace(Some(Rc::new(RefCell::new(cleaned.index))));
-    log.directory.keep_index(&segment);
+    (log.directory.index_cache()).adopt(&segment, &cleaned.index, 1);
     let mut core = log.core.borrow_mut();
     for input in &inputs {
         core.segments.remove(&input.base_offset);

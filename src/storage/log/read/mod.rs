@@ -1,8 +1,10 @@
 //! Reads of batches, from the tail or from segments, and their verification.
 
+mod ahead;
 pub(super) mod cold_reads;
 pub(super) mod continuity;
 pub(super) mod corruption;
+pub(super) mod index_search;
 pub(super) mod open_files;
 mod read_size;
 pub(super) mod read_types;

@@ -4,50 +4,68 @@
 //! Every batch begins at most `index.interval.bytes` after an index entry. The sizes are only
 //! hints: a wrong index costs further reads, and changes no record.
 
-use ringlog_base::batch::HEADER_SIZE;
+use std::rc::Rc;
 
+use ringlog_base::batch::HEADER_SIZE;
+use ringlog_formats::log_state::OffsetIndexEntry;
+
+use super::index_search::{self, search_cached, up_to_offset, up_to_position};
 use super::read_types::ReadRequest;
 use super::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN};
 use crate::log::Log;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
-use crate::log::segment_index::{IndexStart, SegmentIndex};
+use crate::log::segment_index::IndexStart;
 
 const SIZE_MAX: u64 = COLD_READ_SIZE as u64;
 
 /// An index with a larger interval says too little about batches.
 const INTERVAL_MAX: u64 = 64 << 10;
 
-/// The index of a segment, as a list of batch positions.
+/// The cached part of a segment's index, as a list of batch positions.
 struct Boundaries<'a> {
-    index: &'a SegmentIndex,
+    log: &'a LogInner,
+    segment: &'a Segment,
     interval: u64,
     end: u64,
 }
 
 impl Boundaries<'_> {
+    /// Returns the position of the last entry for which a condition holds.
+    fn last(&self, holds: &dyn Fn(&OffsetIndexEntry) -> bool) -> Option<u64> {
+        let found = search_cached(self.log, self.segment, holds)?;
+        Some(found.before.map_or(0, |it| it.position.into()))
+    }
+
     /// Returns the bytes from `position` to the next entry, or to the end.
-    fn span(&self, position: u64) -> u64 {
-        let next = self.index.start_after(position);
-        let next = next.map_or(self.end, |it| it.position);
-        next.saturating_sub(position)
+    fn span(&self, position: u64) -> Option<u64> {
+        let next = search_cached(self.log, self.segment, &up_to_position(position))?.after;
+        let next = next.map_or(self.end, |it| it.position.into());
+        Some(next.saturating_sub(position))
     }
 }
 
-fn with_boundaries<T>(
+fn with_boundaries(
     log: &LogInner,
     segment: &Segment,
-    measure: impl FnOnce(Boundaries<'_>) -> T,
-) -> Option<T> {
+    measure: impl FnOnce(Boundaries<'_>) -> Option<u64>,
+) -> Option<u64> {
     let interval = log.config.borrow().index_interval_bytes;
-    let index = segment
-        .loaded_index()
-        .filter(|_| interval <= INTERVAL_MAX)?;
-    Some(measure(Boundaries {
-        index: &index.borrow(),
+    let boundaries = Boundaries {
+        log,
+        segment,
         interval,
         end: segment.size.get(),
-    }))
+    };
+    (interval <= INTERVAL_MAX).then(|| measure(boundaries))?
+}
+
+/// Caches the entries for a sequential read at `position`, and for the one that is read ahead.
+pub(super) async fn prepare(log: &LogInner, segment: &Rc<Segment>, position: u64) {
+    for position in [position, position + 2 * SIZE_MAX] {
+        // A sequential reader also works without them.
+        let _ = index_search::start_after(log, segment, position).await;
+    }
 }
 
 /// Returns the size of a read without the help of an index.
@@ -64,17 +82,16 @@ pub(super) fn at_batch(
 ) -> u64 {
     let limit = position + (request.size_max as u64).min(SIZE_MAX);
     let size = with_boundaries(log, segment, |it| {
-        let last = it.index.start_before(limit + 1).position;
-        if limit >= it.end {
+        let last = it.last(&up_to_position(limit))?;
+        Some(if limit >= it.end {
             limit - position
         } else if last > position {
             limit.min(last + it.interval) - position
-        } else if it.span(position) <= SIZE_MAX {
-            it.span(position)
         } else {
-            // The batch's header gives the size of the next read.
-            INTERVAL_MAX
-        }
+            // Otherwise the batch's header gives the size of the next read.
+            let span = it.span(position)?;
+            if span <= SIZE_MAX { span } else { INTERVAL_MAX }
+        })
     });
     // A batch of a cleaned segment is checked against the next header.
     size.map_or(usual(request), |it| (it + HEADER_SIZE as u64).min(SIZE_MAX))
@@ -92,14 +109,14 @@ pub(super) fn at_entry(
     }
     // Skipping a large batch needs only its header.
     let headers_size = with_boundaries(log, segment, |it| {
-        (it.span(start.position) > COLD_READ_SIZE_MIN as u64).then_some(it.interval)
+        (it.span(start.position)? > COLD_READ_SIZE_MIN as u64).then_some(it.interval)
     });
-    (headers_size.flatten()).map_or(usual(request), |it| it + HEADER_SIZE as u64)
+    headers_size.map_or(usual(request), |it| it + HEADER_SIZE as u64)
 }
 
 impl Log {
     /// Estimates the most bytes that [`Log::read_cold`] returns; never 0. The first batch can be
-    /// larger if the segment's index is not in memory.
+    /// larger if that part of the segment's index is not cached.
     #[doc(hidden)]
     pub fn cold_read_size(&self, request: &ReadRequest) -> usize {
         let wanted = (request.size_max as u64).min(SIZE_MAX);
@@ -107,10 +124,10 @@ impl Log {
         let size = segment.map_or(wanted, |segment| {
             let indexed = with_boundaries(&self.inner, &segment, |it| {
                 // The first batch is in one of the two spans after this entry.
-                let position = it.index.start_of(request.offset).position;
-                let span = it.span(position);
-                let size = wanted.max(span).max(it.span(position + span));
-                size.min(it.end.saturating_sub(position))
+                let position = it.last(&up_to_offset(&segment, request.offset))?;
+                let span = it.span(position)?;
+                let size = wanted.max(span).max(it.span(position + span)?);
+                Some(size.min(it.end.saturating_sub(position)))
             });
             indexed.unwrap_or(wanted.min(segment.size.get()))
         });

@@ -18,7 +18,7 @@ use ringlog_runtime::io::{File, IoClass, OpenOptions, Permit, Semaphore, Task};
 
 use super::continuity::Continuity;
 use super::read_types::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
-use super::{read_size, sealed_index};
+use super::{index_search, read_size};
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
 use crate::log::segment_index::IndexStart;
@@ -38,7 +38,7 @@ const READ_SIZE: u64 = COLD_READ_SIZE as u64;
 const MISLEADING_ENTRIES_MAX: usize = 8;
 
 /// Sequential readers of one log whose place is remembered.
-const READ_AHEAD_MAX: usize = 4;
+const READ_AHEAD_MAX: usize = 64;
 
 /// Where a sequential reader of cold data goes on, with the bytes that it will want.
 pub(in crate::log) struct ReadAhead {
@@ -181,6 +181,7 @@ pub(in crate::log) async fn measure_cold(
             }
             Ok(None) => {}
             Err(error) => {
+                segment.has_failed_read.set(true);
                 log.note_corruption(&error);
                 return Err(error);
             }
@@ -237,6 +238,7 @@ pub(in crate::log) async fn read_segment(
         request,
     };
     if let Some(ahead) = take_read_ahead(log, segment, request.offset) {
+        read_size::prepare(log, segment, ahead.position).await;
         let place = Place {
             position: ahead.position,
             read_size: read_size::at_batch(log, segment, ahead.position, request),
@@ -246,14 +248,13 @@ pub(in crate::log) async fn read_segment(
         let data = ahead.data.and_then(|data| data.take());
         return read_from(&source, turn, place, data).await;
     }
-    let index = sealed_index::load(log, segment).await?;
     let place_at = |start: IndexStart| Place {
         position: start.position,
         read_size: read_size::at_entry(log, segment, start, request),
         is_sequential: false,
         continuity: Continuity::at_index(log, segment, start),
     };
-    let first = index.borrow().start_of(request.offset);
+    let first = index_search::start_of(log, segment, request.offset).await?;
     let mut start = first;
     let mut found = read_from(&source, turn, place_at(start), None).await;
     for _ in 0..MISLEADING_ENTRIES_MAX {
@@ -261,7 +262,7 @@ pub(in crate::log) async fn read_segment(
         if !is_misled(&found, start) {
             break;
         }
-        start = index.borrow().start_before(start.position);
+        start = index_search::start_before(log, segment, start.position).await?;
         found = read_from(&source, turn, place_at(start), None).await;
     }
     if start != first && found.is_ok() {
@@ -324,7 +325,7 @@ async fn read_from(
                 next_offset,
             } => {
                 place.position += end as u64;
-                remember(source, next_offset, &place);
+                remember(source, next_offset, &place, chunk.slice(end..));
                 return Ok(Some(from_disk(chunk.slice(start..end), next_offset)));
             }
             Selection::BeyondBound { next_offset } => {
@@ -377,26 +378,24 @@ pub(in crate::log) async fn is_too_long(
     if size <= READ_SIZE {
         return Ok(false);
     }
-    let index = sealed_index::load(log, segment).await?;
-    let mut behind = index.borrow().start_after(position);
+    let mut behind = index_search::start_after(log, segment, position).await?;
     for _ in 0..=MISLEADING_ENTRIES_MAX {
         let Some(next) = behind.filter(|next| next.position < position + size) else {
             break;
         };
-        if is_there(file, next).await {
+        if header_at(file, next).await.is_some() {
             return Ok(true);
         }
-        behind = index.borrow().start_after(next.position);
+        behind = index_search::start_after(log, segment, next.position).await?;
     }
     Ok(position + size > segment.written_position.get())
 }
 
-/// Whether the batch is there that an entry of the index names.
-pub(super) async fn is_there(file: &File, entry: IndexStart) -> bool {
+/// Returns the header of the batch that an index entry names, if it is there.
+pub(super) async fn header_at(file: &File, entry: IndexStart) -> Option<BatchHeader> {
     let read = file.read_at(entry.position, HEADER_SIZE, IoClass::Background);
-    let read = read.await;
-    let header = read.ok().and_then(|bytes| BatchHeader::parse(&bytes).ok());
-    header.map(|header| header.last_offset()) == entry.last_offset
+    let header = BatchHeader::parse(&read.await.ok()?).ok()?;
+    (Some(header.last_offset()) == entry.last_offset).then_some(header)
 }
 
 /// What a piece of a segment has for a request.
@@ -489,6 +488,13 @@ fn follow(bytes: &[u8], continuity: &mut Continuity) -> Result<BatchHeader, Stri
     Ok(header)
 }
 
+/// Returns the position at which a sequential reader continues with `offset`.
+pub(super) fn known_position(log: &LogInner, segment: &Segment, offset: Offset) -> Option<u64> {
+    let places = log.read_ahead.borrow();
+    let is_it = |it: &&ReadAhead| it.next_offset == offset && it.is_of(segment.base_offset);
+    places.iter().find(is_it).map(|it| it.position)
+}
+
 fn take_read_ahead(log: &LogInner, segment: &Segment, offset: Offset) -> Option<ReadAhead> {
     // The positions would be those of its replacement, which has the same base offset.
     if segment.is_dropped() {
@@ -503,22 +509,26 @@ fn take_read_ahead(log: &LogInner, segment: &Segment, offset: Offset) -> Option<
 
 /// Remembers where a reader will go on; one that has come back to its place before also gets its
 /// next bytes read ahead, if so many are written: the disk works while the client takes the last.
-fn remember(source: &Source<'_>, next_offset: Offset, place: &Place) {
+fn remember(source: &Source<'_>, next_offset: Offset, place: &Place, unused: Bytes) {
     let (log, segment) = (source.log, source.segment);
     if segment.is_dropped() {
         return;
     }
+    // The reader's next request continues after the bound of an announced range.
+    let is_kept = next_offset == source.request.end_bound && unused.len() >= COLD_READ_SIZE_MIN;
     let position = place.position;
     let size = read_size::at_batch(log, segment, position, source.request);
     // Not the unit that the next write begins with.
     let is_written = position + size <= align_down(segment.written_position.get());
-    let is_worth_it = place.is_sequential && is_written && place.read_size <= READ_SIZE;
+    let is_worth_it =
+        place.is_sequential && (is_written || is_kept) && place.read_size <= READ_SIZE;
     let reads = log.directory.cold_reads();
     let data = is_worth_it.then(|| reads.reserve_ahead()).flatten();
     if let Some(data) = &data {
-        let reading = source
-            .file
-            .read_at(position, size as usize, IoClass::Background);
+        let reading = match is_kept {
+            true => log.reactor.spawn(std::future::ready(Ok(unused))),
+            false => (source.file).read_at(position, size as usize, IoClass::Background),
+        };
         data.replace(Some(reading));
     }
     let mut places = log.read_ahead.borrow_mut();
@@ -534,7 +544,7 @@ fn remember(source: &Source<'_>, next_offset: Offset, place: &Place) {
 }
 
 /// The segment's file; sealed ones are opened when they are read.
-async fn open(log: &LogInner, segment: &Rc<Segment>) -> Result<File, LogError> {
+pub(super) async fn open(log: &LogInner, segment: &Rc<Segment>) -> Result<File, LogError> {
     loop {
         let changed = segment.changed.notified();
         if let Some(file) = segment.open_file() {

@@ -11,11 +11,11 @@ use ringlog_base::types::{Offset, Timestamp};
 
 use super::read_types::{ReadRequest, TimestampOffset};
 use super::reader::{Turn, read_cold};
-use super::sealed_index;
+use super::{index_search, sealed_index};
 use crate::log::LogError;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::segment_index::{IndexedTime, NO_TIMESTAMP, SegmentIndex};
+use crate::log::segment_index::{IndexedTime, NO_TIMESTAMP};
 
 /// Bytes read at a time while looking for a record.
 const LOOKUP_READ_SIZE: usize = 128 << 10;
@@ -61,22 +61,20 @@ async fn first_in_segment(
         return Ok(None);
     }
     // The first record that is not earlier lies there or behind.
-    let start = search_start(log, segment, |index| index.time_before(timestamp)).await?;
+    let start = search_start(log, segment, &|it| it.timestamp < timestamp).await?;
     let end = segment.end_offset.get().min(end_bound);
     let is_late = move |record_time: Timestamp| record_time >= timestamp;
     first_record(log, start, end, is_late).await
 }
 
-/// Where a search in a segment begins: at the entry that `choose` takes from its time index, if the
+/// Where a search in a segment begins: at the last entry of its time index that `is_early`, if the
 /// batch there says the same.
 async fn search_start(
     log: &Rc<LogInner>,
     segment: &Rc<Segment>,
-    choose: impl Fn(&SegmentIndex) -> Option<IndexedTime>,
+    is_early: &dyn Fn(IndexedTime) -> bool,
 ) -> Result<Offset, LogError> {
-    let index = sealed_index::load(log, segment).await?;
-    let chosen = choose(&index.borrow());
-    let Some(chosen) = chosen else {
+    let Some(chosen) = index_search::last_time(log, segment, is_early).await? else {
         return Ok(segment.base_offset);
     };
     if sealed_index::is_true(log, segment, chosen).await? {
@@ -141,7 +139,7 @@ async fn latest_in_segment(
     let indexed = match is_in_range {
         // Compaction has emptied the latest batch, so the index does not lead to a record.
         true => start,
-        false => search_start(log, segment, |index| index.time_below(end)).await?,
+        false => search_start(log, segment, &|it| it.offset < end).await?,
     };
     let mut latest: Option<TimestampOffset> = None;
     let start = start.max(indexed);
@@ -191,24 +189,25 @@ pub(in crate::log) async fn segment_max_timestamp(
     if let Some(known) = segment.max_timestamp.get() {
         return Ok(known);
     }
-    let index = sealed_index::load(log, segment).await?;
-    let latest = index.borrow().latest();
-    if segment.is_sealed() {
-        let is_true = match latest.timestamp {
-            // Rarely so: then no record has a time.
-            NO_TIMESTAMP => sealed_index::scan(log, segment).await?.latest() == latest,
-            _ => sealed_index::is_true(log, segment, latest).await?,
-        };
-        if !is_true {
-            return make_times_anew(log, segment, WRONG_TIME).await;
-        }
-        // Unless a truncation has made it the active one meanwhile.
-        if segment.is_sealed() {
-            let known = (latest.timestamp, latest.offset);
-            segment.max_timestamp.set(Some(known));
-        }
+    if let Some(index) = segment.loaded_index() {
+        let latest = index.borrow().latest();
+        return Ok((latest.timestamp, latest.offset));
     }
-    Ok((latest.timestamp, latest.offset))
+    let latest = index_search::last_time(log, segment, &|_| true).await?;
+    let is_true = match latest {
+        // Rarely so: then no record has a time.
+        None => sealed_index::scan(log, segment).await?.max_timestamp == NO_TIMESTAMP,
+        Some(latest) => sealed_index::is_true(log, segment, latest).await?,
+    };
+    if !is_true {
+        return make_times_anew(log, segment, WRONG_TIME).await;
+    }
+    let known = latest.map_or((NO_TIMESTAMP, -1), |it| (it.timestamp, it.offset));
+    // A rebuild meanwhile knows better.
+    Ok(segment.max_timestamp.get().unwrap_or_else(|| {
+        segment.max_timestamp.set(Some(known));
+        known
+    }))
 }
 
 async fn make_times_anew(
@@ -217,7 +216,6 @@ async fn make_times_anew(
     fault: &str,
 ) -> Result<(Timestamp, Offset), LogError> {
     let index = sealed_index::make_anew(log, segment, extension::TIME_INDEX, fault).await?;
-    let index = index.borrow();
     if segment.is_sealed() {
         segment.remember_max_timestamp(&index);
     }

@@ -20,8 +20,8 @@ use ringlog_formats::log_state::BatchDigest;
 use ringlog_runtime::io::{File, IoClass};
 
 use super::continuity::Continuity;
+use super::index_search;
 use super::reader;
-use super::sealed_index;
 use super::time_lookup;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
@@ -233,6 +233,7 @@ impl Reading<'_> {
             log.note_corruption(&self.corrupt(end, fault));
         }
         if !walk.has_damage {
+            index_search::verify(log, segment).await?;
             time_lookup::check_times(log, segment, walk.max_timestamp).await?;
         }
         Ok(VerifyStop::EndOfSegment)
@@ -362,9 +363,8 @@ impl Walk {
             last_offset: None,
         };
         if offset > segment.base_offset {
-            let index = sealed_index::load(log, segment).await?;
-            let entry = index.borrow().start_of(offset);
-            if entry.position > 0 && reader::is_there(file, entry).await {
+            let entry = index_search::start_of(log, segment, offset).await?;
+            if entry.position > 0 && reader::header_at(file, entry).await.is_some() {
                 start = entry;
             }
         }
@@ -449,8 +449,7 @@ impl Walk {
             self.position = next;
             return Ok(());
         }
-        let index = sealed_index::load(log, segment).await?;
-        let next = index.borrow().start_after(self.position);
+        let next = index_search::start_after(log, segment, self.position).await?;
         // Behind the last entry nothing more can be found.
         self.position = next.map_or(end + 1, |next| next.position);
         if let Some(next) = next {

@@ -5,6 +5,7 @@ mod detach;
 mod schedule;
 
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
 
@@ -14,9 +15,10 @@ use ringlog_formats::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndex
 use ringlog_runtime::io::{Boxed, File, IoClass, OpenOptions, Semaphore, WRITE_UNIT};
 
 use crate::log::aborts::aborted::{self, Unsaved};
+use crate::log::index_files::{FileEnd, IndexFiles};
 use crate::log::journal::link::LinkState;
 use crate::log::log::LogInner;
-use crate::log::segment::{Segment, align_down, extension, segment_path};
+use crate::log::segment::{Segment, align_down, segment_path};
 use crate::log::{BrokenRule, Landmark, LogConfig, LogDirectory, LogError};
 pub(in crate::log) use detach::DetachedCheckpoint;
 pub(in crate::log) use schedule::{IN_FLIGHT_MAX, Schedule, run};
@@ -249,14 +251,16 @@ impl CheckpointFile {
         self.file.replace(None);
     }
 
-    /// The index files were replaced by ones that hold all of these entries.
+    /// The index files durably hold all entries of the segment.
     pub(in crate::log) fn indexes_written(&self, segment: &Segment) {
         let index = segment.loaded_index().expect("it was just written");
-        let index = index.borrow();
+        let mut index = index.borrow_mut();
+        let counts @ [offset_count, time_count] = index.counts();
+        index.forget(counts);
         self.index_synced.set(IndexSynced {
             base_offset: segment.base_offset,
-            offset_count: index.offsets.len(),
-            time_count: index.times.len(),
+            offset_count,
+            time_count,
         });
     }
 
@@ -411,18 +415,14 @@ async fn write_new_entries(
     if hold_new_entries(segment, synced, checkpoint) {
         return Ok(());
     }
-    let (offsets, times) = {
-        let index = segment.loaded_index().expect("the active index is loaded");
-        let index = index.borrow();
-        (index.encode_offsets(), index.encode_times())
-    };
-    let offsets = &offsets[..offset_count * OffsetIndexEntry::SIZE];
-    let times = &times[..time_count * TimeIndexEntry::SIZE];
-    let offsets_from = synced.offset_count * OffsetIndexEntry::SIZE;
-    let times_from = synced.time_count * TimeIndexEntry::SIZE;
+    let index = segment.loaded_index().expect("the active index is loaded");
+    let [offsets, times] = IndexFiles::of(&index.borrow()).ends;
+    let bytes_of = |from: usize, to: usize, entry_size| from * entry_size..to * entry_size;
     let _names = log.names.acquire(1).await;
-    append_to_index(log, segment, extension::INDEX, offsets, offsets_from).await?;
-    append_to_index(log, segment, extension::TIME_INDEX, times, times_from).await?;
+    let new = bytes_of(synced.offset_count, offset_count, OffsetIndexEntry::SIZE);
+    append_to_index(log, segment, &offsets, new).await?;
+    let new = bytes_of(synced.time_count, time_count, TimeIndexEntry::SIZE);
+    append_to_index(log, segment, &times, new).await?;
     if is_new {
         let dir_synced = log.directory.disk().sync_dir(&log.path).await;
         dir_synced.map_err(|error| LogError::flush(&log.path, error))?;
@@ -432,6 +432,7 @@ async fn write_new_entries(
         time_count,
         ..synced
     });
+    index.borrow_mut().forget([offset_count, time_count]);
     Ok(())
 }
 
@@ -448,8 +449,12 @@ fn hold_new_entries(
     // The one file may have got further than the other, in a stop.
     let offsets_from = synced.offset_count.min(offset_count);
     let times_from = synced.time_count.min(time_count);
-    let offsets = &index.offsets[offsets_from..offset_count];
-    let times = &index.times[times_from..time_count];
+    let in_memory = |from: usize, to: usize, stored_count| match from < to {
+        true => from - stored_count..to - stored_count,
+        false => 0..0,
+    };
+    let offsets = &index.offsets[in_memory(offsets_from, offset_count, index.stored_counts[0])];
+    let times = &index.times[in_memory(times_from, time_count, index.stored_counts[1])];
     let size = offsets.len() * OffsetIndexEntry::SIZE + times.len() * TimeIndexEntry::SIZE;
     if size > INDEX_TAILS_SIZE_MAX {
         return false;
@@ -461,18 +466,17 @@ fn hold_new_entries(
     true
 }
 
-/// Writes `bytes` from the unit that contains `from` on, and syncs.
+/// Writes the `new` bytes of a file, from the start of their first unit, and syncs.
 async fn append_to_index(
     log: &LogInner,
     segment: &Segment,
-    extension: &str,
-    bytes: &[u8],
-    from: usize,
+    end: &FileEnd,
+    new: Range<usize>,
 ) -> Result<(), LogError> {
-    if bytes.len() == from {
+    if new.is_empty() {
         return Ok(());
     }
-    let path = segment_path(&log.path, segment.base_offset, extension);
+    let path = segment_path(&log.path, segment.base_offset, end.extension);
     let failed = |error| LogError::io(&path, error);
     let disk = log.directory.disk();
     let options = OpenOptions {
@@ -482,8 +486,9 @@ async fn append_to_index(
     };
     let opened = log.space_wait().retry(|| disk.open(&path, options.clone()));
     let file = opened.await.map_err(failed)?;
-    let position = align_down(from as u64);
-    let written = write_padded(log, &file, &bytes[position as usize..], position).await;
+    let position = align_down(new.start as u64);
+    let bytes = &end.bytes[position as usize - end.position..new.end - end.position];
+    let written = write_padded(log, &file, bytes, position).await;
     written.map_err(failed)?;
     let synced = file.sync_all().await;
     synced.map_err(|error| LogError::flush(&path, error))

@@ -6,14 +6,15 @@ use ringlog_base::types::{LeaderEpoch, Offset};
 use ringlog_formats::log_state::journal_link::JournalLink;
 use ringlog_formats::log_state::{
     FoundCheckpoints, LogState, OffsetIndexEntry, ProducerState, RecoveryCheckpoint,
-    SNAPSHOT_SIZE_MAX, TimeIndexEntry,
+    SNAPSHOT_SIZE_MAX,
 };
 use ringlog_runtime::io::{File, IoClass};
 
 use super::checkpoint::CHECKPOINT_FILE;
 use super::open::{Opening, SMALL_FILE_SIZE_MAX};
+use crate::log::index_files::read_entries;
 use crate::log::segment::{extension, segment_path};
-use crate::log::segment_index::SegmentIndex;
+use crate::log::segment_index::{Entry, SegmentIndex, before_last_block};
 use crate::log::{LogDirectory, LogError};
 
 /// Both slots of a checkpoint file are read in one go up to this size of the file: nearly always.
@@ -168,21 +169,9 @@ impl Opening<'_> {
         let mut index = SegmentIndex::new(base_offset);
         let offset_count = checkpoint.offset_index_entry_count as usize;
         let time_count = checkpoint.time_index_entry_count as usize;
-        if offset_count + time_count > 0 {
-            let disk = self.directory.disk();
-            let path = segment_path(&self.path, base_offset, extension::INDEX);
-            let offsets = disk.read_file(&path, SMALL_FILE_SIZE_MAX).await.ok()?;
-            let path = segment_path(&self.path, base_offset, extension::TIME_INDEX);
-            let times = disk.read_file(&path, SMALL_FILE_SIZE_MAX).await.ok()?;
-            index = SegmentIndex::decode(
-                base_offset,
-                offsets.get(..offset_count * OffsetIndexEntry::SIZE)?,
-                times.get(..time_count * TimeIndexEntry::SIZE)?,
-            );
-            if (index.offsets.len(), index.times.len()) != (offset_count, time_count) {
-                return None;
-            }
-        }
+        index.stored_counts = [offset_count, time_count].map(before_last_block);
+        index.offsets = self.last_index_block(base_offset, offset_count).await?;
+        index.times = self.last_index_block(base_offset, time_count).await?;
         index.offsets.extend(&checkpoint.offset_index_tail);
         index.times.extend(&checkpoint.time_index_tail);
         let is_before_scan = |entry: &OffsetIndexEntry| {
@@ -199,5 +188,21 @@ impl Opening<'_> {
         index.max_timestamp_offset = checkpoint.max_timestamp_offset;
         index.first_timestamp = checkpoint.first_timestamp;
         Some(index)
+    }
+
+    /// Returns the last block of the first `count` entries in an index file, if it is sound.
+    async fn last_index_block<E: Entry>(&self, base: Offset, count: usize) -> Option<Vec<E>> {
+        if count == 0 {
+            return Some(Vec::new());
+        }
+        let path = segment_path(&self.path, base, E::EXTENSION);
+        let opening = self.directory.disk().open(&path, Default::default());
+        let (file, range) = (opening.await.ok()?, before_last_block(count)..count);
+        // A file that was removed while the log was open has come back with zeros at its start.
+        if range.start > 0 && read_entries::<E>(&file, 0..2).await.ok()?.len() < 2 {
+            return None;
+        }
+        let entries = read_entries(&file, range.clone()).await.ok()?;
+        (entries.len() == range.len()).then_some(entries)
     }
 }

@@ -21,9 +21,11 @@ use super::truncation::Cut;
 use crate::log::LogError;
 use crate::log::aborts::aborted::{self, AbortIndex};
 use crate::log::log::LogInner;
+use crate::log::read::index_search::{self, Neighbours};
 use crate::log::recovery::replay::SegmentScan;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
-use crate::log::segment_index::SegmentIndex;
+use crate::log::segment_index::{IndexStart, SegmentIndex};
+use ringlog_formats::log_state::OffsetIndexEntry;
 
 /// The first stretch that is replayed. Each further one is four times as long.
 const STRETCH_SIZE_MIN: u64 = 64 << 10;
@@ -125,25 +127,31 @@ async fn replay_stretches(
     offset: Offset,
     (ids, kept): (&[ProducerId], &ProducerState),
 ) -> Result<Option<Replayed>, LogError> {
-    let active = segment.open_file().zip(segment.loaded_index());
-    let Some((file, whole)) = active.filter(|_| !segment.is_sealed()) else {
+    let Some(file) = segment.open_file().filter(|_| !segment.is_sealed()) else {
         return Ok(None);
     };
     if kept.may_have_transactions_from(offset) || ids.iter().any(|&id| kept.is_transactional(id)) {
         return Ok(None);
     }
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);
-    let near = whole.borrow().start_of(offset - 1).position;
+    let Some(whole) = index_search::read_whole(log, segment).await? else {
+        return Ok(None);
+    };
+    let last_start = |holds: &dyn Fn(&OffsetIndexEntry) -> bool| {
+        let found = Neighbours::among(&whole.offsets, holds);
+        IndexStart::of(segment.base_offset, found.before)
+    };
+    let near = last_start(&index_search::up_to_offset(segment, offset - 1)).position;
     let mut size = STRETCH_SIZE_MIN;
     while size < near {
-        let start = whole.borrow().start_before(near - size);
+        let start = last_start(&index_search::up_to_position(near - size - 1));
         let read = file.read_at(start.position, HEADER_SIZE, IoClass::Background);
         let bytes = read.await.map_err(|error| LogError::io(&path, error))?;
         let header = BatchHeader::parse(&bytes).ok();
         let Some(first) = header.filter(|it| Some(it.last_offset()) == start.last_offset) else {
             break;
         };
-        let (mut state, mut index) = (LogState::default(), whole.borrow().up_to(start.position));
+        let (mut state, mut index) = (LogState::default(), whole.up_to(start.position));
         let scan = SegmentScan::of(log, segment, (&file, &path), offset);
         let stop = scan.replay(&mut state, &mut index, start.position, 0, first.base_offset);
         let stop = stop.await?;

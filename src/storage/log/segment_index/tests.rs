@@ -1,6 +1,8 @@
 use ringlog_base::batch::{BatchIter, CrcCheck};
 
 use super::*;
+use crate::log::read::index_search::{Neighbours, up_to_offset};
+use crate::log::segment::Segment;
 
 /// A segment of Kafka 4.1.1 (`log.index.interval.bytes=500`) with its indexes as sealed on roll.
 macro_rules! kafkas {
@@ -33,6 +35,12 @@ const SEGMENTS: [(Offset, [&[u8]; 3]); 3] = [
 
 const INTERVAL: u64 = 500;
 
+fn start_of(index: &SegmentIndex, offset: Offset) -> u64 {
+    let segment = Segment::new(index.base_offset, 0);
+    let found = Neighbours::among(&index.offsets, &up_to_offset(&segment, offset));
+    IndexStart::of(index.base_offset, found.before).position
+}
+
 fn index_of(base_offset: Offset, log: &[u8]) -> SegmentIndex {
     let mut index = SegmentIndex::new(base_offset);
     let mut position = 0;
@@ -63,7 +71,7 @@ fn a_lookup_never_passes_what_it_looks_for() {
     let mut latest = NO_TIMESTAMP;
     for batch in BatchIter::new(log, CrcCheck::Skip) {
         for offset in batch.base_offset..=batch.last_offset() {
-            let found = index.start_of(offset).position;
+            let found = start_of(&index, offset);
             assert!(found <= position, "offset {offset}");
             assert!(
                 position - found <= 2 * INTERVAL,
@@ -72,7 +80,8 @@ fn a_lookup_never_passes_what_it_looks_for() {
         }
         if batch.max_timestamp > latest {
             latest = batch.max_timestamp;
-            let before = index.time_before(latest).map_or(0, |found| found.offset);
+            let before = Neighbours::among(&index.times, &|it| it.timestamp < latest).before;
+            let before = before.map_or(0, |it| IndexedTime::of(base_offset, it).offset);
             assert!(before <= batch.last_offset());
         }
         position += batch.size_in_bytes() as u64;
@@ -99,11 +108,7 @@ fn what_is_missing_before_a_segment_is_looked_for_from_its_start() {
         let index = SegmentIndex::decode(*base_offset, offsets, times);
         assert!(!index.offsets.is_empty());
         for offset in [0, base_offset - 1, *base_offset] {
-            assert_eq!(
-                index.start_of(offset).position,
-                0,
-                "{offset} from {base_offset}"
-            );
+            assert_eq!(start_of(&index, offset), 0, "{offset} from {base_offset}");
         }
     }
 }

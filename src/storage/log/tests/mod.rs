@@ -11,6 +11,7 @@ mod format;
 pub(crate) mod imitations;
 mod indexes;
 mod journal;
+mod large_indexes;
 mod producer_reset;
 mod quarantine;
 mod reading;

@@ -179,7 +179,9 @@ async fn seal(
     segment.change(SegmentState::seal);
     segment.file.replace(None);
     segment.changed.notify_all();
-    log.directory.keep_index(&segment);
+    if let Some(index) = segment.index.take() {
+        (log.directory.index_cache()).adopt(&segment, &index.borrow(), 1);
+    }
     log.directory.mark_dirty(&log);
     Ok(())
 }
@@ -205,7 +207,7 @@ pub(in crate::log) async fn finish_file(log: &LogInner, segment: &Segment) -> Re
     synced.map_err(|error| LogError::flush(&path, error))
 }
 
-/// Writes both index files of a segment as they are in memory.
+/// Completes both index files of a segment with the entries in memory.
 pub(in crate::log) async fn write_indexes(
     log: &LogInner,
     segment: &Segment,

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::batch::HEADER_SIZE;
@@ -13,12 +14,15 @@ use super::runs::{self, BATCH_SIZE_MAX, Run};
 use super::scan::{ScanStart, scan};
 use crate::log::log::LogInner;
 use crate::log::read::continuity::Continuity;
-use crate::log::read::{reader, sealed_index};
+use crate::log::read::{index_search, reader};
 use crate::log::segment::Segment;
 use crate::log::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Landmark, Log, ReadOutcome, ReadRequest};
 
-/// Bytes of one partition in a response, when they are already verified and resident.
-const HIT_SIZE_MAX: usize = 8 << 20;
+/// Bytes of one partition in a response, and that are loaded ahead for the next one.
+const RESPONSE_SIZE_MAX: usize = 32 << 20;
+
+/// After this time, a response takes what has been loaded, so that a busy disk causes no timeouts.
+const FILL_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// Loads that may pass before one reaches the requested batch.
 const LOAD_COUNT_MAX: usize = 4;
@@ -52,11 +56,11 @@ impl Log {
             cached: segment.cached()?,
             segment,
         };
-        source.hit(request)
+        source.hit(&limited(request))
     }
 
-    /// Loads and verifies batches for zero-copy sending. Returns `None` if they must be read with
-    /// [`Log::read_cold`] instead.
+    /// Loads and verifies batches of the current generation, up to the request's size. Returns
+    /// `None` if they must be read with [`Log::read_cold`] instead.
     ///
     /// **Invariant:** the request's bound is at most the high watermark, and the caller holds a
     /// [`Log::cold_turn`] and awaits this to its end.
@@ -75,11 +79,7 @@ impl Log {
             cached: files::open(log, &segment).await?,
             segment,
         };
-        let _loading = source.cached.loading.acquire(1).await;
-        match source.hit(request) {
-            Some(records) => Some(records),
-            None => source.miss(request).await,
-        }
+        source.fill(&limited(request)).await
     }
 
     /// Estimates the bytes from `offset` to the end of the log; stops counting after `size_max`.
@@ -97,6 +97,27 @@ impl Log {
             size += (segment.size.get() as f64 * share) as u64;
         }
         size
+    }
+}
+
+fn limited(request: &ReadRequest) -> ReadRequest {
+    ReadRequest {
+        size_max: request.size_max.min(RESPONSE_SIZE_MAX),
+        ..*request
+    }
+}
+
+/// Returns whether one load cannot fill the request.
+fn is_large(request: &ReadRequest) -> bool {
+    request.size_max > COLD_READ_SIZE
+}
+
+/// Returns what is left of a request after `run`.
+fn rest_after(request: &ReadRequest, run: &Run) -> ReadRequest {
+    ReadRequest {
+        offset: run.next_offset,
+        size_max: request.size_max.saturating_sub(run.size as usize),
+        ..*request
     }
 }
 
@@ -122,13 +143,18 @@ struct Loaded {
     tail: Bytes,
 }
 
+/// Verified batches from the requested one on.
+struct Found {
+    run: Run,
+    /// The end of its last batch, if that is not in the page cache.
+    tail: Bytes,
+    /// An earlier read has ended where it begins.
+    is_sequential: bool,
+}
+
 impl Source {
     fn hit(&self, request: &ReadRequest) -> Option<FileRecords> {
-        let limited = ReadRequest {
-            size_max: request.size_max.min(HIT_SIZE_MAX),
-            ..*request
-        };
-        let run = self.cached.current_runs(&self.segment).find(&limited)?;
+        let run = self.cached.current_runs(&self.segment).find(request)?;
         if self.is_load_better(&run, request) {
             return None;
         }
@@ -139,6 +165,35 @@ impl Source {
             tail: Bytes::new(),
             next_offset: run.next_offset,
         })
+    }
+
+    /// Loads step by step until the request is full. Other readers of the file get turns between.
+    async fn fill(&self, request: &ReadRequest) -> Option<FileRecords> {
+        let (reactor, mut size_before) = (&self.log.reactor, 0);
+        let deadline = reactor.now() + FILL_TIME_MAX;
+        loop {
+            let _loading = self.cached.loading.acquire(1).await;
+            if !self.segment.is_dropped()
+                && let Some(records) = self.hit(request)
+            {
+                return Some(records);
+            }
+            let verified = self.cached.runs().find(request);
+            let first =
+                verified.filter(|it| is_large(request) && self.slice_or_forget(it).is_some());
+            let found = match first {
+                Some(first) => self.extend(first, request).await,
+                None => self.miss(request).await?,
+            };
+            let is_enough = !is_large(request)
+                || !found.tail.is_empty()
+                || found.run.size <= size_before
+                || !self.is_load_better(&found.run, request);
+            if is_enough || reactor.now() >= deadline {
+                return self.serve(found, request);
+            }
+            size_before = found.run.size;
+        }
     }
 
     /// Returns the bytes of a verified run if they are still resident; otherwise forgets the run.
@@ -172,19 +227,47 @@ impl Source {
             .written_position
             .get()
             .saturating_sub(run.end_position());
-        let load_size = load_size(request).min(request.size_max) as u64;
+        let missing = (request.size_max as u64).saturating_sub(run.size);
+        let step_size = request.size_max.min(COLD_READ_SIZE) as u64;
         left > 0
             && run.next_offset < request.end_bound
             && !self.cached.runs().starts_at(run.next_offset)
-            && (run.size < load_size / 2 || run.size + left <= load_size)
+            && (missing > step_size / 2 || left <= missing)
     }
 
-    async fn miss(&self, request: &ReadRequest) -> Option<FileRecords> {
+    /// Loads the first batches of a request.
+    async fn miss(&self, request: &ReadRequest) -> Option<Found> {
         let known_position = self.cached.runs().position_after(request.offset);
         let start = match known_position {
             Some(position) => self.start_at(position, request.offset),
             None => self.start_from_index(request.offset).await?,
         };
+        let (run, tail) = self.load_selected(start, request).await?;
+        Some(Found {
+            run,
+            tail,
+            is_sequential: known_position.is_some(),
+        })
+    }
+
+    /// Loads the batches after `first`, and adds those that fit.
+    async fn extend(&self, first: Run, request: &ReadRequest) -> Found {
+        let rest = rest_after(request, &first);
+        let start = self.start_at(first.end_position(), rest.offset);
+        let next = self.load_selected(start, &rest).await;
+        let (run, tail) = match next.filter(|it| it.0.size <= rest.size_max as u64) {
+            Some((next, tail)) => (first.followed_by(&next), tail),
+            None => (first, Bytes::new()),
+        };
+        Found {
+            run,
+            tail,
+            is_sequential: true,
+        }
+    }
+
+    /// Returns the batches of one load that the request takes, and their bytes that are not cached.
+    async fn load_selected(&self, start: ScanStart, request: &ReadRequest) -> Option<(Run, Bytes)> {
         let loaded = self.load(start, request).await?;
         let run = runs::select(loaded.batches.iter().copied(), request)?;
         // The reader's next request starts where this response ends: make that a run's boundary.
@@ -192,17 +275,21 @@ impl Source {
         let count = batches.partition_point(|batch| batch.next_offset <= run.next_offset);
         self.remember(&batches[..count], loaded.cached_end);
         self.remember(&batches[count..], loaded.cached_end);
-        let slice_end = run.end_position().min(loaded.cached_end);
-        if slice_end <= run.position || self.segment.is_dropped() {
+        let tail_size = run.end_position().saturating_sub(loaded.cached_end);
+        (tail_size < run.size).then(|| (run, loaded.tail.slice(..tail_size as usize)))
+    }
+
+    fn serve(&self, found: Found, request: &ReadRequest) -> Option<FileRecords> {
+        if self.segment.is_dropped() {
             return None;
         }
-        let slice = self.cached.file.resident_slice(run.position..slice_end)?;
-        self.served(&run, request, known_position.is_some());
+        let (run, tail) = (found.run, found.tail);
+        let cached = run.position..run.end_position() - tail.len() as u64;
+        let slice = self.cached.file.resident_slice(cached)?;
+        self.served(&run, request, found.is_sequential);
         Some(FileRecords {
             slice,
-            tail: loaded
-                .tail
-                .slice(..(run.end_position() - slice_end) as usize),
+            tail,
             next_offset: run.next_offset,
         })
     }
@@ -216,8 +303,8 @@ impl Source {
     }
 
     async fn start_from_index(&self, offset: Offset) -> Option<ScanStart> {
-        let index = sealed_index::load(&self.log, &self.segment).await.ok()?;
-        let entry = index.borrow().start_of(offset);
+        let entry = index_search::start_of(&self.log, &self.segment, offset);
+        let entry = entry.await.ok()?;
         Some(ScanStart {
             position: entry.position,
             continuity: Continuity::at_index(&self.log, &self.segment, entry),
@@ -303,15 +390,7 @@ impl Source {
             offset: run.next_offset,
             ..*request
         };
-        let is_wanted = is_sequential
-            && left
-                >= if is_sealed {
-                    1
-                } else {
-                    load_size(&next) as u64
-                }
-            && !self.cached.runs().starts_at(next.offset)
-            && is_cold(&self.log, &next);
+        let is_wanted = is_sequential && self.next_load(position, &next).is_some();
         if is_wanted && !self.cached.is_prefetching.replace(true) {
             let source = self.clone();
             let prefetching = async move {
@@ -322,18 +401,42 @@ impl Source {
         }
     }
 
+    /// Returns the position and the part of a request at `position` that is worth loading ahead.
+    fn next_load(&self, position: u64, request: &ReadRequest) -> Option<(u64, ReadRequest)> {
+        let (position, rest) = if self.cached.runs().starts_at(request.offset) {
+            let run = self.cached.runs().find(request)?;
+            let is_short = is_large(request) && self.is_load_better(&run, request);
+            is_short.then(|| (run.end_position(), rest_after(request, &run)))?
+        } else {
+            (position, *request)
+        };
+        let size_min = match self.segment.is_sealed() {
+            true => 1,
+            false => load_size(&rest) as u64,
+        };
+        let is_there = self.settled_end().saturating_sub(position) >= size_min;
+        (is_there && !self.segment.is_dropped() && is_cold(&self.log, &rest))
+            .then_some((position, rest))
+    }
+
     async fn prefetch(&self, position: u64, request: &ReadRequest) {
-        let reads = self.log.directory.cold_reads();
-        let _turn = reads.turns().acquire(load_size(request)).await;
-        let _loading = self.cached.loading.acquire(1).await;
-        let is_loaded = self.cached.runs().starts_at(request.offset);
-        if is_loaded || self.segment.is_dropped() || !is_cold(&self.log, request) {
-            return;
-        }
-        let (_read, _lease) = (reads.begin(), self.segment.lease());
-        let start = self.start_at(position, request.offset);
-        if let Some(loaded) = self.load(start, request).await {
+        let (reads, mut last_start) = (self.log.directory.cold_reads(), None);
+        loop {
+            let _turn = reads.turns().acquire(load_size(request)).await;
+            let _loading = self.cached.loading.acquire(1).await;
+            let next = self.next_load(position, request);
+            let Some((start, rest)) = next.filter(|it| Some(it.0) > last_start) else {
+                return;
+            };
+            let (_read, _lease) = (reads.begin(), self.segment.lease());
+            let Some(loaded) = self.load(self.start_at(start, rest.offset), &rest).await else {
+                return;
+            };
             self.remember(&loaded.batches, loaded.cached_end);
+            if !is_large(request) {
+                return;
+            }
+            last_start = Some(start);
         }
     }
 }

@@ -31,7 +31,7 @@ impl Run {
         self.position + self.size
     }
 
-    fn followed_by(self, next: &Run) -> Run {
+    pub(super) fn followed_by(self, next: &Run) -> Run {
         Run {
             next_offset: next.next_offset,
             size: self.size + next.size,

@@ -22,7 +22,8 @@ use ringlog_storage::log::{
 use super::aborted::AbortLookup;
 use super::access::{Access, access};
 use super::query::{
-    DeferredRange, DirectReads, DiskPath, FetchQuery, PartitionQuery, PartitionRead,
+    Announcing, DeferredRange, DirectReads, DiskPath, FetchQuery, PartitionQuery, PartitionRead,
+    ResidentRecords,
 };
 use super::ranges::{COPIED_SIZE_MAX, copied};
 use super::split_batches::{self, BatchKey};
@@ -54,13 +55,24 @@ struct ColdFetch {
 enum Records {
     /// With the generation in which the log had them.
     Batches(ReadBatches, u64),
-    File(FileRecords),
+    /// The same, but its rest has not been read.
+    Announced(ReadBatches, u64),
+    File(FileRecords, u64),
+}
+
+/// How a partition is read from disk.
+enum ColdPath {
+    PageCache,
+    Direct(Holding, Announcing),
+    /// Only measures batches.
+    Announced,
 }
 
 /// A partition's result before it has records.
 struct Target {
     partition: TopicIdPartition,
     bounds: PartitionRead,
+    fetch_offset: Offset,
     /// The offset up to which this client may read.
     end_bound: Offset,
     generation: u64,
@@ -200,6 +212,7 @@ impl<'a> Fetch<'a> {
         let target = Target {
             partition: item.partition,
             bounds,
+            fetch_offset: item.fetch_offset,
             end_bound,
             generation: log.generation(),
             is_throttled: throttled_size_max.is_some(),
@@ -212,9 +225,13 @@ impl<'a> Fetch<'a> {
         let Some(size_left) = self.size_left else {
             return Started::Done(target.skipped());
         };
+        let size_max = match item.announcing {
+            Announcing::Only(size) => size,
+            _ => item.size_max,
+        };
         let whole = ReadRequest {
             offset: item.fetch_offset,
-            size_max: item.size_max.min(throttled_size_max.unwrap_or(usize::MAX)),
+            size_max: size_max.min(throttled_size_max.unwrap_or(usize::MAX)),
             end_bound,
         };
         let request = at_most(whole, size_left);
@@ -232,7 +249,7 @@ impl<'a> Fetch<'a> {
                 );
                 self.done(target, log, Records::Batches(batches, log.generation()))
             }
-            Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, whole),
+            Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, whole, item.announcing),
             Err(error) => Started::Done(target.failed(error.kafka_code())),
         }
     }
@@ -317,7 +334,13 @@ impl<'a> Fetch<'a> {
         self.size_left = self.size_left.and_then(|left| spend(left, size));
     }
 
-    fn read_from_disk(&mut self, target: Target, log: &Log, whole: ReadRequest) -> Started {
+    fn read_from_disk(
+        &mut self,
+        target: Target,
+        log: &Log,
+        whole: ReadRequest,
+        announcing: Announcing,
+    ) -> Started {
         let mut request = at_most(whole, self.size_left.unwrap_or(0));
         // Sockets keep the pages that they are given, so only records that no truncation removes
         // are sent without a copy.
@@ -325,14 +348,22 @@ impl<'a> Fetch<'a> {
         let is_allowed = matches!(self.query.disk_path, DiskPath::PageCache { .. });
         let is_zero_copy = is_allowed && request.offset < high_watermark;
         if is_zero_copy && let Some(records) = log.read_resident(&below(request, high_watermark)) {
-            return self.done(target, log, Records::File(records));
+            return self.done(target, log, Records::File(records, log.generation()));
         }
         if self.query.direct_reads != DirectReads::Reserved && !log.may_read_cold(HANGS_AFTER) {
             return Started::Done(target.bounds);
         }
-        request.size_max = request.size_max.min(COLD_READ_SIZE);
         let reading = if is_zero_copy && self.fits_page_cache() {
-            self.spawn_read(log.clone(), below(request, high_watermark), None)
+            // A short backlog leaves the rest of its limit to the other partitions.
+            let backlog_size = log.backlog_size(request.offset, request.size_max as u64);
+            request = at_most(request, backlog_size as usize + COLD_READ_SIZE);
+            self.spawn_read(
+                log.clone(),
+                below(request, high_watermark),
+                ColdPath::PageCache,
+            )
+        } else if matches!(announcing, Announcing::Only(_)) {
+            self.spawn_read(log.clone(), request, ColdPath::Announced)
         } else if self.query.direct_reads == DirectReads::Estimate {
             // The fetch divides its limit among direct reads, so this owner's share does not apply.
             let read = target.estimated(log, &whole);
@@ -345,10 +376,13 @@ impl<'a> Fetch<'a> {
             let Some(direct_left) = self.direct_left else {
                 return Started::Done(target.skipped());
             };
-            request.size_max = request.size_max.min(direct_left.max(COLD_READ_SIZE_MIN));
+            request = at_most(
+                request,
+                direct_left.clamp(COLD_READ_SIZE_MIN, COLD_READ_SIZE),
+            );
             self.direct_left = spend(direct_left, request.size_max);
             let holding = self.reserve(&target, &request);
-            self.spawn_read(log.clone(), request, Some(holding))
+            self.spawn_read(log.clone(), request, ColdPath::Direct(holding, announcing))
         };
         self.spend(request.size_max);
         Started::Cold(ColdFetch {
@@ -391,19 +425,29 @@ impl<'a> Fetch<'a> {
         })
     }
 
-    /// Reads directly with `holding`, or else into the page cache. The latter can find nothing,
-    /// for example if compaction has left a follower's next batch above the high watermark.
+    /// Only a direct read always finds the records. A load does not, for example, if compaction has
+    /// left a follower's next batch above the high watermark.
     fn spawn_read(
         &mut self,
         log: Log,
         request: ReadRequest,
-        holding: Option<Holding>,
+        path: ColdPath,
     ) -> Task<Result<Option<Records>, KafkaErrorCode>> {
         let core = Rc::clone(self.core);
         let answered = self.answered.get_or_insert_default().notified();
         self.core.reactor.spawn(async move {
             if core.breaks(BrokenPromise::NeverReadsCold) {
                 std::future::pending::<()>().await;
+            }
+            if matches!(path, ColdPath::Announced) {
+                let none = ReadBatches {
+                    pieces: Vec::new(),
+                    size: 0,
+                    rest: None,
+                    source: ReadSource::Disk,
+                    next_offset: request.offset,
+                };
+                return Ok(announce(&log, none, request).await.ok());
             }
             let turn = async { Some(log.cold_turn(&request).await) };
             let unwanted = async {
@@ -413,15 +457,12 @@ impl<'a> Fetch<'a> {
             // After a cancellation no client sees the error.
             let turn = future::or(turn, unwanted).await;
             let turn = turn.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
-            let Some(holding) = holding else {
-                return Ok(log.read_through_cache(&request).await.map(Records::File));
+            let ColdPath::Direct(holding, announcing) = path else {
+                let records = log.read_through_cache(&request).await;
+                return Ok(records.map(|it| Records::File(it, log.generation())));
             };
-            let read = log.measure_cold(request, turn).await;
-            let read = read.map(|(batches, generation, _permit)| {
-                let batches = holding.held_or_deferred(&core, batches, generation);
-                Some(Records::Batches(batches, generation))
-            });
-            read.map_err(|error| {
+            let read = read_directly(&core, &log, turn, holding, announcing).await;
+            read.map(Some).map_err(|error| {
                 // Corruption is logged once, where it is found.
                 if !matches!(
                     error,
@@ -435,6 +476,55 @@ impl<'a> Fetch<'a> {
             })
         })
     }
+}
+
+/// Reads the batches that `holding` is for, and perhaps announces further ones.
+async fn read_directly(
+    core: &Rc<Core>,
+    log: &Log,
+    turn: Turn<'_>,
+    holding: Holding,
+    announcing: Announcing,
+) -> Result<Records, LogError> {
+    let request = holding.request;
+    let (batches, generation, permit) = log.measure_cold(request, turn).await?;
+    let batches = holding.held_or_deferred(core, batches, generation);
+    drop(permit);
+    let records = match announcing {
+        Announcing::UpTo(size_max) if batches.size > 0 && batches.rest.is_none() => {
+            announce(
+                log,
+                batches,
+                ReadRequest {
+                    size_max,
+                    ..request
+                },
+            )
+            .await
+        }
+        _ => Err(batches),
+    };
+    Ok(records.unwrap_or_else(|batches| Records::Batches(batches, generation)))
+}
+
+/// Adds the batches that fit `request` after those that were read, or returns the latter unchanged.
+async fn announce(
+    log: &Log,
+    mut batches: ReadBatches,
+    request: ReadRequest,
+) -> Result<Records, ReadBatches> {
+    let next = ReadRequest {
+        offset: batches.next_offset,
+        size_max: request.size_max.saturating_sub(batches.size),
+        ..request
+    };
+    let Some((size, next_offset)) = log.measure_ahead(&next).await else {
+        return Err(batches);
+    };
+    let offset = std::mem::replace(&mut batches.next_offset, next_offset);
+    batches.rest = Some(Rest { offset, size });
+    batches.size += size;
+    Ok(Records::Announced(batches, log.generation()))
 }
 
 fn at_most(request: ReadRequest, size_max: usize) -> ReadRequest {
@@ -456,8 +546,8 @@ impl Target {
         let start = self.committed_from?;
         let end = match records {
             Records::Batches(batches, _) if batches.size == 0 => return None,
-            Records::Batches(batches, _) => batches.next_offset,
-            Records::File(records) => records.next_offset,
+            Records::Batches(batches, _) | Records::Announced(batches, _) => batches.next_offset,
+            Records::File(records, _) => records.next_offset,
         };
         Some(AbortLookup {
             log: log.clone(),
@@ -475,8 +565,11 @@ impl Target {
 
     /// Returns a result that leaves the records to a direct read.
     fn estimated(self, log: &Log, request: &ReadRequest) -> PartitionRead {
+        let size_max = request.size_max as u64;
+        let backlog_size = log.backlog_size(request.offset, size_max).min(size_max);
         PartitionRead {
             direct_size: u32::try_from(log.cold_read_size(request)).unwrap_or(u32::MAX),
+            backlog_size: u32::try_from(backlog_size).unwrap_or(u32::MAX),
             ..self.skipped()
         }
     }
@@ -491,14 +584,24 @@ impl Target {
     fn filled(self, core: &Core, records: Records) -> PartitionRead {
         let mut read = self.bounds;
         read.generation = self.generation;
+        let is_announced = matches!(records, Records::Announced(..));
         match records {
-            Records::File(records) => {
+            Records::File(records, generation) => {
                 count_bytes(core, Source::Disk, std::slice::from_ref(&records.tail));
                 read.is_from_disk = true;
                 read.is_cut_short = records.next_offset < self.end_bound;
-                read.file = Some(Box::new(records));
+                let range = DeferredRange {
+                    partition: self.partition,
+                    offset: self.fetch_offset,
+                    skipped_size: 0,
+                    end_offset: records.next_offset,
+                    size: records.size(),
+                    preferred_size: 0,
+                    generation: Some(generation),
+                };
+                read.file = Some(Box::new(ResidentRecords { records, range }));
             }
-            Records::Batches(batches, generation) => {
+            Records::Batches(batches, generation) | Records::Announced(batches, generation) => {
                 count_bytes(core, batches.source.into(), &batches.pieces);
                 let is_from_disk = batches.source == ReadSource::Disk;
                 read.is_from_disk = is_from_disk;
@@ -511,7 +614,11 @@ impl Target {
                     end_offset: batches.next_offset,
                     size: rest.size,
                     // A direct read exceeds its usual size only for a single large batch.
-                    preferred_size: if is_from_disk { rest.size } else { 0 },
+                    preferred_size: if is_from_disk && !is_announced {
+                        rest.size
+                    } else {
+                        0
+                    },
                     generation: Some(generation),
                 });
                 read.rest = rest.map(Box::new);

@@ -57,6 +57,17 @@ pub(crate) struct PartitionQuery {
     pub(crate) earlier_size: usize,
     /// What the partition's watch marks.
     pub(crate) slot: Slot,
+    pub(crate) announcing: Announcing,
+}
+
+/// Whether a direct read measures further batches, which are read when the response is sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Announcing {
+    Nothing,
+    /// After the batches that it reads, up to this many bytes in all.
+    UpTo(usize),
+    /// Up to this many bytes, and it reads none.
+    Only(usize),
 }
 
 /// The client of a fetch, which decides how far it may read.
@@ -98,6 +109,8 @@ pub(crate) struct PartitionRead {
     pub(crate) is_from_disk: bool,
     /// The estimated bytes of a direct read that has not been started; else 0.
     pub(crate) direct_size: u32,
+    /// In that case, the estimated bytes on disk within the partition's limit.
+    pub(crate) backlog_size: u32,
     /// The records are from the object store, or the partition has none because it waits for that.
     pub(crate) is_remote: bool,
     /// The read ended at a limit, not at the end of the log, so waiting would add nothing.
@@ -105,7 +118,7 @@ pub(crate) struct PartitionRead {
     /// The log's generation before it was read.
     pub(in crate::shard) generation: u64,
     /// If present, `records` and `rest` are empty.
-    pub(in crate::shard) file: Option<Box<FileRecords>>,
+    pub(in crate::shard) file: Option<Box<ResidentRecords>>,
     /// The follower from which the consumer should read instead.
     pub(crate) preferred_replica: Option<NodeId>,
     /// For `read_committed`: the aborted transactions that overlap the records.
@@ -117,7 +130,14 @@ pub(crate) struct PartitionRead {
 /// Records that a response has announced and reads or sends later.
 pub(crate) enum DeferredRecords {
     Range(DeferredRange),
-    File(FileRecords),
+    File(Box<ResidentRecords>),
+}
+
+/// Verified batches in the page cache.
+pub(crate) struct ResidentRecords {
+    pub(crate) records: FileRecords,
+    /// The same batches, for the case that their pages are evicted.
+    pub(crate) range: DeferredRange,
 }
 
 /// Batches by offset. They can be read until truncation or compaction changes them.
@@ -126,7 +146,7 @@ pub(crate) struct DeferredRange {
     pub(crate) partition: TopicIdPartition,
     /// The offset of the first batch.
     pub(crate) offset: Offset,
-    /// Bytes of the first batch that were already read.
+    /// Bytes from that batch on that were already sent.
     pub(crate) skipped_size: usize,
     /// The offset after the last batch.
     pub(crate) end_offset: Offset,
@@ -165,6 +185,7 @@ impl PartitionRead {
             rest: None,
             is_from_disk: false,
             direct_size: 0,
+            backlog_size: 0,
             is_remote: false,
             is_cut_short: false,
             generation: 0,
@@ -183,12 +204,12 @@ impl PartitionRead {
     /// Returns the size of all records, deferred ones included.
     pub(crate) fn size_in_bytes(&self) -> usize {
         let rest_size = self.rest.as_ref().map_or(0, |rest| rest.size);
-        self.records_size() + rest_size + self.file.as_deref().map_or(0, FileRecords::size)
+        self.records_size() + rest_size + self.file.as_deref().map_or(0, |it| it.records.size())
     }
 
     /// Returns the size of the records that are held in memory.
     pub(crate) fn taken_size(&self) -> usize {
-        self.records_size() + self.file.as_ref().map_or(0, |file| file.tail.len())
+        self.records_size() + self.file.as_ref().map_or(0, |it| it.records.tail.len())
     }
 
     fn records_size(&self) -> usize {
@@ -209,7 +230,7 @@ impl PartitionRead {
     /// Takes the records that follow `records` in the response.
     pub(crate) fn take_deferred(&mut self) -> Option<DeferredRecords> {
         let range = self.rest.take().map(|it| DeferredRecords::Range(*it));
-        range.or_else(|| self.file.take().map(|it| DeferredRecords::File(*it)))
+        range.or_else(|| self.file.take().map(DeferredRecords::File))
     }
 }
 
@@ -218,7 +239,7 @@ impl DeferredRecords {
     pub(crate) fn size(&self) -> usize {
         match self {
             DeferredRecords::Range(range) => range.size,
-            DeferredRecords::File(file) => file.size(),
+            DeferredRecords::File(file) => file.records.size(),
         }
     }
 }

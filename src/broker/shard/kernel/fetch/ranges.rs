@@ -23,9 +23,9 @@ use crate::shard::kernel::replicas::replica::Replica;
 pub(in crate::shard) const COPIED_SIZE_MAX: usize = 64 << 10;
 
 impl Shard {
-    /// Reads the beginning of each range from its owner: at least one byte of each, in order. An
-    /// error means that the batches of the range's generation can no longer be read. The future
-    /// yields `None` if the broker stops.
+    /// Reads the beginning of each range from its owner, in order. Only a range that skips whole
+    /// batches can return no bytes. An error means that the batches of the range's generation can
+    /// no longer be read. The future yields `None` if the broker stops.
     pub(crate) fn query_ranges(
         &self,
         queries: Vec<RangeQuery>,
@@ -133,8 +133,19 @@ fn taken(
 ) -> Result<RangeChunk, KafkaErrorCode> {
     // Within one generation, the measured batches are either unchanged or deleted.
     let size = batches.size.saturating_sub(range.skipped_size);
-    if size == 0 || size > range.size {
+    if batches.size == 0 || size > range.size {
         return Err(KafkaErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    if size == 0 {
+        let rest = DeferredRange {
+            offset: batches.next_offset,
+            skipped_size: range.skipped_size - batches.size,
+            ..*range
+        };
+        return Ok(RangeChunk {
+            pieces: Vec::new(),
+            rest: Some(rest),
+        });
     }
     let read = cut(batches, range, size_max);
     count_bytes(core, source, &read.pieces);

@@ -14,8 +14,8 @@ use ringlog_machines::fetch_session::{FetchContext, PartitionAnswer};
 use ringlog_machines::partition::Isolation;
 
 use super::query::{
-    DeferredRange, DirectReads, DiskPath, FetchQuery, FetchReader, PartitionQuery, PartitionRead,
-    RangeChunk, RangeQuery,
+    Announcing, DeferredRange, DirectReads, DiskPath, FetchQuery, FetchReader, PartitionQuery,
+    PartitionRead, RangeChunk, RangeQuery,
 };
 use super::watch::{Slot, Watcher};
 use crate::shard::kernel::core::{Core, Shard};
@@ -198,6 +198,7 @@ fn partition_query(item: &FetchItem, owner: ShardId) -> PartitionQuery {
         log_start_offset: -1,
         size_max: item.size_max,
         earlier_size: 0,
+        announcing: Announcing::Nothing,
         slot: owner.0.into(),
     }
 }

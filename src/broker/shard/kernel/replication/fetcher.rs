@@ -385,6 +385,21 @@ struct Selection<'a> {
     reservation: Option<Reservation<'a>>,
 }
 
+/// Returns the bytes for one partition in a response. Replicas that are catching up divide the
+/// whole response, unless the operator has set a limit or producers would wait for a large one.
+fn share_of_response(core: &Core, partitions: &BTreeMap<TopicIdPartition, Rc<Followed>>) -> usize {
+    let config = &core.replication.config;
+    let usual = config.replica_fetch_size_max as usize;
+    let is_awaited = |followed: &Rc<Followed>| {
+        let follower = followed.replica.state.role.follower();
+        follower.is_some_and(|it| it.is_in_sync)
+    };
+    if config.is_replica_fetch_size_set || partitions.values().any(is_awaited) {
+        return usual;
+    }
+    usual.max(config.replica_fetch_response_size_max as usize / partitions.len().max(1))
+}
+
 fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
     let (replication, now) = (&core.replication, core.reactor.now());
     let partitions = fetcher.partitions.borrow();
@@ -394,6 +409,7 @@ fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
         reservation: None,
     };
     let (mut copies, mut copy_limit, mut is_awaited) = (Vec::new(), None::<CopyLimit>, false);
+    let share = share_of_response(core, &partitions);
     for followed in partitions.values() {
         let (replica, retry_at) = (&followed.replica, followed.retry_at.get());
         if retry_at > now {
@@ -419,7 +435,7 @@ fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
             }
         };
         match size_max {
-            Some(size_max) => selection.add(core, replica, size_max),
+            Some(size_max) => selection.add(core, replica, size_max.min(share)),
             None => selection.wait_at_most(LEFT_OUT_INTERVAL),
         }
     }
@@ -454,7 +470,7 @@ impl<'a> Selection<'a> {
             } else {
                 state.log_start_offset
             },
-            size_max: size_max.min(core.replication.config.replica_fetch_size_max),
+            size_max,
         };
         self.wanted.push((partition, position));
     }
@@ -472,7 +488,7 @@ impl<'a> Selection<'a> {
         copies.sort_by_key(|it| it.copied_at.get());
         for copy in copies.iter().take((reservation.size / share).max(1)) {
             copy.copied_at.set(now);
-            self.add(core, &copy.replica, reservation.size);
+            self.add(core, &copy.replica, reservation.size.min(share));
         }
         self.wanted.sort_by_key(|(partition, _)| *partition);
         self.reservation = Some(reservation);

@@ -10,7 +10,7 @@ use ringlog_base::protocol::messages::FetchRequest;
 use ringlog_base::types::{LeaderEpoch, Monotonic, TopicIdPartition};
 use ringlog_clients::client::replica_session::{Position, Session};
 
-use super::link::RESPONSE_SIZE_MAX;
+use super::link::{RESPONSE_SIZE_MAX, RESPONSE_SIZE_MIN};
 use super::partition::PartitionCopy;
 use crate::shard::kernel::core::Core;
 
@@ -35,7 +35,7 @@ impl FetchSet {
     /// Updates `ready`, and removes the members that must leave.
     pub(super) fn review(&mut self, core: &Core, members: &mut Members) {
         let now = core.reactor().now();
-        if now >= self.sweep_at || self.size >= RESPONSE_SIZE_MAX {
+        if now >= self.sweep_at || self.size >= RESPONSE_SIZE_MIN {
             (self.sweep_at, self.size) = (now + SWEEP_INTERVAL, 0);
             self.due = members.keys().copied().collect();
         }

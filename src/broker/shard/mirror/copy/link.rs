@@ -13,7 +13,9 @@ use ringlog_base::protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsRequest, TopicName,
 };
 use ringlog_base::protocol::{Api, StrBytes, from_uuid, to_uuid};
-use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Timestamp, TopicId, TopicIdPartition};
+use ringlog_base::types::{
+    KafkaErrorCode, LeaderEpoch, RecentBytes, Timestamp, TopicId, TopicIdPartition,
+};
 use ringlog_clients::client::replica_session::{Position, Session};
 use ringlog_clients::client::{BrokerAddress, Client, Connection};
 use uuid::Uuid;
@@ -24,8 +26,13 @@ use super::partition::{PartitionCopy, Setback};
 use crate::shard::kernel::core::Core;
 use crate::shard::mirror::source::{FETCH_BY_NAME, fetch_version};
 
-/// The records in one response, unless its first batch is larger.
-pub(super) const RESPONSE_SIZE_MAX: usize = 4 << 20;
+/// The limit of a response grows from the minimum by the size of the recent ones. It thus doubles
+/// while they are full, and stays small on a link that would need long for a large one.
+pub(super) const RESPONSE_SIZE_MIN: usize = 4 << 20;
+pub(super) const RESPONSE_SIZE_MAX: usize = 32 << 20;
+
+/// A response is at most a shard's request memory divided by this.
+const MEMORY_DIVISOR: usize = 4;
 
 const FETCH_VERSION_MAX: i16 = 15;
 
@@ -60,6 +67,7 @@ impl Link {
             link: Rc::clone(&link),
             client,
             session: Session::default(),
+            received: RecentBytes::default(),
             version: FETCH_BY_NAME,
             to_source: BTreeMap::new(),
             from_source: BTreeMap::new(),
@@ -112,6 +120,7 @@ struct Fetcher {
     client: Client,
     /// It knows topics by their IDs in this cluster.
     session: Session,
+    received: RecentBytes,
     version: i16,
     to_source: BTreeMap<TopicId, WireTopic>,
     from_source: BTreeMap<WireTopic, TopicId>,
@@ -159,6 +168,7 @@ impl Fetcher {
                 reactor.wall_clock(),
                 wait + client.options().request_timeout,
             );
+            let began = reactor.now();
             let response = connection
                 .call_within(self.version, &request, timeout)
                 .await?;
@@ -167,25 +177,24 @@ impl Fetcher {
                 error if self.session.rejected(error) => continue,
                 error => Err(error)?,
             }
-            if self
-                .apply(&connection, &mut asked, response, sent_at)
-                .await?
-                > 0
-            {
+            let size = self.apply(&connection, &mut asked, response, sent_at);
+            let size = size.await?;
+            self.received.add(began, reactor.now(), size);
+            if size > 0 {
                 short_wait = WAIT_MIN;
             }
         }
     }
 
-    fn allowance(&self) -> Option<usize> {
-        let Some(rate) = self.source.rate.get() else {
-            return Some(RESPONSE_SIZE_MAX);
-        };
-        let size = self
-            .source
-            .throttle
-            .allowance(self.core.reactor().now(), rate)?;
-        Some(size.min(RESPONSE_SIZE_MAX))
+    fn allowance(&mut self) -> Option<usize> {
+        let now = self.core.reactor().now();
+        let memory = self.core.config().shard_request_memory_bytes / MEMORY_DIVISOR;
+        let size_max = memory.clamp(RESPONSE_SIZE_MIN, RESPONSE_SIZE_MAX);
+        let size = (RESPONSE_SIZE_MIN + self.received.get(now)).min(size_max);
+        match self.source.rate.get() {
+            Some(rate) => Some(size.min(self.source.throttle.allowance(now, rate)?)),
+            None => Some(size),
+        }
     }
 
     fn restart_session(&mut self, connection: &Connection) -> Result<(), Setback> {

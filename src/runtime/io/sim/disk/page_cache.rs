@@ -22,6 +22,9 @@ use crate::io::{FileStamp, OpenOptions};
 /// One residency check in this many finds that the file was evicted.
 const EVICTION_EVERY: u64 = 32;
 
+/// One slice in this many loses pages while it is sent.
+const LATE_EVICTION_EVERY: u64 = 16;
+
 /// A range of a file that a slice or a socket refers to.
 pub(super) struct Loan {
     process: ProcessId,
@@ -79,6 +82,8 @@ pub(crate) struct SimCachedFile {
 /// Bytes of a cached file.
 pub struct SimSlice {
     bytes: Bytes,
+    /// The bytes at its end that are no longer resident when their turn comes.
+    evicted_size: usize,
     is_revoked: Arc<AtomicBool>,
 }
 
@@ -99,11 +104,13 @@ impl SimSlice {
         self.bytes.len()
     }
 
-    pub(in crate::io) fn bytes(&self) -> Result<Bytes> {
-        match self.is_revoked.load(Ordering::Relaxed) {
-            true => Err(Error::new(ErrorKind::NotFound, "the slice was revoked")),
-            false => Ok(self.bytes.clone()),
+    /// Takes up to `size_max` bytes from the start, or returns `None` after an eviction.
+    pub(in crate::io) fn take(&mut self, size_max: usize) -> Result<Option<Bytes>> {
+        if self.is_revoked.load(Ordering::Relaxed) {
+            return Err(Error::new(ErrorKind::NotFound, "the slice was revoked"));
         }
+        let size = size_max.min(self.bytes.len() - self.evicted_size);
+        Ok((size > 0).then(|| self.bytes.split_to(size)))
     }
 }
 
@@ -145,7 +152,8 @@ impl SimCachedFile {
     }
 
     pub(in crate::io) fn resident_slice(&self, range: Range<u64>) -> Option<SimSlice> {
-        if self.handle.random().is_multiple_of(EVICTION_EVERY) {
+        let draw = self.handle.random();
+        if draw.is_multiple_of(EVICTION_EVERY) {
             self.pages.take();
         }
         if self.revocation.0.load(Ordering::Relaxed) {
@@ -167,7 +175,9 @@ impl SimCachedFile {
                 range,
                 holder: Arc::downgrade(&holder),
             });
+            let is_evicted = (draw >> 8).is_multiple_of(LATE_EVICTION_EVERY);
             Some(SimSlice {
+                evicted_size: usize::from(is_evicted) * ((draw >> 16) as usize % (bytes.len() + 1)),
                 bytes: Bytes::from_owner(Lent {
                     bytes,
                     _holder: holder,

@@ -2,14 +2,12 @@
 //!
 //! # Non-obvious
 //! - Both calls block on a page that is not resident. A slow client can take long enough for pages
-//!   to be evicted, so residency is checked again and missing pages are loaded off the reactor.
+//!   to be evicted, so residency is checked again, and a send ends before a missing page.
 
 use std::fs::File;
 use std::io::{ErrorKind, Result};
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::os::unix::fs::MetadataExt;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use nix::errno::Errno;
@@ -19,39 +17,31 @@ use nix::sys::sendfile::sendfile64;
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::pipe2;
 
-use super::super::page_cache::{self, UringSlice};
+use super::super::page_cache::UringSlice;
 use super::{BYTES_PER_TURN_MAX, UringWriter};
 use crate::io::SendCall;
 
-/// Bytes of one system call, and of one load after an eviction.
+/// Bytes of one system call.
 const CHUNK_SIZE: u64 = 1 << 20;
-
-/// Pages that were resident this recently are assumed to be resident still.
-const RESIDENT_TIME_MAX: Duration = Duration::from_millis(100);
 
 impl UringWriter {
     pub(in crate::io) async fn send_file(
         &mut self,
         before: &[Bytes],
-        slice: &UringSlice,
+        slice: &mut UringSlice,
         call: SendCall,
     ) -> Result<()> {
         self.prepare_zero_copy()?;
         self.send_with(before, libc::MSG_MORE).await?;
-        let Range { mut start, end } = slice.range;
-        let (mut resident_end, mut resident_at) = (end, slice.resident_at);
-        while start < end {
+        while !slice.range.is_empty() {
             if self.file_bytes_in_turn >= BYTES_PER_TURN_MAX {
                 self.file_bytes_in_turn = 0;
                 self.connection.handle.yield_now().await;
             }
-            if start >= resident_end || resident_at.elapsed() > RESIDENT_TIME_MAX {
-                resident_end = end.min(start + CHUNK_SIZE);
-                self.make_resident(slice, start..resident_end).await?;
-                resident_at = Instant::now();
-            }
-            let chunk = start..resident_end.min(start + CHUNK_SIZE);
-            start += self.send_some(slice, chunk, call).await?;
+            let Some(chunk) = slice.resident_start(CHUNK_SIZE)? else {
+                break;
+            };
+            slice.range.start += self.send_some(slice, chunk, call).await?;
         }
         Ok(())
     }
@@ -65,18 +55,6 @@ impl UringWriter {
             self.is_zero_copy_ready = true;
         }
         Ok(())
-    }
-
-    async fn make_resident(&self, slice: &UringSlice, range: Range<u64>) -> Result<()> {
-        if page_cache::is_resident(&*slice.file()?, range.clone()) {
-            return Ok(());
-        }
-        let device = slice.file()?.metadata()?.dev();
-        let handle = self.connection.handle.for_device(device);
-        let _load = handle.reloads().acquire(1).await;
-        let file = slice.file()?;
-        let load = move || page_cache::read(&file, range).map(drop);
-        handle.blocking(load).await
     }
 
     /// Sends part of a resident range and returns its size, or waits for a full socket.

@@ -1,0 +1,135 @@
+//! The blocks of index files that one shard has read in one log directory.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use super::segment::Segment;
+use super::segment_index::{BLOCK_LENGTH, Entry, SegmentIndex};
+
+/// The memory of all blocks. It has the offset indexes of at least 4 GiB of records.
+const SIZE_MAX: usize = 8 << 20;
+
+/// What a block costs beside its entries.
+const BLOCK_OVERHEAD: usize = 160;
+
+/// What is known about the index files of a segment. The default forgets its blocks.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct FileFacts {
+    /// Names these files in the cache, once it is not 0.
+    pub(super) id: u64,
+    /// The entries in each file of a sealed segment.
+    pub(super) counts: [Option<u32>; 2],
+    /// A rebuild has failed, because the segment is corrupt too.
+    pub(super) is_beyond_repair: bool,
+}
+
+/// The increasing entries at the start of a block: all of them, unless it is corrupt.
+pub(super) type Block<E> = Rc<Vec<E>>;
+
+/// The files' ID, the kind of index, and the number of the block.
+type Key = (u64, usize, usize);
+
+struct Cached {
+    block: Rc<dyn Any>,
+    size: usize,
+    was_used: Cell<bool>,
+}
+
+#[derive(Default)]
+pub(super) struct IndexCache {
+    blocks: RefCell<BTreeMap<Key, Cached>>,
+    /// The next block to be evicted is the first, unless it was used since its last turn.
+    queue: RefCell<VecDeque<Key>>,
+    size: Cell<usize>,
+    last_id: Cell<u64>,
+}
+
+impl IndexCache {
+    /// Returns the facts about a segment's files, with an ID.
+    pub(super) fn facts_of(&self, segment: &Segment) -> FileFacts {
+        let mut facts = segment.index_facts.get();
+        if facts.id == 0 {
+            self.last_id.update(|it| it + 1);
+            facts.id = self.last_id.get();
+            segment.index_facts.set(facts);
+        }
+        facts
+    }
+
+    pub(super) fn get<E: Entry>(&self, id: u64, number: usize) -> Option<Block<E>> {
+        let blocks = self.blocks.borrow();
+        let cached = blocks.get(&(id, E::KIND, number))?;
+        cached.was_used.set(true);
+        Rc::clone(&cached.block).downcast().ok()
+    }
+
+    pub(super) fn insert<E: Entry>(&self, id: u64, number: usize, block: &Block<E>) {
+        let (mut blocks, mut queue) = (self.blocks.borrow_mut(), self.queue.borrow_mut());
+        let key = (id, E::KIND, number);
+        if blocks.contains_key(&key) {
+            return;
+        }
+        let size = block.capacity() * size_of::<E>() + BLOCK_OVERHEAD;
+        self.size.update(|it| it + size);
+        while self.size.get() > SIZE_MAX
+            && let Some(oldest) = queue.pop_front()
+        {
+            if blocks[&oldest].was_used.take() {
+                queue.push_back(oldest);
+            } else {
+                self.size.update(|it| it - blocks[&oldest].size);
+                blocks.remove(&oldest);
+            }
+        }
+        let cached = Cached {
+            block: Rc::clone(block) as Rc<dyn Any>,
+            size,
+            was_used: Cell::new(false),
+        };
+        blocks.insert(key, cached);
+        queue.push_back(key);
+    }
+
+    /// Replaces what is known of a sealed segment's files by `index`, and caches at most the last
+    /// `block_count_max` blocks of each.
+    pub(super) fn adopt(&self, segment: &Segment, index: &SegmentIndex, block_count_max: usize) {
+        segment.index_facts.set(FileFacts {
+            counts: index.counts().map(|it| Some(it as u32)),
+            ..FileFacts::default()
+        });
+        let id = self.facts_of(segment).id;
+        self.insert_last(id, index, &index.offsets, block_count_max);
+        self.insert_last(id, index, &index.times, block_count_max);
+    }
+
+    fn insert_last<E: Entry>(&self, id: u64, index: &SegmentIndex, entries: &[E], count: usize) {
+        let first = index.stored_counts[E::KIND] / BLOCK_LENGTH;
+        for (at, block) in entries.chunks(BLOCK_LENGTH).enumerate().rev().take(count) {
+            self.insert(id, first + at, &Rc::new(block.to_vec()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringlog_formats::log_state::OffsetIndexEntry;
+
+    use super::*;
+
+    #[test]
+    fn a_block_in_use_survives_a_scan_and_the_size_stays_within_the_limit() {
+        let cache = IndexCache::default();
+        let block = Rc::new(vec![OffsetIndexEntry::decode(&[1; 8]); BLOCK_LENGTH]);
+        cache.insert(1, 0, &block);
+        for number in 0..5_000 {
+            cache.insert(2, number, &block);
+            assert!(cache.get::<OffsetIndexEntry>(1, 0).is_some());
+            assert!(cache.size.get() <= SIZE_MAX);
+        }
+        assert!(cache.get::<OffsetIndexEntry>(2, 0).is_none());
+        let count = SIZE_MAX / (8 * BLOCK_LENGTH + BLOCK_OVERHEAD);
+        assert_eq!(cache.blocks.borrow().len(), count);
+    }
+}
