@@ -8,6 +8,7 @@
 //! | `environment` | The brokers, directory and cores of a run |
 //! | `load`, `agents` | The producers and consumers on this machine, and on several |
 //! | `records` | The contents of records, and their verification |
+//! | `shape` | The description of a recorded load, and its file |
 //! | `limits` | What the disk and the network achieve without a broker |
 //! | `measurement` | Rates, latencies and resource use, and what explains them |
 //! | `output` | Reports as text, JSON and HTML, and their comparison with saved runs |
@@ -26,6 +27,7 @@ mod measurement;
 mod options;
 mod output;
 mod records;
+mod shape;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -64,6 +66,7 @@ fn main() -> ExitCode {
         Command::Consume(args) => commands::consume::run(&args),
         Command::Latency(args) => commands::latency::run(&args),
         Command::Replay(args) => commands::replay::run(&args),
+        Command::Record(args) => commands::record::run(&args),
         Command::Compare(args) => commands::compare::run(&args),
         Command::Client(args) => commands::compare::run_client(&args),
         Command::Groups(args) => commands::groups::run(&args),

@@ -57,6 +57,8 @@ pub(crate) enum Command {
     Latency(LatencyArgs),
     /// Find a broker's limit with prepared requests, which cost the client almost no CPU time
     Replay(Box<replay::ReplayArgs>),
+    /// Write the shape of a cluster's load to a file, without keys, values or headers
+    Record(Box<crate::commands::record::RecordArgs>),
     /// Measure the group coordinator and the log cleaner of an external broker
     Groups(GroupsArgs),
     /// Run the same workloads on several brokers in alternation, and report their ratios

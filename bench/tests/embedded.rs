@@ -8,6 +8,8 @@ mod agents;
 mod load;
 #[path = "embedded/options.rs"]
 mod options;
+#[path = "embedded/record.rs"]
+mod record;
 #[path = "embedded/replay.rs"]
 mod replay;
 #[path = "embedded/reports.rs"]

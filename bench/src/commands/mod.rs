@@ -7,5 +7,6 @@ pub(crate) mod groups;
 pub(crate) mod latency;
 pub(crate) mod produce;
 mod queue_consume;
+pub(crate) mod record;
 pub(crate) mod replay;
 pub(crate) mod sweep;
