@@ -53,6 +53,8 @@ pub(crate) struct LoadState {
     bytes: AtomicU64,
     /// By the groups of `e2e`.
     consumed: AtomicU64,
+    /// See [`Progress::shape_readings`].
+    shape_readings: AtomicU64,
     is_paused: AtomicBool,
     /// Whether the load spans machines. Only such a load needs the remaining fields.
     is_remote: bool,
@@ -80,6 +82,9 @@ pub(crate) struct Progress {
     pub(crate) ended_producer_count: usize,
     pub(crate) records: u64,
     pub(crate) consumed: u64,
+    /// The acknowledged records of a shape, counted once for each group of their topic.
+    #[serde(default)]
+    pub(crate) shape_readings: u64,
 }
 
 /// For a load that spans machines.
@@ -117,7 +122,12 @@ impl LoadState {
             ended_producer_count: self.ended_producer_count.load(Ordering::Acquire),
             records: self.records(),
             consumed: self.consumed.load(Ordering::Relaxed),
+            shape_readings: self.shape_readings.load(Ordering::Relaxed),
         }
+    }
+
+    pub(crate) fn add_shape_readings(&self, count: u64) {
+        self.shape_readings.fetch_add(count, Ordering::Relaxed);
     }
 
     pub(crate) fn end_producer(&self) {
@@ -191,6 +201,13 @@ impl LoadState {
                 Some(start) => on_reactor_clock(reactor, *start),
                 None => reactor.now(),
             })
+    }
+
+    /// Returns the time since the start as the main thread sees it, which can be more than the
+    /// time since [`LoadState::started`].
+    pub(crate) fn elapsed(&self) -> Duration {
+        let start = self.scheduled_start.get().or(self.origin_instant.get());
+        start.map_or(Duration::ZERO, Instant::elapsed)
     }
 
     /// Returns [`LoadState::started`] as the time since the Unix epoch.

@@ -8,7 +8,7 @@
 //! | `environment` | The brokers, directory and cores of a run |
 //! | `load`, `agents` | The producers and consumers on this machine, and on several |
 //! | `records` | The contents of records, and their verification |
-//! | `shape` | The description of a recorded load, and its file |
+//! | `shape` | The description of a recorded load, its file, and the schedule of its replay |
 //! | `limits` | What the disk and the network achieve without a broker |
 //! | `measurement` | Rates, latencies and resource use, and what explains them |
 //! | `output` | Reports as text, JSON and HTML, and their comparison with saved runs |

@@ -4,6 +4,7 @@ pub(crate) mod ignored;
 pub(crate) mod input_file;
 pub(crate) mod quantity;
 pub(crate) mod replay;
+pub(crate) mod shape;
 pub(crate) mod topic;
 pub(crate) mod workload;
 
@@ -26,6 +27,7 @@ use crate::load::retention;
 use crate::load::transactions::TransactionSize;
 use crate::measurement::disk_bytes::DiskArgs;
 use crate::measurement::host;
+use crate::options::shape::ShapeFile;
 use crate::options::topic::TopicArgs;
 use crate::options::workload::WorkloadFile;
 use crate::output::baseline::BaselineArgs;
@@ -49,7 +51,7 @@ pub(crate) enum Command {
     /// Run producers and a consumer group together, and report both rates, end-to-end latency and
     /// lag
     E2e(Box<EndToEndCommand>),
-    /// Find the highest rate that keeps p99 latency under a bound
+    /// Find the highest rate, or scale of a --shape, that keeps p99 latency under a bound
     Sweep(Box<SweepArgs>),
     /// Read and verify the records that `produce --keep` wrote
     Consume(ConsumeArgs),
@@ -57,7 +59,7 @@ pub(crate) enum Command {
     Latency(LatencyArgs),
     /// Find a broker's limit with prepared requests, which cost the client almost no CPU time
     Replay(Box<replay::ReplayArgs>),
-    /// Write the shape of a cluster's load to a file, without keys, values or headers
+    /// Write the shape of a cluster's load to a file for --shape, without keys, values or headers
     Record(Box<crate::commands::record::RecordArgs>),
     /// Measure the group coordinator and the log cleaner of an external broker
     Groups(GroupsArgs),
@@ -212,6 +214,7 @@ pub(crate) struct EndToEndCommand {
     /// Pause the consumers after the warm-up until they lag by this many bytes. --seconds then
     /// counts from when they have caught up
     #[arg(long, value_name = "BYTES", value_parser = quantity::parse::<u64>)]
+    #[arg(conflicts_with_all = ["shape", "scale"])]
     pub(crate) backlog: Option<u64>,
     /// Run a workload file of the OpenMessaging Benchmark. --rate, --seconds, --warmup-seconds and
     /// --backlog override it
@@ -219,7 +222,9 @@ pub(crate) struct EndToEndCommand {
     pub(crate) workload: Option<PathBuf>,
 }
 
-const WORKLOAD_CONFLICTS: [&str; 10] = [
+const WORKLOAD_CONFLICTS: [&str; 12] = [
+    "shape",
+    "scale",
     "partitions",
     "record_size",
     "producers",
@@ -260,6 +265,12 @@ pub(crate) struct LoadArgs {
     acks: Option<String>,
     #[command(flatten)]
     pub(crate) topic: TopicArgs,
+    /// Replay a file of `bench record`: its busiest --seconds, or by default all of it. --acks and
+    /// --producers then apply only to producers without idempotence, and batches that are due
+    /// within --linger-ms share a request
+    #[arg(long, value_name = "FILE", value_parser = shape::file)]
+    #[arg(conflicts_with_all = shape::CONFLICTS)]
+    pub(crate) shape: Option<ShapeFile>,
     /// The producers' batch.size [default: 131072]
     #[arg(long, value_name = "BYTES")]
     #[arg(value_parser = quantity::parse::<usize>)]
@@ -332,6 +343,8 @@ impl LoadArgs {
 
 /// One run of producers.
 #[derive(Args, Clone, Debug)]
+#[command(group = ArgGroup::new("replay").args(["shape", "scale"]).multiple(true)
+    .conflicts_with_all(shape::RUN_CONFLICTS))]
 pub(crate) struct ProduceArgs {
     #[command(flatten)]
     pub(crate) load: LoadArgs,
@@ -361,6 +374,10 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "N", value_parser = quantity::positive::<u64>)]
     #[arg(conflicts_with = "transaction_ms")]
     pub(crate) transaction_records: Option<u64>,
+    /// Multiply the rates and the producers of --shape by this [default: 1]
+    #[arg(long, value_name = "FACTOR", value_parser = shape::scale, requires = "shape")]
+    #[arg(conflicts_with_all = shape::CONFLICTS)]
+    pub(crate) scale: Option<f64>,
 
     /// Length of the measurement: seconds, or a duration such as 5m [default: 10]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
@@ -411,7 +428,8 @@ pub(crate) struct ProduceArgs {
 
 impl ProduceArgs {
     pub(crate) fn seconds(&self) -> f64 {
-        self.seconds.unwrap_or(10.0)
+        let recorded = self.load.shape.as_ref().map(|it| it.shape.length_s());
+        self.seconds.or(recorded).unwrap_or(10.0)
     }
 
     /// Returns the same load as a short run that keeps nothing and takes no extra measurements.
@@ -458,7 +476,9 @@ impl ProduceArgs {
     }
 
     pub(crate) fn topic_count(&self) -> usize {
-        self.workload.as_ref().map_or(1, |it| it.topic_count)
+        let of_shape = self.load.shape.as_ref().map(|it| it.shape.topics.len());
+        let of_workload = self.workload.as_ref().map(|it| it.topic_count);
+        of_shape.or(of_workload).unwrap_or(1)
     }
 
     /// Returns the number of consumer groups on each topic, if the run has consumers.
@@ -485,6 +505,11 @@ impl ProduceArgs {
         let time = self.transaction_ms.map(Duration::from_millis);
         let records = self.transaction_records.map(TransactionSize::Records);
         time.map(TransactionSize::Time).or(records)
+    }
+
+    pub(crate) fn has_transactions(&self) -> bool {
+        let file = self.load.shape.as_ref();
+        self.transaction_size().is_some() || file.is_some_and(|it| it.shape.has_transactions())
     }
 
     /// Loads the client properties, and checks them against the options for transactions.

@@ -14,6 +14,8 @@ mod record;
 mod replay;
 #[path = "embedded/reports.rs"]
 mod reports;
+#[path = "embedded/shape.rs"]
+mod shape;
 
 use std::path::Path;
 use std::process::{Command, Output};

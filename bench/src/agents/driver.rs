@@ -14,7 +14,7 @@ use ringlog_client::client::ClientRole;
 use super::clock::ClockOffset;
 use super::fleet::Fleet;
 use super::link::{Link, Secret, TIMEOUT, with_port};
-use super::messages::{Hello, Job, LOAD_REVISION, Order, Outcome, Reply};
+use super::messages::{Hello, Job, Order, Outcome, PACING_REVISION, Reply, SHAPE_REVISION};
 use super::report::AgentReport;
 use crate::commands::group_consume::lock;
 use crate::load::client_threads::Results;
@@ -96,6 +96,7 @@ struct Shared {
 struct Connection {
     address: String,
     cpu_count: usize,
+    load_revision: u32,
     link: Link,
     clock: ClockOffset,
 }
@@ -117,7 +118,7 @@ impl Connection {
             load_revision,
         } = link.receive()?;
         ensure!(!is_busy, "it runs another job, or is listed twice");
-        if load_revision < LOAD_REVISION {
+        if load_revision < PACING_REVISION {
             tracing::warn!(
                 "agent {address} is an older release, which paces producers, partitions keys and \
                  commits offsets differently; upgrade it"
@@ -126,6 +127,7 @@ impl Connection {
         Ok(Connection {
             address: address.to_owned(),
             cpu_count,
+            load_revision,
             link,
             clock: ClockOffset::default(),
         })
@@ -133,6 +135,10 @@ impl Connection {
 
     fn drive(&mut self, index: usize, shared: &Shared) -> Result<Ended> {
         let (plan, state) = (&*shared.plan, &shared.plan.state);
+        ensure!(
+            plan.replay.is_none() || self.load_revision >= SHAPE_REVISION,
+            "it is an older release, which cannot replay a shape; upgrade it"
+        );
         let job = Job {
             plan: plan.clone(),
             properties: plan.properties.shareable(),
@@ -224,7 +230,13 @@ pub(crate) struct Merged {
 impl Remote {
     /// Deals the clients out to the agents. Each agent counts as one thread of the plan's state.
     pub(crate) fn start(args: &DriverArgs, plan: &Arc<ProducePlan>) -> Result<Remote> {
-        let (agent_count, client_count) = (args.agents.len(), plan.client_count());
+        let client_count = plan.client_count();
+        // A shape and its scale decide the number of clients, so the last agents may stay idle.
+        let mut args = args.clone();
+        if plan.replay.is_some() {
+            args.agents.truncate(client_count);
+        }
+        let agent_count = args.agents.len();
         ensure!(
             agent_count <= client_count,
             "{agent_count} agents need as many clients, but the load has {client_count}; add \
@@ -234,7 +246,10 @@ impl Remote {
         let fleet = Fleet {
             client_count,
             producer_count: plan.producer_count,
-            groups_per_topic: (plan.group_count / plan.topics.len()) as u64,
+            groups_per_topic: match plan.replay {
+                Some(_) => 0,
+                None => (plan.group_count / plan.topics.len()) as u64,
+            },
             stall_timeout: options.api_timeout,
             agents: vec![Progress::default(); agent_count],
             ..Fleet::default()
@@ -260,6 +275,10 @@ impl Remote {
             }));
         }
         Ok(Remote { shared, threads })
+    }
+
+    pub(crate) fn agent_count(&self) -> usize {
+        self.shared.agent_count
     }
 
     /// Adds what the agents consumed to `groups`, and puts their CPU time into `watched`.

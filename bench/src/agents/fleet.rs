@@ -15,6 +15,7 @@ const QUIET_TIME: Duration = Duration::from_millis(100);
 pub(super) struct Fleet {
     pub(super) client_count: usize,
     pub(super) producer_count: usize,
+    /// 0 for a shape, whose agents count [`Progress::shape_readings`] instead.
     pub(super) groups_per_topic: u64,
     /// How long the consumers may lack records without receiving any.
     pub(super) stall_timeout: Duration,
@@ -38,7 +39,8 @@ impl Fleet {
             self.start.get_or_insert(now + START_DELAY);
         }
         if all().map(|it| it.ended_producer_count).sum::<usize>() == self.producer_count {
-            let expected = all().map(|it| it.records).sum::<u64>() * self.groups_per_topic;
+            let readings = |it: &Progress| it.records * self.groups_per_topic + it.shape_readings;
+            let expected: u64 = all().map(readings).sum();
             let lag = expected.saturating_sub(all().map(|it| it.consumed).sum());
             self.lag.get_or_insert(lag);
             let (wait, end) = match lag {

@@ -12,7 +12,11 @@ use crate::load::producer::ProducePlan;
 use crate::load::{ConsumersEnd, Progress};
 
 /// Raised when an older agent would run a job differently.
-pub(super) const LOAD_REVISION: u32 = 1;
+pub(super) const LOAD_REVISION: u32 = 2;
+/// The first revision that paces producers, partitions keys and commits offsets as this one does.
+pub(super) const PACING_REVISION: u32 = 1;
+/// The first revision that replays shapes.
+pub(super) const SHAPE_REVISION: u32 = 2;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Hello {

@@ -2,7 +2,9 @@
 
 mod loaded;
 mod search;
+mod shaped;
 mod summary;
+mod verification;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use self::loaded::{Clients, Loaded};
 pub(crate) use self::search::Trial;
 use self::summary::settings;
 use crate::agents::Remote;
-use crate::commands::consume::{self, Reading};
+use crate::commands::consume;
 use crate::commands::group_consume;
 use crate::commands::sweep::sustainable_rate;
 use crate::environment::local_cluster::{self, Cluster};
@@ -44,15 +46,16 @@ use crate::measurement::validity;
 use crate::options::ignored::{self, Reader, Roles};
 use crate::options::topic::TopicArgs;
 use crate::options::workload;
-use crate::options::{AckClass, EndToEndCommand, LoadArgs, ProduceArgs, ReadingArgs, Verify};
+use crate::options::{AckClass, EndToEndCommand, LoadArgs, ProduceArgs, Verify};
 use crate::output::baseline::{self, Baseline};
 use crate::output::console;
-use crate::output::html::units::binary_size;
+use crate::output::html::units::{binary_size, plural};
 use crate::output::outputs::Outputs;
 use crate::output::progress::Phase;
-use crate::output::report::{self, ProduceReport, ProduceSettings};
+use crate::output::report::{ProduceReport, ProduceSettings};
 use crate::records::payload::STAMPED_SIZE_MIN;
 use crate::records::payload_pool::PayloadPool;
+use crate::shape::replay::Replay;
 
 /// When the records of a run are read and verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,6 +113,7 @@ pub(crate) fn run(args: &ProduceArgs, read_back: ReadBack) -> Result<()> {
     let saved = Baseline::load(&args.baseline)?;
     let outputs = Outputs::open(&args.report.format, args.hdr_log.as_deref())?;
     let outputs = outputs.with_flame(args.flame.as_deref())?;
+    outputs.ensure_spared(args.load.shape.as_ref())?;
     let (mut args, interrupt) = (args.clone(), Interrupt::install()?);
     if args.workload.as_ref().is_some_and(|it| it.is_rate_searched) {
         args.rate = Some(sustainable_rate(&args, read_back, &properties, &interrupt)?);
@@ -151,7 +155,7 @@ pub(crate) fn measure(
     };
     let roles = Roles {
         has_producers: true,
-        has_transactions: args.transaction_size().is_some(),
+        has_transactions: args.has_transactions(),
         reader: read_back.reader(),
     };
     report.warnings.extend(roles.warnings(properties));
@@ -204,7 +208,7 @@ fn size_and_run_external(
 }
 
 fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result<ProduceReport> {
-    let (args, topic) = (run.args, &run.topics[0]);
+    let args = run.args;
     ensure!(
         args.flame.is_none() || !target.metrics_urls().is_empty(),
         "--flame found no metrics listener of a Ringlog broker; specify --metrics-url"
@@ -219,7 +223,10 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
     let idle = Vec::from_iter(run.idle_topics().into_iter().map(|(name, _)| name));
     let outcome = delete_topics_after(outcome, target, &idle);
     let (loaded, verified) = match args.keep {
-        true => outcome.with_context(|| format!("the run failed; topic `{topic}` is kept"))?,
+        true => outcome.with_context(|| match &run.topics[..] {
+            [topic] => format!("the run failed; topic `{topic}` is kept"),
+            topics => format!("the run failed; topics {} are kept", topics.join(", ")),
+        })?,
         false => delete_topics_after(outcome, target, &run.topics)?,
     };
     let mut report = run.report(target, loaded);
@@ -229,7 +236,9 @@ fn run_external(run: &Run<'_>, target: &Target, interrupt: &Interrupt) -> Result
         report.raw.loopback_mb_per_s = run.loopback_rate()?;
     }
     report.host = host::facts(args.broker_dir.as_deref());
-    report.kept = args.keep.then(|| format!("topic {topic}"));
+    let (suffix, names) = (plural(run.topics.len() == 1), run.topics.join(", "));
+    report.kept = args.keep.then(|| format!("topic{suffix} {names}"));
+    run.add_shape_warnings(&mut report, target.properties());
     if run.read_back == ReadBack::Afterwards(Verify::Cold) {
         let warning = "--verify cold cannot restart an external broker, so the read was hot";
         report.warnings.push(warning.to_owned());
@@ -315,6 +324,7 @@ fn run_embedded(
     let written = loaded.written.clone();
     let mut report = run.report(&target, loaded);
     report.replication_factor = factor;
+    run.add_shape_warnings(&mut report, properties);
     target.stop()?;
 
     run.add_baselines(&mut report, baselines)?;
@@ -332,18 +342,34 @@ fn run_embedded(
     Ok(report)
 }
 
+/// Adds the topic settings that `--steady` or a shape needs.
+fn topic_args(args: &ProduceArgs, sizing: &Sizing, replay: Option<&Replay>) -> Result<TopicArgs> {
+    let mut topic = args.load.topic.clone();
+    if let Some(size) = args.fill_size()? {
+        let partition_count = sizing.partitions * args.topic_count();
+        for (key, value) in retention::steady_settings(size, partition_count) {
+            topic.add_default(key, value);
+        }
+    }
+    if let Some(replay) = replay {
+        shaped::allow_large_batches(replay, &mut topic);
+    }
+    Ok(topic)
+}
+
 /// One run's constants.
 struct Run<'a> {
     args: &'a ProduceArgs,
     read_back: ReadBack,
     settings: ProduceSettings,
     number: u32,
-    /// Only a workload file makes several, and it excludes `--keep` and `--verify`.
+    /// Only a workload file or a shape makes several.
     topics: Vec<String>,
     sizing: Sizing,
     /// With the settings of `--steady`.
     topic: TopicArgs,
     pool: Option<Arc<PayloadPool>>,
+    replay: Option<Replay>,
 }
 
 impl<'a> Run<'a> {
@@ -372,19 +398,13 @@ impl<'a> Run<'a> {
         if let Some(cluster) = cluster.filter(|_| args.find_producers) {
             request.for_cluster(cluster);
         }
+        let replay = shaped::plan(args, read_back, properties, &mut request)?;
         let driver = &args.load.driver;
         if !driver.agents.is_empty() {
             request.for_agents(driver.agents.len(), driver.check()?);
         }
         let sizing = Sizing::derive(machine, &request);
-        let mut topic = args.load.topic.clone();
-        if let Some(size) = args.fill_size()? {
-            for (key, value) in
-                retention::steady_settings(size, sizing.partitions * args.topic_count())
-            {
-                topic.add_default(key, value);
-            }
-        }
+        let topic = topic_args(args, &sizing, replay.as_ref())?;
         let content = args.workload.as_ref().map(|it| it.content.clone());
         let content = content.or(args.load.payload.content());
         let pool =
@@ -397,7 +417,7 @@ impl<'a> Run<'a> {
             1 => format!("ringlog-bench-{number:08x}"),
             _ => format!("ringlog-bench-{number:08x}-{index}"),
         };
-        let run = Run {
+        let mut run = Run {
             args,
             read_back,
             settings: settings(args, &topic, properties, &sizing, pool.as_deref())?,
@@ -406,7 +426,9 @@ impl<'a> Run<'a> {
             topic,
             sizing,
             pool,
+            replay,
         };
+        run.adopt_shape(properties)?;
         run.note_early_end();
         Ok(run)
     }
@@ -473,6 +495,9 @@ impl<'a> Run<'a> {
 
     /// Returns the number of consumer groups on all topics.
     fn group_count(&self) -> usize {
+        if let Some(replay) = &self.replay {
+            return replay.group_topics.len();
+        }
         usize::from(self.read_back.is_concurrent()) * self.topics.len() * self.args.group_count()
     }
 
@@ -523,7 +548,9 @@ impl<'a> Run<'a> {
             .idle_topics()
             .into_iter()
             .take_while(|_| !interrupt.is_set());
-        let loaded = self.topics.iter().map(|name| (name.clone(), partitions));
+        let of_shape = self.settings.shape.as_ref();
+        let count = |index: usize| of_shape.map_or(partitions, |it| it.partitions[index]);
+        let loaded = self.topics.iter().cloned().zip((0..).map(count));
         let (mut names, mut factor) = (Vec::new(), 0);
         // The idle topics come first, so that the followers have opened them before the load.
         for (name, count) in idle.chain(loaded) {
@@ -556,6 +583,7 @@ impl<'a> Run<'a> {
 
     fn plan(&self, target: &Target) -> ProducePlan {
         let args = self.args;
+        let peak_rate = self.replay.as_ref().map(|it| it.peak_rate().ceil() as u64);
         ProducePlan {
             properties: target.properties().clone(),
             batch_size: self.settings.batch_size,
@@ -565,8 +593,8 @@ impl<'a> Run<'a> {
             group_count: self.group_count(),
             group_prefix: group_consume::new_name(),
             member_count: self.sizing.consumers,
-            record_size: args.record_size,
-            rate: args.rate,
+            record_size: self.settings.record_size,
+            rate: peak_rate.or(args.rate),
             records: args.records,
             keys: args.load.keys,
             has_random_keys: args.has_random_keys(),
@@ -574,6 +602,7 @@ impl<'a> Run<'a> {
             ignores_keys: self.settings.ignores_keys,
             commits_each_poll: args.load.topic.commits_each_poll(target.properties()),
             transaction_size: args.transaction_size(),
+            replay: self.replay.clone(),
             pool: self.pool.clone(),
             run: self.number,
             warmup: Duration::from_secs_f64(args.load.warmup_seconds()),
@@ -620,7 +649,8 @@ impl<'a> Run<'a> {
         let retention = self.watch_retention(&plan, directory)?;
         let (clients, thread_count) = if state.is_remote() {
             let remote = Remote::start(&args.load.driver, &plan)?;
-            (Clients::Remote(remote), args.load.driver.agents.len())
+            let agent_count = remote.agent_count();
+            (Clients::Remote(remote), agent_count)
         } else {
             let all = Vec::from_iter(0..plan.client_count());
             let start = || ClientThreads::start(&plan, &groups, &all);
@@ -665,30 +695,6 @@ impl<'a> Run<'a> {
         let bytes = state.bytes();
         loaded.disk = disk.map(|it| it.finish(bytes, interrupt)).transpose()?;
         Ok(loaded)
-    }
-
-    /// Reads back what was written, if that is to be done after the load.
-    fn verify(
-        &self,
-        target: &Target,
-        loaded: &Loaded,
-        is_cold: bool,
-        interrupt: &Interrupt,
-    ) -> Result<Option<report::ConsumeReport>> {
-        if !matches!(self.read_back, ReadBack::Afterwards(_)) {
-            return Ok(None);
-        }
-        let reading = Reading {
-            args: ReadingArgs::default(),
-            topic: self.topics[0].clone(),
-            is_cold,
-            is_transactional: self.args.transaction_size().is_some(),
-            group_id: None,
-            queue: (self.read_back == ReadBack::Afterwards(Verify::Queue))
-                .then(group_consume::new_name),
-            written: Some(loaded.written.clone()),
-        };
-        consume::read_back(target, &reading, interrupt).map(Some)
     }
 }
 

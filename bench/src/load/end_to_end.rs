@@ -109,6 +109,9 @@ struct Ending {
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
 struct Tally {
     latencies: LatencyLog,
+    /// Of the values. Older agents omit it, but they do not replay shapes, whose sizes vary.
+    #[serde(default)]
+    bytes: u64,
     /// From the end of the warm-up to the last record.
     elapsed: Duration,
 }
@@ -117,12 +120,14 @@ impl Tally {
     fn new() -> Tally {
         Tally {
             latencies: LatencyLog::new(),
+            bytes: 0,
             elapsed: Duration::ZERO,
         }
     }
 
     fn merge(&mut self, other: &Tally) {
         self.latencies.merge(&other.latencies);
+        self.bytes += other.bytes;
         self.elapsed = self.elapsed.max(other.elapsed);
     }
 
@@ -132,6 +137,8 @@ impl Tally {
             return;
         }
         self.elapsed = now - measured_from;
+        let values = records.iter().flat_map(|it| &it.value);
+        self.bytes += values.map(|it| it.len() as u64).sum::<u64>();
         let due = |record: &ConsumerRecord| payload::stamp(record.value.as_deref()?);
         for burst in records.chunk_by(|a, b| due(a) == due(b)) {
             // The checker reports a value without a stamp as corrupt.
@@ -150,19 +157,19 @@ impl Group {
             .collect()
     }
 
-    /// Group `index` reads the topic of the producer with that index.
     fn new(plan: &ProducePlan, index: usize) -> Group {
+        let topic = plan.topic_of_group(index);
         Group {
             id: format!("{}-{index}", plan.group_prefix),
-            topic: plan.topic_of(index).to_owned(),
+            topic: plan.topics[topic].clone(),
             run: plan.run,
             commits_each_poll: plan.commits_each_poll,
             member_count: plan.member_count,
-            checkers: (0..plan.partition_count)
+            checkers: (0..plan.partitions_in(topic))
                 .map(|_| Mutex::default())
                 .collect(),
             consumed_count: AtomicU64::new(0),
-            produced: Mutex::new(vec![None; plan.producers_per_topic()]),
+            produced: Mutex::new(vec![None; plan.producers_in(topic)]),
             ending: OnceLock::new(),
             is_aborted: AtomicBool::new(false),
             tally: Mutex::new(Tally::new()),
@@ -261,7 +268,7 @@ pub(crate) async fn run_member(reactor: &Reactor, plan: &ProducePlan, group: &Gr
     let mut member = None;
     let result = async {
         let mut properties = plan.properties.clone();
-        if plan.transaction_size.is_some() {
+        if plan.has_transactions() {
             properties.set("bench e2e", "isolation.level", "read_committed");
         }
         let client = clients::connect(reactor, &properties, ClientRole::Consumer).await?;
@@ -398,10 +405,22 @@ impl Consumed {
 
     /// Adds the consumers' side to the producers' report.
     pub(crate) fn add_to(self, report: &mut ProduceReport, topic: &str) {
-        let Tally { latencies, elapsed } = &self.tally;
+        let Tally {
+            latencies,
+            bytes,
+            elapsed,
+        } = &self.tally;
         let (size, elapsed_s) = (report.settings.record_size, elapsed.as_secs_f64());
         let rate = |count: u64, seconds| RateReport::new(count, count * size as u64, seconds, &[]);
         let end_to_end_us = latencies.summary();
+        let consumed = match report.shape {
+            // The quiet end of a shape is part of the measurement.
+            Some(_) => {
+                let seconds = elapsed_s.max(report.rate.elapsed_s);
+                RateReport::new(end_to_end_us.count, *bytes, seconds, &[])
+            }
+            None => rate(end_to_end_us.count, elapsed_s),
+        };
         report.latencies.add("end_to_end", latencies, *elapsed);
         if report.agents.len() > 1 {
             let warnings = report
@@ -414,7 +433,7 @@ impl Consumed {
             consumers: self.member_count,
             groups: self.group_count,
             commits_each_poll: self.commits_each_poll,
-            consumed: rate(end_to_end_us.count, elapsed_s),
+            consumed,
             end_to_end_us,
             lag_records: self.lag,
             catch_up_s: (elapsed_s - report.rate.elapsed_s).max(0.0),

@@ -1,5 +1,7 @@
 //! One producer of a writing load.
 
+pub(crate) mod shaped;
+
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -9,8 +11,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use ringlog_client::batch::HEADER_SIZE;
 use ringlog_client::client::{
-    BatchReport, ClientProperties, ClientRole, ProducerOptions, ProducerRecord, TopicProducer,
-    partition_for_key,
+    BatchReport, Client, ClientProperties, ClientRole, Producer, ProducerOptions, ProducerRecord,
+    TopicProducer, partition_for_key,
 };
 use ringlog_client::io::{Notify, Reactor};
 use ringlog_client::types::{Monotonic, Timestamp};
@@ -22,6 +24,8 @@ use crate::load::transactions::{Commits, Committer, TransactionSize};
 use crate::measurement::latency_log::LatencyLog;
 use crate::records::payload::{PayloadWriter, next_random};
 use crate::records::payload_pool::PayloadPool;
+use crate::shape::replay::Replay;
+use crate::shape::schedule::PlannedBatch;
 
 const DEFAULT_BATCH_SIZE: usize = 128 << 10;
 /// Records between two looks at the clock and at the shared state.
@@ -38,11 +42,11 @@ pub(crate) struct ProducePlan {
     pub(crate) properties: ClientProperties,
     /// The producers' `batch.size`.
     pub(crate) batch_size: usize,
-    /// Producer `i` writes to topic `i` modulo their number.
+    /// Without a replay, producer `i` writes to topic `i` modulo their number.
     pub(crate) topics: Vec<String>,
     /// Of all topics together.
     pub(crate) producer_count: usize,
-    /// Of each topic.
+    /// Of each topic, or of the largest one of a replay.
     pub(crate) partition_count: usize,
     /// Of all topics together; 0 without concurrent consumers.
     pub(crate) group_count: usize,
@@ -62,6 +66,10 @@ pub(crate) struct ProducePlan {
     #[serde(default)]
     pub(crate) commits_each_poll: bool,
     pub(crate) transaction_size: Option<TransactionSize>,
+    /// Decides the topics, batches and transactions. `record_size` is then the mean, and `rate`
+    /// the peak.
+    #[serde(default)]
+    pub(crate) replay: Option<Replay>,
     #[serde(skip)]
     pub(crate) pool: Option<Arc<PayloadPool>>,
     pub(crate) run: u32,
@@ -83,16 +91,51 @@ impl ProducePlan {
     }
 
     pub(crate) fn topic_of(&self, producer: usize) -> &str {
-        &self.topics[producer % self.topics.len()]
+        &self.topics[self.topic_index(producer)]
+    }
+
+    fn topic_index(&self, producer: usize) -> usize {
+        let replayed = self.replay.as_ref().map(|it| it.team_of(producer).topic);
+        replayed.unwrap_or(producer % self.topics.len())
+    }
+
+    /// Returns the index of the topic that a consumer group reads.
+    pub(crate) fn topic_of_group(&self, group: usize) -> usize {
+        let replayed = self.replay.as_ref().map(|it| it.group_topics[group]);
+        replayed.unwrap_or(group % self.topics.len())
+    }
+
+    pub(crate) fn partitions_in(&self, topic: usize) -> usize {
+        let replayed = self.replay.as_ref().map(|it| &it.shape.topics[topic]);
+        replayed.map_or(self.partition_count, |it| it.partitions)
     }
 
     /// Returns a producer's number among those of its topic, which its values carry.
     pub(crate) fn number_in_topic(&self, producer: usize) -> usize {
-        producer / self.topics.len()
+        match &self.replay {
+            Some(replay) => producer - replay.producers_of(self.topic_index(producer)).start,
+            None => producer / self.topics.len(),
+        }
     }
 
-    pub(crate) fn producers_per_topic(&self) -> usize {
-        self.producer_count / self.topics.len()
+    pub(crate) fn producers_in(&self, topic: usize) -> usize {
+        let replayed = self.replay.as_ref().map(|it| it.producers_of(topic).len());
+        replayed.unwrap_or(self.producer_count / self.topics.len())
+    }
+
+    pub(crate) fn has_transactions(&self) -> bool {
+        let replay = self.replay.as_ref();
+        self.transaction_size.is_some() || replay.is_some_and(|it| it.shape.has_transactions())
+    }
+
+    /// Returns `None` for a producer without transactions.
+    fn transaction_size_of(&self, producer: usize) -> Option<TransactionSize> {
+        let Some(replay) = &self.replay else {
+            return self.transaction_size;
+        };
+        // The schedule ends the transactions of a replay.
+        let flow = replay.flow(replay.team_of(producer));
+        (flow.transactions > 0).then_some(TransactionSize::Records(u64::MAX))
     }
 
     /// Returns a producer's share of `--records`. The shares add up exactly.
@@ -120,6 +163,9 @@ pub(crate) struct Produced {
     /// From the end of the warm-up to the last acknowledgement.
     pub(crate) elapsed: Duration,
     pub(crate) is_full: bool,
+    /// The records of a replay that were due when it was stopped.
+    #[serde(default)]
+    pub(crate) unsent_records: u64,
     /// `None` without transactions.
     pub(crate) commits: Option<Commits>,
 }
@@ -142,11 +188,34 @@ struct Tally {
     /// With a fixed rate: when the records of each partition were due, and how many.
     due: Option<Vec<VecDeque<(Monotonic, u64)>>>,
     value_size: u64,
+    /// In a replay: the value sizes of each partition's records, and how many have each.
+    sizes: Option<Vec<VecDeque<(u64, u64)>>>,
+    /// In a replay: the groups that read the topic.
+    group_count: u64,
     fault: Option<String>,
     state: Arc<LoadState>,
 }
 
 impl Tally {
+    /// Records a batch of a replay that is about to be sent.
+    fn expect(&mut self, batch: &PlannedBatch, at: Monotonic) {
+        let (due, sizes) = (self.due.as_mut().zip(self.sizes.as_mut())).expect("a replay has both");
+        due[batch.partition].push_back((at, batch.record_count));
+        sizes[batch.partition].push_back((batch.value_size as u64, batch.record_count));
+    }
+
+    /// Returns the bytes of a partition's next `count` values.
+    fn take_bytes(&mut self, partition: usize, count: u64) -> u64 {
+        let Some(sizes) = &mut self.sizes else {
+            return count * self.value_size;
+        };
+        let mut bytes = 0;
+        each_due(&mut sizes[partition], count, |size, count| {
+            bytes += size * count
+        });
+        bytes
+    }
+
     fn batch(&mut self, report: &BatchReport<'_>) {
         let count = u64::try_from(report.record_count).unwrap_or(0);
         let partition = report.partition as usize;
@@ -157,7 +226,11 @@ impl Tally {
             return;
         }
         self.counts[partition] += count;
-        self.state.add(count, count * self.value_size);
+        let bytes = self.take_bytes(partition, count);
+        self.state.add(count, bytes);
+        if self.group_count > 0 {
+            self.state.add_shape_readings(count * self.group_count);
+        }
         let measured_from = self.measured_from + self.state.fill_time();
         let is_measured = report.settled >= measured_from;
         let at = report.settled - measured_from;
@@ -166,7 +239,7 @@ impl Tally {
             produced.elapsed = produced.elapsed.max(at);
             produced.batches += 1;
             produced.records += count;
-            produced.bytes += count * self.value_size;
+            produced.bytes += bytes;
             produced.batch_bytes += report.size as u64;
             let sent = report.sent.unwrap_or(report.created);
             produced
@@ -193,11 +266,7 @@ impl Tally {
 }
 
 /// Takes `count` records from the front.
-fn each_due(
-    due: &mut VecDeque<(Monotonic, u64)>,
-    mut count: u64,
-    mut take: impl FnMut(Monotonic, u64),
-) {
+fn each_due<T: Copy>(due: &mut VecDeque<(T, u64)>, mut count: u64, mut take: impl FnMut(T, u64)) {
     while count > 0
         && let Some((since, waiting)) = due.front_mut()
     {
@@ -231,24 +300,15 @@ pub(crate) async fn produce(
     let client = clients::connect(reactor, &plan.properties, ClientRole::Producer).await?;
     let name = plan.topic_of(index);
     let partition_count = client.created_topic(name).await?.partitions.len();
-    let tally = Rc::new(RefCell::new(new_tally(plan, partition_count, thread)));
-    let noting = Rc::clone(&tally);
-    let options = ProducerOptions {
-        on_batch: Some(Rc::new(move |report| noting.borrow_mut().batch(report))),
-        ..options(&plan.properties)?
-    };
-    let mut builder = plan.properties.producer_builder(options)?;
-    let transaction_size = plan.transaction_size;
-    if transaction_size.is_some() {
-        let prefix = plan.properties.transactional_id().unwrap_or(name);
-        builder = builder.transactional_id(format!("{prefix}-{index}"));
-    }
-    let producer = builder.build(&client).map_err(failed)?;
-    if transaction_size.is_some() {
-        let initialized = producer.init_transactions().await;
-        initialized.context("cannot initialize transactions")?;
-    }
+    let tally = Rc::new(RefCell::new(new_tally(
+        plan,
+        index,
+        partition_count,
+        thread,
+    )));
+    let producer = start_producer(&client, plan, index, Rc::clone(&tally)).await?;
     let topic = producer.topic(name).await.map_err(failed)?;
+    let replay = (plan.replay.as_ref()).map(|replay| (replay, shaped::writer(replay, index)));
     let start = thread.started.notified();
     plan.state.set_ready();
     if !plan.state.is_started() {
@@ -256,12 +316,30 @@ pub(crate) async fn produce(
     }
     let started = plan.state.started(reactor);
     tally.borrow_mut().measured_from = started + plan.warmup;
-    let mut generator = Generator::new(reactor, plan, index, topic, partition_count);
-    generator.committer = transaction_size
+    let mut committer = plan
+        .transaction_size_of(index)
         .map(|size| Committer::new(reactor, &producer, size, started + plan.warmup, &plan.state));
-    let generated = generator.generate(&tally, started).await;
+    let generated = if let Some((replay, writer)) = replay {
+        let player = shaped::Player {
+            reactor,
+            plan,
+            replay,
+            index,
+            producer: &producer,
+            topic,
+            committer: committer.as_mut(),
+            tally: &tally,
+            writer,
+            started,
+        };
+        player.play().await
+    } else {
+        let mut generator = Generator::new(reactor, plan, index, topic, partition_count);
+        generator.committer = committer.as_mut();
+        generator.generate(&tally, started).await
+    };
     let is_full = generated.context("cannot send a record")?;
-    let commits = match generator.committer.take() {
+    let commits = match committer {
         Some(committer) => Some(committer.finish().await?),
         None => None,
     };
@@ -277,6 +355,35 @@ pub(crate) async fn produce(
     Ok(std::mem::take(&mut tally.counts))
 }
 
+/// Builds a producer that reports to `tally`, and initializes its transactions.
+async fn start_producer(
+    client: &Client,
+    plan: &ProducePlan,
+    index: usize,
+    tally: Rc<RefCell<Tally>>,
+) -> Result<Producer> {
+    let replayed = (plan.replay.as_ref()).map(|replay| shaped::properties(plan, replay, index));
+    let properties = replayed.as_ref().unwrap_or(&plan.properties);
+    let options = ProducerOptions {
+        on_batch: Some(Rc::new(move |report| tally.borrow_mut().batch(report))),
+        ..options(properties)?
+    };
+    let mut builder = properties.producer_builder(options)?;
+    let is_transactional = plan.transaction_size_of(index).is_some();
+    if is_transactional {
+        let prefix = properties
+            .transactional_id()
+            .unwrap_or(plan.topic_of(index));
+        builder = builder.transactional_id(format!("{prefix}-{index}"));
+    }
+    let producer = builder.build(client).map_err(failed)?;
+    if is_transactional {
+        let initialized = producer.init_transactions().await;
+        initialized.context("cannot initialize transactions")?;
+    }
+    Ok(producer)
+}
+
 impl Produced {
     pub(crate) fn new() -> Produced {
         Produced {
@@ -288,6 +395,7 @@ impl Produced {
             record: LatencyLog::new(),
             elapsed: Duration::ZERO,
             is_full: false,
+            unsent_records: 0,
             commits: None,
         }
     }
@@ -301,6 +409,7 @@ impl Produced {
         self.record.merge(&other.record);
         self.elapsed = self.elapsed.max(other.elapsed);
         self.is_full |= other.is_full;
+        self.unsent_records += other.unsent_records;
         self.add_commits(other.commits);
     }
 
@@ -310,13 +419,22 @@ impl Produced {
     }
 }
 
-fn new_tally(plan: &ProducePlan, partition_count: usize, thread: &Rc<ProducerThread>) -> Tally {
+fn new_tally(
+    plan: &ProducePlan,
+    index: usize,
+    partition_count: usize,
+    thread: &Rc<ProducerThread>,
+) -> Tally {
+    let groups = plan.replay.iter().flat_map(|it| &it.group_topics);
+    let topic = plan.topic_index(index);
     Tally {
         measured_from: Monotonic::default(),
         counts: vec![0; partition_count],
         thread: Rc::clone(thread),
         due: plan.rate.map(|_| vec![VecDeque::new(); partition_count]),
         value_size: plan.record_size as u64,
+        sizes: (plan.replay.as_ref()).map(|_| vec![VecDeque::new(); partition_count]),
+        group_count: groups.filter(|it| **it == topic).count() as u64,
         fault: None,
         state: Arc::clone(&plan.state),
     }
@@ -333,7 +451,7 @@ struct Generator<'a> {
     /// Next of each partition.
     sequences: Vec<u64>,
     timestamp: Timestamp,
-    committer: Option<Committer>,
+    committer: Option<&'a mut Committer>,
 }
 
 impl Generator<'_> {
@@ -406,7 +524,7 @@ impl Generator<'_> {
 
     /// Sleeps at most until `due`. Commits a transaction whose time ends meanwhile.
     async fn idle(&mut self, due: Monotonic) -> Result<()> {
-        let commit_at = self.committer.as_ref().and_then(Committer::deadline);
+        let commit_at = self.committer.as_deref().and_then(Committer::deadline);
         let left = commit_at.map_or(due, |it| it.min(due)) - self.reactor.now();
         self.reactor.sleep(left.min(STOP_CHECK_INTERVAL)).await;
         if let Some(committer) = self.committer.as_mut().filter(|it| it.is_due()) {
@@ -467,7 +585,7 @@ impl Partitions {
             of_batch.max(1) as u64
         };
         // The producers begin at different partitions and keys.
-        let first_of = |count: usize| producer as usize * count / plan.producers_per_topic();
+        let first_of = |count: usize| producer as usize * count / plan.producers_in(0);
         Partitions {
             count,
             current: first_of(count),

@@ -199,8 +199,9 @@ struct Deleted {
 }
 
 async fn deleted(client: &Client, plan: &ProducePlan) -> Result<Deleted> {
-    let (indexes, mut parts) = (Vec::from_iter(0..plan.partition_count as i32), Vec::new());
-    for topic in &plan.topics {
+    let mut parts = Vec::new();
+    for (index, topic) in plan.topics.iter().enumerate() {
+        let indexes = Vec::from_iter(0..plan.partitions_in(index) as i32);
         parts.extend(bounds(client, topic, &indexes).await?.into_values());
     }
     let count: u64 = parts.iter().map(|it| it.position.unsigned_abs()).sum();

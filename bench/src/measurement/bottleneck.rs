@@ -114,6 +114,8 @@ fn percent(share: f64) -> String {
 fn more_producers(report: &ProduceReport) -> Option<&'static str> {
     let advice = if report.workload.is_some() {
         "raise producersPerTopic in the workload file"
+    } else if report.shape.is_some() {
+        "lower --scale, or raise `producers` in the shape file"
     } else if report.settings.rate.is_some() {
         "raise --producers, or lower --rate"
     } else {
@@ -153,7 +155,10 @@ fn of_load(report: &ProduceReport) -> Option<Bottleneck> {
     } else if report.settings.rate.is_none() || report.shortfall_warning().is_some() {
         return None;
     } else if validity::slow_consumers(report).is_some() {
-        let advice = "add consumers, or lower --rate";
+        let advice = match report.shape {
+            Some(_) => "add consumers, or lower --scale",
+            None => "add consumers, or lower --rate",
+        };
         (Side::Consumers, "the consumers, which fell behind", advice)
     } else {
         let advice = "`bench sweep`, which finds the highest rate within a latency bound";

@@ -82,9 +82,11 @@ pub(crate) fn starved_broker(report: &ProduceReport) -> Option<String> {
     })
 }
 
-/// A run exceeds its rate only by acknowledging records that were due during the warm-up.
+/// A run exceeds its rate only by acknowledging records that were due during the warm-up. The
+/// rate of a shape varies, so `ProduceReport::shape_deviations` checks it instead.
 fn late_warmup(report: &ProduceReport) -> Option<String> {
-    let (rate, elapsed_s) = (report.settings.rate? as f64, report.rate.elapsed_s);
+    let fixed_rate = report.settings.rate.filter(|_| report.shape.is_none());
+    let (rate, elapsed_s) = (fixed_rate? as f64, report.rate.elapsed_s);
     let carried_s = (report.rate.records as f64 - 1.0) / rate - elapsed_s;
     let usual_s = CATCH_UP_S_MAX + report.settings.linger_ms as f64 / 1e3;
     (carried_s > usual_s.max(CARRIED_SHARE_MAX * elapsed_s)).then(|| {
@@ -103,8 +105,9 @@ pub(crate) fn slow_consumers(report: &ProduceReport) -> Option<String> {
     (share < ACHIEVED_SHARE_MIN && read.catch_up_s > CATCH_UP_S_MAX).then(|| {
         format!(
             "the consumers read only {:.0} % of the records while the producers ran, so end-to-end \
-             latency measures their lag; lower --rate or raise --consumers",
-            (100.0 * share).floor().max(0.0)
+             latency measures their lag; lower {} or raise --consumers",
+            (100.0 * share).floor().max(0.0),
+            report.rate_option()
         )
     })
 }

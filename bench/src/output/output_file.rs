@@ -33,7 +33,11 @@ impl OutputFile {
     }
 
     pub(crate) fn is_same_file(&self, other: &OutputFile) -> bool {
-        let metadata = self.file.metadata().ok().zip(other.file.metadata().ok());
+        self.is_at(&other.path)
+    }
+
+    pub(crate) fn is_at(&self, path: &Path) -> bool {
+        let metadata = self.file.metadata().ok().zip(fs::metadata(path).ok());
         metadata.is_some_and(|(a, b)| a.is_file() && (a.dev(), a.ino()) == (b.dev(), b.ino()))
     }
 

@@ -8,6 +8,7 @@ use ringlog_launcher::cli::draw_flame_graph;
 
 use crate::measurement::latencies::Latencies;
 use crate::options::FormatArgs;
+use crate::options::shape::ShapeFile;
 use crate::output::html::Page;
 use crate::output::output_file::OutputFile;
 use crate::output::report;
@@ -52,6 +53,21 @@ impl Outputs {
         ensure_distinct(&self.html, &self.flame)?;
         ensure_distinct(&self.hdr_log, &self.flame)?;
         Ok(self)
+    }
+
+    /// Fails if a report would replace the recording that the run replays.
+    pub(crate) fn ensure_spared(&self, shape: Option<&ShapeFile>) -> Result<()> {
+        for file in [&self.html, &self.hdr_log, &self.flame]
+            .into_iter()
+            .flatten()
+        {
+            ensure!(
+                shape.is_none_or(|it| !file.is_at(&it.path)),
+                "--shape and {} name the same file; specify two files",
+                file.option
+            );
+        }
+        Ok(())
     }
 
     /// Tries every destination, and returns the first error.

@@ -3,6 +3,7 @@
 mod pages;
 mod produce;
 pub(crate) mod sections;
+pub(crate) mod shape;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter, Write as _};
@@ -10,6 +11,7 @@ use std::fmt::{self, Display, Formatter, Write as _};
 use anyhow::Result;
 use ringlog_launcher::cli::escape_control;
 
+use self::shape::{ShapeReport, ShapeSettings};
 use crate::agents::AgentReport;
 use crate::commands::produce::Trial;
 use crate::limits::raw::RawReport;
@@ -139,6 +141,8 @@ pub(crate) struct ProduceReport {
     pub(crate) backlog: Option<Backlog>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) workload: Option<WorkloadFile>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) shape: Option<ShapeReport>,
     /// `None` for the embedded broker. With `--brokers`, the shares of the limits count every copy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) replication_factor: Option<u16>,
@@ -236,6 +240,9 @@ pub(crate) struct ProduceSettings {
     pub(crate) idle_partitions: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) broker_rtt_ms: Option<u64>,
+    /// With it, `partitions` and `batch_size` are the largest, and `record_size` and `rate` means.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) shape: Option<ShapeSettings>,
     pub(crate) warmup_s: f64,
 }
 
@@ -408,6 +415,9 @@ impl ProduceSettings {
         let idle = self
             .idle_partitions
             .map(|count| format!(" beside {count} idle ones"));
+        if let Some(shape) = &self.shape {
+            return shape.partitions_text() + &idle.unwrap_or_default();
+        }
         format!(
             "{}{} partitions{}",
             topics.unwrap_or_default(),
@@ -419,6 +429,9 @@ impl ProduceSettings {
 
 impl Display for ProduceSettings {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.shape.is_some() {
+            return write!(f, "{}", self.producers);
+        }
         write!(f, "{}, acks={}", self.producers, self.acks)?;
         if self.idempotent {
             f.write_str(", idempotent")?;

@@ -3,3 +3,4 @@
 pub(crate) mod checker;
 pub(crate) mod payload;
 pub(crate) mod payload_pool;
+pub(crate) mod shaped;

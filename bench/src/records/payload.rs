@@ -82,6 +82,26 @@ fn crc(letters: u32, head: &[u8]) -> u32 {
     }
 }
 
+/// Writes the header, the stamp and the CRC to the start of a value.
+pub(crate) fn seal(value: &mut [u8], header: PayloadHeader, stamp: Option<u64>) {
+    let letters = crc32c::crc32c(&value[head_size(stamp.is_some())..]);
+    write_head(value, header, stamp, letters);
+}
+
+/// As [`seal`], with the CRC of the letters already known.
+fn write_head(value: &mut [u8], header: PayloadHeader, stamp: Option<u64>, letters: u32) {
+    let (magic, head_size) = match stamp {
+        None => (MAGIC, PAYLOAD_SIZE_MIN),
+        Some(stamp) => {
+            value[PAYLOAD_SIZE_MIN..STAMPED_SIZE_MIN].copy_from_slice(&stamp.to_be_bytes());
+            (STAMPED_MAGIC, STAMPED_SIZE_MIN)
+        }
+    };
+    value[..CRC_POSITION].copy_from_slice(&header.bytes(magic));
+    let crc = crc(letters, &value[..head_size]);
+    value[CRC_POSITION..PAYLOAD_SIZE_MIN].copy_from_slice(&crc.to_be_bytes());
+}
+
 /// Returns the number of bytes before the letters.
 pub(crate) fn head_size(is_stamped: bool) -> usize {
     if is_stamped {
@@ -179,16 +199,7 @@ impl PayloadWriter {
         };
         let start = slot * self.value_size;
         let value = &mut self.block[start..start + self.value_size];
-        let (magic, head_size) = match self.stamp {
-            None => (MAGIC, PAYLOAD_SIZE_MIN),
-            Some(stamp) => {
-                value[PAYLOAD_SIZE_MIN..STAMPED_SIZE_MIN].copy_from_slice(&stamp.to_be_bytes());
-                (STAMPED_MAGIC, STAMPED_SIZE_MIN)
-            }
-        };
-        value[..CRC_POSITION].copy_from_slice(&header.bytes(magic));
-        let crc = crc(self.letters[slot], &value[..head_size]);
-        value[CRC_POSITION..PAYLOAD_SIZE_MIN].copy_from_slice(&crc.to_be_bytes());
+        write_head(value, header, self.stamp, self.letters[slot]);
         value
     }
 }

@@ -123,6 +123,16 @@ impl Shape {
         self.topics.iter().flat_map(|topic| &topic.flows)
     }
 
+    pub(crate) fn has_transactions(&self) -> bool {
+        self.flows().any(|it| it.transactions > 0)
+    }
+
+    /// Returns whether a consumer group read a topic that has records.
+    pub(crate) fn has_groups(&self) -> bool {
+        let mut topics = self.topics.iter();
+        topics.any(|it| it.groups > Some(0) && !it.flows.is_empty())
+    }
+
     pub(crate) fn interval_count(&self) -> usize {
         let first = self.flows().next();
         first.map_or(0, |flow| flow.records_by_interval.len())
@@ -149,7 +159,20 @@ impl Shape {
     }
 }
 
+impl Mix {
+    pub(crate) fn total(&self) -> BatchClass {
+        let classes = self.classes.iter().copied();
+        classes.fold(BatchClass::default(), BatchClass::plus)
+    }
+}
+
 impl Flow {
+    /// Returns the index of the mix of an interval with this many records.
+    pub(crate) fn mix_index(&self, records: u64) -> usize {
+        let index = (self.mixes).partition_point(|it| it.interval_records_max < records);
+        index.min(self.mixes.len() - 1)
+    }
+
     pub(crate) fn classes(&self) -> impl Iterator<Item = BatchClass> {
         let mixes = self.mixes.iter();
         mixes.flat_map(|mix| mix.classes.iter().copied())

@@ -10,6 +10,7 @@ use ringlog::config::BrokerConfig;
 use ringlog::io::StopSignal;
 use ringlog::server::Broker;
 
+use super::shape::{SHORT_REPLAY, write_shape};
 use super::{bench, directory, report};
 
 struct Agent {
@@ -59,6 +60,23 @@ fn driver(directory: &Path, broker: &Broker, agents: &[Agent], arguments: &str) 
     command.args(["-b", &broker.info().address.to_string()]);
     command.args("--secret-file secret --warmup-seconds 0 --seconds 600 --partitions 2".split(' '));
     command
+}
+
+#[test]
+fn agents_replay_a_shape_whose_topics_have_different_groups() {
+    let directory = directory();
+    let (broker, agents) = start(directory.path());
+    write_shape(directory.path());
+    let (address, [a, b]) = (
+        broker.info().address,
+        agents.each_ref().map(|it| &it.address),
+    );
+    let arguments =
+        format!("e2e {SHORT_REPLAY} -b {address} --agents {a},{b} --secret-file secret");
+    let report = report(&mut bench(directory.path(), &arguments));
+    assert_eq!(report["rate"]["records"], 800);
+    assert_eq!(report["groups"], 2);
+    assert_eq!(report["verified"]["rate"]["records"], 1200);
 }
 
 #[test]

@@ -26,7 +26,7 @@ const NO_RATIOS: &str = "--svg draws ratios, which need a figure of two brokers"
 
 pub(crate) fn run(args: &CompareArgs) -> Result<()> {
     if args.list {
-        return print(&tables::list(args.seconds));
+        return print(&tables::list(&workloads::available(args), args.seconds));
     }
     let outputs = Outputs::open(args)?;
     let comparison = match &args.from {
@@ -42,7 +42,8 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
 }
 
 fn measure(args: &CompareArgs) -> Result<Comparison> {
-    let selected = workloads::select(&args.workloads, args.update.is_some())?;
+    let available = workloads::available(args);
+    let selected = workloads::select(&available, &args.workloads, args.update.is_some())?;
     let mut selected = workloads::with_options(&selected, &args.options)?;
     workloads::set_conditions(&mut selected, args)?;
     ensure!(
@@ -141,7 +142,15 @@ impl Outputs {
             svg: OutputFile::open("--svg", args.svg.as_deref())?,
             update: args.update.clone(),
         };
-        let paths = [&args.from, &args.save, &args.html, &args.svg, &args.update];
+        let shape = args.shape.as_ref().map(|it| it.path.clone());
+        let paths = [
+            &args.from,
+            &shape,
+            &args.save,
+            &args.html,
+            &args.svg,
+            &args.update,
+        ];
         let mut seen = Vec::new();
         for path in paths.into_iter().flatten().flat_map(fs::canonicalize) {
             ensure!(!seen.contains(&path), "two options name {}", path.display());

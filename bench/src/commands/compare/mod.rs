@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `options`, `command` | the command line, and the files that it asks for |
 //! | `workloads`, `figures` | the named workloads and their figures |
+//! | `shaped` | the workloads of `--shape` |
 //! | `rounds`, `memory` | the warm-up, the alternation, and the steps between runs |
 //! | `runner`, `scenarios`, `admin` | one run; runs of several steps; their requests |
 //! | `validity` | which runs were too short, or met a cold JVM |
@@ -30,6 +31,7 @@ mod rounds;
 mod runner;
 mod scenarios;
 mod setup;
+mod shaped;
 mod statistics;
 mod tables;
 #[cfg(test)]

@@ -4,11 +4,13 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use clap::builder::ArgPredicate;
 use clap::{ArgGroup, Args};
 
 use super::figures::Figure;
 use crate::measurement::disk_bytes::DRAIN_SECONDS;
 use crate::options::quantity;
+use crate::options::shape::{self, ShapeFile};
 use crate::options::{idle_partition_count, rtt_ms, seconds};
 
 const BROKERS: &str = "Brokers";
@@ -18,7 +20,9 @@ const NAME_LENGTH_MAX: usize = 32;
 /// Keys that keep a started broker on its address and its data in the run's directory.
 const RESERVED_KEYS: [&str; 4] = ["listeners", "advertised.listeners", "log.dirs", "log.dir"];
 /// The options that only apply to a new measurement.
-const MEASURING: [&str; 31] = [
+const MEASURING: [&str; 33] = [
+    "shape",
+    "scale",
     "attempts",
     "warm_memory",
     "agents",
@@ -100,6 +104,13 @@ pub(crate) struct CompareArgs {
     /// --update]
     #[arg(long, value_name = "NAME", value_delimiter = ',', num_args = 1.., help_heading = LOAD)]
     pub(super) workloads: Vec<String>,
+    /// Replay the busiest --seconds of a file of `bench record`. --list then shows its workloads
+    #[arg(long, value_name = "FILE", value_parser = shape::file, help_heading = LOAD)]
+    pub(super) shape: Option<ShapeFile>,
+    /// Multiply the rates and the producers of --shape by this [default: 1]
+    #[arg(long, value_name = "FACTOR", value_parser = shape::scale, help_heading = LOAD)]
+    #[arg(requires = "shape")]
+    pub(super) scale: Option<f64>,
     /// Replace a workload's options, which --list shows after the mode and before the length
     /// (repeatable; a workload runs once for each)
     #[arg(long, value_name = "NAME=OPTIONS", value_parser = setting, help_heading = LOAD)]
@@ -145,8 +156,9 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "N", default_value_t = 3, help_heading = LOAD)]
     #[arg(value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(1..=100))]
     pub(super) rounds: usize,
-    /// Length of each run: seconds, or a duration such as 1m
+    /// Length of each run: seconds, or a duration such as 1m. With --shape, the default is 10
     #[arg(long, value_name = "TIME", default_value_t = 3.0, help_heading = LOAD)]
+    #[arg(default_value_if("shape", ArgPredicate::IsPresent, "10"))]
     #[arg(value_parser = run_seconds)]
     pub(super) seconds: f64,
     /// Length of the load that warms up each broker before the first round; at most 2 s for a

@@ -14,6 +14,7 @@ use super::process::{pause, total_cpu_time, wait_for};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
 use super::runner::{Runner, TOPIC_TIME_MAX};
 use super::setup::Setup;
+use super::shaped;
 use super::statistics::rounded;
 use super::validity::{self, IS_EXCLUDED};
 use super::warnings;
@@ -109,7 +110,7 @@ pub(super) fn empty_result(workload: &Workload, seconds: f64) -> WorkloadResult 
     WorkloadResult {
         name: workload.name.to_owned(),
         title: workload.full_title(),
-        command: workload.command(seconds),
+        command: workload.shown_command(seconds),
         steps: workload.steps(),
         replication_factor: Some(workload.setup.node_count()).filter(|count| *count > 1),
         seconds,
@@ -155,6 +156,9 @@ impl<'a> Session<'a> {
         let default_bytes_max = RUN_BYTES_MAX.min(base.free_size()? / 2);
         let run_bytes_max = args.max_bytes.unwrap_or(default_bytes_max);
         let workspace = Workspace::create(base.path(), run_bytes_max)?;
+        if let Some(file) = &args.shape {
+            shaped::write_copy(file, workspace.path())?;
+        }
         let disk_error = disk_bytes::written_bytes(workspace.path()).err();
         let mut session = Session {
             args,

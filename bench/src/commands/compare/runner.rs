@@ -12,6 +12,7 @@ use super::brokers::Broker;
 use super::nodes::{Nodes, START_TIME_MAX};
 use super::options::CompareArgs;
 use super::process::{Process, pause, total_cpu_time, wait_for};
+use super::shaped;
 use super::validity::{COMPILER_PERCENT, CompilerMeter};
 use super::workloads::{Load, Workload};
 use crate::load::clients;
@@ -46,6 +47,10 @@ impl Runner<'_> {
             return Ok(json!({ "broker_cpu_percent": self.idle_cpu_percent()? }));
         };
         let mut command = self.command(&arguments);
+        if workload.shape.is_some() {
+            let copy = self.directory.join(shaped::COPY_NAME);
+            command.arg("--shape").arg(copy);
+        }
         if !matches!(workload.load, Load::Commits | Load::Compaction) {
             let process_ids = self.broker.process_ids().into_iter();
             command.args(process_ids.map(|id| format!("--broker-pid={id}")));
@@ -149,10 +154,11 @@ impl Runner<'_> {
         waited.context("the replicas did not get in sync")
     }
 
-    /// Deletes the topic of a run with `--keep`.
+    /// Deletes the topics of a run with `--keep`.
     pub(super) fn delete_topic(&self, report: &Value) -> Result<()> {
         let properties = admin::properties(&self.broker.address);
-        clients::delete_topic_after(Ok(()), &properties, kept_topic(report)?)
+        let delete = |name| clients::delete_topic_after(Ok(()), &properties, name);
+        kept_topic(report)?.split(", ").try_for_each(delete)
     }
 
     /// Waits for the length of a run, and returns the CPU time of all nodes as a share of a core.
@@ -166,7 +172,9 @@ impl Runner<'_> {
     }
 }
 
+/// Returns the name of a run's topic or, for a shape, the names separated by commas.
 pub(super) fn kept_topic(report: &Value) -> Result<&str> {
-    let kept = report["kept"].as_str();
-    (kept.and_then(|it| it.strip_prefix("topic "))).context("the report names no topic")
+    let kept = report["kept"].as_str().unwrap_or_default();
+    let names = kept.strip_prefix("topic ").or(kept.strip_prefix("topics "));
+    names.context("the report names no topic")
 }

@@ -27,8 +27,9 @@ const KAFKA_SHARE_SETTINGS: &str = "share.coordinator.state.topic.replication.fa
 /// By default, Kafka waits 20 ms if a transaction starts before the previous one's markers are
 /// written, and back-to-back transactions would measure only that timer.
 const KAFKA_TRANSACTION_SETTINGS: &str = "add.partitions.to.txn.retry.backoff.ms=1";
-const COORDINATOR_SETTINGS: &str = "log.cleaner.backoff.ms=100 \
-    transaction.state.log.replication.factor=1 transaction.state.log.min.isr=1";
+const TRANSACTION_LOG_SETTINGS: &str =
+    "transaction.state.log.replication.factor=1 transaction.state.log.min.isr=1";
+const CLEANER_SETTING: &str = "log.cleaner.backoff.ms=100";
 const CLUSTER_SETTINGS: &str = "default.replication.factor=3 min.insync.replicas=2 \
     transaction.state.log.replication.factor=3 transaction.state.log.min.isr=2";
 const AUTHORITY_FILE: &str = "ca.pem";
@@ -159,11 +160,13 @@ impl Setup {
     /// Writes the files for the nodes below `directory`. Returns their space-separated settings.
     pub(super) fn prepare(self, directory: &Path, is_kafka: bool) -> Result<String> {
         Ok(match self {
+            // A shape can have transactions.
+            Setup::Open if is_kafka => TRANSACTION_LOG_SETTINGS.to_owned(),
             Setup::Coordinators if is_kafka => {
-                format!("{COORDINATOR_SETTINGS} {KAFKA_TRANSACTION_SETTINGS}")
+                format!("{CLEANER_SETTING} {TRANSACTION_LOG_SETTINGS} {KAFKA_TRANSACTION_SETTINGS}")
             }
             Setup::Retention => retention::CHECK_SETTING.to_owned(),
-            Setup::Coordinators => COORDINATOR_SETTINGS.to_owned(),
+            Setup::Coordinators => format!("{CLEANER_SETTING} {TRANSACTION_LOG_SETTINGS}"),
             Setup::Cluster if is_kafka => {
                 format!("{CLUSTER_SETTINGS} {KAFKA_TRANSACTION_SETTINGS}")
             }

@@ -6,7 +6,7 @@ use ringlog_launcher::cli::escape_control;
 
 use super::results::{Comparison, Row};
 use super::statistics::Spread;
-use super::workloads::WORKLOADS;
+use super::workloads::Workload;
 use crate::output::report::sections::date_text;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -172,13 +172,13 @@ fn describe(command: Option<&str>, seconds: f64) -> String {
 }
 
 /// Returns the output of `--list`.
-pub(super) fn list(seconds: f64) -> String {
-    let rows = WORKLOADS.iter().map(|workload| {
+pub(super) fn list(workloads: &[Workload], seconds: f64) -> String {
+    let rows = workloads.iter().map(|workload| {
         let name = Cell {
             text: workload.name.to_owned(),
             is_marked: workload.is_default,
         };
-        let command = describe(workload.command(seconds).as_deref(), seconds);
+        let command = describe(workload.shown_command(seconds).as_deref(), seconds);
         let command = workload.steps().unwrap_or(command);
         vec![name, Cell::new(workload.full_title()), Cell::new(command)]
     });

@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use clap::Parser;
 use serde_json::{Value, json};
@@ -7,10 +8,14 @@ use super::figures::Figure;
 use super::markdown::{self, BEGIN, END};
 use super::options::{self, CompareArgs};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
+use super::setup::Setup;
 use super::statistics::{Spread, ratios};
 use super::workloads::{self, WORKLOADS};
-use super::{brokers, kafka, page, rounds, tables, validity};
+use super::{brokers, kafka, page, rounds, shaped, tables, validity};
+use crate::options::shape::ShapeFile;
 use crate::options::{Cli, Command};
+use crate::shape::model::Shape;
+use crate::shape::tests::{Batch, Log};
 
 fn parse(line: &str) -> Result<CompareArgs, clap::Error> {
     let words = ["bench", "compare"].into_iter();
@@ -180,7 +185,7 @@ fn a_saved_result_is_read_back() {
 fn workloads_are_selected_with_their_references() {
     let select = |names: &[&str], defaults_to_all| {
         let names: Vec<String> = names.iter().copied().map(From::from).collect();
-        let selected = workloads::select(&names, defaults_to_all);
+        let selected = workloads::select(WORKLOADS, &names, defaults_to_all);
         selected.map(|all| Vec::from_iter(all.iter().map(|it| it.name)))
     };
     let defaults = [
@@ -221,6 +226,37 @@ fn every_workload_is_a_valid_command_and_is_documented() {
         }
     }
     markdown::generated_range(include_str!("../../../RESULTS.md")).unwrap();
+}
+
+#[test]
+fn a_shape_has_consumers_and_coordinators_only_if_its_recording_had() {
+    let mut log = Log::new(1);
+    log.write(Batch {
+        record_count: 1,
+        ..Batch::default()
+    });
+    let mut shape = log.shape();
+    let described = |shape: &Shape| {
+        let file = ShapeFile {
+            path: "private/my load.json".into(),
+            shape: Arc::new(shape.clone()),
+        };
+        let workload = shaped::catalog(&file, 2.5)[2];
+        (workload.shown_command(3.0).unwrap(), workload.setup)
+    };
+    let options =
+        "--class kill-safe --seconds 3 --warmup-seconds 1 --scale 2.5 --shape my load.json";
+    shape.topics[0].groups = Some(0);
+    assert_eq!(
+        described(&shape),
+        (format!("produce {options}"), Setup::Open)
+    );
+    shape.topics[0].groups = Some(1);
+    shape.topics[0].flows[0].transactions = 1;
+    assert_eq!(
+        described(&shape),
+        (format!("e2e {options}"), Setup::Coordinators)
+    );
 }
 
 #[test]
@@ -318,7 +354,7 @@ fn an_excluded_run_has_neither_a_value_nor_a_ratio() {
 
 #[test]
 fn a_workload_runs_once_for_each_of_its_options() {
-    let selected = workloads::select(&["idle".into(), "commits".into()], false).unwrap();
+    let selected = workloads::select(WORKLOADS, &["idle".into(), "commits".into()], false).unwrap();
     let values = ["commits=--groups 1", "commits=--groups 2"].map(str::to_owned);
     let varied = workloads::with_options(&selected, &values).unwrap();
     let names = Vec::from_iter(varied.iter().map(|it| it.name));
@@ -351,7 +387,7 @@ fn a_condition_is_divided_by_the_same_load_without_it() {
     let line = "--workloads shards-32,replicated-light-idle,relayed-delay --broker-rtt-ms 4 \
                 --idle-partitions 7";
     let args = parse(line).unwrap();
-    let mut selected = workloads::select(&args.workloads, false).unwrap();
+    let mut selected = workloads::select(WORKLOADS, &args.workloads, false).unwrap();
     assert!(workloads::set_conditions(&mut selected[..2], &args).is_err());
     workloads::set_conditions(&mut selected, &args).unwrap();
     assert!(
@@ -427,7 +463,7 @@ fn a_setting_that_kafka_does_not_list_gets_a_warning() {
 #[test]
 fn defaults_set_no_mode_and_have_the_first_table() {
     let args = parse("--workloads defaults-16k,idle --steady 1M --counts").unwrap();
-    let mut selected = workloads::select(&args.workloads, false).unwrap();
+    let mut selected = workloads::select(WORKLOADS, &args.workloads, false).unwrap();
     assert!(workloads::set_conditions(&mut selected[1..], &args).is_err());
     workloads::set_conditions(&mut selected, &args).unwrap();
     let mut result = rounds::empty_result(&selected[0], 60.0);

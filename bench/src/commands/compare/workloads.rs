@@ -4,16 +4,17 @@ mod catalog;
 
 use anyhow::{Result, bail, ensure};
 
-pub(super) use self::catalog::WORKLOADS;
 use self::catalog::{
-    COMMITS, END_TO_END, FETCH, IN_STEADY_STATE, KILL_SAFE, MANY_TRANSACTIONS, ONE_RECORD,
-    POWER_SAFE, QUEUE, SMALL_BATCHES, TRANSACTIONS,
+    COMMITS, END_TO_END, FETCH, IN_STEADY_STATE, KILL_SAFE, MANY_TRANSACTIONS, ONE_RECORD, QUEUE,
+    SMALL_BATCHES, TRANSACTIONS,
 };
+pub(super) use self::catalog::{POWER_SAFE, WORKLOADS};
 use super::client::Client;
 use super::figures::Figure;
 use super::options::CompareArgs;
 use super::scenarios::Scenario;
 use super::setup::Setup;
+use super::shaped::{self, Replayed};
 use crate::options::AckClass;
 
 /// `bench latency` counts records, not time. It gets this many for each second of a run.
@@ -62,17 +63,18 @@ pub(super) struct Workload {
     pub(super) setup: Setup,
     pub(super) options: &'static str,
     /// The unmeasured start of each run, as a share of the measured time.
-    ramp_share: f64,
+    pub(super) ramp_share: f64,
     pub(super) figures: &'static [Figure],
     /// The workload whose figures on the same broker this one's are also divided by.
     pub(super) reference: Option<&'static str>,
     pub(super) is_default: bool,
     /// The round-trip time that the relays of [`Setup::Relayed`] add.
     pub(super) broker_rtt_ms: Option<u64>,
-    idle_partitions: Option<usize>,
+    pub(super) idle_partitions: Option<usize>,
     /// The value of `--steady`.
     pub(super) steady: Option<Option<u64>>,
     pub(super) has_counts: bool,
+    pub(super) shape: Option<Replayed>,
 }
 
 impl Workload {
@@ -83,7 +85,8 @@ impl Workload {
             (_, Some(count)) => format!("{}, {count} idle partitions", self.title),
             _ => self.title.to_owned(),
         };
-        title + self.steady.map_or("", |_| ", steady state")
+        let shape = (self.shape).map(|it| format!(", {} at scale {}", it.file_name, it.scale));
+        title + &shape.unwrap_or_default() + self.steady.map_or("", |_| ", steady state")
     }
 
     /// Returns the feature that the reference lacks.
@@ -132,6 +135,12 @@ impl Workload {
 
     pub(super) fn has_disk_bytes(&self) -> bool {
         self.figures.contains(&Figure::DiskBytesPerByte)
+    }
+
+    /// As [`Workload::command`], with the name of the shape file.
+    pub(super) fn shown_command(&self, seconds: f64) -> Option<String> {
+        let file = self.shape.map(|it| format!(" --shape {}", it.file_name));
+        Some(self.command(seconds)? + &file.unwrap_or_default())
     }
 
     /// Returns the arguments of `bench` for a run of `seconds`, if the run is one command.
@@ -187,15 +196,29 @@ impl Workload {
         words.extend(self.steady.map(|_| "--steady".to_owned()));
         words.extend(self.steady.flatten().map(|size| size.to_string()));
         words.extend(self.has_counts.then(|| "--counts".to_owned()));
+        words.extend(self.shape.map(|it| format!("--scale {}", it.scale)));
+        words.retain(|it| !it.is_empty());
         Some(words.join(" "))
     }
 }
 
+/// Returns the workloads from which `--workloads` chooses.
+pub(super) fn available(args: &CompareArgs) -> Vec<Workload> {
+    match &args.shape {
+        Some(file) => shaped::catalog(file, args.scale.unwrap_or(1.0)),
+        None => WORKLOADS.to_vec(),
+    }
+}
+
 /// Returns the workloads that `names` select and those they refer to, in the order of the list.
-pub(super) fn select(names: &[String], defaults_to_all: bool) -> Result<Vec<Workload>> {
+pub(super) fn select(
+    available: &[Workload],
+    names: &[String],
+    defaults_to_all: bool,
+) -> Result<Vec<Workload>> {
     let names = names.iter().map(|name| name.trim());
     let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
-    let known: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
+    let known: Vec<&str> = available.iter().map(|workload| workload.name).collect();
     if let Some(name) = names.iter().find(|it| **it != "all" && !known.contains(it)) {
         let known = known.join(", ");
         bail!("unknown workload `{name}`; choose `all` or from {known}");
@@ -206,9 +229,9 @@ pub(super) fn select(names: &[String], defaults_to_all: bool) -> Result<Vec<Work
     };
     let is_needed = |workload: &Workload| {
         let refers = |other: &Workload| other.reference == Some(workload.name) && is_named(other);
-        is_named(workload) || WORKLOADS.iter().any(refers)
+        is_named(workload) || available.iter().any(refers)
     };
-    Ok(WORKLOADS.iter().copied().filter(is_needed).collect())
+    Ok(available.iter().copied().filter(is_needed).collect())
 }
 
 /// Applies the values of `--options`. A workload that several of them name runs once for each.
@@ -299,6 +322,12 @@ pub(super) fn warm_up(selected: &[Workload], seconds: f64) -> Vec<(Workload, f64
     }
     let replays = selected.iter().filter(|it| it.load == Load::Replay);
     steps.extend(replays.map(|it| (*it, 0.25)));
+    steps.extend(
+        selected
+            .iter()
+            .find(|it| it.shape.is_some())
+            .map(|it| (*it, 1.0)),
+    );
     let step = |(mut workload, share): (Workload, f64)| {
         workload.ramp_share = 0.0;
         workload.figures = &[];

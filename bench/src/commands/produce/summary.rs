@@ -37,8 +37,8 @@ impl Run<'_> {
         let elapsed_s = produced.elapsed.as_secs_f64();
         let (records, bytes) = (produced.records, produced.bytes);
         let watched_s = watched.elapsed.as_secs_f64();
-        let (size, polling) = (self.args.record_size, &loaded.profiled.polling_shares);
-        let ended_by = self.ended_by(&loaded);
+        let (size, polling) = (self.settings.record_size, &loaded.profiled.polling_shares);
+        let (ended_by, shape) = (self.ended_by(&loaded), self.shape_report(produced));
         let mut latencies = Latencies::new(loaded.measured_from);
         latencies.add("batch", &produced.acknowledgement, produced.elapsed);
         latencies.add("record", &produced.record, produced.elapsed);
@@ -60,6 +60,7 @@ impl Run<'_> {
             settings: self.settings.clone(),
             sizing: self.sizing.clone(),
             workload: self.args.workload.clone(),
+            shape,
             stacks: loaded.profiled.stacks,
             busiest_threads: loaded.busiest.without_polling(watched, polling),
             shares_cores: self.sizing.client_cpus.is_empty()
@@ -136,6 +137,7 @@ pub(super) fn settings(
         backlog_bytes: args.backlog_size.filter(|size| *size > 0),
         idle_partitions: args.load.idle_partitions.filter(|count| *count > 0),
         broker_rtt_ms: args.load.broker_rtt_ms,
+        shape: None,
         warmup_s: args.load.warmup_seconds(),
     })
 }

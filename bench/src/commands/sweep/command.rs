@@ -6,23 +6,25 @@ use ringlog_client::client::{Acks, ClientProperties};
 use ringlog_launcher::cli::parse_seconds;
 
 use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult};
-use super::search::{End, Limits, Search};
+use super::scales;
+use super::search::{End, GROWTH, Limits, Search};
 use crate::commands::consume;
 use crate::commands::produce::{self, ReadBack};
 use crate::load::interrupt::Interrupt;
 use crate::load::producer;
 use crate::load::sizing::PARTITIONS_PER_CPU;
 use crate::measurement::disk_bytes::DiskArgs;
-use crate::options::quantity;
 use crate::options::{
     FormatArgs, LoadArgs, ProduceArgs, ReportArgs, client_count, record_size, seconds,
 };
+use crate::options::{quantity, shape};
 use crate::output::baseline::BaselineArgs;
 use crate::output::console::note;
 use crate::output::outputs::Outputs;
 use crate::output::report::ProduceReport;
 
 const WORKLOAD_COUNT_MAX: usize = 64;
+const STEP_COUNT_DEFAULT: u32 = 10;
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct SweepArgs {
@@ -56,16 +58,20 @@ pub(crate) struct SweepArgs {
     consumers: Option<usize>,
     /// The lowest rate to try, in records per second
     #[arg(long, value_name = "RECORDS", default_value_t = 100)]
-    #[arg(value_parser = quantity::positive::<u64>)]
+    #[arg(value_parser = quantity::positive::<u64>, conflicts_with_all = ["shape", "max_scale"])]
     min_rate: u64,
     /// The highest rate to try, and the first one [default: start at the rate of a run at full
     /// speed]
     #[arg(long, value_name = "RECORDS", value_parser = quantity::parse::<u64>)]
+    #[arg(conflicts_with_all = ["shape", "max_scale"])]
     max_rate: Option<u64>,
-    /// The most rates to try for each workload
-    #[arg(long, value_name = "N", default_value_t = 10)]
-    #[arg(value_parser = value_parser!(u32).range(1..=100))]
-    max_steps: u32,
+    /// The highest scale of --shape to try [default: 10000]
+    #[arg(long, value_name = "FACTOR", value_parser = shape::scale, requires = "shape")]
+    #[arg(conflicts_with_all = shape::CONFLICTS)]
+    max_scale: Option<f64>,
+    /// The most rates to try for each workload [default: 10, or 14 with --shape]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=100))]
+    max_steps: Option<u32>,
     /// Length of each step's measurement: seconds, or a duration such as 5m
     #[arg(long, value_name = "TIME", default_value_t = 5.0, value_parser = seconds)]
     seconds: f64,
@@ -97,6 +103,10 @@ impl SweepArgs {
             "--max-rate is below --min-rate {min_rate}"
         );
         ensure!(self.seconds > 0.0, "--seconds must be above 0");
+        ensure!(
+            self.load.shape.is_none() || self.producers.len() == 1,
+            "with --shape, --producers takes one number"
+        );
         let default = [(PARTITIONS_PER_CPU * ringlog_client::io::available_cpus().len()) as u32];
         let partitions = match self.partitions.is_empty() {
             true => &default[..],
@@ -134,6 +144,7 @@ pub(crate) fn run(args: &SweepArgs) -> Result<()> {
         "a sweep does not use transactions; remove transactional.id"
     );
     let outputs = Outputs::open(&args.format, None)?;
+    outputs.ensure_spared(args.load.shape.as_ref())?;
     let mut sweep = Sweep {
         args,
         properties,
@@ -143,10 +154,17 @@ pub(crate) fn run(args: &SweepArgs) -> Result<()> {
     let mut outcome = Ok(());
     for workload in workloads {
         let mut result = WorkloadResult::new(workload);
-        match sweep.search(&mut result) {
+        let searched = match &args.load.shape {
+            Some(_) => sweep.search_scales(&mut result),
+            None => sweep.search_rates(&mut result),
+        };
+        match searched {
             Ok(end) => result.ended_by = end,
             Err(_) if sweep.interrupt.is_set() => result.ended_by = End::Interrupted,
-            Err(error) => outcome = Err(error).with_context(|| workload.to_string()),
+            Err(error) => {
+                let file = args.load.shape.as_ref().map(|it| it.name());
+                outcome = Err(error).context(file.unwrap_or_else(|| workload.to_string()));
+            }
         }
         sweep.report.results.push(result);
         if outcome.is_err() || sweep.interrupt.is_set() {
@@ -169,13 +187,15 @@ struct Sweep<'a> {
 
 impl Sweep<'_> {
     /// Searches for the highest rate of one workload, and adds each step to `result`.
-    fn search(&mut self, result: &mut WorkloadResult) -> Result<End> {
+    fn search_rates(&mut self, result: &mut WorkloadResult) -> Result<End> {
         let (args, workload) = (self.args, result.workload);
         note(workload);
         let first_rate = match args.max_rate {
             Some(rate) => rate,
             None => {
-                let rate = self.measure(workload, None)?.rate;
+                let run = self.measure(workload, None, None)?;
+                self.report.describe(&run);
+                let rate = run.rate;
                 note(format!("  full speed: {rate}"));
                 result.full_speed.insert(rate).records_per_s as u64
             }
@@ -183,7 +203,8 @@ impl Sweep<'_> {
         let limits = Limits {
             min_rate: args.min_rate,
             max_rate: args.max_rate.unwrap_or(u64::MAX),
-            step_count_max: args.max_steps,
+            step_count_max: args.max_steps.unwrap_or(STEP_COUNT_DEFAULT),
+            growth: GROWTH,
         };
         let mut search = Search::new(first_rate, limits);
         loop {
@@ -191,7 +212,8 @@ impl Sweep<'_> {
                 Ok(rate) => rate,
                 Err(end) => return Ok(end),
             };
-            let run = self.measure(workload, Some(rate))?;
+            let run = self.measure(workload, Some(rate), None)?;
+            self.report.describe(&run);
             let step = Step::new(rate, &run, self.report.p99_bound_us);
             note(format!("  {step}"));
             search.record(rate, step.verdict == Verdict::Passed);
@@ -199,8 +221,47 @@ impl Sweep<'_> {
         }
     }
 
+    /// Searches for the highest scale of `--shape`, and adds each step to `result`.
+    ///
+    /// The search overshoots, so only the two runs that decide the result describe the sweep.
+    fn search_scales(&mut self, result: &mut WorkloadResult) -> Result<End> {
+        let mut search = scales::search(self.args.max_scale, self.args.max_steps);
+        let mut lowest_failed = None;
+        let end = loop {
+            let rate = match search.next_rate() {
+                Ok(rate) => rate,
+                Err(end) => break Ok(end),
+            };
+            let run = match self.measure(result.workload, None, Some(scales::scale_of(rate))) {
+                Ok(run) => run,
+                Err(error) => break Err(error),
+            };
+            let step = Step::of_replay(&run, self.report.p99_bound_us);
+            note(step);
+            search.record(rate, step.verdict == Verdict::Passed);
+            if step.verdict != Verdict::Passed {
+                // An overloaded replay differs from its shape, which is no reason to warn.
+                lowest_failed = Some(ProduceReport {
+                    warnings: Vec::new(),
+                    ..run.clone()
+                });
+            }
+            result.add(step, run);
+        };
+        for run in lowest_failed.iter().chain(&result.run) {
+            self.report.describe(run);
+        }
+        result.workload = (result.run.as_ref()).map_or(result.workload, Workload::of_replay);
+        end
+    }
+
     /// Runs one load on a new topic and, unless the broker is external, on a new broker.
-    fn measure(&mut self, workload: Workload, rate: Option<u64>) -> Result<ProduceReport> {
+    fn measure(
+        &self,
+        workload: Workload,
+        rate: Option<u64>,
+        scale: Option<f64>,
+    ) -> Result<ProduceReport> {
         let args = ProduceArgs {
             load: self.args.load.clone(),
             partitions: Some(workload.partitions),
@@ -210,6 +271,7 @@ impl Sweep<'_> {
             rate,
             transaction_ms: None,
             transaction_records: None,
+            scale,
             seconds: Some(self.args.seconds),
             records: None,
             keep: false,
@@ -232,7 +294,6 @@ impl Sweep<'_> {
             consume::verdict(verified).with_context(|| verified.faults.to_string())?;
         }
         run.latencies.drop_logs();
-        self.report.describe(&run);
         Ok(run)
     }
 }

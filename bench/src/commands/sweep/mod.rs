@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `command` | the options, and the runs |
 //! | `search` | which rate to try next |
+//! | `scales` | the scales of a shape as the steps of that search |
 //! | `sustainable` | the same search without a latency bound, for workload files |
 //! | `report`, `page` | the result as text and JSON, and as HTML |
 
 mod command;
 mod page;
 mod report;
+mod scales;
 mod search;
 mod sustainable;
 

@@ -52,6 +52,7 @@ impl Report for SweepReport {
             self.consumers
                 .map(|count| ("Consumers", format!("{count} in one group"))),
         );
+        facts.extend(self.assumptions().iter().map(|it| ("Assumed", it.clone())));
         facts.push(("Each step", format!("{} s", self.step_s)));
         sections::settings(&mut page, facts);
         page.host(&self.host);
@@ -61,6 +62,9 @@ impl Report for SweepReport {
 
 impl SweepReport {
     fn summary(&self, page: &mut Page) -> Result<()> {
+        for text in self.results.iter().filter_map(WorkloadResult::scale_text) {
+            page.paragraph(&format!("Within the bound, {text}."));
+        }
         let best = self
             .featured()
             .and_then(|(it, _)| Some((it.workload, it.highest?)));
@@ -69,7 +73,8 @@ impl SweepReport {
             return Ok(());
         };
         let (rate, p50) = (thousands(step.offered_per_s), duration(step.latency_us.p50));
-        page.figures(vec![
+        let scale = (step.scale).map(|it| Figure::new("Highest scale", number(it), "of the peak"));
+        let figures = [
             Figure::new(
                 "Highest throughput",
                 format!("{} MB/s", number(step.mb_per_s)),
@@ -81,7 +86,8 @@ impl SweepReport {
                 duration(step.latency_us.p99),
                 format!("p50 {p50}"),
             ),
-        ]);
+        ];
+        page.figures(scale.into_iter().chain(figures).collect());
         let mut table = Table::new(COLUMNS);
         self.results
             .iter()
@@ -104,8 +110,9 @@ impl SweepReport {
 
     fn search_section(&self, page: &mut Page) -> Result<()> {
         page.heading("Search");
+        let kind = self.settings.shape.as_ref().map_or("fixed", |_| "scaled");
         page.paragraph(&format!(
-            "Each step is a separate run at a fixed rate. It passes if it achieves at least \
+            "Each step is a separate run at a {kind} rate. It passes if it achieves at least \
              {:.0} % of that rate with a {}, measured from when each record was due. The search \
              narrows the limit to {:.0} %.",
             100.0 * ACHIEVED_SHARE_MIN,
@@ -125,7 +132,7 @@ impl SweepReport {
             for step in steps {
                 table.row([
                     std::mem::take(&mut name),
-                    thousands(step.offered_per_s),
+                    step.scale_prefix() + &thousands(step.offered_per_s),
                     number(step.records_per_s),
                     duration(step.latency_us.p99),
                     step.verdict.text().to_owned(),

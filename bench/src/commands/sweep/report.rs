@@ -9,7 +9,7 @@ use crate::measurement::validity;
 use crate::output::html::units::{duration, number, plural, thousands};
 use crate::output::report::{
     ACHIEVED_SHARE_MIN, ProduceReport, ProduceSettings, RateReport, explanation_lines, host_lines,
-    line, mode_text, topic_lines, warning_lines,
+    line, mode_text, topic_lines, warning_lines, wrapped_lines,
 };
 
 /// One combination of the swept options.
@@ -18,6 +18,18 @@ pub(super) struct Workload {
     pub(super) partitions: u32,
     pub(super) record_size: usize,
     pub(super) producers: usize,
+}
+
+impl Workload {
+    /// Returns the totals of a replayed shape, and its mean record size.
+    pub(super) fn of_replay(run: &ProduceReport) -> Workload {
+        let partitions = run.settings.shape.iter().flat_map(|it| &it.partitions);
+        Workload {
+            partitions: partitions.sum::<usize>() as u32,
+            record_size: run.settings.record_size,
+            producers: run.settings.producers,
+        }
+    }
 }
 
 impl Display for Workload {
@@ -40,6 +52,16 @@ pub(super) enum Verdict {
 }
 
 impl Verdict {
+    fn of(is_achieved: bool, p99_us: f64, bound_us: f64) -> Verdict {
+        if !is_achieved {
+            Verdict::RateNotAchieved
+        } else if p99_us > bound_us {
+            Verdict::OverBound
+        } else {
+            Verdict::Passed
+        }
+    }
+
     pub(super) fn text(self) -> &'static str {
         match self {
             Verdict::Passed => "passed",
@@ -49,11 +71,13 @@ impl Verdict {
     }
 }
 
-/// One run at a fixed rate.
+/// One run at a fixed rate, or at one scale of a shape.
 #[derive(Clone, Copy, Debug, serde::Serialize)]
 pub(super) struct Step {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) scale: Option<f64>,
     pub(super) offered_per_s: u64,
-    /// With consumers, the lower of the two sides' rates.
+    /// With consumers and without a shape, the lower of the two sides' rates.
     pub(super) records_per_s: f64,
     pub(super) mb_per_s: f64,
     /// Record latency or, with consumers, end-to-end latency.
@@ -70,20 +94,37 @@ impl Step {
                 rate = &read.consumed;
             }
         }
-        let verdict = if rate.records_per_s < ACHIEVED_SHARE_MIN * offered_per_s as f64 {
-            Verdict::RateNotAchieved
-        } else if latency_us.p99 > bound_us {
-            Verdict::OverBound
-        } else {
-            Verdict::Passed
-        };
+        let is_achieved = rate.records_per_s >= ACHIEVED_SHARE_MIN * offered_per_s as f64;
         Step {
+            scale: None,
             offered_per_s,
             records_per_s: rate.records_per_s,
             mb_per_s: rate.mb_per_s,
             latency_us,
-            verdict,
+            verdict: Verdict::of(is_achieved, latency_us.p99, bound_us),
         }
+    }
+
+    /// Judges a replay by its lag, because a shape's topics can have any number of groups.
+    pub(super) fn of_replay(run: &ProduceReport, bound_us: f64) -> Step {
+        let read = run.end_to_end.as_ref();
+        let latency_us = read.map_or(run.record_us, |it| it.end_to_end_us);
+        let is_achieved = latency_us.count > 0
+            && run.shortfall_warning().is_none()
+            && validity::slow_consumers(run).is_none();
+        Step {
+            scale: run.settings.shape.as_ref().map(|it| it.scale),
+            offered_per_s: run.settings.rate.unwrap_or(0),
+            records_per_s: run.rate.records_per_s,
+            mb_per_s: run.rate.mb_per_s,
+            latency_us,
+            verdict: Verdict::of(is_achieved, latency_us.p99, bound_us),
+        }
+    }
+
+    /// Returns the start of a text about this step, which is empty without a shape.
+    pub(super) fn scale_prefix(&self) -> String {
+        (self.scale).map_or_else(String::new, |it| format!("scale {}, ", number(it)))
     }
 }
 
@@ -91,9 +132,10 @@ impl Display for Step {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let (offered, achieved) = (thousands(self.offered_per_s), number(self.records_per_s));
         let (p99, verdict) = (duration(self.latency_us.p99), self.verdict.text());
+        let scale = self.scale_prefix();
         write!(
             f,
-            "{offered} records/s: achieved {achieved}, p99 {p99}, {verdict}"
+            "{scale}{offered} records/s: achieved {achieved}, p99 {p99}, {verdict}"
         )
     }
 }
@@ -106,7 +148,7 @@ pub(super) struct WorkloadResult {
     /// The highest step that passed.
     pub(super) highest: Option<Step>,
     pub(super) ended_by: End,
-    /// `None` with `--max-rate`.
+    /// `None` with `--max-rate` or `--shape`.
     pub(super) full_speed: Option<RateReport>,
     /// In the order in which they ran.
     pub(super) steps: Vec<Step>,
@@ -142,11 +184,30 @@ impl WorkloadResult {
         match (self.ended_by, last_failed.map(|step| step.verdict)) {
             (End::Converged | End::MinRate, Some(Verdict::OverBound)) => "latency",
             (End::Converged | End::MinRate, _) => "throughput",
+            (End::MaxRate, _) if self.steps.iter().any(|it| it.scale.is_some()) => "--max-scale",
             (End::MaxRate, _) => "--max-rate",
             (End::MaxSteps, _) => "--max-steps",
             (End::Interrupted, _) => "Ctrl-C",
             (End::Failed, _) => "an error",
         }
+    }
+
+    /// Returns the result of a sweep of a shape as a sentence, and `None` for any other sweep.
+    pub(super) fn scale_text(&self) -> Option<String> {
+        let (run, last_scale) = (self.run.as_ref()?, self.steps.last()?.scale?);
+        let subject = if run.is_external { "cluster" } else { "host" };
+        let peak = format!("times your peak ({})", run.shape_part()?);
+        let Some(scale) = self.highest.and_then(|it| it.scale) else {
+            let scale = number(last_scale);
+            return Some(format!("this {subject} does not carry {scale} {peak}"));
+        };
+        let bound = if self.ended_by == End::Converged {
+            ""
+        } else {
+            "at least "
+        };
+        let scale = number(scale);
+        Some(format!("this {subject} carries {bound}{scale} {peak}"))
     }
 
     /// Returns the cells below [`COLUMNS`].
@@ -247,6 +308,12 @@ impl SweepReport {
         )
     }
 
+    /// Returns what the replay of a shape assumed.
+    pub(super) fn assumptions(&self) -> &[String] {
+        let shape = self.featured().and_then(|(_, run)| run.shape.as_ref());
+        shape.map_or(&[], |it| &it.assumed)
+    }
+
     /// Returns the workload with the most MB/s under the bound or, if none passed, any with a run.
     pub(super) fn featured(&self) -> Option<(&WorkloadResult, &ProduceReport)> {
         let mb_per_s = |it: &WorkloadResult| it.highest.map_or(0.0, |step| step.mb_per_s);
@@ -267,15 +334,22 @@ pub(super) fn run_text(result: &WorkloadResult, run: &ProduceReport) -> String {
 impl Display for SweepReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         warning_lines(f, &self.invalid, &self.warnings)?;
+        for text in self.results.iter().filter_map(WorkloadResult::scale_text) {
+            wrapped_lines(f, "result", &text)?;
+        }
         line(f, "broker", &self.broker)?;
         topic_lines(f, self.replication_factor, &self.settings.topic_config)?;
         let (acks, linger_ms) = (&self.settings.acks, self.settings.linger_ms);
         let mode = mode_text(self.mode);
-        line(
-            f,
-            "load",
-            format_args!("{mode}, acks={acks}, linger.ms={linger_ms}"),
-        )?;
+        if self.settings.shape.is_some() {
+            line(f, "load", mode)?;
+        } else {
+            let load = format_args!("{mode}, acks={acks}, linger.ms={linger_ms}");
+            line(f, "load", load)?;
+        }
+        for text in self.assumptions() {
+            wrapped_lines(f, "assumed", text)?;
+        }
         let (bound, seconds) = (self.bound_text(), self.step_s);
         line(
             f,

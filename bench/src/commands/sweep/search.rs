@@ -2,15 +2,17 @@
 
 /// The search ends when the lowest failed rate is at most this factor above the highest passed one.
 pub(super) const PRECISION: f64 = 1.05;
-/// The factor between steps while every rate passes.
-const GROWTH: f64 = 1.25;
+/// The growth of a search that starts at the rate of a run at full speed.
+pub(super) const GROWTH: f64 = 1.25;
 
-/// Rates are records per second, with `1 <= min_rate <= max_rate`.
+/// Rates are records per second or the steps of `scales`, with `1 <= min_rate <= max_rate`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     pub(super) min_rate: u64,
     pub(super) max_rate: u64,
     pub(super) step_count_max: u32,
+    /// The factor between steps while every rate passes.
+    pub(super) growth: f64,
 }
 
 /// Why a search ended.
@@ -57,7 +59,7 @@ impl Search {
         let rate = match (self.highest_passed, self.lowest_failed) {
             (None, None) => self.first_rate,
             (Some(passed), None) if passed >= max_rate => return Err(End::MaxRate),
-            (Some(passed), None) => (passed as f64 * GROWTH).ceil() as u64,
+            (Some(passed), None) => (passed as f64 * self.limits.growth).ceil() as u64,
             (None, Some(failed)) if failed <= min_rate => return Err(End::MinRate),
             // Divides by 2, 4, 8 and so on, to reach a low limit in few steps.
             (None, Some(failed)) => failed.checked_shr(self.step_count).unwrap_or(0),

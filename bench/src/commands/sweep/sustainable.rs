@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use ringlog_client::client::ClientProperties;
 
-use super::search::{Limits, Search};
+use super::search::{GROWTH, Limits, Search};
 use crate::commands::consume;
 use crate::commands::produce::{self, ReadBack};
 use crate::load::interrupt::Interrupt;
@@ -17,6 +17,7 @@ const LIMITS: Limits = Limits {
     min_rate: 100,
     max_rate: u64::MAX,
     step_count_max: 10,
+    growth: GROWTH,
 };
 
 /// Returns the highest rate that the producers and all groups keep up with in short trials.

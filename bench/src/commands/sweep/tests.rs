@@ -1,16 +1,19 @@
 use clap::Parser;
 
 use super::report::{Step, Verdict, Workload, WorkloadResult};
-use super::search::{End, Limits, PRECISION, Search};
+use super::scales;
+use super::search::{End, GROWTH, Limits, PRECISION, Search};
 use crate::load::end_to_end::EndToEndReport;
 use crate::options::{Cli, Command};
 use crate::output::report::ProduceReport;
+use crate::output::report::shape::{ShapeReport, ShapeSettings};
 
 const BOUND_US: f64 = 20_000.0;
 const LIMITS: Limits = Limits {
     min_rate: 100,
     max_rate: u64::MAX,
     step_count_max: 12,
+    growth: GROWTH,
 };
 
 /// The report of a broker that takes `capacity` records per second, with this p99.
@@ -143,6 +146,78 @@ fn with_random_results_the_answer_is_the_highest_rate_that_passed() {
             .filter(|it| it.verdict == Verdict::Passed);
         let highest = passed.map(|it| it.offered_per_s).max();
         assert_eq!(result.highest.map(|it| it.offered_per_s), highest);
+    }
+}
+
+/// The report of a replay whose producers achieved this share.
+fn replay(scale: f64, achieved_share: f64, p99_us: f64) -> ProduceReport {
+    let mut run = run(1000, 1e9, p99_us);
+    run.record_us.count = 1;
+    run.settings.rate = Some(1000);
+    run.settings.shape = Some(ShapeSettings {
+        scale,
+        length_s: 5.0,
+        ..ShapeSettings::default()
+    });
+    run.shape = Some(ShapeReport {
+        file: "a.json".to_owned(),
+        recording_s: 60.0,
+        achieved_share,
+        ..ShapeReport::default()
+    });
+    run
+}
+
+fn sweep_scales(scale_max: Option<f64>, limit: f64) -> WorkloadResult {
+    let mut search = scales::search(scale_max, None);
+    let mut result = WorkloadResult::new(Workload::of_replay(&ProduceReport::default()));
+    result.ended_by = loop {
+        let rate = match search.next_rate() {
+            Ok(rate) => rate,
+            Err(end) => break end,
+        };
+        let scale = scales::scale_of(rate);
+        let run = replay(scale, 1.0, if scale <= limit { 1e3 } else { 1e6 });
+        let step = Step::of_replay(&run, BOUND_US);
+        search.record(rate, step.verdict == Verdict::Passed);
+        result.add(step, run);
+    };
+    result
+}
+
+#[test]
+fn the_default_steps_find_any_scale() {
+    for limit in (0..50).map(|index| 0.025 * 1.3_f64.powi(index)) {
+        let result = sweep_scales(None, limit);
+        let found = result.highest.unwrap().scale.unwrap();
+        assert_eq!(result.ended_by, End::Converged, "{limit}");
+        assert!(found <= limit && limit <= found * PRECISION, "{limit}");
+    }
+    for (scale_max, limit, words) in [
+        (None, 8.1, "carries 8"),
+        (Some(2.5), 8.1, "carries at least 2.5"),
+        (Some(0.002), 8.1, "carries at least 0.002"),
+        (None, 0.0, "does not carry 0.01"),
+    ] {
+        let expected = format!("this host {words} times your peak (the busiest 5 s of a.json)");
+        assert_eq!(sweep_scales(scale_max, limit).scale_text(), Some(expected));
+    }
+}
+
+#[test]
+fn a_replay_passes_only_if_its_records_were_sent_and_read_in_time() {
+    let mut empty = replay(1.0, 1.0, 0.0);
+    empty.record_us.count = 0;
+    let mut unread = replay(1.0, 1.0, 1e3);
+    unread.end_to_end = Some(EndToEndReport {
+        end_to_end_us: unread.record_us,
+        lag_records: 500,
+        catch_up_s: 2.0,
+        ..EndToEndReport::default()
+    });
+    for run in [replay(1.0, 0.9, 1e3), empty, unread] {
+        let verdict = Step::of_replay(&run, BOUND_US).verdict;
+        assert_eq!(verdict, Verdict::RateNotAchieved);
     }
 }
 

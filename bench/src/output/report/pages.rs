@@ -203,6 +203,7 @@ impl ProduceReport {
                 .as_ref()
                 .map(|it| ("Workload", it.to_string())),
         );
+        facts.extend(self.shape_facts());
         facts.extend([
             ("Broker", self.broker.clone()),
             ("Durability", mode_text(self.mode).to_owned()),

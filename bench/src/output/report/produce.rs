@@ -157,6 +157,9 @@ impl ProduceReport {
         if let Some(workload) = &self.workload {
             wrapped_lines(f, "workload", &workload.to_string())?;
         }
+        for (name, text) in self.shape_facts() {
+            wrapped_lines(f, &name.to_lowercase(), &text)?;
+        }
         line(f, "broker", &self.broker)?;
         let (partitions, size) = (settings.partitions_text(), settings.record_size);
         let mode = mode_text(self.mode);
@@ -192,11 +195,11 @@ impl ProduceReport {
 
     /// Returns a warning if the producers did not achieve a fixed rate.
     pub(crate) fn shortfall_warning(&self) -> Option<String> {
-        let share = self.rate.records_per_s / self.settings.rate? as f64;
+        let (share, option) = (self.achieved_share()?, self.rate_option());
         (share < ACHIEVED_SHARE_MIN).then(|| {
             format!(
-                "the producers reached only {:.0} % of --rate; the latencies omit the records that \
-             were due but not yet sent at the end",
+                "the producers reached only {:.0} % of {option}; the latencies omit the records \
+                 that were due but not yet sent at the end",
                 (100.0 * share).floor()
             )
         })

@@ -301,7 +301,7 @@ pub(crate) fn producer_facts(settings: &ProduceSettings) -> Facts {
         (None, true) => "round-robin per record".to_owned(),
         (None, false) => "round-robin per batch".to_owned(),
     };
-    vec![
+    let mut facts = vec![
         ("acks", settings.acks.clone()),
         ("Idempotence", settings.idempotent.to_string()),
         ("batch.size", settings.batch_size.to_string()),
@@ -321,7 +321,12 @@ pub(crate) fn producer_facts(settings: &ProduceSettings) -> Facts {
         ),
         ("Partitioning", partitioning),
         ("Warm-up", format!("{} s", settings.warmup_s)),
-    ]
+    ];
+    if settings.shape.is_some() {
+        // The others differ between the flows of a shape.
+        facts.retain(|(name, _)| ["Compression", "Warm-up"].contains(name));
+    }
+    facts
 }
 
 /// Adds the section "Settings", which ends with this program's command line.

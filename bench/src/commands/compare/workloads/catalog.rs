@@ -3,7 +3,7 @@
 use super::{AckClass, Client, Figure, Load, Scenario, Setup, Workload};
 use crate::commands::compare::setup::FEW_SHARD_COUNT;
 
-pub(super) const POWER_SAFE: Workload = Workload {
+pub(in crate::commands::compare) const POWER_SAFE: Workload = Workload {
     name: "power-safe",
     title: "Power-safe",
     load: Load::Produce,
@@ -19,6 +19,7 @@ pub(super) const POWER_SAFE: Workload = Workload {
     uses_default_mode: false,
     steady: None,
     has_counts: false,
+    shape: None,
 };
 
 pub(super) const KILL_SAFE: Workload = Workload {
