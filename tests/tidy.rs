@@ -6,6 +6,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "it reads the repository")]
 
+#[path = "tidy/bench.rs"]
+mod bench;
 #[path = "tidy/documents.rs"]
 mod documents;
 #[path = "tidy/floors.rs"]
@@ -51,6 +53,7 @@ fn the_house_is_tidy() {
         sources.push(source);
     }
     findings.extend(shard::check(&sources));
+    findings.extend(bench::check(&sources));
     findings.extend(map::check(&modules(&sources)));
     for path in files(&root, "md") {
         let text = read(&root, &path);

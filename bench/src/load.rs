@@ -1,10 +1,10 @@
 //! What the threads of a load share with the main thread, which watches them.
 
 pub(crate) mod backlog;
+pub(crate) mod busiest;
 pub(crate) mod client_threads;
-pub(crate) mod clients;
 pub(crate) mod end_to_end;
-pub(crate) mod interrupt;
+pub(crate) mod membership;
 pub(crate) mod producer;
 pub(crate) mod retention;
 pub(crate) mod schedule;
@@ -12,18 +12,18 @@ pub(crate) mod sizing;
 pub(crate) mod transactions;
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use ringlog_client::io::Reactor;
 use ringlog_client::types::Monotonic;
 
+use crate::base::interrupt::Interrupt;
+use crate::base::progress::LoadBar;
+use crate::environment::host::{CpuMeter, CpuTimes, StealClock, thread_name};
 use crate::load::backlog::Backlog;
-use crate::load::interrupt::Interrupt;
-use crate::measurement::host::{CpuMeter, CpuTimes, StealClock, thread_name};
 use crate::measurement::timeline::{Sampler, TimelinePoint};
-use crate::output::progress::LoadBar;
 
 /// How often the main thread looks: bounds what is lost of the CPU time of threads that end.
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,6 +33,10 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const WINDOW: Duration = Duration::from_secs(1);
 /// The length of a fill that has not ended: longer than any run, yet safe to add to.
 const ENDLESS_NS: u64 = u64::MAX / 4;
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The state of a load: threads get ready, start together, and end together.
 #[derive(Default)]

@@ -1,17 +1,24 @@
 //! `bench`: loads a broker, ours in this process or any Kafka over TCP, and reports what it does
 //! beside what the bare machine does in the same run.
 //!
+//! A module imports only those above it in this table, which `tests/tidy.rs` reads. Tests may
+//! import any module.
+//!
 //! | Module | Contents |
 //! |---|---|
-//! | `options` | The command line, its numbers, and the workload files that it names |
-//! | `commands` | The subcommands, each from its arguments to its report |
-//! | `environment` | The brokers, directory and cores of a run |
-//! | `load`, `agents` | The producers and consumers on this machine, and on several |
-//! | `records` | The contents of records, and their verification |
+//! | `base` | The terminal, signals, input files, and numbers as text |
+//! | `html` | Pages and charts |
 //! | `shape` | The description of a recorded load, its file, and the schedule of its replay |
+//! | `records` | The contents of records, and their verification |
+//! | `options` | The options of runs, their numbers, and the files that they name |
+//! | `clients` | Client threads and connections, and the topics of a run |
+//! | `environment` | The host, brokers, directory and cores of a run |
+//! | `measurement` | Rates, latencies and resource use |
 //! | `limits` | What the disk and the network achieve without a broker |
-//! | `measurement` | Rates, latencies and resource use, and what explains them |
-//! | `output` | Reports as text, JSON and HTML, and their comparison with saved runs |
+//! | `load` | The producers and consumers on this machine |
+//! | `agents` | The same on several machines |
+//! | `output` | Reports, what explains them, and their comparison with saved runs |
+//! | `commands` | The subcommands, each from its arguments to its report |
 
 #![allow(
     clippy::disallowed_methods,
@@ -19,8 +26,11 @@
 )]
 
 mod agents;
+mod base;
+mod clients;
 mod commands;
 mod environment;
+mod html;
 mod limits;
 mod load;
 mod measurement;
@@ -34,7 +44,7 @@ use std::process::ExitCode;
 
 use ringlog_launcher::cli::{LocalCluster, escape_control, parse_arguments};
 
-use options::{Cli, Command};
+use commands::cli::{Cli, Command};
 use output::baseline::Regression;
 
 /// The allocator of the `ringlog` program, so that the embedded broker behaves like it.
@@ -76,7 +86,7 @@ fn main() -> ExitCode {
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            output::console::note(escape_control(&format!("bench: {error:#}")));
+            base::console::note(escape_control(&format!("bench: {error:#}")));
             if error.is::<Regression>() {
                 return ExitCode::from(Regression::EXIT_STATUS);
             }

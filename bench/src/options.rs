@@ -1,8 +1,9 @@
-//! The command line.
+//! The options that several subcommands share, and those of single runs.
 
 pub(crate) mod ignored;
-pub(crate) mod input_file;
+pub(crate) mod measuring;
 pub(crate) mod quantity;
+pub(crate) mod read_back;
 pub(crate) mod replay;
 pub(crate) mod shape;
 pub(crate) mod topic;
@@ -11,67 +12,22 @@ pub(crate) mod workload;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use clap::builder::RangedU64ValueParser;
-use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use ringlog_client::batch::Codec;
 use ringlog_client::client::ClientProperties;
-use ringlog_launcher::cli::{PropertyArgs, PropertyOption, parse_milliseconds, parse_seconds};
+use ringlog_client::config::BrokerConfig;
+use ringlog_launcher::cli::{
+    PropertyArgs, PropertyOption, convert_durations, parse_milliseconds, parse_seconds,
+};
 
-use crate::agents::{AgentArgs, DriverArgs};
-use crate::commands::groups::GroupsArgs;
-use crate::commands::sweep::SweepArgs;
-use crate::environment::relay::RTT_MS_MAX;
-use crate::load::backlog::Backlog;
-use crate::load::retention;
-use crate::load::transactions::TransactionSize;
-use crate::measurement::disk_bytes::DiskArgs;
-use crate::measurement::host;
+use crate::options::measuring::{BaselineArgs, DiskArgs};
 use crate::options::shape::ShapeFile;
 use crate::options::topic::TopicArgs;
 use crate::options::workload::WorkloadFile;
-use crate::output::baseline::BaselineArgs;
 use crate::records::payload::PAYLOAD_SIZE_MIN;
 use crate::records::payload_pool::PayloadArgs;
-
-/// Benchmark an embedded Ringlog broker or any Kafka cluster, and compare the result with the
-/// limits of this machine
-#[derive(Parser, Debug)]
-#[command(name = "bench", version, max_term_width = 100)]
-#[command(after_help = "Rates, sizes and record counts take suffixes: 10k, 1.5M, 64Ki, 2GiB.")]
-pub(crate) struct Cli {
-    #[command(subcommand)]
-    pub(crate) command: Command,
-}
-
-#[derive(Subcommand, Debug)]
-pub(crate) enum Command {
-    /// Produce at full speed or at a fixed rate, and report throughput, latency and CPU time
-    Produce(Box<ProduceCommand>),
-    /// Run producers and a consumer group together, and report both rates, end-to-end latency and
-    /// lag
-    E2e(Box<EndToEndCommand>),
-    /// Find the highest rate, or scale of a --shape, that keeps p99 latency under a bound
-    Sweep(Box<SweepArgs>),
-    /// Read and verify the records that `produce --keep` wrote
-    Consume(ConsumeArgs),
-    /// Send one record at a time, and report acknowledgement and end-to-end latency
-    Latency(LatencyArgs),
-    /// Find a broker's limit with prepared requests, which cost the client almost no CPU time
-    Replay(Box<replay::ReplayArgs>),
-    /// Write the shape of a cluster's load to a file for --shape, without keys, values or headers
-    Record(Box<crate::commands::record::RecordArgs>),
-    /// Measure the group coordinator and the log cleaner of an external broker
-    Groups(GroupsArgs),
-    /// Run the same workloads on several brokers in alternation, and report their ratios
-    Compare(Box<crate::commands::compare::CompareArgs>),
-    /// Produce to an external broker with Kafka's Java client or librdkafka, and report as JSON
-    Client(Box<crate::commands::compare::ClientArgs>),
-    /// Generate load for a `produce`, `e2e` or `sweep` that names this machine in --agents
-    Agent(AgentArgs),
-    /// Write the man pages to a directory
-    Man(ringlog_launcher::cli::ManArgs),
-}
 
 /// The most producers of a run, and the most consumers.
 pub(crate) const CLIENT_COUNT_MAX: usize = 4096;
@@ -79,6 +35,7 @@ pub(crate) const CLIENT_COUNT_MAX: usize = 4096;
 pub(crate) const THREAD_COUNT_MAX: usize = 256;
 /// The longest time that an option or a workload file may state.
 pub(crate) const DAYS_MAX: u32 = 30;
+const RTT_MS_MAX: u64 = 1000;
 const IDLE_PARTITION_COUNT_MAX: u64 = 100_000;
 
 /// The options that can name an external cluster.
@@ -121,6 +78,17 @@ impl BrokerArgs {
         self.properties
             .load_over(base, &[options, &[servers]].concat())
     }
+}
+
+/// Loads the configuration of a broker that a run starts.
+pub(crate) fn load_config(overrides: &[String]) -> Result<BrokerConfig> {
+    BrokerConfig::load(None, &convert_durations(overrides)?).map_err(|errors| {
+        let errors: Vec<String> = errors.0.iter().map(ToString::to_string).collect();
+        anyhow!(
+            "invalid configuration for the embedded broker: {}",
+            errors.join("; ")
+        )
+    })
 }
 
 /// Selects the formats of the report.
@@ -237,6 +205,18 @@ const WORKLOAD_CONFLICTS: [&str; 12] = [
     "keep",
 ];
 
+#[derive(Args, Clone, Debug)]
+pub(crate) struct DriverArgs {
+    /// Run the clients on these machines, separated by commas, which run `bench agent`; a missing
+    /// port is 9650
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    #[arg(requires = "secret_file")]
+    pub(crate) agents: Vec<String>,
+    /// File with the secret of the agents
+    #[arg(long, value_name = "FILE", requires = "agents")]
+    pub(crate) secret_file: Option<PathBuf>,
+}
+
 /// The options that `produce`, `e2e` and `sweep` share.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct LoadArgs {
@@ -339,6 +319,14 @@ impl LoadArgs {
             ],
         )
     }
+}
+
+/// When a transaction is committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) enum TransactionSize {
+    /// This long after its first record.
+    Time(Duration),
+    Records(u64),
 }
 
 /// One run of producers.
@@ -449,14 +437,6 @@ impl ProduceArgs {
         trial
     }
 
-    /// Returns the bytes that `--steady` writes before the warm-up.
-    pub(crate) fn fill_size(&self) -> Result<Option<u64>> {
-        let unknown = "cannot read vm.dirty_ratio; specify --steady BYTES";
-        self.steady
-            .map(|size| size.or_else(host::dirty_bytes_max).context(unknown))
-            .transpose()
-    }
-
     /// Returns whether the options give the topic a retention limit.
     pub(crate) fn has_retention(&self) -> bool {
         let mut overrides = self
@@ -466,13 +446,13 @@ impl ProduceArgs {
             .iter()
             .filter_map(|it| it.split_once('='));
         self.steady.is_some()
-            || overrides.any(|(key, value)| retention::is_limit(key, value))
+            || overrides.any(|(key, value)| is_retention_limit(key, value))
             || self
                 .load
                 .topic
                 .configs()
                 .iter()
-                .any(|(key, value)| retention::is_limit(key, value))
+                .any(|(key, value)| is_retention_limit(key, value))
     }
 
     pub(crate) fn topic_count(&self) -> usize {
@@ -486,14 +466,8 @@ impl ProduceArgs {
         self.workload.as_ref().map_or(1, |it| it.group_count)
     }
 
-    pub(crate) fn backlog(&self) -> Option<Backlog> {
-        let size = self.backlog_size.filter(|size| *size > 0)?;
-        let share = self.workload.as_ref().map_or(1.0, |it| it.drain_share);
-        Some(Backlog::new(
-            size.div_ceil(self.record_size as u64),
-            share,
-            self.group_count() as u64,
-        ))
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.backlog_size > Some(0)
     }
 
     pub(crate) fn has_random_keys(&self) -> bool {
@@ -653,6 +627,15 @@ impl LatencyArgs {
     }
 }
 
+/// Returns whether a topic or broker setting makes retention delete data.
+fn is_retention_limit(key: &str, value: &str) -> bool {
+    let unit = key
+        .trim()
+        .trim_start_matches("log.")
+        .strip_prefix("retention.");
+    matches!(unit, Some("bytes" | "ms" | "minutes" | "hours")) && !value.trim().starts_with('-')
+}
+
 fn directory(text: &str) -> Result<PathBuf, &'static str> {
     Some(PathBuf::from(text))
         .filter(|it| it.is_dir())
@@ -698,79 +681,5 @@ pub(crate) fn seconds(text: &str) -> Result<f64, String> {
     match (0.0..=f64::from(DAYS_MAX * 86_400)).contains(&seconds) {
         true => Ok(seconds),
         false => Err(format!("must be between 0 and {DAYS_MAX} days")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use clap::CommandFactory;
-
-    #[test]
-    fn the_command_line_is_consistent() {
-        Cli::command().debug_assert();
-        let parse = |line: &str| Cli::try_parse_from(line.split(' '));
-        let headline = parse("bench produce --acks all").expect("the command of the README");
-        let Command::Produce(args) = headline.command else {
-            panic!("produce");
-        };
-        let options = crate::load::producer::options(&args.run.properties().unwrap()).unwrap();
-        assert!(options.is_idempotent && options.acks == ringlog_client::client::Acks::All);
-        for good in [
-            "bench produce --acks -1 --class p --verify --json",
-            "bench produce --acks 0 --idempotent false --verify cold",
-            "bench produce --bootstrap-server h:1 --broker-pid 3 --idempotent",
-            "bench produce --class kill-safe --seconds 2m --warmup-seconds PT1S --linger-ms 1s",
-            "bench consume --command-config f --topic t --broker-pid 3",
-            "bench consume --dir x -X fetch.min.bytes=2",
-            "bench consume --dir x",
-            "bench consume --bootstrap-server h:1 --topic t --no-check",
-            "bench e2e --consumers 2 --rate 10 --brokers 3 --html a --hdr-log b",
-            "bench e2e -b h:1 --metrics-url http://h:2,http://h:3",
-            "bench sweep --p99-ms 0.5 --partitions 1,8 --record-size 100,1000 --connections 1,2",
-            "bench produce --rate 10k --records 1M --max-bytes 2GiB --record-size 1Ki --keys 1k",
-            "bench e2e --workload w --rate 1k --baseline a --baseline b --tolerance 5% --flame f",
-            "bench sweep --min-rate 1k --max-rate 1.5M --compressibility 0.5",
-            "bench e2e --steady --counts --seconds 3d --producers 1k",
-            "bench latency --class K -o a=b -o c=d",
-        ] {
-            parse(good).unwrap_or_else(|error| panic!("{good}: {error}"));
-        }
-        for bad in [
-            "bench produce --record-size 27",
-            "bench produce --acks 2",
-            "bench produce --broker-rtt-ms 4",
-            "bench produce --broker-rtt-ms 4 -b h:1",
-            "bench produce --brokers 3 --broker-rtt-ms 2s",
-            "bench produce --idle-partitions 1M",
-            "bench produce --brokers 3 --bootstrap-server h:1",
-            "bench produce --shards 2 --bootstrap-server h:1",
-            "bench produce --keys 4 --spread",
-            "bench produce --transaction-ms 5 --transaction-records 5",
-            "bench produce --transaction-records 0",
-            "bench produce --brokers 3 --keep",
-            "bench produce --metrics-url http://h:2",
-            "bench e2e --consumers 0",
-            "bench e2e --workload w --record-size 100",
-            "bench produce --rate 0k",
-            "bench produce --compressibility 50",
-            "bench produce --compressibility 0 --payload-file f",
-            "bench produce --tolerance 5",
-            "bench sweep --p99-ms 0",
-            "bench sweep --record-size 100,5",
-            "bench sweep --rate 10",
-            "bench consume",
-            "bench consume --topic t",
-            "bench consume --bootstrap-server h:1",
-            "bench produce --steady --verify",
-            "bench produce --steady 0",
-            "bench produce --find-producers --rate 1k",
-            "bench e2e --find-producers --workload w",
-            "bench produce --seconds 31d",
-            "bench produce --broker-dir .",
-            "bench produce --seconds -3",
-        ] {
-            parse(bad).expect_err(bad);
-        }
     }
 }

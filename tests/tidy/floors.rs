@@ -93,8 +93,8 @@ fn ordered_folders(source: &Source) -> Vec<Finding> {
     findings
 }
 
-/// The library's module that a path leads to, through `crate` or enough of `super`.
-fn top_module<'a>(file: &str, segments: &[&'a str]) -> Option<&'a str> {
+/// The crate's top module that a path leads to, through `crate` or enough of `super`.
+pub(super) fn top_module<'a>(file: &str, segments: &[&'a str]) -> Option<&'a str> {
     if segments[0] == "crate" || segments[0].starts_with("ringlog_") {
         return segments.get(1).copied();
     }

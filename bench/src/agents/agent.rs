@@ -13,14 +13,14 @@ use ringlog_launcher::cli::{PropertyArgs, escape_control};
 
 use super::link::{Link, Secret, with_port};
 use super::messages::{Hello, Job, LOAD_REVISION, Order, Outcome, Reply, Status};
+use crate::base::console;
+use crate::base::interrupt::Interrupt;
+use crate::environment::host::{BrokerCpu, CpuMeter};
+use crate::load::busiest::Busiest;
 use crate::load::client_threads::ClientThreads;
 use crate::load::end_to_end::Group;
-use crate::load::interrupt::Interrupt;
 use crate::load::producer::ProducePlan;
 use crate::load::{LoadPlan, LoadState, watch};
-use crate::measurement::bottleneck::Busiest;
-use crate::measurement::host::{BrokerCpu, CpuMeter};
-use crate::output::console;
 use crate::records::payload_pool::PayloadPool;
 
 /// Further connections are closed at once.

@@ -2,13 +2,11 @@
 //! in the load's state, so the driver watches the load as it watches a local one.
 
 use std::net::{TcpStream, ToSocketAddrs};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use clap::Args;
 use ringlog_client::client::ClientRole;
 
 use super::clock::ClockOffset;
@@ -16,60 +14,45 @@ use super::fleet::Fleet;
 use super::link::{Link, Secret, TIMEOUT, with_port};
 use super::messages::{Hello, Job, Order, Outcome, PACING_REVISION, Reply, SHAPE_REVISION};
 use super::report::AgentReport;
-use crate::commands::group_consume::lock;
+use crate::clients;
 use crate::load::client_threads::Results;
-use crate::load::clients;
 use crate::load::end_to_end::Group;
 use crate::load::producer::ProducePlan;
-use crate::load::{Progress, Watched};
+use crate::load::{Progress, Watched, lock};
+use crate::options::DriverArgs;
 
 const AGENT_COUNT_MAX: usize = 64;
 const ORDER_INTERVAL: Duration = Duration::from_millis(20);
 /// Exchanges without a pause, for the first estimate of an agent's clock.
 const FIRST_SAMPLE_COUNT: usize = 32;
 
-#[derive(Args, Clone, Debug)]
-pub(crate) struct DriverArgs {
-    /// Run the clients on these machines, separated by commas, which run `bench agent`; a missing
-    /// port is 9650
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
-    #[arg(requires = "secret_file")]
-    pub(crate) agents: Vec<String>,
-    /// File with the secret of the agents
-    #[arg(long, value_name = "FILE", requires = "agents")]
-    secret_file: Option<PathBuf>,
+/// Checks that all agents are available. Returns the CPU count of the smallest, or 0.
+pub(crate) fn check(args: &DriverArgs) -> Result<usize> {
+    let mut connections = connect(args)?;
+    for agent in &mut connections {
+        let sent = agent.link.send(&None::<Job>);
+        sent.with_context(|| format!("agent {}", agent.address))?;
+    }
+    Ok(connections.iter().map(|it| it.cpu_count).min().unwrap_or(0))
 }
 
-impl DriverArgs {
-    /// Checks that all agents are available. Returns the CPU count of the smallest, or 0.
-    pub(crate) fn check(&self) -> Result<usize> {
-        let mut connections = self.connect()?;
-        for agent in &mut connections {
-            let sent = agent.link.send(&None::<Job>);
-            sent.with_context(|| format!("agent {}", agent.address))?;
-        }
-        Ok(connections.iter().map(|it| it.cpu_count).min().unwrap_or(0))
-    }
-
-    fn connect(&self) -> Result<Vec<Connection>> {
-        let Some(path) = &self.secret_file else {
-            return Ok(Vec::new());
-        };
-        ensure!(
-            self.agents.len() <= AGENT_COUNT_MAX,
-            "--agents takes at most {AGENT_COUNT_MAX} machines"
-        );
-        let secret = Secret::read(path)?;
-        let open = &|address: &str| {
-            let address = with_port(address.trim());
-            Connection::open(&address, &secret).with_context(|| format!("agent {address}"))
-        };
-        thread::scope(|scope| {
-            let threads =
-                Vec::from_iter(self.agents.iter().map(|it| scope.spawn(move || open(it))));
-            all_or_errors(threads.into_iter().map(|it| it.join()))
-        })
-    }
+fn connect(args: &DriverArgs) -> Result<Vec<Connection>> {
+    let Some(path) = &args.secret_file else {
+        return Ok(Vec::new());
+    };
+    ensure!(
+        args.agents.len() <= AGENT_COUNT_MAX,
+        "--agents takes at most {AGENT_COUNT_MAX} machines"
+    );
+    let secret = Secret::read(path)?;
+    let open = &|address: &str| {
+        let address = with_port(address.trim());
+        Connection::open(&address, &secret).with_context(|| format!("agent {address}"))
+    };
+    thread::scope(|scope| {
+        let threads = Vec::from_iter(args.agents.iter().map(|it| scope.spawn(move || open(it))));
+        all_or_errors(threads.into_iter().map(|it| it.join()))
+    })
 }
 
 /// Returns the results of all threads, or one error that lists every failure.
@@ -261,7 +244,7 @@ impl Remote {
             fleet: Mutex::new(fleet),
         });
         let mut threads = Vec::new();
-        for (index, mut connection) in args.connect()?.into_iter().enumerate() {
+        for (index, mut connection) in connect(&args)?.into_iter().enumerate() {
             let shared = Arc::clone(&shared);
             threads.push(thread::spawn(move || {
                 let state = &shared.plan.state;

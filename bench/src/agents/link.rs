@@ -15,7 +15,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::options::input_file;
+use crate::base::input_file;
 use crate::records::payload_pool::POOL_SIZE_MAX;
 
 /// A peer that is silent for this long is lost. It also bounds the whole handshake.

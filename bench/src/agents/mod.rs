@@ -19,5 +19,5 @@ mod messages;
 mod report;
 
 pub(crate) use agent::{AgentArgs, run};
-pub(crate) use driver::{DriverArgs, Remote};
+pub(crate) use driver::{Remote, check};
 pub(crate) use report::{AgentReport, section};

@@ -2,9 +2,9 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use crate::base::units::{duration, thousands};
+use crate::html::{Page, Table};
 use crate::measurement::latency_log::LatencySummary;
-use crate::output::html::units::{duration, thousands};
-use crate::output::html::{Page, Table};
 
 /// A clock error from this share of the median end-to-end latency gets a warning.
 const NOTABLE_SHARE: f64 = 0.2;

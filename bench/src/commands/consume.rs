@@ -8,29 +8,29 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use ringlog_client::batch::Decompressor;
 use ringlog_client::client::{
-    Admin, Client, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher,
-    OffsetSpec, StartOffset,
+    Client, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher, StartOffset,
 };
 use ringlog_client::io::Reactor;
 use ringlog_client::protocol::ApiKey;
 
+use crate::base::interrupt::Interrupt;
+use crate::clients::{self, Part, bounds, failed};
 use crate::commands::group_consume::{self, GroupProgress};
 use crate::commands::queue_consume::{self, QueueProgress};
+use crate::environment::host::{self, CpuMeter};
 use crate::environment::target::{Target, inspect_host};
 use crate::environment::workspace::{Manifest, Workspace};
 use crate::limits::raw;
-use crate::load::clients::{self, failed};
-use crate::load::interrupt::Interrupt;
 use crate::load::{LoadPlan, LoadState, watch};
 use crate::measurement::fetch_paths::FetchPathBytes;
-use crate::measurement::host::{self, CpuMeter};
 use crate::measurement::profiler::Profiler;
+use crate::measurement::rate::RateReport;
 use crate::measurement::stages;
-use crate::measurement::validity;
 use crate::options::ignored::{self, Reader as ReaderKind, Roles};
 use crate::options::{ConsumeArgs, ReadingArgs};
 use crate::output::outputs::Outputs;
-use crate::output::report::{ConsumeReport, CpuReport, RateReport};
+use crate::output::report::{ConsumeReport, CpuReport};
+use crate::output::validity;
 use crate::records::checker::{Checker, Faults, Written};
 
 /// How often a consumer that receives nothing checks whether it must stop.
@@ -315,36 +315,6 @@ async fn drop_exhausted(
         part.position < part.end
     });
     Ok(())
-}
-
-/// The offsets of a partition that remain to be read.
-pub(crate) struct Part {
-    pub(crate) position: i64,
-    /// The high watermark when it was last looked up.
-    pub(crate) end: i64,
-}
-
-/// Looks up the log start offset and the high watermark of each partition.
-pub(crate) async fn bounds(
-    client: &Client,
-    topic: &str,
-    partitions: &[i32],
-) -> Result<BTreeMap<i32, Part>> {
-    let admin = Admin::new(client);
-    let list = async |spec| {
-        let specs: Vec<_> = partitions
-            .iter()
-            .map(|&partition| (partition, spec))
-            .collect();
-        admin.list_offsets(topic, &specs).await
-    };
-    let starts = list(OffsetSpec::Earliest).await?;
-    let ends = list(OffsetSpec::Latest).await?;
-    let parts = starts.into_iter().zip(ends).map(|(start, end)| Part {
-        position: start.unwrap_or(0),
-        end: end.unwrap_or(0),
-    });
-    Ok(partitions.iter().copied().zip(parts).collect())
 }
 
 /// Waits up to `default.api.timeout.ms` until the high watermarks cover `count` records.

@@ -1,26 +1,19 @@
 //! `bench consume --group`: reads a topic through a consumer group, checked across rebalances.
 
-use std::cell::Cell;
-use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::sync::{Mutex, OnceLock};
+use std::time::SystemTime;
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog_client::client::{
-    AutoOffsetReset, Client, ClientProperties, ClientRole, Consumer, ConsumerOptions,
-    ConsumerRecord, ListenerResult, RebalanceListener,
-};
+use ringlog_client::client::{ClientRole, Consumer, ConsumerRecord};
 use ringlog_client::io::Reactor;
 use ringlog_client::types::TopicPartition;
 
-use crate::commands::consume::{ReaderPlan, bounds};
-use crate::load::LoadState;
-use crate::load::clients;
+use crate::clients::{self, bounds};
+use crate::commands::consume::ReaderPlan;
+use crate::load::lock;
+use crate::load::membership::{Membership, POLL_TIMEOUT, join, new_member};
 use crate::records::checker::{Checker, Faults};
-
-/// How often a member without records checks whether the run is over.
-pub(crate) const POLL_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The progress of each partition. All members share it, because partitions move between them.
 #[derive(Default)]
@@ -38,32 +31,11 @@ struct Partition {
     checker: Checker,
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Returns a group name that no earlier run has used.
 pub(crate) fn new_name() -> String {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let now_ms = now.unwrap_or_default().as_millis();
     format!("ringlog-bench-{now_ms}-{}", std::process::id())
-}
-
-/// Pauses assigned partitions until the measurement starts.
-#[derive(Clone, Default)]
-struct Gate {
-    is_open: Rc<Cell<bool>>,
-    has_joined: Rc<Cell<bool>>,
-}
-
-impl RebalanceListener for Gate {
-    async fn on_assigned(&self, consumer: &Consumer, added: &[TopicPartition]) -> ListenerResult {
-        self.has_joined.set(true);
-        if !self.is_open.get() {
-            consumer.pause(added)?;
-        }
-        Ok(())
-    }
 }
 
 /// Runs one member until the group has read every partition. The caller closes `member`.
@@ -119,56 +91,6 @@ pub(crate) async fn read(
         }
     }
     Ok(faults(reactor, plan, partitions))
-}
-
-/// Creates a member that reads from the start of each partition.
-pub(crate) fn new_member(
-    client: &Client,
-    properties: &ClientProperties,
-    group_id: &str,
-) -> Result<Consumer> {
-    let mut options = properties.consumer_options(ConsumerOptions::default())?;
-    options.group_id = Some(group_id.to_owned());
-    options.auto_offset_reset = AutoOffsetReset::Earliest;
-    Ok(Consumer::new(client, options)?)
-}
-
-/// What a group reads, and its size.
-pub(crate) struct Membership<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) partition_count: usize,
-    pub(crate) member_count: usize,
-    pub(crate) poll_timeout: Duration,
-}
-
-/// Waits until this member has its share of the partitions, and then for the other threads.
-pub(crate) async fn join(
-    client: &Client,
-    state: &LoadState,
-    consumer: &Consumer,
-    membership: Membership<'_>,
-) -> Result<()> {
-    let (count, member_count) = (membership.partition_count, membership.member_count);
-    let (reactor, timeout) = (client.reactor(), client.options().api_timeout);
-    let gate = Gate::default();
-    consumer.set_listener(gate.clone());
-    consumer.subscribe(&[membership.topic])?;
-    let share = count / member_count..=count.div_ceil(member_count);
-    let deadline = reactor.now() + timeout;
-    let mut is_ready = false;
-    while !state.is_started() {
-        consumer.poll(membership.poll_timeout).await?;
-        if !is_ready && gate.has_joined.get() && share.contains(&consumer.assignment().len()) {
-            is_ready = true;
-            state.set_ready();
-        }
-        ensure!(
-            is_ready || reactor.now() < deadline,
-            "the group is not balanced after {timeout:?}; check that it has no other members"
-        );
-    }
-    gate.is_open.set(true);
-    Ok(consumer.resume(&consumer.paused())?)
 }
 
 fn check(

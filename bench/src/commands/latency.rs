@@ -13,26 +13,26 @@ use ringlog_client::client::{
 use ringlog_client::io::Reactor;
 use ringlog_client::protocol::ApiKey;
 
+use crate::base::interrupt::Interrupt;
+use crate::base::progress::Phase;
+use crate::clients::{self, failed};
 use crate::commands::produce::{acks_text, class_text};
+use crate::environment::host::{self, StealClock};
 use crate::environment::target::{Target, inspect_host};
 use crate::environment::workspace::{Base, Workspace};
 use crate::limits::raw::{self, DiskProbe};
 use crate::load::LoadState;
-use crate::load::clients::{self, failed};
-use crate::load::interrupt::Interrupt;
-use crate::measurement::explanation::{ClientTail, Explanation};
-use crate::measurement::host::{self, StealClock};
 use crate::measurement::latencies::Latencies;
 use crate::measurement::latency_log::LatencyLog;
 use crate::measurement::profiler::{Profiled, Profiler};
 use crate::measurement::timeline;
-use crate::measurement::validity;
 use crate::options::ignored::{self, Reader, Roles};
 use crate::options::{AckClass, LatencyArgs};
 use crate::output::baseline::{self, Baseline};
+use crate::output::explanation::{ClientTail, Explanation};
 use crate::output::outputs::Outputs;
-use crate::output::progress::Phase;
 use crate::output::report::LatencyReport;
+use crate::output::validity;
 use crate::records::payload::{PayloadHeader, PayloadWriter};
 
 /// Longest wait for one record.

@@ -1,5 +1,6 @@
 //! The subcommands, each from its arguments to its report.
 
+pub(crate) mod cli;
 pub(crate) mod compare;
 pub(crate) mod consume;
 pub(crate) mod group_consume;

@@ -1,5 +1,6 @@
 //! `bench produce` and `bench e2e`: from the arguments to the report.
 
+mod consumed;
 mod loaded;
 mod search;
 mod shaped;
@@ -15,12 +16,17 @@ use ringlog_client::client::{Acks, ClientProperties};
 use ringlog_client::protocol::ApiKey;
 
 use self::loaded::{Clients, Loaded};
-pub(crate) use self::search::Trial;
 use self::summary::settings;
-use crate::agents::Remote;
+use crate::agents::{self, Remote};
+use crate::base::console;
+use crate::base::interrupt::Interrupt;
+use crate::base::progress::Phase;
+use crate::base::units::{binary_size, plural};
+use crate::clients;
 use crate::commands::consume;
 use crate::commands::group_consume;
 use crate::commands::sweep::sustainable_rate;
+use crate::environment::host::{self, CpuMeter};
 use crate::environment::local_cluster::{self, Cluster};
 use crate::environment::machine::{Machine, on_cpus};
 use crate::environment::target::{Target, inspect_host};
@@ -28,75 +34,30 @@ use crate::environment::workspace::{self, Bases, Manifest, Workspace};
 use crate::limits::appends::AppendPlan;
 use crate::limits::disk_baselines::DiskBaselines;
 use crate::limits::raw;
+use crate::load::backlog::Backlog;
 use crate::load::client_threads::ClientThreads;
-use crate::load::clients;
 use crate::load::end_to_end::Group;
-use crate::load::interrupt::Interrupt;
 use crate::load::producer::ProducePlan;
 use crate::load::retention::{self, RetentionWatch, SpaceLimit};
-use crate::load::sizing::{BYTES_MAX, Capacity, LocalBroker, Request, Sizing};
+use crate::load::sizing::{BYTES_MAX, LocalBroker, Request, Sizing};
 use crate::load::{LoadPlan, LoadState, watch};
-use crate::measurement::bottleneck::Bottleneck;
 use crate::measurement::counts::CountMeter;
-use crate::measurement::host::{self, CpuMeter};
-use crate::measurement::nodes::{self, NodeMeter};
+use crate::measurement::disk_bytes::DiskMeter;
+use crate::measurement::nodes::{self, Capacity, NodeMeter};
 use crate::measurement::profiler::Profiler;
 use crate::measurement::stages;
-use crate::measurement::validity;
-use crate::options::ignored::{self, Reader, Roles};
+use crate::options::ignored::{self, Roles};
+use crate::options::read_back::ReadBack;
 use crate::options::topic::TopicArgs;
 use crate::options::workload;
 use crate::options::{AckClass, EndToEndCommand, LoadArgs, ProduceArgs, Verify};
 use crate::output::baseline::{self, Baseline};
-use crate::output::console;
-use crate::output::html::units::{binary_size, plural};
+use crate::output::bottleneck::Bottleneck;
 use crate::output::outputs::Outputs;
-use crate::output::progress::Phase;
 use crate::output::report::{ProduceReport, ProduceSettings};
-use crate::records::payload::STAMPED_SIZE_MIN;
+use crate::output::validity;
 use crate::records::payload_pool::PayloadPool;
 use crate::shape::replay::Replay;
-
-/// When the records of a run are read and verified.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReadBack {
-    Never,
-    Afterwards(Verify),
-    /// By consumer groups of this many members, while they are produced. `None` derives the
-    /// number from the machine.
-    Concurrently(Option<usize>),
-}
-
-impl From<Option<Verify>> for ReadBack {
-    fn from(verify: Option<Verify>) -> ReadBack {
-        verify.map_or(ReadBack::Never, ReadBack::Afterwards)
-    }
-}
-
-impl ReadBack {
-    fn reader(self) -> Option<Reader> {
-        match self {
-            ReadBack::Never => None,
-            ReadBack::Afterwards(Verify::Queue) => Some(Reader::Queue),
-            ReadBack::Afterwards(_) => Some(Reader::Assigned),
-            ReadBack::Concurrently(_) => Some(Reader::Group),
-        }
-    }
-
-    fn is_concurrent(self) -> bool {
-        matches!(self, ReadBack::Concurrently(_))
-    }
-
-    /// Fails if a value of `record_size` bytes has no room for what the readers need.
-    pub(crate) fn check_record_size(self, record_size: usize) -> Result<()> {
-        ensure!(
-            !self.is_concurrent() || record_size >= STAMPED_SIZE_MIN,
-            "--record-size must be at least {STAMPED_SIZE_MIN} to measure end-to-end latency, \
-             because each value carries the time at which it was due"
-        );
-        Ok(())
-    }
-}
 
 pub(crate) fn run_end_to_end(mut command: EndToEndCommand) -> Result<()> {
     command.run.backlog_size = command.backlog;
@@ -270,6 +231,15 @@ fn local_broker(args: &LoadArgs, free_size: u64, copies: u64) -> LocalBroker {
     }
 }
 
+/// Returns `None` without `--brokers`.
+fn local_replication_factor(args: &LoadArgs) -> Result<Option<u16>> {
+    let Some(count) = args.brokers else {
+        return Ok(None);
+    };
+    let default = local_cluster::replication_factor(count, &args.broker)?;
+    Ok(Some(args.topic.replication_factor().unwrap_or(default)))
+}
+
 fn run_embedded(
     args: &ProduceArgs,
     read_back: ReadBack,
@@ -279,11 +249,7 @@ fn run_embedded(
 ) -> Result<ProduceReport> {
     let bases = Bases::create(&args.load.dir)?;
     let free_size = bases.free_size()?;
-    let factor = (args.load.brokers)
-        .map(|count| local_cluster::replication_factor(count, &args.load.broker));
-    let factor = factor
-        .transpose()?
-        .map(|default| args.load.topic.replication_factor().unwrap_or(default));
+    let factor = local_replication_factor(&args.load)?;
     let copies = factor.map_or(1, u64::from);
     let local = local_broker(&args.load, free_size, copies);
     let run = Run::new(args, read_back, properties, machine, Some(local), None)?;
@@ -345,7 +311,7 @@ fn run_embedded(
 /// Adds the topic settings that `--steady` or a shape needs.
 fn topic_args(args: &ProduceArgs, sizing: &Sizing, replay: Option<&Replay>) -> Result<TopicArgs> {
     let mut topic = args.load.topic.clone();
-    if let Some(size) = args.fill_size()? {
+    if let Some(size) = retention::fill_size(args)? {
         let partition_count = sizing.partitions * args.topic_count();
         for (key, value) in retention::steady_settings(size, partition_count) {
             topic.add_default(key, value);
@@ -401,7 +367,7 @@ impl<'a> Run<'a> {
         let replay = shaped::plan(args, read_back, properties, &mut request)?;
         let driver = &args.load.driver;
         if !driver.agents.is_empty() {
-            request.for_agents(driver.agents.len(), driver.check()?);
+            request.for_agents(driver.agents.len(), agents::check(driver)?);
         }
         let sizing = Sizing::derive(machine, &request);
         let topic = topic_args(args, &sizing, replay.as_ref())?;
@@ -476,7 +442,7 @@ impl<'a> Run<'a> {
                 SpaceLimit::Retained(twice.saturating_add(BYTES_MAX * count as u64))
             }
         };
-        RetentionWatch::start(plan, args.fill_size()?, limit).map(Some)
+        RetentionWatch::start(plan, retention::fill_size(args)?, limit).map(Some)
     }
 
     /// Warns before a workload, which can take an hour, that it will not fit.
@@ -620,7 +586,7 @@ impl<'a> Run<'a> {
         LoadPlan {
             what: "producing",
             thread_count,
-            backlog: args.backlog(),
+            backlog: Backlog::of(args),
             warmup: plan.warmup,
             duration: Some(Duration::from_secs_f64(args.seconds())),
             bytes_expected: args
@@ -637,7 +603,7 @@ impl<'a> Run<'a> {
         interrupt: &Interrupt,
     ) -> Result<Loaded> {
         let args = self.args;
-        let disk = args.disk.start()?;
+        let disk = DiskMeter::start(&args.disk)?;
         let mut meter = CpuMeter::new(target.cpu());
         let plan = Arc::new(self.plan(target));
         let state = Arc::clone(&plan.state);
@@ -720,7 +686,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::options::{Cli, Command};
+    use crate::commands::cli::{Cli, Command};
 
     #[test]
     fn a_large_machine_gives_the_broker_and_the_clients_their_own_cpus() {

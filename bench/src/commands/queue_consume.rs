@@ -12,9 +12,10 @@ use ringlog_client::client::{
 use ringlog_client::io::Reactor;
 use ringlog_client::types::TopicPartition;
 
-use crate::commands::consume::{Part, ReaderPlan, bounds};
-use crate::commands::group_consume::lock;
-use crate::load::clients;
+use crate::clients;
+use crate::clients::{Part, bounds};
+use crate::commands::consume::ReaderPlan;
+use crate::load::lock;
 use crate::options::WORKER_COUNT;
 use crate::records::checker::{Checker, Faults};
 

@@ -7,12 +7,12 @@ use anyhow::{Context, Result};
 use ringlog_client::client::ClientProperties;
 use ringlog_launcher::cli::{LocalCluster, LocalOptions, convert_durations};
 
+use crate::base::interrupt::Interrupt;
+use crate::base::progress::Phase;
 use crate::environment::ports::free_addresses;
 use crate::environment::relay::Relay;
 use crate::environment::target;
-use crate::load::interrupt::Interrupt;
-use crate::options::{AckClass, BrokerArgs, LoadArgs};
-use crate::output::progress::Phase;
+use crate::options::{AckClass, BrokerArgs, LoadArgs, load_config};
 
 /// Identifies a local cluster in the `broker` field of a report.
 pub(crate) const DESCRIPTION: &str = "local brokers";
@@ -28,7 +28,7 @@ pub(crate) struct Cluster {
 
 /// Returns how many copies of each record a cluster of `broker_count` stores.
 pub(crate) fn replication_factor(broker_count: u8, args: &BrokerArgs) -> Result<u16> {
-    let config = target::load_config(&settings(broker_count, args))?;
+    let config = load_config(&settings(broker_count, args))?;
     Ok(config.default_replication_factor.unsigned_abs())
 }
 
@@ -71,7 +71,7 @@ impl Cluster {
     ) -> Result<Cluster> {
         let _phase = Phase::start("starting the brokers");
         let overrides = settings(broker_count, &args.broker);
-        let class = target::default_class(&target::load_config(&overrides)?);
+        let class = target::default_class(&load_config(&overrides)?);
         let mut description = format!("{broker_count} {DESCRIPTION}, {}", overrides.join(" "));
         let options = LocalOptions {
             directory: directory.to_owned(),

@@ -84,7 +84,7 @@ mod tests {
         let all = available_cpus();
         assert_eq!(Machine::detect().cpu_count(), all.len());
         let last = &all[all.len() - 1..];
-        let inside = || crate::load::clients::run(|_| async { Ok(available_cpus()) });
+        let inside = || crate::clients::run(|_| async { Ok(available_cpus()) });
         assert_eq!(on_cpus(last, inside).unwrap(), last);
         assert_eq!(available_cpus(), all);
     }

@@ -1,5 +1,7 @@
 //! The brokers, directory and cores of a run.
 
+pub(crate) mod host;
+pub(crate) mod listeners;
 pub(crate) mod local_cluster;
 pub(crate) mod machine;
 pub(crate) mod ports;

@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-pub(crate) const RTT_MS_MAX: u64 = 1000;
 const CHUNK_SIZE: usize = 128 << 10;
 /// The most chunks in flight in one direction. Above it, the relay stops reading.
 const CHUNK_COUNT_MAX: usize = 1024;

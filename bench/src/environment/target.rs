@@ -4,19 +4,19 @@ use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::sync::OnceLock;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use ringlog_base::metrics::Snapshot;
 use ringlog_broker::server::Broker;
 use ringlog_client::client::ClientProperties;
 use ringlog_client::config::{self, BrokerConfig};
 use ringlog_client::io::{StopSignal, available_cpus};
-use ringlog_launcher::cli::{convert_durations, escape_control};
+use ringlog_launcher::cli::escape_control;
 
+use crate::environment::host::{self, BrokerCpu, HostFacts};
+use crate::environment::listeners::{self, Listeners};
 use crate::environment::local_cluster::Cluster;
 use crate::environment::tuning;
-use crate::measurement::host::{self, BrokerCpu, HostFacts};
-use crate::measurement::profiler::{self, Listeners};
-use crate::options::{AckClass, BrokerArgs};
+use crate::options::{AckClass, BrokerArgs, load_config};
 
 /// A broker that can be connected to.
 pub(crate) enum Target {
@@ -65,7 +65,7 @@ impl Target {
         let cpu = BrokerCpu::of_processes(&args.broker_pid)?;
         args.metrics_url
             .iter()
-            .try_for_each(|url| profiler::check_url(url))?;
+            .try_for_each(|url| listeners::check_url(url))?;
         let listeners = OnceLock::new();
         if args.no_profile || !args.metrics_url.is_empty() {
             listeners.get_or_init(|| args.metrics_url.iter().cloned().map(Ok).collect());
@@ -166,7 +166,7 @@ impl Target {
                 properties,
                 ..
             } => listeners
-                .get_or_init(|| profiler::discover(properties))
+                .get_or_init(|| listeners::discover(properties))
                 .clone(),
         }
     }
@@ -277,16 +277,6 @@ pub(crate) fn inspect_host(
     let warnings = host.tune_findings.iter().filter_map(|it| it.warning(mode));
     let warnings = warnings.collect();
     (host, warnings)
-}
-
-pub(crate) fn load_config(overrides: &[String]) -> Result<BrokerConfig> {
-    BrokerConfig::load(None, &convert_durations(overrides)?).map_err(|errors| {
-        let errors: Vec<String> = errors.0.iter().map(ToString::to_string).collect();
-        anyhow!(
-            "invalid configuration for the embedded broker: {}",
-            errors.join("; ")
-        )
-    })
 }
 
 pub(crate) fn default_class(config: &BrokerConfig) -> AckClass {

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, bail};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use nix::unistd::{AccessFlags, access};
 
-use crate::measurement::host;
+use crate::environment::host;
 use crate::records::checker::Written;
 
 const PREFIX: &str = "ringlog-bench-";

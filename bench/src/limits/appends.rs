@@ -10,7 +10,7 @@ use ringlog_client::io::{File, Reactor, StopSignal};
 pub(crate) use ringlog_launcher::cli::disk_probe::APPEND_SIZE;
 use ringlog_launcher::cli::disk_probe::{self, AppendLimits, AppendTotals};
 
-use crate::load::clients;
+use crate::clients;
 use crate::options::AckClass;
 
 /// How many bytes the broker writes between device flushes in kill-safe mode.

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 
+use crate::base::progress::Phase;
 use crate::environment::workspace::free_bytes;
 use crate::limits::appends::{AppendPlan, Appends};
 use crate::limits::raw::{DiskProbe, RawReport};
-use crate::output::progress::Phase;
 
 /// Measures the disk without a broker, before and after the load.
 pub(crate) struct DiskBaselines {

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow};
 use ringlog_client::io::{File, IoClass, Reactor};
 use ringlog_launcher::cli::disk_probe::{filled, open};
 
-use crate::load::clients;
+use crate::clients;
 use crate::measurement::latency_log::{LatencyLog, LatencySummary};
 
 /// Large writes: 1 MiB, 16 in flight, around a file that was written before.

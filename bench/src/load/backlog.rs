@@ -3,7 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use crate::output::html::units::thousands;
+use crate::base::units::thousands;
+use crate::options::ProduceArgs;
 
 /// A backlog of this many records counts as drained, as in the OpenMessaging Benchmark.
 const DRAINED_COUNT_MIN: u64 = 1000;
@@ -26,6 +27,17 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
+    /// Returns the backlog that the options ask for.
+    pub(crate) fn of(args: &ProduceArgs) -> Option<Backlog> {
+        let size = args.backlog_size.filter(|_| args.has_backlog())?;
+        let share = args.workload.as_ref().map_or(1.0, |it| it.drain_share);
+        Some(Backlog::new(
+            size.div_ceil(args.record_size as u64),
+            share,
+            args.group_count() as u64,
+        ))
+    }
+
     /// The backlog is drained when `drain_share` of `records` is gone.
     pub(crate) fn new(records: u64, drain_share: f64, groups_per_topic: u64) -> Backlog {
         Backlog {

@@ -11,9 +11,10 @@ use std::time::Duration;
 use anyhow::Result;
 use ringlog_client::io::{Notify, Reactor, Shards, available_cpus};
 
+use crate::clients;
+use crate::load::POLL_INTERVAL;
 use crate::load::end_to_end::{self, Group};
 use crate::load::producer::{self, ProducePlan, Produced, ProducerThread};
-use crate::load::{POLL_INTERVAL, clients};
 use crate::options::THREAD_COUNT_MAX;
 
 /// How often a thread checks whether the load has ended.

@@ -12,15 +12,14 @@ use ringlog_client::client::{Client, ClientRole, CommittedOffset, Consumer, Cons
 use ringlog_client::io::Reactor;
 use ringlog_client::types::{Monotonic, TopicPartition};
 
-use crate::commands::consume;
-use crate::commands::group_consume::{self, Membership, POLL_TIMEOUT, lock};
-use crate::load::ConsumersEnd;
-use crate::load::clients;
+use crate::base::units::{duration, thousands};
+use crate::clients;
+use crate::load::membership::{self, Membership, POLL_TIMEOUT};
 use crate::load::producer::ProducePlan;
+use crate::load::{ConsumersEnd, lock};
 use crate::measurement::latency_log::{LatencyLog, LatencySummary};
-use crate::measurement::timeline::{self, TimelinePoint};
-use crate::output::html::units::{duration, thousands};
-use crate::output::report::{ConsumeReport, ProduceReport, RateReport};
+use crate::measurement::rate::RateReport;
+use crate::measurement::timeline::TimelinePoint;
 use crate::records::checker::{Checker, CheckerPart, Faults, Written};
 use crate::records::payload;
 
@@ -107,13 +106,13 @@ struct Ending {
 
 /// The records that were consumed after the warm-up.
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
-struct Tally {
-    latencies: LatencyLog,
+pub(crate) struct Tally {
+    pub(crate) latencies: LatencyLog,
     /// Of the values. Older agents omit it, but they do not replay shapes, whose sizes vary.
     #[serde(default)]
-    bytes: u64,
+    pub(crate) bytes: u64,
     /// From the end of the warm-up to the last record.
-    elapsed: Duration,
+    pub(crate) elapsed: Duration,
 }
 
 impl Tally {
@@ -273,14 +272,14 @@ pub(crate) async fn run_member(reactor: &Reactor, plan: &ProducePlan, group: &Gr
         }
         let client = clients::connect(reactor, &properties, ClientRole::Consumer).await?;
         client.created_topic(&group.topic).await?;
-        let consumer = member.insert(group_consume::new_member(&client, &properties, &group.id)?);
+        let consumer = member.insert(membership::new_member(&client, &properties, &group.id)?);
         let membership = Membership {
             topic: &group.topic,
             partition_count: group.checkers.len(),
             member_count: group.member_count,
             poll_timeout: poll_timeout(plan),
         };
-        group_consume::join(&client, &plan.state, consumer, membership).await?;
+        membership::join(&client, &plan.state, consumer, membership).await?;
         read(&client, consumer, plan, group).await
     };
     let result = result.await.context("a consumer failed");
@@ -369,7 +368,7 @@ async fn read(
 async fn ensure_at_end(client: &Client, consumer: &Consumer, topic: &str) -> Result<()> {
     let assignment = consumer.assignment();
     let indexes: Vec<i32> = assignment.iter().map(|it| it.partition).collect();
-    let parts = consume::bounds(client, topic, &indexes).await?;
+    let parts = clients::bounds(client, topic, &indexes).await?;
     for key in &assignment {
         if consumer.position(key).await? < parts[&key.partition].end {
             let (timeout, index) = (client.options().api_timeout, key.partition);
@@ -382,15 +381,15 @@ async fn ensure_at_end(client: &Client, consumer: &Consumer, topic: &str) -> Res
 /// What the groups have read.
 pub(crate) struct Consumed {
     /// The first one.
-    group: String,
-    group_count: usize,
-    commits_each_poll: bool,
-    member_count: usize,
+    pub(crate) group: String,
+    pub(crate) group_count: usize,
+    pub(crate) commits_each_poll: bool,
+    pub(crate) member_count: usize,
     /// Including the warm-up.
-    record_count: u64,
+    pub(crate) record_count: u64,
     pub(crate) lag: u64,
-    tally: Tally,
-    faults: Faults,
+    pub(crate) tally: Tally,
+    pub(crate) faults: Faults,
 }
 
 impl Consumed {
@@ -401,55 +400,5 @@ impl Consumed {
         self.tally.merge(&other.tally);
         self.faults.merge(other.faults);
         self
-    }
-
-    /// Adds the consumers' side to the producers' report.
-    pub(crate) fn add_to(self, report: &mut ProduceReport, topic: &str) {
-        let Tally {
-            latencies,
-            bytes,
-            elapsed,
-        } = &self.tally;
-        let (size, elapsed_s) = (report.settings.record_size, elapsed.as_secs_f64());
-        let rate = |count: u64, seconds| RateReport::new(count, count * size as u64, seconds, &[]);
-        let end_to_end_us = latencies.summary();
-        let consumed = match report.shape {
-            // The quiet end of a shape is part of the measurement.
-            Some(_) => {
-                let seconds = elapsed_s.max(report.rate.elapsed_s);
-                RateReport::new(end_to_end_us.count, *bytes, seconds, &[])
-            }
-            None => rate(end_to_end_us.count, elapsed_s),
-        };
-        report.latencies.add("end_to_end", latencies, *elapsed);
-        if report.agents.len() > 1 {
-            let warnings = report
-                .agents
-                .iter()
-                .filter_map(|it| it.clock_warning(&end_to_end_us));
-            report.warnings.extend(warnings);
-        }
-        report.end_to_end = Some(EndToEndReport {
-            consumers: self.member_count,
-            groups: self.group_count,
-            commits_each_poll: self.commits_each_poll,
-            consumed,
-            end_to_end_us,
-            lag_records: self.lag,
-            catch_up_s: (elapsed_s - report.rate.elapsed_s).max(0.0),
-            consumed_timeline: timeline::of_records(latencies, *elapsed, size),
-        });
-        let unmeasured_s = report.settings.warmup_s + report.steady.map_or(0.0, |it| it.fill_s);
-        report.verified = Some(ConsumeReport {
-            broker: report.broker.clone(),
-            topic: topic.to_owned(),
-            is_checked: true,
-            rate: rate(self.record_count, unmeasured_s + elapsed_s),
-            cpu: report.cpu,
-            faults: self.faults,
-            consumers: self.member_count,
-            group: Some(self.group),
-            ..ConsumeReport::default()
-        });
     }
 }

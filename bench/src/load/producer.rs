@@ -17,11 +17,12 @@ use ringlog_client::client::{
 use ringlog_client::io::{Notify, Reactor};
 use ringlog_client::types::{Monotonic, Timestamp};
 
+use crate::clients::{self, failed};
 use crate::load::LoadState;
-use crate::load::clients::{self, failed};
 use crate::load::schedule::Schedule;
-use crate::load::transactions::{Commits, Committer, TransactionSize};
+use crate::load::transactions::{Commits, Committer};
 use crate::measurement::latency_log::LatencyLog;
+use crate::options::TransactionSize;
 use crate::records::payload::{PayloadWriter, next_random};
 use crate::records::payload_pool::PayloadPool;
 use crate::shape::replay::Replay;

@@ -12,12 +12,12 @@ use anyhow::{Context, Result, ensure};
 use ringlog_client::client::{Client, ClientRole};
 use ringlog_client::io::{Reactor, Shards};
 
-use crate::commands::consume::bounds;
+use crate::base::units::binary_size;
+use crate::clients::{self, bounds};
+use crate::environment::host;
 use crate::environment::workspace::free_bytes;
-use crate::load::clients;
 use crate::load::producer::ProducePlan;
-use crate::measurement::host;
-use crate::output::html::units::binary_size;
+use crate::options::ProduceArgs;
 
 /// For brokers that `bench` starts. With the default of five minutes, the disk would fill first.
 pub(crate) const CHECK_SETTING: &str = "log.retention.check.interval.ms=3000";
@@ -31,13 +31,12 @@ const RESERVE_SHARE: u64 = 10;
 /// A small disk keeps this much, or half, so that the broker's own reserve is not reached first.
 const RESERVE_SIZE_MIN: u64 = 1 << 30;
 
-/// Returns whether a topic or broker setting makes retention delete data.
-pub(crate) fn is_limit(key: &str, value: &str) -> bool {
-    let unit = key
-        .trim()
-        .trim_start_matches("log.")
-        .strip_prefix("retention.");
-    matches!(unit, Some("bytes" | "ms" | "minutes" | "hours")) && !value.trim().starts_with('-')
+/// Returns the bytes that `--steady` writes before the warm-up.
+pub(crate) fn fill_size(args: &ProduceArgs) -> Result<Option<u64>> {
+    let unknown = "cannot read vm.dirty_ratio; specify --steady BYTES";
+    args.steady
+        .map(|size| size.or_else(host::dirty_bytes_max).context(unknown))
+        .transpose()
 }
 
 /// Returns the topic settings with which the partitions together retain `size` bytes.

@@ -8,9 +8,10 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use crate::base::units::binary_size;
 use crate::environment::machine::{Machine, cpu_list};
+use crate::measurement::nodes::Capacity;
 use crate::options::{CLIENT_COUNT_MAX, THREAD_COUNT_MAX};
-use crate::output::html::units::binary_size;
 
 pub(crate) const PARTITIONS_PER_CPU: usize = 8;
 /// One in this many CPUs runs a producer, and another one a consumer.
@@ -42,24 +43,6 @@ pub(crate) struct Request {
     pub(crate) has_retention: bool,
     /// `None` for an external broker.
     pub(crate) local: Option<LocalBroker>,
-}
-
-/// The size of an external Ringlog cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Capacity {
-    /// Of all brokers together, like `memory_bytes`.
-    pub(crate) shard_count: usize,
-    pub(crate) memory_bytes: u64,
-    /// Of the fullest log directory.
-    pub(crate) free_size: u64,
-}
-
-impl Capacity {
-    /// Returns the default of `--steady`: what the page caches may hold dirty with Linux's default
-    /// `vm.dirty_ratio` of 20 %.
-    pub(crate) fn steady_size(self) -> u64 {
-        self.memory_bytes / 5
-    }
 }
 
 impl Request {

@@ -10,14 +10,7 @@ use ringlog_client::types::Monotonic;
 
 use crate::load::LoadState;
 use crate::measurement::latency_log::{LatencyLog, LatencySummary};
-
-/// When a transaction is committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub(crate) enum TransactionSize {
-    /// This long after its first record.
-    Time(Duration),
-    Records(u64),
-}
+use crate::options::TransactionSize;
 
 /// The transactions that were committed after the warm-up.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -10,38 +10,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use clap::Args;
 use nix::sys::stat::{major, minor};
 
-use crate::load::interrupt::Interrupt;
-use crate::options::seconds;
+use crate::base::interrupt::Interrupt;
+use crate::options::measuring::DiskArgs;
 
-pub(crate) const DRAIN_SECONDS: f64 = 2.0;
 const DISKSTATS: &str = "/proc/diskstats";
 /// The unit of [`DISKSTATS`], whatever the device's sector size is.
 pub(super) const SECTOR_SIZE: u64 = 512;
 const SECTORS_WRITTEN_COLUMN: usize = 9;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-#[derive(Args, Clone, Debug, Default)]
-pub(crate) struct DiskArgs {
-    /// Report the bytes written to the block device that holds DIR, per byte of values
-    #[arg(long, value_name = "DIR")]
-    disk_bytes: Option<PathBuf>,
-    /// How long --disk-bytes keeps counting after the load, to include deferred writes
-    #[arg(long, value_name = "TIME", default_value_t = DRAIN_SECONDS, value_parser = seconds)]
-    #[arg(requires = "disk_bytes")]
-    drain_seconds: f64,
-}
-
-impl DiskArgs {
-    /// Starts counting, if the options ask for it.
-    pub(crate) fn start(&self) -> Result<Option<DiskMeter>> {
-        let drain = Duration::from_secs_f64(self.drain_seconds);
-        let start = |directory| DiskMeter::start(directory, drain);
-        self.disk_bytes.as_deref().map(start).transpose()
-    }
-}
 
 /// What a device wrote for a whole load, including its warm-up.
 #[derive(Clone, Copy, Debug, PartialEq, serde::Serialize)]
@@ -76,12 +54,16 @@ pub(crate) struct DiskMeter {
 }
 
 impl DiskMeter {
-    fn start(directory: &Path, drain: Duration) -> Result<DiskMeter> {
-        Ok(DiskMeter {
-            directory: directory.to_owned(),
-            drain,
+    /// Starts counting, if the options ask for it.
+    pub(crate) fn start(args: &DiskArgs) -> Result<Option<DiskMeter>> {
+        let Some(directory) = &args.disk_bytes else {
+            return Ok(None);
+        };
+        Ok(Some(DiskMeter {
+            directory: directory.clone(),
+            drain: Duration::from_secs_f64(args.drain_seconds),
             bytes_before: written_bytes_after_sync(directory)?,
-        })
+        }))
     }
 
     /// Waits for deferred writes and ends the count. Call it before deleting the topic, because

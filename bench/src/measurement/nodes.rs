@@ -8,10 +8,9 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 use ringlog_launcher::cli::escape_control;
 
+use crate::base::units::{binary_size, plural};
 use crate::environment::target::Target;
-use crate::load::sizing::Capacity;
 use crate::measurement::counts::scrape;
-use crate::output::html::units::{binary_size, plural};
 
 /// Returns the labels and the value of each sample of a metric.
 fn samples<'a>(text: &'a str, name: &'a str) -> impl Iterator<Item = (&'a str, f64)> {
@@ -83,6 +82,24 @@ impl Reading {
             report.busy_cores = self.cpu_s.zip(later.cpu_s).map(|it| share(it.0, it.1));
         }
         report
+    }
+}
+
+/// The size of an external Ringlog cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Capacity {
+    /// Of all brokers together, like `memory_bytes`.
+    pub(crate) shard_count: usize,
+    pub(crate) memory_bytes: u64,
+    /// Of the fullest log directory.
+    pub(crate) free_size: u64,
+}
+
+impl Capacity {
+    /// Returns the default of `--steady`: what the page caches may hold dirty with Linux's default
+    /// `vm.dirty_ratio` of 20 %.
+    pub(crate) fn steady_size(self) -> u64 {
+        self.memory_bytes / 5
     }
 }
 

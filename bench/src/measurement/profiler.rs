@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use ringlog_broker::profile::{
-    ApiProfile, BrokerListener, Cause, Followers, Profile, ProfileClient, ProfileError,
-    SlowRequest, StageTime, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
+    ApiProfile, Cause, Followers, Profile, ProfileClient, ProfileError, SlowRequest, StageTime,
+    Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId,
 };
 use ringlog_broker::server::Broker;
-use ringlog_client::client::{Admin, ClientProperties, ClientRole};
 use ringlog_client::protocol::ApiKey;
-use ringlog_launcher::cli::{escape_control, prepare_sampling, wait_for_stacks};
+use ringlog_launcher::cli::{prepare_sampling, wait_for_stacks};
 
+use crate::base::units::{duration, thousands};
+use crate::environment::listeners::failure;
 use crate::environment::target::Target;
-use crate::load::clients;
 use crate::measurement::stages::MeanRequest;
-use crate::output::html::units::{duration, thousands};
 
 /// The slowest requests that a report keeps for each broker and API.
 const SLOWEST_COUNT_MAX: usize = 10;
@@ -162,38 +161,6 @@ impl Window<'_> {
     }
 }
 
-/// Fails unless `url` is a Ringlog metrics listener that profiles requests for this host.
-pub(crate) fn check_url(url: &str) -> Result<()> {
-    let check = || {
-        let client = ProfileClient::new(url)?;
-        client.end(client.begin(Duration::from_secs(1))?).map(drop)
-    };
-    check().with_context(|| format!("--metrics-url {url}"))
-}
-
-/// The URL of each broker's metrics listener, or a warning that names the broker.
-pub(crate) type Listeners = Vec<Result<String, String>>;
-
-/// Finds the listeners of an external cluster. Kafka has none.
-pub(crate) fn discover(properties: &ClientProperties) -> Listeners {
-    let properties = properties.clone();
-    let found = clients::run(move |reactor| {
-        let properties = properties.clone();
-        async move {
-            let client = clients::connect(&reactor, &properties, ClientRole::Admin).await?;
-            Ok(find_listeners(&Admin::new(&client)).await)
-        }
-    });
-    let url = |it: BrokerListener| {
-        let name = format!("node {}", it.node_id);
-        it.url.map_err(|error| failure("profile", &name, &error))
-    };
-    match found {
-        Ok(listeners) => listeners.into_iter().map(url).collect(),
-        Err(error) => vec![Err(failure("profile", "the cluster", &error))],
-    }
-}
-
 /// Profiles all brokers of a target that allow it. A failure costs the explanation, not the run.
 pub(crate) struct Profiler<'a> {
     target: &'a Target,
@@ -306,9 +273,4 @@ fn mean_request<'a>(profiles: impl Iterator<Item = &'a Profile>) -> MeanRequest 
     let times = apis.iter().flat_map(|it| it.waits.iter().chain(&it.stages));
     let count = apis.iter().map(|it| it.count).sum();
     MeanRequest::new(count, times.map(|it| (it.stage.as_str(), it.us)))
-}
-
-fn failure(what: &str, name: &str, error: &impl ToString) -> String {
-    let error = escape_control(&error.to_string());
-    format!("cannot get the {what} of {name}: {error}")
 }

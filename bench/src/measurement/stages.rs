@@ -6,8 +6,8 @@ use std::fmt::{self, Display, Formatter};
 use ringlog_base::metrics::{HistogramSnapshot, Snapshot};
 use ringlog_client::protocol::ApiKey;
 
+use crate::base::units::duration;
 use crate::measurement::latency_log::percentile_curve;
-use crate::output::html::units::duration;
 
 /// [`MeanRequest`] omits stages with a smaller share.
 const SHARE_MIN: f64 = 0.03;

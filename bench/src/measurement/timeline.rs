@@ -3,8 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
+use crate::base::units::duration;
 use crate::measurement::latency_log::LatencyLog;
-use crate::output::html::units::duration;
 
 /// A [`Sampler`] halves its resolution when it has this many samples.
 const SAMPLE_COUNT_MAX: usize = 512;

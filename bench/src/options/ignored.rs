@@ -3,8 +3,7 @@
 use ringlog_client::client::{AutoOffsetReset, ClientProperties, ConsumerOptions, GroupProtocol};
 use ringlog_launcher::cli::escape_control;
 
-use super::BrokerArgs;
-use crate::environment::target::load_config;
+use super::{BrokerArgs, load_config};
 
 /// Every client applies these, so a property that is in no list here gets a warning.
 const CONNECTION: &str = "bootstrap.servers client.dns.lookup client.id default.api.timeout.ms \

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use ringlog_launcher::cli::escape_control;
 
-use super::input_file;
+use crate::base::input_file;
 use crate::shape::format;
 use crate::shape::model::Shape;
 use crate::shape::replay::SCALES;

@@ -6,14 +6,14 @@ use std::fmt::{self, Display, Formatter};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::commands::compare::Spread;
+use crate::base::input_file;
+use crate::base::units::number;
 use crate::environment::local_cluster;
-use crate::options::input_file;
-use crate::output::html::units::number;
+use crate::measurement::statistics::Spread;
+use crate::options::measuring::BaselineArgs;
 
 const FILE_SIZE_MAX: u64 = 16 << 20;
 const FILE_COUNT_MAX: usize = 32;
@@ -31,24 +31,6 @@ const LOAD_FIELDS: [&str; 6] = [
     "replication_factor",
     "topic_config",
 ];
-
-#[derive(Args, Clone, Debug, Default)]
-pub(crate) struct BaselineArgs {
-    /// Compare with the --json report of an earlier run, and exit with status 3 if this run is
-    /// worse by more than the noise. Repeat it to measure the noise between runs
-    #[arg(long, value_name = "FILE")]
-    baseline: Vec<PathBuf>,
-    /// The least noise to assume with --baseline
-    #[arg(long, value_name = "PERCENT", default_value_t = 10.0, value_parser = percent)]
-    #[arg(requires = "baseline")]
-    tolerance: f64,
-}
-
-fn percent(text: &str) -> Result<f64, String> {
-    let percent = text.trim_end_matches('%').parse().ok();
-    let percent = percent.filter(|it: &f64| it.is_finite() && *it >= 0.0);
-    percent.ok_or_else(|| "expected a percentage such as 5".to_owned())
-}
 
 /// A figure of a JSON report.
 struct Figure {

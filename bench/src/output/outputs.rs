@@ -6,10 +6,10 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use ringlog_launcher::cli::draw_flame_graph;
 
+use crate::html::Page;
 use crate::measurement::latencies::Latencies;
 use crate::options::FormatArgs;
 use crate::options::shape::ShapeFile;
-use crate::output::html::Page;
 use crate::output::output_file::OutputFile;
 use crate::output::report;
 

@@ -4,6 +4,7 @@ mod pages;
 mod produce;
 pub(crate) mod sections;
 pub(crate) mod shape;
+pub(crate) mod trial;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter, Write as _};
@@ -12,30 +13,32 @@ use anyhow::Result;
 use ringlog_launcher::cli::escape_control;
 
 use self::shape::{ShapeReport, ShapeSettings};
+use self::trial::Trial;
 use crate::agents::AgentReport;
-use crate::commands::produce::Trial;
+use crate::base::console;
+use crate::base::units::{duration, thousands};
+use crate::environment::host::{CpuTimes, HostFacts};
 use crate::limits::raw::RawReport;
 use crate::load::backlog::Backlog;
+use crate::load::busiest::Busiest;
 use crate::load::end_to_end::EndToEndReport;
 use crate::load::retention::Fill;
 use crate::load::sizing::Sizing;
 use crate::load::transactions::TransactionReport;
-use crate::measurement::bottleneck::{Bottleneck, Busiest};
 use crate::measurement::counts::CountReport;
 use crate::measurement::disk_bytes::DiskReport;
-use crate::measurement::explanation::Explanation;
 use crate::measurement::fetch_paths::FetchPathBytes;
-use crate::measurement::host::{CpuTimes, HostFacts};
 use crate::measurement::latencies::Latencies;
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::nodes::NodeReport;
 use crate::measurement::profiler::BrokerProfile;
+use crate::measurement::rate::RateReport;
 use crate::measurement::stages::{MeanRequest, StageReport};
 use crate::measurement::timeline::{SlowestTenth, TimelinePoint};
 use crate::options::workload::WorkloadFile;
 use crate::output::baseline::Change;
-use crate::output::console;
-use crate::output::html::units::{duration, thousands};
+use crate::output::bottleneck::Bottleneck;
+use crate::output::explanation::Explanation;
 use crate::records::checker::Faults;
 
 /// A fixed rate counts as achieved from this share of it.
@@ -78,36 +81,6 @@ impl CpuReport {
     fn polling_text(&self) -> String {
         let cores = self.broker_polling_cores.filter(|it| *it > 0.0);
         cores.map_or_else(String::new, |it| format!(" with {it:.2} cores of polling"))
-    }
-}
-
-/// How records were moved. MB is 10^6 bytes of record values.
-#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
-pub(crate) struct RateReport {
-    pub(crate) elapsed_s: f64,
-    pub(crate) records: u64,
-    pub(crate) records_per_s: f64,
-    pub(crate) mb_per_s: f64,
-    /// Least, median and largest of whole seconds.
-    pub(crate) mb_per_s_of_seconds: Option<[f64; 3]>,
-}
-
-impl RateReport {
-    pub(crate) fn new(records: u64, bytes: u64, elapsed_s: f64, windows: &[f64]) -> RateReport {
-        let mut windows = windows.to_vec();
-        windows.sort_by(f64::total_cmp);
-        let middle = windows.get(windows.len() / 2).copied();
-        let ends = windows.first().zip(windows.last());
-        let per_second = |amount: f64| amount / elapsed_s.max(1e-9);
-        RateReport {
-            elapsed_s,
-            records,
-            records_per_s: per_second(records as f64),
-            mb_per_s: per_second(bytes as f64 / 1e6),
-            mb_per_s_of_seconds: middle
-                .zip(ends)
-                .map(|(median, (least, largest))| [*least, median, *largest]),
-        }
     }
 }
 

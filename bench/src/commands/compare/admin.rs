@@ -3,7 +3,7 @@
 use anyhow::Result;
 use ringlog_client::client::{Admin, ClientProperties, ClientRole, ConfigEdit, ConfigTarget};
 
-use crate::load::clients;
+use crate::clients;
 use crate::options::AckClass;
 
 pub(super) fn properties(address: &str) -> ClientProperties {

@@ -14,9 +14,9 @@ use super::options::{CompareArgs, Named, RinglogOption};
 use super::process::{cpu_time, find_program, wait_for};
 use super::results::{BrokerFacts, check_names};
 use super::setup::{Setup, create_acls};
-use crate::load::interrupt::Interrupt;
+use crate::base::console::note;
+use crate::base::interrupt::Interrupt;
 use crate::load::retention::CHECK_SETTING;
-use crate::output::console::note;
 
 /// How the names of the runs' topics begin.
 pub(super) const TOPIC_PREFIX: &str = "ringlog-bench";

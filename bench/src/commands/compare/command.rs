@@ -15,9 +15,9 @@ use super::setup::Setup;
 use super::validity::RUN_SECONDS_MIN;
 use super::workloads::{Load, Workload};
 use super::{brokers, markdown, page, rounds, tables, workloads};
-use crate::load::interrupt::Interrupt;
-use crate::options::input_file;
-use crate::output::console::print;
+use crate::base::console::print;
+use crate::base::input_file;
+use crate::base::interrupt::Interrupt;
 use crate::output::output_file::OutputFile;
 
 /// The size limit of the files of `--from` and `--update`.

@@ -10,9 +10,9 @@ use anyhow::{Context, Result, ensure};
 use super::nodes::START_TIME_MAX;
 use super::process::{Process, find_program};
 use super::rounds::without_credentials;
+use crate::base::console::note;
+use crate::base::interrupt::Interrupt;
 use crate::environment::workspace::cache_directory;
-use crate::load::interrupt::Interrupt;
-use crate::output::console::note;
 
 const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(1200);
 const LOG4J_VERSION: &str = "2.25.4";

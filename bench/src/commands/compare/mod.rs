@@ -11,7 +11,7 @@
 //! | `brokers`, `nodes`, `kafka`, `process` | starting and stopping brokers and other processes |
 //! | `client` | the runs of the Java client and of librdkafka |
 //! | `setup` | the broker settings, certificates and ACLs that some workloads need |
-//! | `results`, `statistics` | the saved result, and the medians and ratios derived from it |
+//! | `results` | the saved result, and the medians and ratios derived from it |
 //! | `tables`, `markdown`, `page` | the text, Markdown, HTML and SVG outputs |
 
 mod admin;
@@ -32,7 +32,6 @@ mod runner;
 mod scenarios;
 mod setup;
 mod shaped;
-mod statistics;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -43,4 +42,3 @@ mod workloads;
 pub(crate) use client::{ClientArgs, run as run_client};
 pub(crate) use command::run;
 pub(crate) use options::CompareArgs;
-pub(crate) use statistics::Spread;

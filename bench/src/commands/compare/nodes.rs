@@ -15,9 +15,9 @@ use super::brokers::merge;
 use super::kafka::{self, Kafka};
 use super::process::{Process, wait_for};
 use super::setup::Setup;
+use crate::base::interrupt::Interrupt;
 use crate::environment::ports::free_addresses;
 use crate::environment::relay::Relay;
-use crate::load::interrupt::Interrupt;
 use crate::measurement::counts;
 use crate::options::ignored;
 

@@ -8,7 +8,7 @@ use clap::builder::ArgPredicate;
 use clap::{ArgGroup, Args};
 
 use super::figures::Figure;
-use crate::measurement::disk_bytes::DRAIN_SECONDS;
+use crate::options::measuring::DRAIN_SECONDS;
 use crate::options::quantity;
 use crate::options::shape::{self, ShapeFile};
 use crate::options::{idle_partition_count, rtt_ms, seconds};

@@ -6,9 +6,9 @@ use serde_json::Value;
 use super::figures::Figure;
 use super::options::Named;
 use super::results::{Comparison, Row, WorkloadResult};
-use super::statistics::rounded;
 use super::tables::{self, Table};
-use crate::output::html::{self, Page, RatioBar, Series};
+use crate::html::{self, Page, RatioBar, Series};
+use crate::measurement::statistics::rounded;
 
 const METHOD: &str = "The brokers take turns, and each round starts with the next one. Every run \
     uses a new topic and acks=all. It starts after the started brokers have removed the previous \

@@ -11,7 +11,7 @@ use nix::libc;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{AccessFlags, Pid, access, getpid, getppid};
 
-use crate::load::interrupt::Interrupt;
+use crate::base::interrupt::Interrupt;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a process gets to end after SIGTERM. A run deletes its topic in that time.

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::figures::Figure;
-use super::statistics::{Spread, ratios};
 use super::validity::IS_EXCLUDED;
-use crate::measurement::host::HostFacts;
+use crate::environment::host::HostFacts;
+use crate::measurement::statistics::{Spread, ratios};
 
 /// Raised when an older `bench` would misread the result.
 pub(super) const FORMAT_VERSION: u32 = 1;

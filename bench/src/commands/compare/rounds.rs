@@ -15,18 +15,18 @@ use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
 use super::runner::{Runner, TOPIC_TIME_MAX};
 use super::setup::Setup;
 use super::shaped;
-use super::statistics::rounded;
 use super::validity::{self, IS_EXCLUDED};
 use super::warnings;
 use super::workloads::{self, Workload};
+use crate::base::console::note;
+use crate::base::interrupt::Interrupt;
+use crate::environment::host::{self, HostFacts};
 use crate::environment::target::inspect_host;
 use crate::environment::workspace::{Base, Workspace};
 use crate::limits::appends::{AppendPlan, Appends};
-use crate::load::interrupt::Interrupt;
 use crate::measurement::disk_bytes;
-use crate::measurement::host::{self, HostFacts};
+use crate::measurement::statistics::rounded;
 use crate::options::AckClass;
-use crate::output::console::note;
 use crate::output::report::sections::SENSITIVE;
 
 /// The default limit of one run. Each run's data is removed before the next one starts.

@@ -15,8 +15,8 @@ use super::process::{Process, pause, total_cpu_time, wait_for};
 use super::shaped;
 use super::validity::{COMPILER_PERCENT, CompilerMeter};
 use super::workloads::{Load, Workload};
-use crate::load::clients;
-use crate::load::interrupt::Interrupt;
+use crate::base::interrupt::Interrupt;
+use crate::clients;
 use crate::load::retention::FILL_TIME_MAX;
 
 /// A run fails after this many times its length, plus the time to create and delete its topic.

@@ -11,10 +11,10 @@ use super::brokers::TOPIC_PREFIX;
 use super::client::Backlog;
 use super::process::{pause, wait_for};
 use super::runner::{Runner, TOPIC_TIME_MAX, kept_topic};
-use super::statistics::Spread;
 use super::validity::{self, COMPILER_PERCENT, CompilerMeter};
+use crate::clients;
 use crate::commands::groups::resident_mb;
-use crate::load::clients;
+use crate::measurement::statistics::Spread;
 use crate::options::AckClass;
 
 const RECORD_SIZE: u64 = 1024;

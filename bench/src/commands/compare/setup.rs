@@ -13,7 +13,7 @@ use ringlog_client::security::tls::generate::{Authority, Subject, Validity};
 
 use super::admin;
 use super::brokers::TOPIC_PREFIX;
-use crate::load::clients;
+use crate::clients;
 use crate::load::retention;
 
 /// The number of shards with which larger numbers are compared.

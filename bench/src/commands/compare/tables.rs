@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use ringlog_launcher::cli::escape_control;
 
 use super::results::{Comparison, Row};
-use super::statistics::Spread;
 use super::workloads::Workload;
+use crate::measurement::statistics::Spread;
 use crate::output::report::sections::date_text;
 
 #[derive(Clone, Debug, Default, PartialEq)]

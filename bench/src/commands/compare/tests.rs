@@ -9,11 +9,11 @@ use super::markdown::{self, BEGIN, END};
 use super::options::{self, CompareArgs};
 use super::results::{BrokerFacts, Comparison, FORMAT_VERSION, WorkloadResult};
 use super::setup::Setup;
-use super::statistics::{Spread, ratios};
 use super::workloads::{self, WORKLOADS};
 use super::{brokers, kafka, page, rounds, shaped, tables, validity};
+use crate::commands::cli::{Cli, Command};
+use crate::measurement::statistics::{Spread, ratios};
 use crate::options::shape::ShapeFile;
-use crate::options::{Cli, Command};
 use crate::shape::model::Shape;
 use crate::shape::tests::{Batch, Log};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::process::total_cpu_time;
-use crate::measurement::validity;
+use crate::output::validity;
 
 pub(super) const RUN_SECONDS_MIN: f64 = 3.0;
 /// A timed run's last acknowledgement can arrive slightly before its end.

@@ -15,12 +15,12 @@ use super::members::{self, MembersArgs};
 use super::requests::Cluster;
 use super::stored_offsets::{self, OffsetsArgs};
 use super::workers::{self, WorkersArgs};
-use crate::load::clients;
-use crate::load::interrupt::Interrupt;
-use crate::measurement::host::StealClock;
-use crate::measurement::validity::{self, Judged};
+use crate::base::interrupt::Interrupt;
+use crate::clients;
+use crate::environment::host::StealClock;
 use crate::options::ignored::Roles;
 use crate::output::report;
+use crate::output::validity::{self, Judged};
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct GroupsArgs {

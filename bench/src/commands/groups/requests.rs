@@ -14,7 +14,7 @@ use ringlog_client::protocol::messages::offset_commit_request::{
 use ringlog_client::protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest};
 use ringlog_client::protocol::{Api, StrBytes};
 
-use crate::load::interrupt::Interrupt;
+use crate::base::interrupt::Interrupt;
 
 /// The longest wait for a broker to start, load its groups, rebalance or compact.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(180);

@@ -5,11 +5,11 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::agents::{AgentReport, Remote};
+use crate::load::busiest::Busiest;
 use crate::load::client_threads::{ClientThreads, Results};
 use crate::load::end_to_end::{Consumed, Group};
 use crate::load::producer::Produced;
 use crate::load::{Watched, retention};
-use crate::measurement::bottleneck::Busiest;
 use crate::measurement::counts::CountReport;
 use crate::measurement::disk_bytes::DiskReport;
 use crate::measurement::nodes::{NodeReport, Usage};

@@ -1,42 +1,20 @@
 //! `--find-producers`: doubles the producers in short trials until the rate stops rising.
 
-use std::fmt::{self, Display, Formatter};
-
 use anyhow::{Context, Result, ensure};
 use ringlog_client::client::ClientProperties;
 
 use super::{ReadBack, measure};
+use crate::base::console;
+use crate::base::interrupt::Interrupt;
 use crate::commands::consume;
-use crate::load::interrupt::Interrupt;
-use crate::measurement::validity;
 use crate::options::{CLIENT_COUNT_MAX, ProduceArgs, THREAD_COUNT_MAX};
-use crate::output::console;
-use crate::output::html::units::number;
 use crate::output::report::ProduceReport;
+use crate::output::report::trial::Trial;
+use crate::output::validity;
 
 const TRIAL_SECONDS_MAX: f64 = 5.0;
 /// A smaller gain is within the noise of a trial, and twice the producers double the latency.
 const GAIN_MIN: f64 = 1.05;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
-pub(crate) struct Trial {
-    producers: usize,
-    mb_per_s: f64,
-    /// Whether the clients took the broker's cores, which would make the measured run invalid.
-    starved_broker: bool,
-}
-
-impl Display for Trial {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (rate, count) = (number(self.mb_per_s), self.producers);
-        let plural = if count == 1 { "" } else { "s" };
-        write!(f, "{rate} MB/s with {count} producer{plural}")?;
-        if self.starved_broker {
-            f.write_str(" (starved the broker)")?;
-        }
-        Ok(())
-    }
-}
 
 /// What follows a trial, and with how many producers.
 #[derive(Debug, PartialEq, Eq)]

@@ -6,12 +6,12 @@ use anyhow::{Result, ensure};
 use ringlog_client::client::ClientProperties;
 
 use super::{ReadBack, Run};
+use crate::base::console;
+use crate::base::units::{binary_size, plural, thousands};
 use crate::load::producer::{self, Produced, shaped::REPLACED_PROPERTIES};
 use crate::load::sizing::Request;
 use crate::options::topic::TopicArgs;
 use crate::options::{CLIENT_COUNT_MAX, ProduceArgs};
-use crate::output::console;
-use crate::output::html::units::{binary_size, plural, thousands};
 use crate::output::report::shape::{ShapeFigures, ShapeReport, ShapeSettings};
 use crate::output::report::{ProduceReport, ProduceSettings};
 use crate::records::{payload, shaped};

@@ -4,17 +4,19 @@ use anyhow::Result;
 use ringlog_client::client::{ClientProperties, ClientRole};
 
 use super::loaded::Loaded;
-use super::{Run, acks_text, class_text};
+use super::{Run, acks_text, class_text, consumed};
+use crate::clients;
 use crate::environment::target::Target;
 use crate::load::sizing::Sizing;
 use crate::load::transactions::Commits;
-use crate::load::{clients, producer, retention};
-use crate::measurement::explanation::{ClientTail, Explanation};
+use crate::load::{producer, retention};
 use crate::measurement::latencies::Latencies;
+use crate::measurement::rate::RateReport;
 use crate::measurement::timeline::{self, SlowestTenth};
 use crate::options::topic::TopicArgs;
 use crate::options::{AckClass, ProduceArgs, ignored};
-use crate::output::report::{CpuReport, ProduceReport, ProduceSettings, RateReport};
+use crate::output::explanation::{ClientTail, Explanation};
+use crate::output::report::{CpuReport, ProduceReport, ProduceSettings};
 use crate::records::payload_pool::PayloadPool;
 
 impl Run<'_> {
@@ -85,8 +87,8 @@ impl Run<'_> {
             broker_stages: loaded.stages,
             ..ProduceReport::default()
         };
-        if let Some(consumed) = loaded.consumed {
-            consumed.add_to(&mut report, &self.topics[0]);
+        if let Some(read) = loaded.consumed {
+            consumed::add_to(&mut report, read, &self.topics[0]);
         }
         if report.steady.is_some() && target.is_local() {
             let warning = self.retained_size().and_then(retention::cache_warning);

@@ -4,12 +4,13 @@ use anyhow::Result;
 
 use super::loaded::Loaded;
 use super::{ReadBack, Run};
+use crate::base::interrupt::Interrupt;
 use crate::commands::consume::{self, Reading};
 use crate::commands::group_consume;
 use crate::environment::target::Target;
-use crate::load::interrupt::Interrupt;
+use crate::measurement::rate::RateReport;
 use crate::options::{ReadingArgs, Verify};
-use crate::output::report::{ConsumeReport, RateReport};
+use crate::output::report::ConsumeReport;
 use crate::records::checker::Written;
 
 impl Run<'_> {

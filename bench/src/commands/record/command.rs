@@ -11,11 +11,11 @@ use ringlog_launcher::cli::{PropertyArgs, PropertyOption};
 use super::destination::Destination;
 use super::summary::Summary;
 use super::{reader, source};
-use crate::load::clients;
-use crate::load::interrupt::Interrupt;
+use crate::base::console;
+use crate::base::interrupt::Interrupt;
+use crate::base::units::thousands;
+use crate::clients;
 use crate::options::{quantity, seconds};
-use crate::output::console;
-use crate::output::html::units::thousands;
 use crate::shape::format;
 use crate::shape::recorder::{Oddities, Recorder};
 

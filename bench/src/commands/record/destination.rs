@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use tempfile::NamedTempFile;
 
-use crate::output::html::units::binary_size;
+use crate::base::units::binary_size;
 
 /// A temporary file beside the target. Opening it first finds a bad path before the recording.
 pub(super) struct Destination {

@@ -11,8 +11,8 @@ use ringlog_client::client::{
 use ringlog_client::types::Monotonic;
 
 use super::source::Source;
-use crate::load::interrupt::Interrupt;
-use crate::output::progress::LoadBar;
+use crate::base::interrupt::Interrupt;
+use crate::base::progress::LoadBar;
 use crate::shape::recorder::Recorder;
 
 pub(super) const INTERRUPTED: &str = "interrupted; no file was written";

@@ -7,7 +7,7 @@ use ringlog_client::client::{Admin, OffsetSpec, TopicView};
 use ringlog_client::types::{Offset, Timestamp};
 
 use super::reader::INTERRUPTED;
-use crate::load::interrupt::Interrupt;
+use crate::base::interrupt::Interrupt;
 use crate::shape::format::{PARTITION_COUNT_MAX, TOPIC_COUNT_MAX};
 use crate::shape::model::Topic;
 

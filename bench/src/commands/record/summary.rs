@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use ringlog_client::batch::Codec;
 
-use crate::output::html::units::{number, plural, thousands};
+use crate::base::units::{number, plural, thousands};
 use crate::output::report::{line, wrapped_lines};
 use crate::shape::model::{Flow, ProducerKind, Shape, Topic};
 

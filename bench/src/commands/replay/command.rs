@@ -6,17 +6,17 @@ use ringlog_client::client::{Admin, ClientProperties, ClientRole, OffsetSpec};
 use super::load::Load;
 use super::report::{LEAVES_OUT, ReplayReport};
 use super::requests::{Acknowledged, Batch, Leaders, Prepared};
+use crate::base::interrupt::Interrupt;
+use crate::base::progress::Phase;
+use crate::clients;
+use crate::environment::host;
 use crate::environment::target::{Target, inspect_host};
 use crate::environment::workspace::{Base, Workspace};
-use crate::load::clients;
-use crate::load::interrupt::Interrupt;
 use crate::load::sizing::BYTES_MAX;
-use crate::measurement::host;
-use crate::measurement::validity::{self, Judged};
 use crate::options::ignored::{self, Roles};
 use crate::options::replay::ReplayArgs;
-use crate::output::progress::Phase;
 use crate::output::report;
+use crate::output::validity::{self, Judged};
 
 pub(crate) fn run(args: &ReplayArgs) -> Result<()> {
     let properties = args.properties()?;

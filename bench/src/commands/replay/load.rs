@@ -10,13 +10,14 @@ use anyhow::{Context, Result, ensure};
 use super::connection::{Connection, Control};
 use super::report::{Cpu, Measured};
 use super::requests::{Acknowledged, Prepared};
+use crate::base::interrupt::Interrupt;
+use crate::clients::THREAD_NAME;
+use crate::environment::host::{CpuMeter, CpuTimes, StealClock};
 use crate::environment::target::Target;
-use crate::load::clients::THREAD_NAME;
-use crate::load::interrupt::Interrupt;
-use crate::measurement::host::{CpuMeter, CpuTimes, StealClock};
 use crate::measurement::latency_log::LatencyLog;
+use crate::measurement::rate::RateReport;
 use crate::options::replay::ReplayArgs;
-use crate::output::report::{CpuReport, RateReport};
+use crate::output::report::CpuReport;
 
 /// A thread's CPU time since the last sample is lost when the thread ends.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);

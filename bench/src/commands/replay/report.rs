@@ -5,12 +5,13 @@ use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
 
-use crate::measurement::host::HostFacts;
+use crate::base::units::{duration, number, thousands};
+use crate::environment::host::HostFacts;
 use crate::measurement::latency_log::LatencySummary;
-use crate::measurement::validity::Judged;
+use crate::measurement::rate::RateReport;
 use crate::options::replay::ReplayLoad;
-use crate::output::html::units::{duration, number, thousands};
-use crate::output::report::{self, CpuReport, RateReport, line, wrapped_lines};
+use crate::output::report::{self, CpuReport, line, wrapped_lines};
+use crate::output::validity::Judged;
 
 /// How this load differs from an application's.
 pub(super) const LEAVES_OUT: &str = "building batches, idempotence, retries, keys, compression, \

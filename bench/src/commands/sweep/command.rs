@@ -8,18 +8,19 @@ use ringlog_launcher::cli::parse_seconds;
 use super::report::{Step, SweepReport, Verdict, Workload, WorkloadResult};
 use super::scales;
 use super::search::{End, GROWTH, Limits, Search};
+use crate::base::console::note;
+use crate::base::interrupt::Interrupt;
 use crate::commands::consume;
-use crate::commands::produce::{self, ReadBack};
-use crate::load::interrupt::Interrupt;
+use crate::commands::produce;
 use crate::load::producer;
 use crate::load::sizing::PARTITIONS_PER_CPU;
-use crate::measurement::disk_bytes::DiskArgs;
+use crate::options::measuring::BaselineArgs;
+use crate::options::measuring::DiskArgs;
+use crate::options::read_back::ReadBack;
 use crate::options::{
     FormatArgs, LoadArgs, ProduceArgs, ReportArgs, client_count, record_size, seconds,
 };
 use crate::options::{quantity, shape};
-use crate::output::baseline::BaselineArgs;
-use crate::output::console::note;
 use crate::output::outputs::Outputs;
 use crate::output::report::ProduceReport;
 

@@ -4,8 +4,8 @@ use anyhow::Result;
 
 use super::report::{COLUMNS, SweepReport, WorkloadResult, run_text};
 use super::search::PRECISION;
-use crate::output::html::units::{duration, number, thousands};
-use crate::output::html::{self, Figure, LineChart, Page, Scale, Series, StackedBar, Table};
+use crate::base::units::{duration, number, thousands};
+use crate::html::{self, Figure, LineChart, Page, Scale, Series, StackedBar, Table};
 use crate::output::outputs::Report;
 use crate::output::report::{ACHIEVED_SHARE_MIN, ProduceReport, mode_text, sections};
 
@@ -55,7 +55,7 @@ impl Report for SweepReport {
         facts.extend(self.assumptions().iter().map(|it| ("Assumed", it.clone())));
         facts.push(("Each step", format!("{} s", self.step_s)));
         sections::settings(&mut page, facts);
-        page.host(&self.host);
+        sections::host(&mut page, &self.host);
         Ok(page)
     }
 }

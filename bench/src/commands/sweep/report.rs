@@ -3,14 +3,15 @@
 use std::fmt::{self, Display, Formatter};
 
 use super::search::End;
-use crate::measurement::host::HostFacts;
+use crate::base::units::{duration, number, plural, thousands};
+use crate::environment::host::HostFacts;
 use crate::measurement::latency_log::LatencySummary;
-use crate::measurement::validity;
-use crate::output::html::units::{duration, number, plural, thousands};
+use crate::measurement::rate::RateReport;
 use crate::output::report::{
-    ACHIEVED_SHARE_MIN, ProduceReport, ProduceSettings, RateReport, explanation_lines, host_lines,
-    line, mode_text, topic_lines, warning_lines, wrapped_lines,
+    ACHIEVED_SHARE_MIN, ProduceReport, ProduceSettings, explanation_lines, host_lines, line,
+    mode_text, topic_lines, warning_lines, wrapped_lines,
 };
+use crate::output::validity;
 
 /// One combination of the swept options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]

@@ -4,12 +4,13 @@ use anyhow::{Context, Result, ensure};
 use ringlog_client::client::ClientProperties;
 
 use super::search::{GROWTH, Limits, Search};
+use crate::base::console;
+use crate::base::interrupt::Interrupt;
+use crate::base::units::thousands;
 use crate::commands::consume;
-use crate::commands::produce::{self, ReadBack};
-use crate::load::interrupt::Interrupt;
+use crate::commands::produce;
 use crate::options::ProduceArgs;
-use crate::output::console;
-use crate::output::html::units::thousands;
+use crate::options::read_back::ReadBack;
 use crate::output::report::ACHIEVED_SHARE_MIN;
 
 const TRIAL_SECONDS_MAX: f64 = 10.0;

@@ -3,8 +3,8 @@ use clap::Parser;
 use super::report::{Step, Verdict, Workload, WorkloadResult};
 use super::scales;
 use super::search::{End, GROWTH, Limits, PRECISION, Search};
+use crate::commands::cli::{Cli, Command};
 use crate::load::end_to_end::EndToEndReport;
-use crate::options::{Cli, Command};
 use crate::output::report::ProduceReport;
 use crate::output::report::shape::{ShapeReport, ShapeSettings};
 

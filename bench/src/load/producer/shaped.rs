@@ -17,7 +17,7 @@ use ringlog_client::io::Reactor;
 use ringlog_client::types::Monotonic;
 
 use super::{ProducePlan, STOP_CHECK_INTERVAL, Tally};
-use crate::load::clients::failed;
+use crate::clients::failed;
 use crate::load::transactions::Committer;
 use crate::records::payload::PayloadHeader;
 use crate::records::shaped::RecordWriter;

@@ -8,8 +8,8 @@ use ringlog_launcher::cli::escape_control;
 use super::kernel::Tracepoint;
 use super::report::{CountReport, Totals};
 use super::{broker, device};
+use crate::environment::listeners;
 use crate::environment::target::Target;
-use crate::measurement::profiler;
 
 const TRACEPOINTS: [(&str, &str); 2] = [
     ("system_calls", "raw_syscalls/sys_enter"),
@@ -102,7 +102,7 @@ fn difference(before: &Totals, mut after: Totals) -> Result<Totals> {
 fn metrics_urls(target: &Target) -> Result<Vec<String>> {
     let mut listeners = target.listeners();
     if listeners.is_empty() {
-        listeners = profiler::discover(target.properties());
+        listeners = listeners::discover(target.properties());
     }
     ensure!(
         !listeners.is_empty(),

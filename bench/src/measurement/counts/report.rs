@@ -5,8 +5,8 @@ use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
 
-use crate::output::html::units::thousands;
-use crate::output::html::{Page, Table};
+use crate::base::units::thousands;
+use crate::html::{Page, Table};
 
 /// Counters by their name in the JSON.
 pub(super) type Totals = BTreeMap<&'static str, u64>;

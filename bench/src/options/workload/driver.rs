@@ -8,7 +8,7 @@ use ringlog_client::client::ClientProperties;
 use ringlog_client::config::{decode_properties, properties};
 
 use super::fields::{Fields, integer};
-use crate::options::input_file;
+use crate::base::input_file;
 
 const FILE_SIZE_MAX: u64 = 64 << 10;
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use saphyr_parser::{Event, Parser, ScalarStyle};
 
-use crate::options::input_file::without_bom;
+use crate::base::input_file::without_bom;
 
 const NOT_A_MAPPING: &str =
     "expected one YAML document with lines such as `name: test`, with a plain space after `:`";

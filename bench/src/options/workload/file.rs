@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 
 use super::fields::{Fields, boolean, integer};
-use crate::commands::produce::ReadBack;
-use crate::options::input_file;
+use crate::base::input_file;
+use crate::options::read_back::ReadBack;
 use crate::options::{CLIENT_COUNT_MAX, DAYS_MAX, ProduceArgs};
 use crate::records::payload::STAMPED_SIZE_MIN;
 use crate::records::payload_pool::{Content, POOL_SIZE_MAX, share};
@@ -110,10 +110,10 @@ fn translate(fields: &Fields, path: &Path, args: &mut ProduceArgs) -> Result<Rea
         content: content(fields, path, args.record_size)?,
     });
     ensure!(
-        consumers > 0 || args.backlog().is_none(),
+        consumers > 0 || !args.has_backlog(),
         "a backlog (consumerBacklogSizeGB) needs consumers"
     );
-    if args.backlog().is_none() {
+    if !args.has_backlog() {
         fields.warn_if_set("backlogDrainRatio", path);
     }
     if consumers == 0 && group_count > 0 {

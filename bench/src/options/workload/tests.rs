@@ -6,9 +6,10 @@ use clap::Parser;
 use super::apply;
 use super::fields::Fields;
 use super::file::FIELDS;
-use crate::commands::produce::ReadBack;
+use crate::commands::cli::{Cli, Command};
 use crate::load::backlog::Backlog;
-use crate::options::{AckClass, Cli, Command, ProduceArgs};
+use crate::options::read_back::ReadBack;
+use crate::options::{AckClass, ProduceArgs};
 use crate::records::payload_pool::Content;
 
 const ORDERS: &str = "\
@@ -100,7 +101,7 @@ fn a_backlog_and_a_rate_search_follow_the_file() {
         "",
     )
     .unwrap();
-    assert_eq!(args.backlog(), Some(Backlog::new(1 << 25, 0.5, 2)));
+    assert_eq!(Backlog::of(&args), Some(Backlog::new(1 << 25, 0.5, 2)));
     let (args, _) = load(&with("producerRate: 0"), "").unwrap();
     assert!(args.rate.is_none() && args.workload.unwrap().is_rate_searched);
 }

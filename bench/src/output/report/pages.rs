@@ -5,10 +5,10 @@ use anyhow::Result;
 use super::sections::{self, Facts, LatencyRow, mb_per_s_points};
 use super::{ConsumeReport, CpuReport, LatencyReport, ProduceReport, RateReport, mode_text};
 use crate::agents;
+use crate::base::units::{duration, number, thousands};
+use crate::html::{self, Figure, LineChart, Page, Scale, Series};
 use crate::measurement::latencies::Latencies;
 use crate::measurement::latency_log::LatencySummary;
-use crate::output::html::units::{duration, number, thousands};
-use crate::output::html::{self, Figure, LineChart, Page, Scale, Series};
 use crate::output::outputs::Report;
 
 fn rate_figure(label: &str, rate: &RateReport) -> Figure {
@@ -75,7 +75,7 @@ impl Report for ProduceReport {
         agents::section(&mut page, &self.agents);
         sections::broker_time(&mut page, &self.broker_profiles, &self.broker_stages)?;
         sections::settings(&mut page, self.settings_facts());
-        page.host(&self.host);
+        sections::host(&mut page, &self.host);
         Ok(page)
     }
 
@@ -268,7 +268,9 @@ impl Report for ConsumeReport {
             ("Group", group.to_owned()),
         ];
         sections::settings(&mut page, facts);
-        self.host.iter().for_each(|host| page.host(host));
+        self.host
+            .iter()
+            .for_each(|host| sections::host(&mut page, host));
         Ok(page)
     }
 }
@@ -337,7 +339,7 @@ impl Report for LatencyReport {
             &self.topic_config,
         ));
         sections::settings(&mut page, facts);
-        page.host(&self.host);
+        sections::host(&mut page, &self.host);
         Ok(page)
     }
 

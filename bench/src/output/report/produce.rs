@@ -7,11 +7,11 @@ use super::{
     latency_head, latency_line, line, list_lines, loopback_line, mode_text, topic_lines,
     warning_lines, wrapped_lines,
 };
+use crate::base::units::{duration, thousands};
 use crate::limits::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::stages;
 use crate::options::AckClass;
-use crate::output::html::units::{duration, thousands};
 
 impl Display for ProduceReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

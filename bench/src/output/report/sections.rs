@@ -8,15 +8,16 @@ use ringlog_base::metrics::{ExtraStage, Stage};
 use ringlog_broker::profile::StageTime;
 
 use super::{CpuReport, ProduceSettings};
-use crate::measurement::explanation::Explanation;
+use crate::base::units::{duration, number, thousands};
+use crate::environment::host::HostFacts;
+use crate::html::{self, LineChart, Page, Scale, Series, StackedBar, Table};
 use crate::measurement::latencies::{Latencies, LatencyPoint};
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::profiler::BrokerProfile;
 use crate::measurement::stages::{StageReport, WHOLE};
 use crate::measurement::timeline::TimelinePoint;
 use crate::output::baseline::Change;
-use crate::output::html::units::{duration, number, thousands};
-use crate::output::html::{self, LineChart, Page, Scale, Series, StackedBar, Table};
+use crate::output::explanation::Explanation;
 
 /// An argument that contains one of these may hold a credential.
 pub(crate) const SENSITIVE: [&str; 6] = ["sasl", "ssl.", "password", "secret", "token", "@"];
@@ -327,6 +328,27 @@ pub(crate) fn producer_facts(settings: &ProduceSettings) -> Facts {
         facts.retain(|(name, _)| ["Compression", "Warm-up"].contains(name));
     }
     facts
+}
+
+/// Appends the section "Host".
+pub(crate) fn host(page: &mut Page, host: &HostFacts) {
+    let memory_gib = host.memory_bytes as f64 / f64::from(1 << 30);
+    let mut facts = vec![
+        ("CPU", host.cpu_model.clone()),
+        ("Cores", host.core_count.to_string()),
+        ("Memory", format!("{memory_gib:.1} GiB")),
+        ("Kernel", format!("Linux {}", host.kernel)),
+    ];
+    facts.extend(host.file_system.clone().map(|text| ("File system", text)));
+    facts.extend(host.build_profile.clone().map(|it| ("Build of bench", it)));
+    facts.extend(host.io_driver.clone().map(|it| ("I/O driver", it)));
+    page.heading("Host");
+    page.facts(facts);
+    if !host.tune_findings.is_empty() {
+        page.subheading("Findings of ringlog tune check");
+        let findings = host.tune_findings.iter();
+        page.facts(findings.map(|it| (it.name(), it.to_string())));
+    }
 }
 
 /// Adds the section "Settings", which ends with this program's command line.

@@ -2,7 +2,7 @@
 
 use super::ProduceReport;
 use super::sections::Facts;
-use crate::output::html::units::{number, plural};
+use crate::base::units::{number, plural};
 
 /// A larger difference between the replay and the recording gets a warning.
 const DEVIATION_MAX: f64 = 0.1;
@@ -127,8 +127,8 @@ impl ProduceReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::measurement::validity;
     use crate::output::outputs::Report;
+    use crate::output::validity;
 
     #[test]
     fn a_replay_that_differs_from_its_shape_says_so() {

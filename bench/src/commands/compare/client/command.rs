@@ -11,17 +11,18 @@ use super::kcat::{Backlog, find_kcat};
 use super::meter::{Interval, Meter};
 use super::tail::Tail;
 use super::{java, librdkafka};
+use crate::base::console;
+use crate::base::interrupt::Interrupt;
+use crate::clients;
 use crate::commands::compare::brokers::TOPIC_PREFIX;
 use crate::commands::compare::options::setting;
-use crate::load::clients;
-use crate::load::interrupt::Interrupt;
-use crate::measurement::disk_bytes::DiskArgs;
-use crate::measurement::host::BrokerCpu;
-use crate::measurement::validity::{self, Judged};
+use crate::environment::host::BrokerCpu;
+use crate::measurement::disk_bytes::DiskMeter;
+use crate::options::measuring::DiskArgs;
 use crate::options::quantity;
 use crate::options::{AckClass, seconds};
-use crate::output::console;
 use crate::output::report::ACHIEVED_SHARE_MIN;
+use crate::output::validity::{self, Judged};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Client {
@@ -143,7 +144,7 @@ fn measure(args: &ClientArgs, topic: &str, interrupt: &Interrupt) -> Result<Judg
         // The consumer's startup and first fetches must not be measured.
         tail.catch_up(produce()?.record_count, interrupt)?;
     }
-    let disk = args.disk.start()?;
+    let disk = DiskMeter::start(&args.disk)?;
     let whole = Meter::start(&args.broker_pid);
     let produced = produce()?;
     if let Some(tail) = &mut tail {

@@ -6,11 +6,11 @@ use anyhow::{Context, Result, ensure};
 
 use super::command::ClientArgs;
 use super::meter::{Meter, Percentiles, Produced};
+use crate::base::interrupt::Interrupt;
 use crate::commands::compare::kafka::{Kafka, TOOLS_VERSION};
 use crate::commands::compare::process::{Process, wait_for};
-use crate::load::interrupt::Interrupt;
+use crate::measurement::rate::RateReport;
 use crate::options::ignored::ROUND_ROBIN_CLASS;
-use crate::output::report::RateReport;
 
 /// A phase fails after this many times its planned length, plus [`EXTRA_TIME_MAX`].
 const TIME_FACTOR: f64 = 20.0;

@@ -8,8 +8,8 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::meter::Meter;
+use crate::base::interrupt::Interrupt;
 use crate::commands::compare::process::{Process, find_program};
-use crate::load::interrupt::Interrupt;
 
 const READ_TIME_MAX: Duration = Duration::from_secs(600);
 /// librdkafka pauses for a second when its queue is full, which would hide the broker's speed.

@@ -13,7 +13,7 @@ use nix::libc;
 
 use super::command::ClientArgs;
 use super::meter::{Meter, Produced};
-use crate::load::interrupt::Interrupt;
+use crate::base::interrupt::Interrupt;
 
 const PRODUCER: c_int = 0;
 const UNASSIGNED_PARTITION: i32 = -1;

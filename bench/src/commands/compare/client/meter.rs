@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use serde::Serialize;
 
 use crate::commands::compare::process::total_cpu_time;
-use crate::measurement::host::StealClock;
-use crate::output::report::RateReport;
+use crate::environment::host::StealClock;
+use crate::measurement::rate::RateReport;
 
 /// The start of an interval.
 pub(super) struct Meter<'a> {

@@ -8,9 +8,9 @@ use tempfile::TempDir;
 
 use super::command::{Client, ClientArgs};
 use super::kcat::find_kcat;
+use crate::base::interrupt::Interrupt;
 use crate::commands::compare::kafka::Kafka;
 use crate::commands::compare::process::{Process, wait_for};
-use crate::load::interrupt::Interrupt;
 
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(120);
 /// The consumer prints this once for each record.

@@ -1,10 +1,10 @@
-//! Medians, ranges and ratios over the rounds of a comparison.
+//! Medians, ranges and ratios over repeated runs.
 
 use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
 
-use crate::output::html::units::thousands;
+use crate::base::units::thousands;
 
 /// The median and the range of some values.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -43,14 +43,14 @@ impl Display for Spread {
 
 /// Divides the values of the same round, so that slow drift of the host cancels out. A round that
 /// lacks one of the values has no ratio.
-pub(super) fn ratios(dividends: &[Option<f64>], divisors: &[Option<f64>]) -> Vec<Option<f64>> {
+pub(crate) fn ratios(dividends: &[Option<f64>], divisors: &[Option<f64>]) -> Vec<Option<f64>> {
     let pairs = dividends.iter().zip(divisors);
     let ratios = pairs.map(|(dividend, divisor)| Some((*dividend)? / (*divisor)?));
     ratios.map(|it| it.filter(|it| it.is_finite())).collect()
 }
 
 /// Formats `value` with as many decimals as show two or three digits of `scale`.
-pub(super) fn rounded(value: f64, scale: f64) -> String {
+pub(crate) fn rounded(value: f64, scale: f64) -> String {
     match scale {
         100.0.. => thousands(value.round() as u64),
         10.0.. => format!("{value:.1}"),

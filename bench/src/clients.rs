@@ -1,5 +1,6 @@
 //! The load generator's own reactors, and the topic of a run.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
@@ -238,4 +239,34 @@ fn warn_if_failed(deleted: Result<()>) {
     if let Err(error) = deleted {
         tracing::warn!("{}", escape_control(&format!("{error:#}")));
     }
+}
+
+/// The offsets of a partition that remain to be read.
+pub(crate) struct Part {
+    pub(crate) position: i64,
+    /// The high watermark when it was last looked up.
+    pub(crate) end: i64,
+}
+
+/// Looks up the log start offset and the high watermark of each partition.
+pub(crate) async fn bounds(
+    client: &Client,
+    topic: &str,
+    partitions: &[i32],
+) -> Result<BTreeMap<i32, Part>> {
+    let admin = Admin::new(client);
+    let list = async |spec| {
+        let specs: Vec<_> = partitions
+            .iter()
+            .map(|&partition| (partition, spec))
+            .collect();
+        admin.list_offsets(topic, &specs).await
+    };
+    let starts = list(OffsetSpec::Earliest).await?;
+    let ends = list(OffsetSpec::Latest).await?;
+    let parts = starts.into_iter().zip(ends).map(|(start, end)| Part {
+        position: start.unwrap_or(0),
+        end: end.unwrap_or(0),
+    });
+    Ok(partitions.iter().copied().zip(parts).collect())
 }

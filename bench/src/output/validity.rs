@@ -2,7 +2,7 @@
 //!
 //! A report lists the reasons first, in `invalid`. Its `warnings` repeat them.
 
-use crate::measurement::bottleneck::{ELAPSED_S_MIN, SATURATED_SHARE};
+use crate::output::bottleneck::{ELAPSED_S_MIN, SATURATED_SHARE};
 use crate::output::report::{ACHIEVED_SHARE_MIN, ConsumeReport, ProduceReport};
 
 const STEAL_PERCENT_MAX: f64 = 5.0;
@@ -116,9 +116,9 @@ pub(crate) fn slow_consumers(report: &ProduceReport) -> Option<String> {
 mod tests {
     use super::*;
     use crate::load::end_to_end::EndToEndReport;
-    use crate::measurement::bottleneck::Bottleneck;
+    use crate::measurement::rate::RateReport;
+    use crate::output::bottleneck::Bottleneck;
     use crate::output::outputs::Report;
-    use crate::output::report::RateReport;
 
     type Change = fn(&mut ProduceReport);
 

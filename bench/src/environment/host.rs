@@ -291,7 +291,7 @@ fn is_of_embedded_broker(thread: i32) -> bool {
     match own.strip_prefix("iou-wrk-") {
         // Nearly all that is left to workers is disk work: the broker's, if in doubt.
         Some(owner) => match owner.parse() {
-            Ok(owner) => !thread_name(owner).starts_with(crate::load::clients::THREAD_NAME),
+            Ok(owner) => !thread_name(owner).starts_with(crate::clients::THREAD_NAME),
             Err(_) => true,
         },
         None => own.starts_with("shard-"),

@@ -1,8 +1,10 @@
 use super::*;
 use crate::agents::AgentReport;
+use crate::load::Watched;
+use crate::load::busiest::Busiest;
 use crate::measurement::nodes::NodeReport;
+use crate::measurement::rate::RateReport;
 use crate::measurement::stages::MeanRequest;
-use crate::output::report::RateReport;
 
 type Change = fn(&mut ProduceReport);
 

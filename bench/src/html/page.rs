@@ -4,7 +4,6 @@ use anyhow::{Context, Result};
 use askama::Template;
 
 use super::chart::Chart;
-use crate::measurement::host::HostFacts;
 
 /// A report page. Each method appends a block.
 #[derive(Template)]
@@ -163,27 +162,6 @@ impl Page {
     pub(crate) fn facts<S: Into<String>>(&mut self, facts: impl IntoIterator<Item = (S, String)>) {
         let facts = facts.into_iter().map(|(name, value)| (name.into(), value));
         self.blocks.push(Block::Facts(facts.collect()));
-    }
-
-    /// Appends the section "Host".
-    pub(crate) fn host(&mut self, host: &HostFacts) {
-        let memory_gib = host.memory_bytes as f64 / f64::from(1 << 30);
-        let mut facts = vec![
-            ("CPU", host.cpu_model.clone()),
-            ("Cores", host.core_count.to_string()),
-            ("Memory", format!("{memory_gib:.1} GiB")),
-            ("Kernel", format!("Linux {}", host.kernel)),
-        ];
-        facts.extend(host.file_system.clone().map(|text| ("File system", text)));
-        facts.extend(host.build_profile.clone().map(|it| ("Build of bench", it)));
-        facts.extend(host.io_driver.clone().map(|it| ("I/O driver", it)));
-        self.heading("Host");
-        self.facts(facts);
-        if !host.tune_findings.is_empty() {
-            self.subheading("Findings of ringlog tune check");
-            let findings = host.tune_findings.iter();
-            self.facts(findings.map(|it| (it.name(), it.to_string())));
-        }
     }
 
     pub(crate) fn to_html(&self) -> Result<String> {

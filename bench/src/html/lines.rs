@@ -5,7 +5,7 @@ use plotters::style::text_anchor::HPos;
 
 use super::axis::Axis;
 use super::chart::{Canvas, Chart, GRID, INK, MUTED, colour, text_width};
-use super::units;
+use crate::base::units;
 
 const HEIGHT: i32 = 290;
 /// The plot's distance from the edges, in pixels.

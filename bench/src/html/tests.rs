@@ -1,5 +1,6 @@
 use super::axis::Axis;
 use super::*;
+use crate::base::units;
 
 const MARKUP: &str = "<script>\"&'</script>";
 

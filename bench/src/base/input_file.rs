@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::output::html::units::binary_size;
+use crate::base::units::binary_size;
 
 pub(crate) fn read(path: &Path, size_max: u64) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();

@@ -6,7 +6,6 @@
 //! | `chart` | the drawing surface, colours and legend of every chart |
 //! | `axis` | scales and tick marks |
 //! | `lines`, `bars` | line charts, the percentile curve, stacked bars and ratio bars |
-//! | `units` | numbers and durations as text |
 //!
 //! All text is escaped, so callers pass plain text.
 
@@ -15,7 +14,6 @@ mod bars;
 mod chart;
 mod lines;
 mod page;
-pub(crate) mod units;
 
 pub(crate) use bars::{RatioBar, StackedBar, ratio_bars, stacked_bars};
 pub(crate) use lines::{LineChart, Scale, Series, lines_over_time, percentile_curve};

@@ -7,7 +7,7 @@ use ringlog_broker::profile::STAGE_COLOURS;
 
 use super::axis::Axis;
 use super::chart::{Canvas, Chart, GRID, INK, LINE_HEIGHT, MUTED, colour, shorten, text_width};
-use super::units;
+use crate::base::units;
 
 /// A row has a line of text, a bar and a gap.
 const ROW_HEIGHT: i32 = 46;

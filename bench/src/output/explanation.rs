@@ -6,10 +6,10 @@
 use ringlog_broker::profile::{Cause, Verdict};
 use ringlog_launcher::cli::escape_control;
 
+use crate::base::units::duration;
 use crate::measurement::profiler::BrokerProfile;
-use crate::measurement::validity;
-use crate::output::html::units::duration;
 use crate::output::report::ProduceReport;
+use crate::output::validity;
 
 /// A part accounts for a latency if it is at least this share of it.
 const MOST: f64 = 0.5;
