@@ -298,7 +298,9 @@ pub(crate) async fn produce(
     index: usize,
     thread: &Rc<ProducerThread>,
 ) -> Result<Vec<u64>> {
-    let client = clients::connect(reactor, &plan.properties, ClientRole::Producer).await?;
+    let replayed = (plan.replay.as_ref()).map(|replay| shaped::properties(plan, replay, index));
+    let properties = replayed.as_ref().unwrap_or(&plan.properties);
+    let client = clients::connect(reactor, properties, ClientRole::Producer).await?;
     let name = plan.topic_of(index);
     let partition_count = client.created_topic(name).await?.partitions.len();
     let tally = Rc::new(RefCell::new(new_tally(
@@ -307,7 +309,7 @@ pub(crate) async fn produce(
         partition_count,
         thread,
     )));
-    let producer = start_producer(&client, plan, index, Rc::clone(&tally)).await?;
+    let producer = start_producer(&client, properties, plan, index, Rc::clone(&tally)).await?;
     let topic = producer.topic(name).await.map_err(failed)?;
     let replay = (plan.replay.as_ref()).map(|replay| (replay, shaped::writer(replay, index)));
     let start = thread.started.notified();
@@ -359,12 +361,11 @@ pub(crate) async fn produce(
 /// Builds a producer that reports to `tally`, and initializes its transactions.
 async fn start_producer(
     client: &Client,
+    properties: &ClientProperties,
     plan: &ProducePlan,
     index: usize,
     tally: Rc<RefCell<Tally>>,
 ) -> Result<Producer> {
-    let replayed = (plan.replay.as_ref()).map(|replay| shaped::properties(plan, replay, index));
-    let properties = replayed.as_ref().unwrap_or(&plan.properties);
     let options = ProducerOptions {
         on_batch: Some(Rc::new(move |report| tally.borrow_mut().batch(report))),
         ..options(properties)?

@@ -3,6 +3,7 @@
 //! A flow counts its records three times: by interval, by partition and by batch. Comparing them
 //! finds most corruption without a checksum, so users can still edit `producers` and `groups`.
 
+use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use anyhow::{Context, Result, ensure};
@@ -81,7 +82,7 @@ pub(crate) fn to_text(shape: &Shape) -> Result<String> {
     Ok(text)
 }
 
-fn within(field: &str, value: u64, range: RangeInclusive<u64>) -> Result<()> {
+fn within<T: PartialOrd + Display>(field: &str, value: T, range: RangeInclusive<T>) -> Result<()> {
     let (min, max) = (range.start(), range.end());
     ensure!(
         range.contains(&value),
@@ -130,7 +131,7 @@ fn check_topic(topic: &Topic, interval_count: usize) -> Result<()> {
 fn check_flow(flow: &Flow) -> Result<()> {
     let producer_count = flow.producers.unwrap_or(1) as u64;
     within("`producers`", producer_count, 1..=CLIENT_COUNT_MAX)?;
-    within("`fill_ms`", flow.fill_ms, 0..=FILL_MS_MAX)?;
+    within("`fill_ms`", flow.fill_ms, 0.0..=FILL_MS_MAX as f64)?;
     within("`key_bytes`", flow.key_bytes, 0..=TOTAL_MAX)?;
     within("`header_bytes`", flow.header_bytes, 0..=TOTAL_MAX)?;
     within("`stored_bytes`", flow.stored_bytes, 1..=TOTAL_MAX)?;

@@ -4,13 +4,14 @@
 //! |---|---|
 //! | `model` | The contents of a shape file |
 //! | `format` | Its JSON text, its limits, and the checks of a file that is read |
-//! | `recorder` | Builds a shape from stored batches |
+//! | `recorder`, `fill_time` | Builds a shape from stored batches |
 //! | `window` | The part of a recording that a run replays |
 //! | `replay` | Divides a shape among the producers and groups of a run |
 //! | `schedule`, `partitioner`, `sequence` | When a producer sends which batches, and where to |
 //!
-//! **Invariant:** this folder does no I/O, and imports nothing from the rest of `bench`.
+//! **Invariant:** this folder does no I/O.
 
+mod fill_time;
 pub(crate) mod format;
 pub(crate) mod model;
 mod partitioner;

@@ -40,8 +40,8 @@ pub(crate) struct Flow {
     /// Including the aborted ones.
     pub(crate) transactions: u64,
     pub(crate) aborted_transactions: u64,
-    /// The p95 of the time from a batch's first record to its last, which estimates `linger.ms`.
-    pub(crate) fill_ms: u64,
+    /// How long a producer collected the records of a batch, which is about its `linger.ms`.
+    pub(crate) fill_ms: f64,
     /// Totals before compression.
     pub(crate) key_bytes: u64,
     pub(crate) header_bytes: u64,

@@ -16,9 +16,8 @@ use ringlog_client::batch::{
 };
 use ringlog_client::types::{ProducerEpoch, ProducerId, Timestamp};
 
-use super::format::{
-    FILL_MS_MAX, FORMAT, INTERVAL_COUNT_MAX, INTERVAL_MS_MIN, MIX_COUNT_MAX, VERSION,
-};
+use super::fill_time::FillTime;
+use super::format::{FORMAT, INTERVAL_COUNT_MAX, INTERVAL_MS_MIN, MIX_COUNT_MAX, VERSION};
 use super::model::{BatchClass, Flow, Mix, ProducerKind, Shape, Topic};
 
 /// Bounds the memory, at about 100 bytes for each class of an interval, producer or marker.
@@ -71,8 +70,7 @@ struct FlowTally {
     /// By interval, and by the classes of the number of records and of their size.
     classes: BTreeMap<(usize, [u8; 2]), BatchClass>,
     records_by_partition: BTreeMap<usize, u64>,
-    /// The number of batches with several records, by their fill time.
-    fill_times: BTreeMap<u64, u64>,
+    fill_time: FillTime,
     /// From each producer's first batch to its last.
     producers: BTreeMap<ProducerId, Range<Timestamp>>,
     key_bytes: u64,
@@ -244,7 +242,7 @@ impl TopicTally {
                 producers: tally.concurrent_producers(),
                 transactions: outcomes.len().max(transactions_min) as u64,
                 aborted_transactions: outcomes.iter().filter(|it| !**it).count() as u64,
-                fill_ms: tally.fill_ms(),
+                fill_ms: tally.fill_time.estimate_ms(),
                 key_bytes: tally.key_bytes,
                 header_bytes: tally.header_bytes,
                 stored_bytes: tally.stored_bytes,
@@ -299,9 +297,9 @@ impl FlowTally {
         self.key_bytes += of.key_bytes;
         self.header_bytes += of.header_bytes;
         self.stored_bytes += batch.size_in_bytes() as u64;
-        if of.record_count > 1 && batch.timestamp_type() != TimestampType::LogAppendTime {
-            let fill_ms = batch.max_timestamp.abs_diff(batch.base_timestamp);
-            *self.fill_times.entry(fill_ms.min(FILL_MS_MAX)).or_default() += 1;
+        if batch.timestamp_type() != TimestampType::LogAppendTime {
+            let span_ms = batch.max_timestamp.abs_diff(batch.base_timestamp);
+            self.fill_time.add(of.record_count, span_ms);
         }
     }
 
@@ -322,18 +320,6 @@ impl FlowTally {
             Some(*count)
         });
         counts.max()
-    }
-
-    fn fill_ms(&self) -> u64 {
-        let rank = (self.fill_times.values().sum::<u64>() * 95).div_ceil(100);
-        let mut seen_count = 0;
-        for (fill_ms, count) in &self.fill_times {
-            seen_count += count;
-            if seen_count >= rank {
-                return *fill_ms;
-            }
-        }
-        0
     }
 
     fn records_by_interval(&self, intervals: &Range<usize>) -> Vec<u64> {

@@ -62,7 +62,7 @@ pub(crate) struct Team {
     /// The number at scale 1.
     pub(crate) recorded_count: usize,
     /// A producer's batches that are due within this time share a request.
-    pub(crate) linger_ms: u64,
+    pub(crate) linger_ms: f64,
     /// The share of each record that is random, so that it compresses as recorded.
     pub(crate) random_share: f64,
 }
@@ -197,7 +197,7 @@ fn teams(shape: &Shape, request: &ReplayRequest) -> Vec<Team> {
             // By default, the Java client is idempotent and sends many batches in a request, and
             // librdkafka does neither.
             let estimate_ms = match flow.kind {
-                ProducerKind::Plain => 0,
+                ProducerKind::Plain => 0.0,
                 ProducerKind::Idempotent | ProducerKind::Transactional => flow.fill_ms,
             };
             Team {
@@ -205,7 +205,7 @@ fn teams(shape: &Shape, request: &ReplayRequest) -> Vec<Team> {
                 flow: index,
                 producers: 0..0,
                 recorded_count: flow.producers.unwrap_or(request.unknown_producers),
-                linger_ms: request.linger_ms.unwrap_or(estimate_ms),
+                linger_ms: request.linger_ms.map_or(estimate_ms, |it| it as f64),
                 random_share: 1.0,
             }
         }));

@@ -166,7 +166,7 @@ impl<'a> Schedule<'a> {
         let commit_interval_s = replay.shape.length_s() / transaction_count / share;
         let open_s = (OPEN_FACTOR * commit_interval_s).min(OPEN_S_MAX);
         let batches_per_transaction = total.batches as f64 / transaction_count;
-        let linger_s = team.linger_ms as f64 / 1e3;
+        let linger_s = team.linger_ms / 1e3;
         let mut schedule = Schedule {
             replay,
             flow,

@@ -74,8 +74,10 @@ impl Log {
             key: b"secret",
             value: Some(b"hi"),
         }];
+        let count = batch.record_count as f64;
+        let span_ms = (batch.fill_ms as f64 * (count - 1.0) / (count + 1.0)).round() as i64;
         for index in 1..=batch.record_count {
-            let early_ms = batch.fill_ms * i64::from(index < batch.record_count);
+            let early_ms = span_ms * i64::from(index < batch.record_count);
             let time = START_MS + batch.at_ms - early_ms;
             builder.append(time, Some(b"secret"), Some(&value), &headers);
         }
@@ -138,7 +140,7 @@ const VERSION_1: &str = r#"{
           "producers": null,
           "transactions": 0,
           "aborted_transactions": 0,
-          "fill_ms": 5,
+          "fill_ms": 5.4,
           "key_bytes": 504,
           "header_bytes": 840,
           "stored_bytes": 10744,

@@ -154,9 +154,12 @@ impl Run<'_> {
     fn assumptions(&self, replay: &Replay) -> Vec<String> {
         let (plain, idempotent): (Vec<_>, Vec<_>) =
             (replay.teams.iter()).partition(|it| is_plain(replay.flow(it)));
-        let requests = |linger_ms: u64| match linger_ms {
-            0 => "a request for each batch, like librdkafka (--linger-ms)".to_owned(),
-            _ => format!("a request for up to {linger_ms} ms of batches, like Java (--linger-ms)"),
+        let requests = |linger_ms: f64| {
+            if linger_ms == 0.0 {
+                "a request for each batch, like librdkafka (--linger-ms)".to_owned()
+            } else {
+                format!("a request for up to {linger_ms} ms of batches, like Java (--linger-ms)")
+            }
         };
         let plain = plain.first().map(|team| {
             let (count, acks) = (team.recorded_count, &self.settings.acks);
@@ -167,7 +170,7 @@ impl Run<'_> {
                 requests(team.linger_ms)
             )
         });
-        let linger_ms = idempotent.iter().map(|it| it.linger_ms).max();
+        let linger_ms = idempotent.iter().map(|it| it.linger_ms).reduce(f64::max);
         let idempotent = linger_ms.map(|it| format!("with idempotence: {}", requests(it)));
         plain.into_iter().chain(idempotent).collect()
     }

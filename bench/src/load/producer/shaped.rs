@@ -64,7 +64,7 @@ pub(super) fn properties(plan: &ProducePlan, replay: &Replay, index: usize) -> C
     set("max.request.size", request_size.to_string());
     if is_idempotent {
         set("acks", "all".to_owned());
-    } else if team.linger_ms == 0 && plan.properties.get(IN_FLIGHT_KEY).is_none() {
+    } else if team.linger_ms == 0.0 && plan.properties.get(IN_FLIGHT_KEY).is_none() {
         set(IN_FLIGHT_KEY, UNSHARED_IN_FLIGHT_MAX.to_string());
     }
     if plan.properties.get("buffer.memory").is_none() {
