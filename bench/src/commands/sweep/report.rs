@@ -81,7 +81,7 @@ pub(super) struct Step {
     /// With consumers and without a shape, the lower of the two sides' rates.
     pub(super) records_per_s: f64,
     pub(super) mb_per_s: f64,
-    /// Record latency or, with consumers, end-to-end latency.
+    /// Record latency or, with consumers, end-to-end latency. For a shape, the higher one.
     pub(super) latency_us: LatencySummary,
     pub(super) verdict: Verdict,
 }
@@ -108,8 +108,10 @@ impl Step {
 
     /// Judges a replay by its lag, because a shape's topics can have any number of groups.
     pub(super) fn of_replay(run: &ProduceReport, bound_us: f64) -> Step {
-        let read = run.end_to_end.as_ref();
-        let latency_us = read.map_or(run.record_us, |it| it.end_to_end_us);
+        // A topic without a group has no end-to-end latency, and must meet the bound too.
+        let read_us = run.end_to_end.as_ref().map(|it| it.end_to_end_us);
+        let latency_us =
+            (read_us.filter(|it| it.p99 >= run.record_us.p99)).unwrap_or(run.record_us);
         let is_achieved = latency_us.count > 0
             && run.shortfall_warning().is_none()
             && validity::slow_consumers(run).is_none();

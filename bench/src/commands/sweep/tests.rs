@@ -222,6 +222,18 @@ fn a_replay_passes_only_if_its_records_were_sent_and_read_in_time() {
 }
 
 #[test]
+fn the_bound_of_a_replay_also_applies_to_topics_without_a_group() {
+    for (record_us, end_to_end_us) in [(1e6, 1e3), (1e3, 1e6)] {
+        let mut run = replay(1.0, 1.0, record_us);
+        let mut read = EndToEndReport::default();
+        read.end_to_end_us.count = 1;
+        read.end_to_end_us.p99 = end_to_end_us;
+        run.end_to_end = Some(read);
+        assert_eq!(Step::of_replay(&run, BOUND_US).verdict, Verdict::OverBound);
+    }
+}
+
+#[test]
 fn the_lists_are_combined_and_checked() {
     let workloads = |options: &str| {
         let cli = Cli::parse_from(format!("bench sweep {options}").split(' '));

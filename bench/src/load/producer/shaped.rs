@@ -101,11 +101,11 @@ impl Player<'_> {
     pub(super) async fn play(mut self) -> Result<bool> {
         let mut schedule = Schedule::new(self.replay, self.index);
         let share_max = self.replay.share_max.unwrap_or(f64::INFINITY);
-        let count_max = share_max * schedule.expected_records;
+        let count_max = (share_max * schedule.expected_records).round();
         let mut sequences = vec![0; self.topic.partition_count()];
         let (mut sent_count, mut unsent_count, mut is_full) = (0, 0, false);
         while let Some(burst) = schedule.next() {
-            is_full = sent_count as f64 >= count_max;
+            is_full = (sent_count + burst.record_count()) as f64 > count_max;
             if is_full {
                 break;
             }
