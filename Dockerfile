@@ -24,8 +24,9 @@ RUN packaging/pgo/with profile cargo build --profile dist --locked --workspace -
 
 FROM debian:bookworm-slim
 # The monitor verifies the certificates of webhooks and mail servers. Health checks use nc.
+# The Kerberos library is loaded only for GSSAPI.
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends ca-certificates netcat-openbsd \
+    && apt-get install -y --no-install-recommends ca-certificates libgssapi-krb5-2 netcat-openbsd \
     && rm -rf /var/lib/apt/lists/*
 COPY packaging/image /usr/lib/ringlog
 RUN bash /usr/lib/ringlog/install

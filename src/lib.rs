@@ -40,8 +40,8 @@ pub mod cli {
     #[doc(hidden)]
     pub use ringlog_launcher::cli::{
         LocalCluster, LocalOptions, ManArgs, PropertyArgs, PropertyOption, convert_durations,
-        disk_probe, draw_flame_graph, escape_control, parse_arguments, parse_milliseconds,
-        parse_seconds, prepare_sampling, systemd, wait_for_stacks,
+        disk_probe, draw_flame_graph, escape_control, export_krb5_config, parse_arguments,
+        parse_milliseconds, parse_seconds, prepare_sampling, systemd, wait_for_stacks,
     };
 }
 

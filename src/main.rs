@@ -12,5 +12,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 static ALLOCATOR_OPTIONS: &[u8; 28] = b"oversize_threshold:33554432\0";
 
 fn main() -> ExitCode {
+    // SAFETY: no thread has been started.
+    unsafe { ringlog::cli::export_krb5_config() };
     ringlog::cli::main()
 }

@@ -147,6 +147,8 @@ impl Arguments {
 }
 
 fn main() -> ExitCode {
+    // SAFETY: no thread has been started.
+    unsafe { ringlog::cli::export_krb5_config() };
     // The demo runs this program as its brokers, so that `ringlog` need not be installed.
     if std::env::args_os().next() == Some(LocalCluster::PROGRAM_NAME.into()) {
         return ringlog::cli::main();

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use futures_lite::future;
 use ringlog_base::metrics::ShardCounter;
 use ringlog_control::quorum::KafkaClient;
-use ringlog_runtime::io::{Priority, Stream};
+use ringlog_runtime::io::{Priority, Semaphore, Stream};
 use ringlog_settings::config::BrokerConfig;
 use ringlog_settings::security::listener::ListenerSecurity;
-use ringlog_settings::security::sasl::{Rejection, Step};
+use ringlog_settings::security::sasl::{Rejection, ServerExchange, Step};
 
 use super::answer::Answer;
 use super::dispatch::{CloseReason, ReplyFuture, ready};
@@ -35,6 +35,8 @@ pub(super) struct Gate {
     origins: Origins,
     handshakes: Rc<Handshakes>,
     pub(super) memory: RequestMemory,
+    /// One step at a time runs beside the shard, which leaves the other threads to its files.
+    blocking_steps: Semaphore,
 }
 
 impl Gate {
@@ -50,6 +52,7 @@ impl Gate {
             origins: Origins::new(config),
             handshakes,
             memory: RequestMemory::new(TOKEN_MEMORY_SIZE.max(2 * size_max), size_max),
+            blocking_steps: Semaphore::new(1),
         }
     }
 }
@@ -167,30 +170,70 @@ pub(super) fn reject(node: &Node, session: &Session, user: Option<&str>, reason:
 
 /// The broker's token, and the lifetime of a session that has begun with it.
 pub(super) struct Accepted {
-    pub(super) token: Bytes,
+    /// `None` after the last step of a mechanism that has no final token.
+    pub(super) token: Option<Bytes>,
     pub(super) lifetime: Option<Duration>,
 }
 
-/// Takes the client's next token. The error is the message for the client.
-pub(super) fn step(node: &Node, session: &Session, token: &[u8]) -> Result<Accepted, String> {
-    let is_reported = (session.exchange.borrow().as_ref())
-        .is_some_and(|exchange| exchange.pending_rejection().is_some());
-    try_step(node, session, token).map_err(|rejection| {
-        match is_reported {
-            true => session.phase.set(Phase::Rejected),
-            false => reject(node, session, rejection.user.as_deref(), &rejection.reason),
+/// Takes the client's next token. The inner error is the message for the client.
+pub(super) async fn step(
+    node: &Node,
+    session: &Session,
+    token: Bytes,
+) -> Result<Result<Accepted, String>, CloseReason> {
+    let mut exchange = session.exchange.take().expect("set in the exchange phases");
+    let is_reported = exchange.pending_rejection().is_some();
+    let now_ms = node.reactor.wall_clock();
+    let stepped;
+    if exchange.may_block() {
+        let step = move || (exchange.step(&token, now_ms, &|_, _| None), exchange);
+        (stepped, exchange) = beside(node, session, step).await?;
+    } else {
+        let image = node.shard.image();
+        stepped = exchange.step(&token, now_ms, &|mechanism, user| {
+            image.scram_credential(mechanism, user).cloned()
+        });
+    }
+    let accepted = stepped.and_then(|step| accept(node, session, exchange, step));
+    Ok(accepted.map_err(|rejection| {
+        if is_reported {
+            session.phase.set(Phase::Rejected);
+        } else {
+            reject(node, session, rejection.user.as_deref(), &rejection.reason);
         }
         rejection.message
-    })
+    }))
 }
 
-fn try_step(node: &Node, session: &Session, token: &[u8]) -> Result<Accepted, Rejection> {
-    let (image, now_ms) = (node.shard.image(), node.reactor.wall_clock());
-    let mut exchange = session.exchange.take().expect("set in the exchange phases");
-    let stepped = exchange.step(token, now_ms, &|mechanism, user| {
-        image.scram_credential(mechanism, user).cloned()
-    });
-    let (response, user, expires_at_ms) = match stepped? {
+/// Runs a step that blocks. Its time counts for the handshakes' CPU share, like that of any other.
+async fn beside<T: Send + 'static>(
+    node: &Node,
+    session: &Session,
+    step: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, CloseReason> {
+    let (reactor, handshakes) = (&node.reactor, &node.gate.handshakes);
+    let queued = reactor.timeout(handshakes.timeout, node.gate.blocking_steps.acquire(1));
+    let permit = match session.handshake() {
+        Some(handshake) => future::or(handshake.dropped(), queued).await,
+        None => queued.await,
+    };
+    let _permit = permit.ok_or_else(|| CloseReason::Io(ErrorKind::TimedOut.into()))?;
+    let began = reactor.now();
+    let result = reactor.beside(step).await;
+    let now = reactor.now();
+    handshakes.cpu.charge(now, now.since(began));
+    Ok(result)
+}
+
+/// Continues the exchange after a successful step, or begins the session.
+fn accept(
+    node: &Node,
+    session: &Session,
+    exchange: Box<ServerExchange>,
+    step: Step,
+) -> Result<Accepted, Rejection> {
+    let now_ms = node.reactor.wall_clock();
+    let (response, user, expires_at_ms) = match step {
         Step::Challenge(challenge) => {
             // A client may disconnect when the challenge says that its OAuth token is invalid.
             if let Some(Rejection { user, reason, .. }) = exchange.pending_rejection() {
@@ -199,7 +242,7 @@ fn try_step(node: &Node, session: &Session, token: &[u8]) -> Result<Accepted, Re
             }
             session.exchange.replace(Some(exchange));
             return Ok(Accepted {
-                token: challenge.into(),
+                token: Some(challenge.into()),
                 lifetime: None,
             });
         }
@@ -235,7 +278,7 @@ fn try_step(node: &Node, session: &Session, token: &[u8]) -> Result<Accepted, Re
     }
     count(node, counter);
     Ok(Accepted {
-        token: response.into(),
+        token: exchange.has_final_token().then(|| response.into()),
         lifetime,
     })
 }
@@ -250,12 +293,18 @@ pub(super) fn delayed(node: &Rc<Node>, session: &Session, answer: Answer) -> Rep
 }
 
 /// Handles a token that has no request header. A failure has no response.
-pub(super) fn raw_step(node: &Rc<Node>, session: &Session, token: &[u8]) -> ReplyFuture {
-    match step(node, session, token) {
-        Ok(Accepted { token, .. }) => {
+pub(super) async fn raw_step(
+    node: &Rc<Node>,
+    session: &Session,
+    token: Bytes,
+) -> Result<ReplyFuture, CloseReason> {
+    let stepped = step(node, session, token).await?;
+    Ok(match stepped.map(|accepted| accepted.token) {
+        Ok(Some(token)) => {
             let frame = [&(token.len() as u32).to_be_bytes()[..], &token].concat();
             ready(Bytes::from(frame))
         }
+        Ok(None) => ready(Answer::default()),
         Err(_) => delayed(node, session, Answer::default()),
-    }
+    })
 }

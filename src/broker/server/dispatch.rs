@@ -211,7 +211,7 @@ pub(super) async fn dispatch(
     if session.phase.get() == Phase::RawExchange {
         admit(node, session, Api::SaslAuthenticate, arrival)?;
         return Ok(Dispatched {
-            reply: authentication::raw_step(node, session, &frame.bytes),
+            reply: Box::pin(authentication::raw_step(node, session, frame.bytes)).await?,
             on_disconnect: OnDisconnect::Finish,
             clock: start_clock(node, Api::SaslAuthenticate, arrival),
             ordering: OrderingClass::OnReply,

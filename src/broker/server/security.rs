@@ -130,7 +130,7 @@ impl<'a> SecurityLoader<'a> {
                 listener: name,
                 reason: format!(
                     "SCRAM credentials are stored in the quorum and cannot secure it; set \
-                     {CONTROLLER_MECHANISM} to PLAIN or OAUTHBEARER, or use mutual TLS"
+                     {CONTROLLER_MECHANISM} to GSSAPI, PLAIN or OAUTHBEARER, or use mutual TLS"
                 ),
             });
         }

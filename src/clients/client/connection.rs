@@ -72,6 +72,8 @@ struct Shared {
     reactor: Reactor,
     /// `host:port`, for messages.
     peer: Arc<str>,
+    /// The host as it was addressed, which is part of its Kerberos principal.
+    host: String,
     client_id: String,
     request_timeout: Duration,
     security: ClientSecurity,
@@ -172,7 +174,7 @@ impl Connection {
                     let secured = setup::start_tls(reactor, stream, tls, host, &peer, timeout);
                     stream = Box::pin(secured).await?;
                 }
-                return Connection::start(reactor, stream, peer, options, security).await;
+                return Connection::start(reactor, stream, address, options, security).await;
             }
             Err(failed(last))
         })
@@ -181,10 +183,11 @@ impl Connection {
     async fn start(
         reactor: &Reactor,
         stream: Stream,
-        peer: Arc<str>,
+        address: &BrokerAddress,
         options: &ClientOptions,
         security: &ClientSecurity,
     ) -> Result<Connection, CallError> {
+        let peer: Arc<str> = address.to_string().into();
         let (reader, writer, closer) = stream.split().map_err(|error| CallError::Connection {
             peer: Arc::clone(&peer),
             reason: error.to_string().into(),
@@ -192,6 +195,7 @@ impl Connection {
         let shared = Rc::new(Shared {
             reactor: reactor.clone(),
             peer,
+            host: address.host.clone(),
             client_id: options.client_id.clone(),
             request_timeout: options.request_timeout,
             security: security.clone(),

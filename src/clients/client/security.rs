@@ -37,7 +37,8 @@ const PEM_ALIASES: [(&str, &str, &str); 4] = [
 /// The TLS and SASL settings of a [`Client`](super::Client). The default is plaintext without
 /// authentication.
 ///
-/// Clones share the loaded certificates and the cached OAuth token, also across threads.
+/// Clones share the loaded certificates, the OAuth token and the Kerberos tickets, also across
+/// threads.
 ///
 /// ```
 /// # use ringlog_clients as ringlog;
@@ -207,9 +208,14 @@ fn load_tls(
 }
 
 fn load_sasl(properties: &SecurityProperties) -> Result<SaslClient, String> {
-    let mechanism = properties.get("sasl.mechanism").ok_or(
-        "sasl.mechanism is not set, and Kafka's default, Kerberos (GSSAPI), is not supported; set \
-         it to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER",
+    let entry = properties.get("sasl.jaas.config").unwrap_or_default();
+    let keys = ["sasl.kerberos.service.name", "sasl.kerberos.keytab"];
+    let is_for_kerberos =
+        entry.contains("Krb5LoginModule") || keys.iter().any(|it| properties.get(it).is_some());
+    let default = is_for_kerberos.then_some("GSSAPI");
+    let mechanism = properties.get("sasl.mechanism").or(default).ok_or(
+        "sasl.mechanism is not set, and Kafka's default, Kerberos (GSSAPI), is not configured; set \
+         it to GSSAPI, PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER",
     )?;
     SaslClient::load(properties, mechanism).map_err(|error| error.to_string())
 }

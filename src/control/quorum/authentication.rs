@@ -7,10 +7,11 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::types::Timestamp;
-use ringlog_runtime::io::{Reactor, Stream, Writer};
+use ringlog_runtime::io::{Reactor, Stream, Writer, sasl};
 use ringlog_settings::security::listener::{ANONYMOUS, ListenerSecurity, PeerCredentials};
 use ringlog_settings::security::sasl::{SaslClient, SaslServer, Step};
 
@@ -99,15 +100,16 @@ impl QuorumSecurity {
     }
 }
 
-/// The connecting side of the exchange.
+/// The connecting side of the exchange with `host`, which must end within `timeout`.
 pub(super) async fn log_in(
     reactor: &Reactor,
     client: &SaslClient,
+    host: &str,
+    timeout: Duration,
     incoming: &mut Incoming,
     writer: &mut Writer,
 ) -> Result<(), LinkError> {
-    let (own, now_ms) = (client.clone(), reactor.wall_clock());
-    let started = reactor.beside(move || own.start(now_ms)).await;
+    let started = sasl::log_in(reactor, client, host, timeout / 2).await;
     let (mut exchange, token) =
         started.map_err(|it| AuthenticationError::Credentials(it.into()))?;
     let mut pieces = vec![Bytes::from_static(SASL_PREAMBLE)];
@@ -118,12 +120,13 @@ pub(super) async fn log_in(
         let (_, reply) = incoming.frame().await?;
         let (&status, message) = reply.split_first().unwrap_or((&REJECTED, &[]));
         if status == REJECTED {
+            exchange.mark_rejected();
             let message = String::from_utf8_lossy(message).into_owned();
             return Err(AuthenticationError::RejectedByPeer { message }.into());
         }
-        let next = exchange
-            .step(message)
-            .map_err(AuthenticationError::Credentials)?;
+        let stepped = sasl::step_client(reactor, exchange, reply.slice_ref(message)).await;
+        let next;
+        (exchange, next) = stepped.map_err(AuthenticationError::Credentials)?;
         match (status, next) {
             (COMPLETE, None) => return Ok(()),
             (CHALLENGE, Some(token)) => writer.send(&frame(WHOLE, token.into())).await?,
@@ -155,7 +158,15 @@ pub(super) async fn authenticate(
     };
     for _ in 0..TOKEN_COUNT_MAX {
         // SCRAM credentials are part of the metadata, which these connections carry.
-        match exchange.step(&token, reactor.wall_clock(), &|_, _| None) {
+        let (now_ms, may_block) = (reactor.wall_clock(), exchange.may_block());
+        let step = move || (exchange.step(&token, now_ms, &|_, _| None), exchange);
+        let stepped;
+        (stepped, exchange) = if may_block {
+            reactor.beside(step).await
+        } else {
+            step()
+        };
+        match stepped {
             Ok(Step::Challenge(challenge)) => writer.send(&reply(CHALLENGE, &challenge)).await?,
             Ok(Step::Done { response, user, .. }) => {
                 writer.send(&reply(COMPLETE, &response)).await?;

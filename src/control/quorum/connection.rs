@@ -198,7 +198,8 @@ impl Socket {
         let stream = security.connect_tls(stream, host).await?;
         let (mut incoming, mut writer, closer) = split(reactor, stream, timeout)?;
         if let Some(client) = &security.credentials.sasl {
-            authentication::log_in(reactor, client, &mut incoming, &mut writer).await?;
+            authentication::log_in(reactor, client, host, timeout, &mut incoming, &mut writer)
+                .await?;
         }
         send_hello(&mut writer, hello).await?;
         Ok(Socket {

@@ -90,7 +90,7 @@ impl CpuShare {
     }
 
     /// Charges work that took `time` and ended `now`.
-    fn charge(&self, now: Monotonic, time: Duration) {
+    pub fn charge(&self, now: Monotonic, time: Duration) {
         let time = time.min(CHARGE_MAX);
         self.earned_at
             .update(|at| at.max(now.before(time)) + time * SHARE_DIVISOR);

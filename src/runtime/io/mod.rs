@@ -25,6 +25,7 @@ mod mesh;
 mod net;
 mod options;
 mod reactor;
+pub mod sasl;
 mod shared_notify;
 mod shared_semaphore;
 pub mod sim;

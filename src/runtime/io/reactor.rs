@@ -349,6 +349,18 @@ impl Reactor {
         on_side!(self, handle => handle.beside(work).await)
     }
 
+    /// Runs a call that may hang on another machine. It takes no thread that other work needs, and
+    /// the shard may end before it. Fails if no thread can be started.
+    pub(super) async fn detached<T: Send + 'static>(
+        &self,
+        call: impl FnOnce() -> T + Send + 'static,
+    ) -> std::io::Result<T> {
+        match &self.side {
+            Side::Uring(handle) => handle.detached(call).await,
+            Side::Sim(handle) => Ok(handle.beside(call).await),
+        }
+    }
+
     /// The name of this machine.
     pub fn host_name(&self) -> String {
         on_side!(self, handle => handle.host_name())

@@ -120,6 +120,9 @@ const TLS: &[&str] = &[
 const SASL: &[&str] = &[
     "https.ca.location",
     "sasl.jaas.config",
+    "sasl.kerberos.keytab",
+    "sasl.kerberos.principal",
+    "sasl.kerberos.service.name",
     "sasl.mechanism",
     "sasl.oauthbearer.client.credentials.client.id",
     "sasl.oauthbearer.client.credentials.client.secret",

@@ -224,13 +224,11 @@ pub static GROUPS: &[Group] = &[
     },
     Group {
         title: KERBEROS,
-        rest: Rest::NotBuilt,
-        reason: "Kerberos (GSSAPI) is not implemented",
+        rest: Rest::NotNeeded,
+        reason: "a Kerberos ticket is renewed after 80 % of its lifetime, without kinit",
         names: &[
             "sasl.kerberos.kinit.cmd",
             "sasl.kerberos.min.time.before.relogin",
-            "sasl.kerberos.principal.to.local.rules",
-            "sasl.kerberos.service.name",
             "sasl.kerberos.ticket.renew.jitter",
             "sasl.kerberos.ticket.renew.window.factor",
         ],
@@ -238,8 +236,8 @@ pub static GROUPS: &[Group] = &[
     Group {
         title: SASL_LOGIN,
         rest: Rest::NotBuilt,
-        reason: "a node logs in only with a password or OAuth client credentials, and schedules \
-                 its own retries and refreshes",
+        reason: "a node logs in only with a password, Kerberos or OAuth client credentials, and \
+                 schedules its own retries and refreshes",
         names: &[
             "sasl.client.callback.handler.class",
             "sasl.login.class",

@@ -4,6 +4,7 @@ import json
 import subprocess
 import threading
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from pathlib import Path
 
 from driver.clients import reference_classpath
@@ -32,14 +33,14 @@ CLASSES = {
 
 
 class ToolRunner(ABC):
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, java_options: Sequence[str] = ()) -> None:
         self.directory = directory
         self.transcript = directory / "tools.log"
-        classpath = reference_classpath()
+        command = java_command(reference_classpath(), "Tools")
+        command[1:1] = java_options
         with self.transcript.open("ab") as log:
             self.process = subprocess.Popen(
-                java_command(classpath, "Tools"), stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                stderr=log, text=True,
+                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True
             )
 
     @abstractmethod

@@ -57,11 +57,12 @@ class Authority:
     def issue(
         self, name: str, addresses: Iterable[str] = (), key: str = "ec", expired: bool = False
     ) -> Identity:
-        """Issues a certificate for `CN=name,O=Ringlog` that is valid for these IP addresses."""
+        """Issues a certificate for `CN=name,O=Ringlog` that is valid for these addresses."""
         stem = self.directory / (f"{name}-expired" if expired else name)
         identity = Identity(*(stem.with_suffix(each) for each in (".crt", ".key", ".pem")))
         request = stem.with_suffix(".csr")
-        names = ",".join([f"DNS:{name}.invalid", *(f"IP:{each}" for each in addresses)])
+        hosts = (f"DNS:{each}" if each.isalpha() else f"IP:{each}" for each in addresses)
+        names = ",".join([f"DNS:{name}.invalid", *hosts])
         process.run([
             "openssl", "req", "-newkey", *KEYS[key], "-nodes", "-subj", f"/O=Ringlog/CN={name}",
             "-addext", f"subjectAltName={names}", "-keyout", identity.key, "-out", request,

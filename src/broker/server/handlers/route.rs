@@ -5,7 +5,7 @@ use ringlog_base::metrics::RequestStage;
 use ringlog_base::protocol::{APIS, Api, CheckedBody};
 use ringlog_base::types::KafkaErrorCode;
 
-use super::{api_versions, describe_cluster, produce};
+use super::{api_versions, describe_cluster, produce, sasl_authenticate};
 use crate::server::answer::Answer;
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture, malformed, ready};
 
@@ -20,12 +20,14 @@ macro_rules! routes {
                 Api::Produce => produce::handle(call, body).await,
                 Api::ApiVersions => api_versions::handle(&call, body),
                 Api::DescribeCluster => describe_cluster::handle(&call, body),
+                // Boxed, so that the futures of other requests stay small.
+                Api::SaslAuthenticate => Box::pin(sasl_authenticate::handle(call, body)).await,
                 $(Api::$api => super::$module::handle(call, body),)*
                 _ => unreachable!("the assertion below counts the routes"),
             }
         }
 
-        const _: () = assert!(3 + [$(Api::$api),*].len() == APIS.len(), "an API has no route");
+        const _: () = assert!(4 + [$(Api::$api),*].len() == APIS.len(), "an API has no route");
     };
 }
 
@@ -81,7 +83,6 @@ routes! {
     DescribeAcls => describe_acls,
     CreateAcls => create_acls,
     DeleteAcls => delete_acls,
-    SaslAuthenticate => sasl_authenticate,
     DescribeClientQuotas => describe_client_quotas,
     AlterClientQuotas => alter_client_quotas,
     DescribeUserScramCredentials => describe_user_scram_credentials,

@@ -14,7 +14,7 @@ use ringlog_base::types::KafkaErrorCode;
 use crate::server::authentication::{delayed, step};
 use crate::server::dispatch::{Call, CloseReason, ReplyFuture};
 
-pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
+pub(super) async fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, CloseReason> {
     let request: SaslAuthenticateRequest = call.decode(body)?;
     let failure = |error: KafkaErrorCode, message: String| {
         SaslAuthenticateResponse::default()
@@ -28,9 +28,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
             message.to_owned(),
         ));
     }
-    match step(&call.node, &call.session, &request.auth_bytes) {
+    match step(&call.node, &call.session, request.auth_bytes).await? {
         Ok(accepted) => {
-            let mut response = SaslAuthenticateResponse::default().with_auth_bytes(accepted.token);
+            let token = accepted.token.unwrap_or_default();
+            let mut response = SaslAuthenticateResponse::default().with_auth_bytes(token);
             if let (Some(lifetime), 1..) = (accepted.lifetime, call.header.api_version) {
                 response.session_lifetime_ms = lifetime.as_millis() as i64;
             }

@@ -10,11 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_lite::future;
 use kafka_protocol::protocol::Request;
 use ringlog_base::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use ringlog_base::protocol::{Api, StrBytes, encode_request_frame};
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
-use ringlog_runtime::io::oneshot;
+use ringlog_runtime::io::sasl::{log_in, renew_tickets, step_client};
+use ringlog_runtime::io::{OneshotSender, oneshot};
 use ringlog_settings::security::sasl::{ClientExchange, SaslClient};
 
 use super::{Answer, InFlight, Outgoing, Shared};
@@ -29,6 +31,9 @@ const REAUTHENTICATION_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Longer session lifetimes are shortened to this, so that adding them to a time cannot overflow.
 const LIFETIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 
+/// How long a login waits for the KDC. By default a broker allows 10 seconds for the exchange.
+const KDC_TIME_MAX: Duration = Duration::from_secs(5);
+
 /// The SASL state of a connection.
 #[derive(Default)]
 pub(super) struct Session {
@@ -39,6 +44,8 @@ pub(super) struct Session {
     is_renewing: bool,
     /// The SASL request that overtakes the queued requests.
     outgoing: VecDeque<Outgoing>,
+    /// Dropping it ends the task that renews the Kerberos ticket.
+    ticket_renewal: Option<OneshotSender<()>>,
 }
 
 impl Shared {
@@ -105,21 +112,48 @@ impl Shared {
         // The handshake may have waited for a long poll, during which a token could have expired.
         let (mut exchange, mut message) = self.log_in(sasl).await?;
         let version = self.state.borrow().session.version;
-        // An exchange sends at most two messages.
+        // An exchange sends at most three messages.
         loop {
             let sent_at = self.reactor.now();
             let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from(message));
             let response = self.call_ahead(version, &request).await?;
             if response.error_code != 0 {
+                if exchange.mark_rejected() {
+                    let reason =
+                        "the broker rejected a Kerberos ticket that it had accepted before";
+                    return Err(self.broken(reason));
+                }
                 let message = response.error_message.as_deref();
                 return Err(self.rejected(sasl, response.error_code, message));
             }
-            let next = exchange.step(&response.auth_bytes);
-            match next.map_err(|error| CallError::authentication(&self.peer, error))? {
-                Some(next) => message = next,
-                None => return Ok(self.renewal_time(sent_at, response.session_lifetime_ms)),
+            let stepped = step_client(&self.reactor, exchange, response.auth_bytes).await;
+            match stepped.map_err(|error| CallError::authentication(&self.peer, error))? {
+                (continued, Some(next)) => (exchange, message) = (continued, next),
+                (_, None) => {
+                    self.keep_ticket_renewed(sasl);
+                    return Ok(self.renewal_time(sent_at, response.session_lifetime_ms));
+                }
             }
         }
+    }
+
+    /// Renews the Kerberos ticket while the connection is open, so that neither a re-authentication
+    /// nor a new connection to this broker waits for the KDC.
+    fn keep_ticket_renewed(&self, sasl: &SaslClient) {
+        let mut state = self.state.borrow_mut();
+        let renewal_time = sasl.ticket_renewal_time(&self.host, self.reactor.wall_clock());
+        if renewal_time.is_none() || state.ended.is_some() {
+            return;
+        }
+        let (sender, ended) = oneshot();
+        state.session.ticket_renewal = Some(sender);
+        drop(state);
+        let (reactor, sasl, host) = (self.reactor.clone(), sasl.clone(), self.host.clone());
+        let renewing = async move {
+            let ended = async { _ = ended.await };
+            future::or(ended, renew_tickets(&reactor, &sasl, &host)).await;
+        };
+        self.reactor.spawn(renewing).detach();
     }
 
     async fn select_mechanism(self: &Rc<Self>, mechanism: &'static str) -> Result<(), CallError> {
@@ -146,13 +180,8 @@ impl Shared {
     }
 
     async fn log_in(&self, sasl: &SaslClient) -> Result<(ClientExchange, Vec<u8>), CallError> {
-        let now_ms = self.reactor.wall_clock();
-        let started = if sasl.may_block() {
-            let sasl = sasl.clone();
-            self.reactor.beside(move || sasl.start(now_ms)).await
-        } else {
-            sasl.start(now_ms)
-        };
+        let kdc_time_max = KDC_TIME_MAX.min(self.request_timeout / 2);
+        let started = log_in(&self.reactor, sasl, &self.host, kdc_time_max).await;
         started.map_err(|error| match error.is_retriable {
             true => self.broken(error),
             false => CallError::authentication(&self.peer, error),
@@ -161,6 +190,7 @@ impl Shared {
 
     fn rejected(&self, sasl: &SaslClient, code: i16, message: Option<&str>) -> CallError {
         let advice = match sasl.mechanism() {
+            "GSSAPI" => "the broker's audit log says why it rejected the ticket",
             "OAUTHBEARER" => "the broker's audit log says why it rejected the token",
             _ => "check the user name, the password and sasl.mechanism",
         };

@@ -56,15 +56,17 @@ impl ClientProperties {
 
     pub(super) fn add_jaas_login_from(&mut self, host: Host<'_>) -> Result<(), ClientError> {
         let is_set = |key| self.get(key).is_some_and(|value| !value.is_empty());
-        let has_login = is_set(jaas::KEY) || (is_set("sasl.username") && is_set("sasl.password"));
-        let module = (self.get("sasl.mechanism")).and_then(LoginModule::of_mechanism);
+        let has_login = is_set(jaas::KEY)
+            || is_set("sasl.kerberos.keytab")
+            || (is_set("sasl.username") && is_set("sasl.password"));
+        let module = LoginModule::of_mechanism(self.get("sasl.mechanism").unwrap_or("GSSAPI"));
         let Some(module) = module.filter(|_| self.protocol().has_sasl() && !has_login) else {
             return Ok(());
         };
         let Some(file) = JaasFile::from_java_options(host).map_err(invalid)? else {
             return Ok(());
         };
-        match file.client_section().map_err(invalid)? {
+        match file.client_section(module).map_err(invalid)? {
             Some(section) => self.set(&section.name, jaas::KEY, section.entry(module)),
             // The properties can hold all of its settings.
             None if module == LoginModule::OAuthBearer => {}

@@ -183,7 +183,8 @@ pub(super) fn start_offset(value: &str, now: Timestamp) -> Option<StartOffset> {
 }
 
 /// Both modes try every address of a host name. Kafka's client can also replace a bootstrap name
-/// with its canonical name, for Kerberos. This client's TLS always verifies the name as given.
+/// with its canonical name, for Kerberos. This client does that if the KDC does not know the name,
+/// and its TLS always verifies the name as given.
 fn check_dns_lookup(value: &str) -> Parsed<()> {
     match value.to_ascii_lowercase().as_str() {
         "use_all_dns_ips" | "resolve_canonical_bootstrap_servers_only" => Ok(()),

@@ -53,7 +53,7 @@ fn incomplete_settings_name_the_remedy() {
     let cases: [(&[(&str, &str)], &str); 8] = [
         (&[("security.protocol", "TLS")], "expected PLAINTEXT, SSL,"),
         (&[SASL], "sasl.mechanism is not set"),
-        (&[SASL, ("sasl.mechanism", "GSSAPI")], "Kerberos"),
+        (&[SASL, ("sasl.kerberos.keytab", "a")], "one principal"),
         (
             &[SASL, ("sasl.mechanism", "PLAIN"), ("sasl.username", "a")],
             "needs a password",

@@ -25,7 +25,7 @@ use super::scheduler_clock::read_clock_ns;
 use super::tasks::Tasks;
 use super::threads::Threads;
 use super::worker_share::WorkerShare;
-use crate::io::{Notify, ReactorLoad, ReactorOptions, Semaphore};
+use crate::io::{Notify, ReactorLoad, ReactorOptions, Semaphore, SharedSemaphore};
 
 /// How often an ending shard looks whether its last operations are over.
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_micros(100);
@@ -34,6 +34,9 @@ const WIND_UP_ROUNDS_MAX: usize = 10;
 
 /// Blocking calls of one log directory at a time.
 pub(super) const BLOCKING_CALLS_MAX: usize = 4;
+
+/// A shard's calls that may hang on another machine, at a time.
+const DETACHED_CALLS_MAX: usize = 4;
 
 /// The reactor of one shard, on the real machine. Stays on its thread.
 #[derive(Clone)]
@@ -69,6 +72,7 @@ struct HandleInner {
     /// A reading of the wall clock, and the value of [`Handle::recent`] then.
     wall_clock: Cell<(Monotonic, Timestamp)>,
     threads: Threads,
+    detached_calls: SharedSemaphore,
     /// The result of [`DiskThreads::divide`]. Empty on io_uring.
     disk_threads: Vec<Rc<DiskThreads>>,
     pool: Rc<Pool>,
@@ -125,6 +129,7 @@ impl Handle {
                 driver,
                 wall_clock: Cell::new((Monotonic::MAX, 0)),
                 threads,
+                detached_calls: SharedSemaphore::new(DETACHED_CALLS_MAX),
                 disk_threads,
                 pool: Rc::default(),
                 receive_pool: Arc::default(),
@@ -314,6 +319,26 @@ impl Handle {
     ) -> T {
         let _in_flight = self.in_flight();
         self.inner.threads.run(work).await
+    }
+
+    pub(in crate::io) async fn detached<T: Send + 'static>(
+        &self,
+        call: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T> {
+        let permit = self.inner.detached_calls.acquire(1).await;
+        // The thread must keep no waker of a caller that has gone, and a semaphore removes it.
+        let completion = SharedSemaphore::new(1);
+        let running = completion.acquire(1).await;
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let body = move || {
+            drop(sender.send(call()));
+            drop((running, permit));
+        };
+        // A thread that the shard started would inherit its pinning.
+        let spawn = move || std::thread::Builder::new().spawn(body).map(drop);
+        self.beside(spawn).await?;
+        completion.acquire(1).await;
+        receiver.try_recv().map_err(std::io::Error::other)
     }
 
     /// See [`Reactor::keep_until_end`](crate::io::Reactor::keep_until_end).

@@ -16,10 +16,11 @@ pub enum LoginModule {
     Plain,
     Scram,
     OAuthBearer,
+    Kerberos,
 }
 
 impl LoginModule {
-    const ALL: [LoginModule; 3] = [Self::Plain, Self::Scram, Self::OAuthBearer];
+    const ALL: [LoginModule; 4] = [Self::Plain, Self::Scram, Self::OAuthBearer, Self::Kerberos];
 
     pub const fn class(self) -> &'static str {
         match self {
@@ -28,6 +29,7 @@ impl LoginModule {
             Self::OAuthBearer => {
                 "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule"
             }
+            Self::Kerberos => "com.sun.security.auth.module.Krb5LoginModule",
         }
     }
 
@@ -37,6 +39,7 @@ impl LoginModule {
             "PLAIN" => Some(Self::Plain),
             "SCRAM-SHA-256" | "SCRAM-SHA-512" => Some(Self::Scram),
             "OAUTHBEARER" => Some(Self::OAuthBearer),
+            "GSSAPI" => Some(Self::Kerberos),
             _ => None,
         }
     }
@@ -105,13 +108,10 @@ impl Entry {
         let mut modules = LoginModule::ALL.into_iter();
         let found = modules.find(|module| self.class.ends_with(module.class()));
         found.ok_or_else(|| {
-            let [plain, scram, oauth] = LoginModule::ALL.map(LoginModule::class);
-            let what = if self.is_kerberos() {
-                "Kerberos"
-            } else {
-                "the login module"
-            };
-            format!("{what} is not supported; use {plain}, {scram} or {oauth}")
+            let [plain, scram, oauth, kerberos] = LoginModule::ALL.map(LoginModule::class);
+            format!(
+                "the login module is not supported; use {plain}, {scram}, {oauth} or {kerberos}"
+            )
         })
     }
 }

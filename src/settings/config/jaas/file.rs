@@ -64,17 +64,21 @@ impl JaasFile {
         })
     }
 
-    /// Returns `<listener>.KafkaServer`, or else `KafkaServer`.
-    pub(crate) fn server_section(&self, listener: &str) -> Result<Option<Section>, String> {
+    /// Returns `<listener>.KafkaServer`, or else `KafkaServer`, for a mechanism with this module.
+    pub(crate) fn server_section(
+        &self,
+        listener: &str,
+        wanted: LoginModule,
+    ) -> Result<Option<Section>, String> {
         let own = format!("{}.{SERVER}", listener.to_ascii_lowercase());
-        match self.section(&own)? {
-            None => self.section(SERVER),
+        match self.section(&own, wanted)? {
+            None => self.section(SERVER, wanted),
             found => Ok(found),
         }
     }
 
-    pub fn client_section(&self) -> Result<Option<Section>, String> {
-        self.section(CLIENT)
+    pub fn client_section(&self, wanted: LoginModule) -> Result<Option<Section>, String> {
+        self.section(CLIENT, wanted)
     }
 
     /// Returns the sections that look like a listener's, but that Kafka never reads because the
@@ -88,15 +92,14 @@ impl JaasFile {
     }
 
     /// As in Java, an empty section counts as missing.
-    fn section(&self, name: &str) -> Result<Option<Section>, String> {
+    fn section(&self, name: &str, wanted: LoginModule) -> Result<Option<Section>, String> {
         let Some(entries) = self.sections.get(name).filter(|it| !it.is_empty()) else {
             return Ok(None);
         };
-        // A section may also serve Kerberos, which is rejected only where it is enabled.
-        let has_other_module = entries.iter().any(|entry| !entry.is_kerberos());
         let (mut modules, mut size) = (Vec::new(), 0);
         for entry in entries {
-            if entry.is_kerberos() && has_other_module {
+            // Only GSSAPI reads this module, whose values may name unset system properties.
+            if entry.is_kerberos() && wanted != LoginModule::Kerberos {
                 continue;
             }
             let located = |reason: String| format!("{}:{}: {reason}", self.name, entry.line);
@@ -147,12 +150,12 @@ impl Section {
     /// option wins. Kafka takes the login from any one module, whatever its mechanism, so another
     /// module supplies it if this one has none.
     pub fn options(&self, wanted: LoginModule) -> Options {
-        let is_oauth = |module| module == LoginModule::OAuthBearer;
+        let has_password = |module| matches!(module, LoginModule::Plain | LoginModule::Scram);
         let mut merged = Options::new();
         let mut modules: Vec<_> = self.modules.iter().rev().collect();
         modules.sort_by_key(|(module, _)| *module == wanted);
         for (module, options) in modules {
-            let shares_login = !is_oauth(*module) && !is_oauth(wanted);
+            let shares_login = has_password(*module) && has_password(wanted);
             let options = options.clone().into_iter().filter(|(name, _)| {
                 *module == wanted || (shares_login && ["username", "password"].contains(&&**name))
             });

@@ -8,6 +8,7 @@ use crate::config::Variables;
 pub(crate) const VARIABLE: &str = "KAFKA_OPTS";
 
 const JAAS_PROPERTY: &str = "java.security.auth.login.config";
+pub(crate) const KRB5_PROPERTY: &str = "java.security.krb5.conf";
 
 /// The maximum size of a text after `${name}` is expanded, in bytes.
 const EXPANDED_SIZE_MAX: usize = 1 << 20;
@@ -39,6 +40,17 @@ impl JavaOptions {
 
     pub(crate) fn names_jaas_file(&self) -> bool {
         self.0.contains_key(JAAS_PROPERTY)
+    }
+
+    /// Returns a property that names a file or a host, without quotes around it.
+    pub(crate) fn path(&self, name: &str) -> Option<&str> {
+        let value = self.0.get(name)?.trim_matches(['"', '\'']);
+        (!value.is_empty()).then_some(value)
+    }
+
+    /// Returns whether a property is set that Ringlog reads.
+    pub(crate) fn has_effect(&self) -> bool {
+        self.names_jaas_file() || self.path(KRB5_PROPERTY).is_some()
     }
 
     /// Returns the path of the JAAS file, which may be given as a `file:` URL.

@@ -16,4 +16,4 @@ mod tokens;
 pub(crate) use entry::Options;
 pub use entry::{KEY, LoginModule, parse};
 pub use file::JaasFile;
-pub(crate) use java_options::{JavaOptions, VARIABLE, file_url_path};
+pub(crate) use java_options::{JavaOptions, KRB5_PROPERTY, VARIABLE, file_url_path};

@@ -19,7 +19,8 @@ fn plain_options(text: &str) -> Result<Options, String> {
     let text = text.replace("PLAIN", LoginModule::Plain.class());
     let text = text.replace("SCRAM", LoginModule::Scram.class());
     let file = JaasFile::parse("f".to_owned(), text.as_bytes(), java_options("-Dp=value"))?;
-    let section = file.server_section("A")?.ok_or("no section")?;
+    let section = file.server_section("A", LoginModule::Plain)?;
+    let section = section.ok_or("no section")?;
     parse(&section.entry(LoginModule::Plain))
 }
 
@@ -45,7 +46,6 @@ fn errors_give_the_line_and_never_quote_the_text() {
         ("PLAIN required a=\"hunter2;\n};", "not closed"),
         ("PLAIN required a=\"${hunter2}\"; };", "no system property"),
         ("hunter2 required; };", "module is not supported"),
-        ("a.Krb5LoginModule required; };", "Kerberos"),
         ("}; # hunter2", "with `//`"),
     ] {
         let error = plain_options(&format!("/*\r\n*/ KafkaServer {{ //\r{entry}")).unwrap_err();

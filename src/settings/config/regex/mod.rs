@@ -12,9 +12,11 @@
 
 mod class;
 mod escape;
+mod replacement;
 mod set;
 #[cfg(test)]
 mod tests;
 mod translate;
 
+pub(crate) use replacement::{MissingGroup, Replacement};
 pub use translate::{Dialect, Pattern, PatternError};

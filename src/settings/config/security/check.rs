@@ -293,11 +293,6 @@ fn check_mechanism(settings: &Settings, key: &str, listener: &str, is_own: bool)
         return Ok(());
     }
     let mechanism = settings.text(key);
-    if mechanism.eq_ignore_ascii_case("GSSAPI") {
-        let reason = format!("listener {listener} uses SASL, and Kerberos is not supported");
-        let advice = "set it to PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
-        return Err(settings.mistake(key, reason, advice));
-    }
     let properties = properties_of(settings, listener);
     let enabled_key = "sasl.enabled.mechanisms";
     let mut enabled = properties.get(enabled_key).unwrap_or_default().split(',');

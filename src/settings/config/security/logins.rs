@@ -30,6 +30,9 @@ struct Need {
     listener: String,
     key: String,
     module: LoginModule,
+    /// GSSAPI on the controller listener may be only the default of a node that does not use it. So
+    /// a fault of the file is a warning, and a node that does use it fails for lack of a keytab.
+    may_be_unused: bool,
 }
 
 /// Adds the entries of `bitnami_file`, or else of the file in `KAFKA_OPTS`. That file is read only
@@ -54,7 +57,13 @@ pub(in crate::config) fn add_from_file(
     let file = if is_replaced {
         bitnami_file
     } else {
-        JaasFile::from_java_options(host)?
+        match JaasFile::from_java_options(host) {
+            Err(reason) if needs.iter().all(|need| need.may_be_unused) => {
+                settings.warn(reason);
+                None
+            }
+            file => file?,
+        }
     };
     let Some(file) = file else {
         return Ok(());
@@ -66,7 +75,14 @@ pub(in crate::config) fn add_from_file(
     }));
     let mut logins = Vec::new();
     for need in needs {
-        let Some(section) = file.server_section(&need.listener)? else {
+        let section = match file.server_section(&need.listener, need.module) {
+            Err(reason) if need.may_be_unused => {
+                warnings.insert(reason);
+                continue;
+            }
+            section => section?,
+        };
+        let Some(section) = section else {
             let (name, listener) = (&file.name, &need.listener);
             warnings.insert(format!(
                 "{name} has no KafkaServer section for listener {listener}"
@@ -94,7 +110,8 @@ fn needs(settings: &Settings) -> Vec<Need> {
         }
         let mut mechanisms = enabled_mechanisms(settings, &listener);
         // A broker logs in to the controllers without opening their listener.
-        if listener.eq_ignore_ascii_case(&controller) {
+        let is_controller = listener.eq_ignore_ascii_case(&controller);
+        if is_controller {
             mechanisms.push(settings.text(CONTROLLER_MECHANISM).to_owned());
         }
         let properties = properties_of(settings, &listener);
@@ -109,6 +126,7 @@ fn needs(settings: &Settings) -> Vec<Need> {
                     listener,
                     key,
                     module,
+                    may_be_unused: is_controller && module == LoginModule::Kerberos,
                 });
             }
         }

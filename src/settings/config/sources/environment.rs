@@ -76,9 +76,9 @@ pub(super) fn unread_warning(variables: &Variables) -> Option<String> {
 
 /// Returns the warning that names the variables for Kafka's JVM.
 pub(super) fn jvm_warning(variables: &Variables) -> Option<String> {
-    let names_jaas_file = JavaOptions::of(variables).names_jaas_file();
+    let has_effect = JavaOptions::of(variables).has_effect();
     let unused = variables.iter().filter(|(name, value)| {
-        let is_read = names_jaas_file && *name == jaas::VARIABLE;
+        let is_read = has_effect && *name == jaas::VARIABLE;
         let is_skipped = value.is_empty() || is_service_link(name, &value.to_string_lossy());
         name.strip_prefix(PREFIX).is_some_and(is_for_jvm) && !is_read && !is_skipped
     });

@@ -24,7 +24,10 @@ use crate::config::{properties, table, tiering};
 const HIDDEN: &str = "[hidden]";
 
 /// The only key in which `$` is expected.
-const MAPPING_RULES: &str = "ssl.principal.mapping.rules";
+const RULE_KEYS: [&str; 2] = [
+    "ssl.principal.mapping.rules",
+    "sasl.kerberos.principal.to.local.rules",
+];
 
 /// Loads the settings, or returns all errors together.
 pub(in crate::config) fn load(inputs: Inputs<'_>) -> Result<Settings, ConfigErrors> {
@@ -320,7 +323,7 @@ impl Loader {
         if resolved.is_some() {
             let file = providers.whole_file(&entry.text);
             self.settings.mark_provided(key.name, shown.trim(), file);
-        } else if key.is_free_text() && key.name != MAPPING_RULES && has_shell_syntax(text) {
+        } else if key.is_free_text() && !RULE_KEYS.contains(&key.name) && has_shell_syntax(text) {
             self.settings.warn(format!(
                 "{place}: `{name}` is set to `{}` literally; quotes, `~`, `$NAME` and trailing \
                  comments are not interpreted",

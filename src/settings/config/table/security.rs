@@ -77,13 +77,13 @@ pub(in crate::config) const SASL_KEYS: &[Key] = &[
     Key::broker("sasl.enabled.mechanisms", Kind::List)
         .default("GSSAPI")
         .doc(
-            "The mechanisms of SASL listeners: `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` or \
-             `OAUTHBEARER`. Kafka's default, Kerberos, is not supported.",
+            "The mechanisms of SASL listeners: `GSSAPI`, `PLAIN`, `SCRAM-SHA-256`, \
+             `SCRAM-SHA-512` or `OAUTHBEARER`.",
         ),
     password("sasl.jaas.config").doc(
         "The login module entry of a mechanism, with the prefix \
-         `listener.name.<listener>.<mechanism>.`. It holds the users of PLAIN and the \
-         credentials with which this node connects to others.",
+         `listener.name.<listener>.<mechanism>.`. It holds the users of PLAIN, the keytab of \
+         GSSAPI and the credentials with which this node connects to others.",
     ),
     text("sasl.mechanism.inter.broker.protocol")
         .default("GSSAPI")
@@ -98,6 +98,17 @@ pub(in crate::config) const SASL_KEYS: &[Key] = &[
         .doc(
             "The time after which a SASL connection must authenticate again. 0 disables this \
              limit.",
+        ),
+    text("sasl.kerberos.service.name").doc(
+        "The first component of the Kerberos principals of other nodes. If not set, it is the JAAS \
+         option `serviceName`, or else `kafka`.",
+    ),
+    Key::broker("sasl.kerberos.principal.to.local.rules", Kind::List)
+        .default("DEFAULT")
+        .doc(
+            "The rules that map a Kerberos principal to a user name: a list of \
+             `RULE:[count:format](filter)s/pattern/replacement/[g][/L or /U]` and `DEFAULT`. The \
+             first match applies.",
         ),
     text("sasl.oauthbearer.jwks.endpoint.url")
         .doc("The URL of the JSON Web Key Set with which tokens are verified."),

@@ -284,6 +284,21 @@ fn a_broker_logs_in_to_the_controllers_from_the_jaas_file() {
     let file = format!("/jaas.conf=KafkaServer {{ {PLAIN} required username=a password=b; }};");
     let config = start(text, &[JAAS_OPTION], &[&file]).unwrap();
     assert_eq!(login(&config, "C", "plain"), "password=b username=a");
+    // GSSAPI is only the default of a listener that this node does not open.
+    let text = format!("{text}\nlistener.name.c.plain.sasl.jaas.config={PLAIN} required;");
+    for files in [&[][..], &["/jaas.conf=KafkaServer { a.Ldap required; };"]] {
+        assert!(warnings(&start(&text, &[JAAS_OPTION], files).unwrap()).contains("/jaas.conf"));
+    }
+}
+
+#[test]
+fn kerberos_takes_its_keytab_from_the_jaas_file_without_a_warning() {
+    let module = LoginModule::Kerberos.class();
+    let file = format!("/jaas.conf=KafkaServer {{ {module} required keyTab=\"/k\"; }};");
+    let text = format!("{SASL}sasl.kerberos.principal.to.local.rules=RULE:[2:$1@$0]s/@.*//");
+    let config = start(&text, &[JAAS_OPTION], &[&file]).unwrap();
+    assert_eq!(login(&config, "A", "gssapi"), "keyTab=/k");
+    assert_eq!(warnings(&config), "");
 }
 
 #[test]

@@ -141,10 +141,7 @@ fn keys_without_effect_are_warnings_on_a_secured_node() {
             "listeners=OUT.SIDE://h:1\nssl.client.auth=required",
             "reads only",
         ),
-        (
-            "listener.name.in.sasl.kerberos.service.name=kafka",
-            "Kerberos",
-        ),
+        ("listener.name.in.sasl.kerberos.kinit.cmd=kinit", "Kerberos"),
         ("ssl.protocol=TLSv1.3", "rustls"),
         // Confluent's images pass these on from their environment.
         (
@@ -195,7 +192,7 @@ fn no_listener_falls_back_to_plaintext() {
         ),
         (
             "sasl.mechanism.controller.protocol=GSSAPI".to_owned(),
-            "Kerberos",
+            "does not accept",
         ),
         (
             "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512".to_owned(),

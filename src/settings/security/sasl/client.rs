@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::jaas::{self, LoginModule};
+use super::kerberos::{self, Initiating};
 use super::mechanism::{Mechanism, Settings};
 use super::outcome::{LoginError, excerpt};
 use super::scram_exchange::{ScramLogin, random_nonce, verify_broker};
@@ -11,7 +12,7 @@ use super::{oauth, plain};
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
 
-/// A mechanism and its credentials. Clones share the cached token or salted password.
+/// A mechanism and its credentials. Clones share the cached token, tickets or salted password.
 #[derive(Clone)]
 pub struct SaslClient {
     login: Login,
@@ -19,6 +20,7 @@ pub struct SaslClient {
 
 #[derive(Clone)]
 enum Login {
+    Gssapi(Arc<kerberos::Login>),
     /// The only message of the exchange.
     Plain(Arc<[u8]>),
     Scram(Arc<ScramLogin>),
@@ -39,6 +41,7 @@ impl SaslClient {
             mechanism,
         };
         let login = match mechanism {
+            Mechanism::Gssapi => Login::Gssapi(kerberos::Login::load(&settings)?),
             Mechanism::Plain => {
                 let (user, password) = user_and_password(&settings, LoginModule::Plain)?;
                 Login::Plain(plain::client_message(&user, &password).into())
@@ -54,6 +57,7 @@ impl SaslClient {
 
     pub fn mechanism(&self) -> &'static str {
         match &self.login {
+            Login::Gssapi(_) => Mechanism::Gssapi.name(),
             Login::Plain(_) => Mechanism::Plain.name(),
             Login::Scram(login) => login.mechanism.name(),
             Login::OAuthBearer(_) => Mechanism::OAuthBearer.name(),
@@ -62,13 +66,40 @@ impl SaslClient {
 
     /// Returns whether [`SaslClient::start`] can block.
     pub fn may_block(&self) -> bool {
-        matches!(self.login, Login::OAuthBearer(_))
+        matches!(self.login, Login::OAuthBearer(_) | Login::Gssapi(_))
     }
 
-    /// Starts an exchange and returns its first message. For OAUTHBEARER it reads a file or may
-    /// call the identity provider, so it must not run on a reactor.
-    pub fn start(&self, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), LoginError> {
+    fn kerberos(&self) -> Option<&kerberos::Login> {
+        match &self.login {
+            Login::Gssapi(login) => Some(login),
+            _ => None,
+        }
+    }
+
+    /// Returns whether [`SaslClient::fetch_ticket`] must precede an exchange with `host`.
+    pub fn needs_ticket(&self, host: &str, now_ms: i64) -> bool {
+        self.kerberos().is_some() && self.ticket_renewal_time(host, now_ms).is_none()
+    }
+
+    /// Returns when to renew the Kerberos ticket for `host`, or `None` if there is no usable one.
+    pub fn ticket_renewal_time(&self, host: &str, now_ms: i64) -> Option<i64> {
+        self.kerberos()?.renewal_time(host, now_ms)
+    }
+
+    /// Gets or renews the Kerberos ticket for `host`. It blocks for as long as the KDC takes.
+    pub fn fetch_ticket(&self, host: &str, now_ms: i64) -> Result<(), LoginError> {
+        let login = self.kerberos();
+        login.map_or(Ok(()), |login| login.fetch_ticket(host, now_ms))
+    }
+
+    /// Starts an exchange with `host` and returns its first message. For OAUTHBEARER it reads a
+    /// file or may call the identity provider.
+    pub fn start(&self, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), LoginError> {
         let (state, message) = match &self.login {
+            Login::Gssapi(login) => {
+                let (state, message) = Initiating::new(login, host)?;
+                (State::SentTicket(Box::new(state)), message)
+            }
             Login::Plain(message) => (State::SentPassword, message.to_vec()),
             Login::Scram(login) => {
                 let nonce = random_nonce();
@@ -105,12 +136,13 @@ fn user_and_password(
     Ok((get("username")?, get("password")?))
 }
 
-/// One attempt to authenticate. It sends at most two messages.
+/// One attempt to authenticate. It sends at most three messages.
 pub struct ClientExchange {
     state: State,
 }
 
 enum State {
+    SentTicket(Box<Initiating>),
     SentPassword,
     SentNonce(Arc<ScramLogin>, String),
     /// Holds the signature that the broker must respond with.
@@ -122,9 +154,27 @@ enum State {
 }
 
 impl ClientExchange {
+    /// Returns whether [`ClientExchange::step`] can block.
+    pub fn may_block(&self) -> bool {
+        matches!(self.state, State::SentTicket(_))
+    }
+
+    /// Records that the broker has rejected the exchange. Returns whether another may succeed,
+    /// because it will have a new Kerberos ticket.
+    pub fn mark_rejected(&self) -> bool {
+        matches!(&self.state, State::SentTicket(state) if state.discard_ticket())
+    }
+
     /// Handles the broker's response. Returns the next message, or `None` once authenticated.
     pub fn step(&mut self, response: &[u8]) -> Result<Option<Vec<u8>>, SecurityError> {
         match std::mem::replace(&mut self.state, State::Ended) {
+            State::SentTicket(mut state) => {
+                let message = state.step(response)?;
+                if message.is_some() {
+                    self.state = State::SentTicket(state);
+                }
+                Ok(message)
+            }
             State::SentPassword | State::SentToken(_) if response.is_empty() => Ok(None),
             State::SentNonce(login, nonce) => {
                 let (message, signature) = login.prove(&nonce, response)?;

@@ -27,6 +27,9 @@ pub(crate) fn fuzz(data: &[u8]) {
     fuzz_variables(&text);
     fuzz_scram(data);
     drop(KeySet::parse(data));
+    if let Some((rules, principal)) = text.split_once('\n') {
+        drop(super::kerberos::Rules::parse(rules, "A").map(|rules| rules.apply(principal)));
+    }
     fuzz_token(InitialResponse::parse(data).map_or(&text, |response| response.token));
     fuzz_claims(&serde_json::from_slice(data).unwrap_or_default());
 }
@@ -39,9 +42,16 @@ fn fuzz_jaas_file(data: &[u8], text: &str) {
     let Ok(file) = JaasFile::parse(String::new(), data, java_options) else {
         return;
     };
-    let sections = [file.server_section("a"), file.client_section()];
-    for section in sections.into_iter().flatten().flatten() {
-        for module in [LoginModule::Plain, LoginModule::OAuthBearer] {
+    for module in [
+        LoginModule::Plain,
+        LoginModule::OAuthBearer,
+        LoginModule::Kerberos,
+    ] {
+        let sections = [
+            file.server_section("a", module),
+            file.client_section(module),
+        ];
+        for section in sections.into_iter().flatten().flatten() {
             let converted = jaas::parse(&section.entry(module));
             assert_eq!(converted, Ok(section.options(module)));
         }

@@ -4,19 +4,15 @@ use crate::config::SecurityProperties;
 use crate::security::SecurityError;
 use crate::security::scram::ScramMechanism;
 
-pub(super) const SUPPORTED: &str = "PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
+pub(super) const SUPPORTED: &str = "GSSAPI, PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER";
 
-/// Why a configured mechanism cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum MechanismError {
-    #[error("Kerberos (GSSAPI, Kafka's default) is not supported; use {SUPPORTED}")]
-    Kerberos,
-    #[error("unknown SASL mechanism {0:?}; use {SUPPORTED}")]
-    Unknown(String),
-}
+#[error("unknown SASL mechanism {0:?}; use {SUPPORTED}")]
+pub(super) struct UnknownMechanism(String);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mechanism {
+    Gssapi,
     Plain,
     Scram(ScramMechanism),
     OAuthBearer,
@@ -24,19 +20,20 @@ pub(super) enum Mechanism {
 
 impl Mechanism {
     /// Parses a configured name, in any case.
-    pub(super) fn parse(name: &str) -> Result<Mechanism, MechanismError> {
+    pub(super) fn parse(name: &str) -> Result<Mechanism, UnknownMechanism> {
         match name.to_ascii_uppercase().as_str() {
             "PLAIN" => Ok(Mechanism::Plain),
             "OAUTHBEARER" => Ok(Mechanism::OAuthBearer),
-            "GSSAPI" => Err(MechanismError::Kerberos),
+            "GSSAPI" => Ok(Mechanism::Gssapi),
             other => ScramMechanism::from_name(other)
                 .map(Mechanism::Scram)
-                .ok_or_else(|| MechanismError::Unknown(name.to_owned())),
+                .ok_or_else(|| UnknownMechanism(name.to_owned())),
         }
     }
 
     pub(super) fn name(self) -> &'static str {
         match self {
+            Mechanism::Gssapi => "GSSAPI",
             Mechanism::Plain => "PLAIN",
             Mechanism::Scram(mechanism) => mechanism.name(),
             Mechanism::OAuthBearer => "OAUTHBEARER",

@@ -1,9 +1,8 @@
-//! The broker and client sides of SASL PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER.
+//! The broker and client sides of SASL GSSAPI, PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER.
 //!
-//! An exchange turns one message into the next and never blocks; the caller carries the messages
-//! in SaslAuthenticate requests and supplies the time. Only [`SaslServer::load`],
-//! [`SaslServer::maintain`], [`SaslClient::load`] and [`SaslClient::start`] read files or call the
-//! identity provider.
+//! An exchange turns one message into the next; the caller carries the messages in
+//! SaslAuthenticate requests and supplies the time. Loading blocks, as do [`SaslServer::maintain`]
+//! and [`SaslClient::fetch_ticket`]. For the other calls, `may_block` tells.
 
 mod client;
 mod endpoint;
@@ -11,6 +10,7 @@ mod fuzzing;
 mod jaas;
 mod jwks;
 mod jwt;
+mod kerberos;
 mod mechanism;
 mod oauth;
 mod outcome;
@@ -24,5 +24,6 @@ mod token_source;
 
 pub use client::{ClientExchange, SaslClient};
 pub(crate) use fuzzing::fuzz;
-pub use outcome::{Rejection, Step};
+pub use kerberos::export_krb5_config;
+pub use outcome::{LoginError, Rejection, Step};
 pub use server::{SaslServer, ServerExchange};

@@ -7,6 +7,7 @@ use crate::security::SecurityError;
 
 /// The most characters of a peer's text that reach a log or an error.
 const EXCERPT_LENGTH_MAX: usize = 200;
+const MESSAGE_LENGTH_MAX: usize = 1000;
 
 /// The broker's response to a message that it accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,8 +72,17 @@ impl Rejection {
 #[error("{message}")]
 pub struct LoginError {
     pub(super) message: String,
-    /// The identity provider was unavailable, as opposed to rejecting the request.
+    /// The identity provider or KDC was unavailable, as opposed to rejecting the request.
     pub is_retriable: bool,
+}
+
+impl LoginError {
+    pub fn retriable(message: String) -> LoginError {
+        LoginError {
+            message,
+            is_retriable: true,
+        }
+    }
 }
 
 impl From<LoginError> for SecurityError {
@@ -83,7 +93,16 @@ impl From<LoginError> for SecurityError {
 
 /// Shortens a peer's text and replaces its control characters, so that it is safe to log.
 pub(super) fn excerpt(text: &str) -> String {
-    let characters = text.chars().take(EXCERPT_LENGTH_MAX);
+    shortened(text, EXCERPT_LENGTH_MAX)
+}
+
+/// As [`excerpt`], for a whole message that may contain a peer's text.
+pub(super) fn printable(message: &str) -> String {
+    shortened(message, MESSAGE_LENGTH_MAX)
+}
+
+fn shortened(text: &str, length_max: usize) -> String {
+    let characters = text.chars().take(length_max);
     let printable = characters.map(|c| if c.is_control() { '\u{fffd}' } else { c });
     printable.collect()
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::kerberos::{Accepting, Acceptor};
 use super::mechanism::{Mechanism, SUPPORTED, Settings};
 use super::oauth::TokenValidator;
 use super::outcome::{Rejection, Step};
@@ -20,13 +21,14 @@ pub struct SaslServer {
 
 #[derive(Clone)]
 enum Verifier {
+    Gssapi(Arc<Acceptor>),
     Plain(Arc<PlainUsers>),
     Scram(ScramMechanism),
     OAuthBearer(Arc<TokenValidator>),
 }
 
 impl SaslServer {
-    /// Validates a listener's settings. Blocks while it fetches the key set for OAUTHBEARER.
+    /// Validates a listener's settings. Blocks while it reads a keytab or fetches a key set.
     pub fn load(properties: &SecurityProperties) -> Result<SaslServer, SecurityError> {
         let invalid = |reason: String| {
             SecurityError::new(format!(
@@ -49,6 +51,7 @@ impl SaslServer {
             // Every mechanism rejects a login module whose checks Ringlog would skip.
             super::jaas::options(&settings)?;
             let verifier = match mechanism {
+                Mechanism::Gssapi => Verifier::Gssapi(Arc::new(Acceptor::load(&settings)?)),
                 Mechanism::Plain => Verifier::Plain(Arc::new(PlainUsers::load(&settings)?)),
                 Mechanism::Scram(mechanism) => Verifier::Scram(mechanism),
                 Mechanism::OAuthBearer => {
@@ -92,7 +95,7 @@ impl SaslServer {
     }
 }
 
-/// One attempt to authenticate. It takes at most two messages.
+/// One attempt to authenticate. It takes at most three messages.
 pub struct ServerExchange {
     mechanism: Mechanism,
     state: State,
@@ -103,10 +106,21 @@ pub struct ServerExchange {
 enum State {
     Started(Verifier),
     Challenged(Box<Challenged>),
+    Accepting(Box<Accepting>),
     Ended,
 }
 
 impl ServerExchange {
+    /// Returns whether [`ServerExchange::step`] can block. It then needs no SCRAM credentials.
+    pub fn may_block(&self) -> bool {
+        self.mechanism == Mechanism::Gssapi
+    }
+
+    /// Returns whether the last step has a token for the client, which may be empty.
+    pub fn has_final_token(&self) -> bool {
+        self.mechanism != Mechanism::Gssapi
+    }
+
     /// Handles the client's next message. `scram` looks up a user's stored credential.
     pub fn step(
         &mut self,
@@ -115,6 +129,18 @@ impl ServerExchange {
         scram: &dyn Fn(ScramMechanism, &str) -> Option<ScramCredential>,
     ) -> Result<Step, Rejection> {
         match std::mem::replace(&mut self.state, State::Ended) {
+            State::Started(Verifier::Gssapi(acceptor)) => {
+                let (state, challenge) = Accepting::new(&acceptor, message)?;
+                self.state = State::Accepting(Box::new(state));
+                Ok(Step::Challenge(challenge))
+            }
+            State::Accepting(mut state) => {
+                let step = state.step(message)?;
+                if let Step::Challenge(_) = step {
+                    self.state = State::Accepting(state);
+                }
+                Ok(step)
+            }
             State::Started(Verifier::Plain(users)) => users.authenticate(message),
             State::Started(Verifier::Scram(mechanism)) => {
                 let (state, challenge) =

@@ -29,7 +29,7 @@ fn authenticate(
     scram: &dyn Fn(ScramMechanism, &str) -> Option<ScramCredential>,
 ) -> Result<String, Rejection> {
     let mut accepting = server.start(client.mechanism()).unwrap();
-    let (mut connecting, mut message) = client.start(now_ms).unwrap();
+    let (mut connecting, mut message) = client.start("broker", now_ms).unwrap();
     for _ in 0..2 {
         match accepting.step(&message, now_ms, scram)? {
             Step::Challenge(challenge) => message = connecting.step(&challenge).unwrap().unwrap(),

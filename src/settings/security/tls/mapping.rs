@@ -1,8 +1,8 @@
 //! `ssl.principal.mapping.rules`, as in Kafka's `SslPrincipalMapper`.
 
-use regex_lite::{Captures, Regex};
+use regex_lite::Regex;
 
-use crate::config::regex::{Dialect, Pattern, PatternError};
+use crate::config::regex::{Dialect, MissingGroup, Pattern, PatternError, Replacement};
 
 /// The first rule that cannot be parsed, counted from 1.
 #[derive(Debug, thiserror::Error)]
@@ -42,13 +42,8 @@ struct Replace {
     /// The pattern, anchored at both ends.
     whole: Regex,
     pattern: Regex,
-    replacement: Vec<Part>,
+    replacement: Replacement,
     case: Option<fn(&str) -> String>,
-}
-
-enum Part {
-    Literal(char),
-    Group(usize),
 }
 
 impl Rules {
@@ -117,74 +112,21 @@ impl Replace {
     fn new(pattern: &str, replacement: &str) -> Result<Replace, RuleError> {
         let pattern = Pattern::parse(pattern, Dialect::Java)?;
         let compiled = pattern.anywhere()?;
+        // As in Kafka, the number of a missing group is literal.
+        let replacement = Replacement::parse(replacement, &compiled, MissingGroup::Literal);
         Ok(Replace {
             whole: pattern.whole()?,
-            replacement: parts(replacement, &compiled).ok_or(RuleError::Replacement)?,
+            replacement: replacement.ok_or(RuleError::Replacement)?,
             pattern: compiled,
             case: None,
         })
     }
 
-    /// Replaces all matches as Java does. Unlike `Regex::replace_all`, Java also counts an empty
-    /// match directly after another match.
     fn apply(&self, subject: &str) -> String {
-        let (mut name, mut copied, mut from) = (String::new(), 0, 0);
-        while let Some(groups) = self.pattern.captures_at(subject, from) {
-            let found = groups.get(0).expect("group 0 is the match");
-            name.push_str(&subject[copied..found.start()]);
-            self.expand(&groups, &mut name);
-            (copied, from) = (found.end(), found.end());
-            if found.is_empty() {
-                let Some(next) = subject[from..].chars().next() else {
-                    break;
-                };
-                from += next.len_utf8();
-            }
-        }
-        name.push_str(&subject[copied..]);
+        let name = self.replacement.apply(&self.pattern, subject, usize::MAX);
         match self.case {
             Some(convert) => convert(&name),
             None => name,
         }
     }
-
-    fn expand(&self, groups: &Captures<'_>, name: &mut String) {
-        for part in &self.replacement {
-            match part {
-                Part::Literal(c) => name.push(*c),
-                Part::Group(group) => name.extend(groups.get(*group).map(|it| it.as_str())),
-            }
-        }
-    }
-}
-
-/// Parses a replacement in Java's syntax. As in Kafka, the number of a missing group is literal.
-fn parts(replacement: &str, pattern: &Regex) -> Option<Vec<Part>> {
-    let (mut chars, mut parts) = (replacement.chars().peekable(), Vec::new());
-    while let Some(c) = chars.next() {
-        let digit = chars.peek().and_then(|next| next.to_digit(10));
-        parts.push(match (c, digit) {
-            ('\\', _) => Part::Literal(chars.next()?),
-            ('$', Some(digit)) if digit as usize >= pattern.captures_len() => Part::Literal('$'),
-            ('$', Some(_)) => {
-                let mut group = 0;
-                while let Some(digit) = chars.peek().and_then(|next| next.to_digit(10))
-                    && group * 10 + (digit as usize) < pattern.captures_len()
-                {
-                    group = group * 10 + digit as usize;
-                    chars.next();
-                }
-                Part::Group(group)
-            }
-            ('$', None) => {
-                chars.next_if_eq(&'{')?;
-                let name: String = std::iter::from_fn(|| chars.next_if(|c| *c != '}')).collect();
-                chars.next()?;
-                let mut names = pattern.capture_names();
-                Part::Group(names.position(|it| it == Some(name.as_str()))?)
-            }
-            (c, _) => Part::Literal(c),
-        });
-    }
-    Some(parts)
 }

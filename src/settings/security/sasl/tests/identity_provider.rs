@@ -25,7 +25,7 @@ fn client(url: &str, options: &str) -> SaslClient {
 }
 
 fn token_at(client: &SaslClient, now_ms: i64) -> Result<String, LoginError> {
-    let (_, message) = client.start(now_ms)?;
+    let (_, message) = client.start("broker", now_ms)?;
     Ok(InitialResponse::parse(&message).unwrap().token.to_owned())
 }
 
@@ -162,7 +162,7 @@ fn https_verifies_the_providers_certificate() {
 fn the_client_credentials_grant_follows_rfc_6749() {
     let endpoint = Endpoint::start(&granted("abc"));
     let client = client(&endpoint.url, "scope=\"read a:b\" extension_pool=\"p1\"");
-    let (_, message) = client.start(0).unwrap();
+    let (_, message) = client.start("broker", 0).unwrap();
     assert_eq!(message, b"n,,\x01auth=Bearer abc\x01pool=p1\x01\x01");
     let request = endpoint.requests().remove(0);
     assert!(request.starts_with("POST /path "), "{request}");
@@ -196,7 +196,7 @@ fn a_token_is_replaced_before_its_exp_claim_and_after_a_rejection() {
     let client = client(&endpoint.url, "");
     assert_eq!(token_at(&client, 0).unwrap(), short);
     endpoint.respond(200, &granted("second"));
-    let (mut exchange, _) = client.start(8000).unwrap();
+    let (mut exchange, _) = client.start("broker", 8000).unwrap();
     endpoint.respond(200, &granted("third"));
     assert_eq!(token_at(&client, 9000).unwrap(), "second");
     assert_eq!(exchange.step(b"{}"), Ok(Some(vec![1])));

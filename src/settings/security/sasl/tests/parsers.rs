@@ -47,10 +47,6 @@ fn jaas_errors_never_quote_the_text() {
     for (text, expected) in [
         ("", "expected a login module"),
         ("hunter2 required;", "module is not supported"),
-        (
-            "com.sun.security.auth.module.Krb5LoginModule required;",
-            "Kerberos",
-        ),
         ("MODULE hunter2;", "control flag"),
         ("MODULE required password=hunter2", "does not end with `;`"),
         ("MODULE required password=\"hunter2;", "not closed"),

@@ -70,7 +70,7 @@ fn only_enabled_mechanisms_start() {
 #[test]
 fn incomplete_listener_settings_are_rejected() {
     for (mechanisms, jaas, expected) in [
-        ("PLAIN,GSSAPI", "", "Kerberos (GSSAPI"),
+        ("GSSAPI,PLAIN", "", "Kerberos (GSSAPI"),
         ("", "", "no mechanism is enabled"),
         ("SCRAM-SHA-1", "", "unknown SASL mechanism"),
         ("PLAIN", "", "has no users"),
@@ -188,7 +188,9 @@ fn a_client_follows_a_changed_salt() {
 fn a_recorded_scram_exchange_cannot_be_replayed() {
     let stored = ScramCredential::from_password(Sha256, "secret", 4096);
     let lookup = |_: ScramMechanism, _: &str| Some(stored.clone());
-    let (mut connecting, first) = client("SCRAM-SHA-256", "a", "secret").start(0).unwrap();
+    let (mut connecting, first) = client("SCRAM-SHA-256", "a", "secret")
+        .start("broker", 0)
+        .unwrap();
     let server = server();
     let [mut original, mut replay] = [(); 2].map(|()| server.start("SCRAM-SHA-256").unwrap());
     let Ok(Step::Challenge(challenge)) = original.step(&first, 0, &lookup) else {

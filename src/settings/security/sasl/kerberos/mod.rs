@@ -1,0 +1,29 @@
+//! SASL GSSAPI (RFC 4752) with the system's MIT Kerberos library, which is loaded on first use.
+//!
+//! As in Kafka, no security layer is negotiated, and a session does not end with its ticket.
+//!
+//! **Invariant:** no call to the library runs on a shard. Values that own its objects can be
+//! dropped anywhere, because the next call releases the objects.
+//!
+//! # Non-obvious
+//! - Only [`Login::fetch_ticket`] contacts the KDC. An acceptor needs nothing but its keytab.
+//! - Each exchange reads the keytab again, so a rotated one needs no reload.
+
+mod acceptor;
+mod configuration;
+mod error;
+mod gss;
+mod initiator;
+mod krb5;
+mod library;
+mod login;
+mod options;
+mod rules;
+#[cfg(test)]
+mod tests;
+
+pub(super) use acceptor::{Accepting, Acceptor};
+pub use configuration::export_krb5_config;
+pub(super) use initiator::Initiating;
+pub(super) use login::Login;
+pub(super) use rules::Rules;
