@@ -63,14 +63,9 @@ const fn absent(key: i16, name: &'static str, why: &'static str) -> Absent {
 }
 
 const INTERNAL: &str = "Internal to Kafka";
-const TOKENS: &str = "Delegation tokens are not supported";
 
 /// Kafka 4.4's APIs besides the table's.
 const ABSENT: &[Absent] = &[
-    absent(38, "CreateDelegationToken", TOKENS),
-    absent(39, "RenewDelegationToken", TOKENS),
-    absent(40, "ExpireDelegationToken", TOKENS),
-    absent(41, "DescribeDelegationToken", TOKENS),
     absent(52, "Vote", INTERNAL),
     absent(53, "BeginQuorumEpoch", INTERNAL),
     absent(54, "EndQuorumEpoch", INTERNAL),

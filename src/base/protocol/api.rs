@@ -157,6 +157,14 @@ apis! {
         SASL_AUTHENTICATE_REQUEST, SASL_AUTHENTICATE_RESPONSE;
     CreatePartitions = 37: 0..=3, 2, OnReply, Finish,
         CREATE_PARTITIONS_REQUEST, CREATE_PARTITIONS_RESPONSE;
+    CreateDelegationToken = 38: 1..=3, 2, OnReply, Finish,
+        CREATE_DELEGATION_TOKEN_REQUEST, CREATE_DELEGATION_TOKEN_RESPONSE;
+    RenewDelegationToken = 39: 1..=2, 2, OnReply, Finish,
+        RENEW_DELEGATION_TOKEN_REQUEST, RENEW_DELEGATION_TOKEN_RESPONSE;
+    ExpireDelegationToken = 40: 1..=2, 2, OnReply, Finish,
+        EXPIRE_DELEGATION_TOKEN_REQUEST, EXPIRE_DELEGATION_TOKEN_RESPONSE;
+    DescribeDelegationToken = 41: 1..=3, 2, OnDispatch, Finish,
+        DESCRIBE_DELEGATION_TOKEN_REQUEST, DESCRIBE_DELEGATION_TOKEN_RESPONSE;
     DeleteGroups = 42: 0..=2 => 3, 2, OnReply, Finish,
         DELETE_GROUPS_REQUEST, DELETE_GROUPS_RESPONSE;
     ElectLeaders = 43: 0..=2, 2, OnReply, Finish, ELECT_LEADERS_REQUEST, ELECT_LEADERS_RESPONSE;

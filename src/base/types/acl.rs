@@ -33,7 +33,7 @@ macro_rules! coded {
 }
 
 coded! {
-    /// ACLs on delegation tokens and users are stored, but no request checks them.
+    /// What an ACL applies to.
     ResourceType {
         Topic = 2 "TOPIC",
         Group = 3 "GROUP",

@@ -190,9 +190,10 @@ pub(super) async fn step(
         (stepped, exchange) = beside(node, session, step).await?;
     } else {
         let image = node.shard.image();
-        stepped = exchange.step(&token, now_ms, &|mechanism, user| {
-            image.scram_credential(mechanism, user).cloned()
-        });
+        let users = |mechanism, user: &str| image.scram_credential(mechanism, user).cloned();
+        let tokens = node.delegation_tokens.as_ref();
+        let tokens = |mechanism, id: &str| tokens?.login(&image, mechanism, id);
+        stepped = exchange.step_with_tokens(&token, now_ms, &users, &tokens);
     }
     let accepted = stepped.and_then(|step| accept(node, session, exchange, step));
     Ok(accepted.map_err(|rejection| {
@@ -277,6 +278,7 @@ fn accept(
         });
     }
     count(node, counter);
+    (session.has_delegation_token).set(exchange.has_delegation_token());
     Ok(Accepted {
         token: exchange.has_final_token().then(|| response.into()),
         lifetime,

@@ -26,6 +26,10 @@ pub enum Resource<'a> {
     Topic(&'a str),
     Group(&'a str),
     TransactionalId(&'a str),
+    /// By its ID.
+    DelegationToken(&'a str),
+    /// A principal with its type, as the owner of delegation tokens.
+    User(&'a str),
 }
 
 impl<'a> Resource<'a> {
@@ -36,6 +40,8 @@ impl<'a> Resource<'a> {
             Resource::Topic(name) => (ResourceType::Topic, name),
             Resource::Group(id) => (ResourceType::Group, id),
             Resource::TransactionalId(id) => (ResourceType::TransactionalId, id),
+            Resource::DelegationToken(id) => (ResourceType::DelegationToken, id),
+            Resource::User(principal) => (ResourceType::User, principal),
         }
     }
 
@@ -50,6 +56,8 @@ impl<'a> Resource<'a> {
             Resource::Topic(_) => TOPIC_OPERATIONS,
             Resource::Group(_) => bits(&[Read, Delete, Describe, DescribeConfigs, AlterConfigs]),
             Resource::TransactionalId(_) => bits(&[Write, Describe, TwoPhaseCommit]),
+            Resource::DelegationToken(_) => bits(&[Describe]),
+            Resource::User(_) => bits(&[AclOperation::CreateTokens, AclOperation::DescribeTokens]),
         }
     }
 }

@@ -19,6 +19,7 @@ mod connections;
 mod controller_listener;
 mod cpu_layout;
 mod creators;
+mod delegation_tokens;
 mod descriptor_share;
 mod dispatch;
 mod follower_memory;

@@ -14,6 +14,7 @@ use super::authentication::Gate;
 use super::authorization::Authorizer;
 use super::connections::Connections;
 use super::creators::Creators;
+use super::delegation_tokens::DelegationTokens;
 use super::follower_memory::FollowerMemory;
 use super::metadata_listings::Listings;
 use super::moves::Mover;
@@ -45,6 +46,8 @@ pub(super) struct Node {
     pub(super) connections: Connections,
     pub(super) mover: Mover,
     pub(super) gate: Gate,
+    /// Set if `delegation.token.secret.key` is.
+    pub(super) delegation_tokens: Option<DelegationTokens>,
     pub(super) creators: Creators,
     pub(super) listings: Listings,
     /// Set if a listener uses TLS.

@@ -28,7 +28,7 @@ impl Operation {
         1 << self as i32
     }
 
-    /// Returns `None` for an operation that no request needs.
+    /// Returns `None` for an operation that the hook cannot allow.
     fn of(operation: AclOperation) -> Option<Operation> {
         match operation {
             AclOperation::Read => Some(Operation::Read),

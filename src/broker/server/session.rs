@@ -54,6 +54,8 @@ pub struct Session {
     pub(super) exchange: RefCell<Option<Box<ServerExchange>>>,
     /// Re-authentication must use the same mechanism.
     pub(super) mechanism: OnceCell<String>,
+    /// The client has logged in with a delegation token, so it may not use their APIs.
+    pub(super) has_delegation_token: Cell<bool>,
     /// When the first authentication must be complete, and then when the session expires.
     deadline: Cell<Option<Monotonic>>,
     frame_count: Cell<u32>,
@@ -82,6 +84,7 @@ pub(super) struct DetachedSession {
     peer: SocketAddr,
     security: Arc<ListenerSecurity>,
     mechanism: OnceCell<String>,
+    has_delegation_token: bool,
     deadline: Option<Monotonic>,
     software: OnceCell<[String; 2]>,
     paused: Range<Monotonic>,
@@ -100,6 +103,7 @@ impl DetachedSession {
             phase: Cell::new(Phase::Authenticated),
             exchange: RefCell::new(None),
             mechanism: self.mechanism,
+            has_delegation_token: Cell::new(self.has_delegation_token),
             deadline: Cell::new(self.deadline),
             frame_count: Cell::new(0),
             handshake: RefCell::new(None),
@@ -141,6 +145,7 @@ impl Session {
             }),
             exchange: RefCell::new(None),
             mechanism: OnceCell::new(),
+            has_delegation_token: Cell::new(false),
             deadline: Cell::new(has_sasl.then_some(deadline)),
             frame_count: Cell::new(0),
             handshake: RefCell::new(None),
@@ -171,6 +176,7 @@ impl Session {
             peer: self.peer,
             security: Arc::clone(&self.security),
             mechanism: self.mechanism.clone(),
+            has_delegation_token: self.has_delegation_token.get(),
             deadline: self.deadline.get(),
             software: self.software.clone(),
             paused: self.throttle.paused(),
@@ -313,7 +319,9 @@ mod tests {
     fn a_move_neither_extends_nor_shortens_a_session() {
         let session = session();
         assert!(session.begin("User:a", Some(at(60))));
+        session.has_delegation_token.set(true);
         let moved = session.detach().attach();
+        assert!(moved.has_delegation_token.get());
         assert_eq!(moved.principal(), "User:a");
         assert!(moved.admit(Api::Metadata, at(60)).is_ok());
         assert!(moved.admit(Api::Metadata, at(61)).is_err());

@@ -26,6 +26,7 @@ use super::connection::Connection;
 use super::connections::{ConnectionCounts, Connections};
 use super::controller_listener;
 use super::creators::Creators;
+use super::delegation_tokens::{self, DelegationTokens};
 use super::descriptor_share::DescriptorShare;
 use super::follower_memory::FollowerMemory;
 use super::frame_buffer::FrameBuffer;
@@ -343,6 +344,7 @@ async fn open(
     };
     let opened = shard.open(claimed, sockets).await?;
     loader.follow_metadata().await;
+    delegation_tokens::start_removal(reactor, shard, &plan.config);
     Ok((opened, controller))
 }
 
@@ -480,6 +482,7 @@ fn serve_connections(
         mover: Mover::new(plan.routes.clone(), plan.counts.clone(), reactor.shard()),
         telemetry: plan.telemetry.clone(),
         gate: Gate::new(&plan.config, &security.listeners, handshakes),
+        delegation_tokens: DelegationTokens::new(&plan.config),
         creators: plan.creators.clone(),
         listings: Listings::new(&plan.listings),
         stores: security.stores.clone(),
@@ -509,9 +512,8 @@ fn serve_connections(
     }));
     let (sampled, shard_index) = (node.connections.clone(), reactor.shard().index());
     shard.on_activity_sample(Box::new(move || sampled.sample(shard_index)));
-    let reaped = Rc::clone(&node);
-    let reaping =
-        async move { or(reaped.connections.reap(&reaped), moves::receive(&reaped)).await };
+    let own = Rc::clone(&node);
+    let reaping = async move { or(own.connections.reap(&own), moves::receive(&own)).await };
     reactor.spawn(reaping).detach();
     let told = Rc::downgrade(&node);
     shard.on_server_event(Rc::new(move |event| {

@@ -1,10 +1,12 @@
-//! Changes to ACLs, SCRAM credentials and client quotas.
+//! Changes to ACLs, SCRAM credentials, delegation tokens and client quotas.
 //!
 //! The broker that receives a request validates it and derives its records, so a salted password
 //! never leaves that broker. The controller checks what depends on the current metadata.
 
-use ringlog_base::types::KafkaErrorCode;
-use ringlog_machines::metadata::{AnyRecord, SecurityRecord, SecurityState};
+use std::sync::Arc;
+
+use ringlog_base::types::{KafkaErrorCode, Timestamp};
+use ringlog_machines::metadata::{AnyRecord, DelegationToken, SecurityRecord, SecurityState};
 use ringlog_settings::security::acl::{Acl, AclFilter};
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +25,10 @@ pub const SECURITY_CHANGES_SIZE_MAX: usize = 4 << 20;
 const ACLS_MAX: usize = 100_000;
 const SCRAM_USERS_MAX: usize = 20_000;
 const QUOTA_ENTITIES_MAX: usize = 10_000;
+const TOKENS_MAX: usize = 20_000;
+
+/// Any user may create tokens, and must not be able to use up all of them.
+const TOKENS_PER_OWNER_MAX: usize = 5_000;
 
 /// The names in all ACLs, in bytes. One DescribeAcls response holds them all.
 const ACLS_SIZE_MAX: usize = 16 << 20;
@@ -38,6 +44,16 @@ pub enum SecurityRequest {
         validate_only: bool,
     },
     DeleteAcls(Vec<AclFilter>),
+    /// Fails if the token was removed, or has expired by `now_ms`. Release 0.7.0 must be finalized.
+    SetTokenExpiry {
+        id: String,
+        now_ms: Timestamp,
+        expires_at_ms: Timestamp,
+    },
+    /// Release 0.7.0 must be finalized.
+    RemoveExpiredTokens {
+        now_ms: Timestamp,
+    },
 }
 
 /// The outcome of one change or filter: the ACLs that it deleted, or an error code and message.
@@ -80,6 +96,21 @@ impl Controller {
                 }
                 (draft.records, results)
             }
+            SecurityRequest::SetTokenExpiry {
+                id,
+                now_ms,
+                expires_at_ms,
+            } => {
+                let result = draft.set_token_expiry(&id, now_ms, expires_at_ms);
+                (draft.records, vec![result])
+            }
+            SecurityRequest::RemoveExpiredTokens { now_ms } => {
+                let expired = before.tokens.values().filter(|it| it.is_expired(now_ms));
+                for token in expired.take(SECURITY_CHANGES_MAX) {
+                    draft.add(SecurityRecord::RemoveToken(token.id.clone()));
+                }
+                (draft.records, Vec::new())
+            }
         }
     }
 
@@ -105,6 +136,35 @@ impl SecurityDraft {
         records.iter().try_for_each(|record| self.check(record))?;
         records.into_iter().for_each(|record| self.add(record));
         Ok(Vec::new())
+    }
+
+    fn set_token_expiry(
+        &mut self,
+        id: &str,
+        now_ms: Timestamp,
+        expires_at_ms: Timestamp,
+    ) -> SecurityResult {
+        let Some(token) = self.state.tokens.get(id) else {
+            let code = KafkaErrorCode::DELEGATION_TOKEN_NOT_FOUND.code();
+            return Err((code, "The token was removed.".to_owned()));
+        };
+        if token.is_expired(now_ms) {
+            let code = KafkaErrorCode::DELEGATION_TOKEN_EXPIRED.code();
+            return Err((code, "The token has expired.".to_owned()));
+        }
+        self.add(SecurityRecord::Token(Arc::new(DelegationToken {
+            expires_at_ms,
+            ..DelegationToken::clone(token)
+        })));
+        Ok(Vec::new())
+    }
+
+    /// Returns whether `token` is new and exceeds a limit.
+    fn lacks_capacity_for(&self, token: &DelegationToken) -> bool {
+        let tokens = &self.state.tokens;
+        let own = tokens.values().filter(|it| it.owner == token.owner);
+        !tokens.contains_key(token.id.as_str())
+            && (tokens.len() >= TOKENS_MAX || own.count() >= TOKENS_PER_OWNER_MAX)
     }
 
     fn add(&mut self, record: SecurityRecord) {
@@ -152,6 +212,10 @@ impl SecurityDraft {
                      default quotas."
                 )
             }
+            SecurityRecord::Token(token) if self.lacks_capacity_for(token) => format!(
+                "A cluster holds at most {TOKENS_MAX} delegation tokens, and \
+                 {TOKENS_PER_OWNER_MAX} of one owner. Expire some."
+            ),
             _ => return Ok(()),
         };
         Err(policy_violation(message))

@@ -23,6 +23,7 @@ use super::record::{
 };
 pub use cluster::{encode_entry, split_entry};
 pub use security::may_hold_scram_keys;
+use security::{REMOVE_TOKEN, TOKEN};
 
 const FRAME_VERSION: u8 = 1;
 
@@ -153,9 +154,14 @@ impl AnyRecord {
     pub fn decode(bytes: &[u8]) -> Result<AnyRecord, RecordError> {
         decode(
             bytes,
-            |kind| matches!(kind, TOPIC..=mirror::LAST_KIND | CLIENT_METRICS),
+            |kind| {
+                matches!(
+                    kind,
+                    TOPIC..=mirror::LAST_KIND | CLIENT_METRICS | TOKEN | REMOVE_TOKEN
+                )
+            },
             |input, kind, version| match kind {
-                security::FIRST_KIND..=security::LAST_KIND => {
+                security::FIRST_KIND..=security::LAST_KIND | TOKEN | REMOVE_TOKEN => {
                     input.security_record(kind).map(AnyRecord::Security)
                 }
                 cluster::FIRST_KIND..=cluster::LAST_KIND

@@ -55,8 +55,8 @@ pub use record::{
     PartitionRecord, ProducerIdsRecord, RegisterBroker, RemoveTopicRecord, TopicRecord,
 };
 pub use security::{
-    CLIENT_ID_ENTITY, ClientQuotas, EntityName, IP_ENTITY, QuotaEntity, QuotaKind, QuotaLimit,
-    ResolvedQuota, SecurityRecord, SecurityState, USER_ENTITY, canonical_address,
+    CLIENT_ID_ENTITY, ClientQuotas, DelegationToken, EntityName, IP_ENTITY, QuotaEntity, QuotaKind,
+    QuotaLimit, ResolvedQuota, SecurityRecord, SecurityState, USER_ENTITY, canonical_address,
 };
 pub use topic_name::SHARE_GROUP_STATE_TOPIC;
 pub use topic_name::{

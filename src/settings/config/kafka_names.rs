@@ -48,7 +48,6 @@ pub(super) fn is_read_only(name: &str) -> bool {
         TLS_PROVIDERS,
         KERBEROS,
         SASL_LOGIN,
-        DELEGATION_TOKENS,
         REMOVED,
         OLD_ADDRESSES,
         OLD_TIMESTAMPS,
@@ -65,7 +64,6 @@ const TLS_ENGINE: &str = "TLS engine";
 const TLS_PROVIDERS: &str = "Java's TLS options";
 const KERBEROS: &str = "Kerberos";
 const SASL_LOGIN: &str = "SASL login options";
-const DELEGATION_TOKENS: &str = "Delegation tokens";
 const QUOTAS: &str = "Other quotas";
 const REMOVED: &str = "Removed from Kafka";
 const OLD_ADDRESSES: &str = "Legacy addresses";
@@ -273,17 +271,6 @@ pub static GROUPS: &[Group] = &[
         names: &[
             "sasl.oauthbearer.allow.unverified.audience",
             "sasl.oauthbearer.allow.unverified.issuer",
-        ],
-    },
-    Group {
-        title: DELEGATION_TOKENS,
-        rest: Rest::NotBuilt,
-        reason: "delegation tokens are not implemented",
-        names: &[
-            "delegation.token.expiry.check.interval.ms",
-            "delegation.token.expiry.time.ms",
-            "delegation.token.max.lifetime.ms",
-            "delegation.token.secret.key",
         ],
     },
     Group {

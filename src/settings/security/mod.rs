@@ -5,6 +5,7 @@
 //! at startup or beside the reactor.
 
 pub mod acl;
+pub mod delegation;
 mod error;
 pub mod files;
 #[doc(hidden)]

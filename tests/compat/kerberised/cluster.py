@@ -18,6 +18,7 @@ HOST = "localhost"
 SERVICE = f"kafka/{HOST}"
 MODULE = "com.sun.security.auth.module.Krb5LoginModule"
 ADMIN = "admin"
+TOKEN_KEY = "the-key-of-all-tokens"
 # Sessions end before their tickets, so connections re-authenticate with new ones.
 SESSION_LIFETIME_MS = 15_000
 RULES = (
@@ -97,6 +98,8 @@ class Cluster:
             "sasl.kerberos.service.name": "kafka",
             "sasl.kerberos.principal.to.local.rules": ", ".join(RULES),
             "connections.max.reauth.ms": str(SESSION_LIFETIME_MS),
+            "delegation.token.secret.key": TOKEN_KEY,
+            "delegation.token.expiry.check.interval.ms": "2000",
             "default.replication.factor": str(len(self.nodes)),
             "offsets.topic.replication.factor": str(len(self.nodes)),
             "offsets.topic.num.partitions": "2",

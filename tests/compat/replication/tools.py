@@ -25,6 +25,7 @@ CLASSES = {
     "kafka-share-groups": f"{PACKAGE}.consumer.group.ShareGroupCommand",
     "kafka-console-share-consumer": f"{PACKAGE}.consumer.ConsoleShareConsumer",
     "kafka-acls": f"{PACKAGE}.AclCommand",
+    "kafka-delegation-tokens": f"{PACKAGE}.DelegationTokenCommand",
     "kafka-configs": f"{PACKAGE}.ConfigCommand",
     "kafka-features": f"{PACKAGE}.FeatureCommand",
     "kafka-get-offsets": f"{PACKAGE}.GetOffsetShell",
@@ -55,7 +56,7 @@ class ToolRunner(ABC):
         tool, *words = line.split()
         # Only kafka-cluster takes these options after its subcommand.
         position = 1 if tool == "kafka-cluster" else 0
-        if "--bootstrap-controller" not in words:
+        if not {"--bootstrap-controller", "--bootstrap-server"} & set(words):
             words[position:position] = self.connection_options()
         command = [CLASSES[tool], *words]
         timer = threading.Timer(TIMEOUT_S, self.process.kill)

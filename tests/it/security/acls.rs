@@ -53,6 +53,8 @@ pub(crate) fn allow_all(resource: Resource<'_>) -> AclCreation {
         Resource::Topic(name) => (2, name),
         Resource::Group(name) => (3, name),
         Resource::TransactionalId(name) => (5, name),
+        Resource::DelegationToken(id) => (6, id),
+        Resource::User(principal) => (7, principal),
         _ => (4, "kafka-cluster"),
     };
     AclCreation::default()

@@ -263,8 +263,13 @@ impl Suite {
     }
 }
 
-/// The APIs that need no permission.
+/// The APIs that need no permission. Those of delegation tokens need one only for the tokens of
+/// other users, which `delegation_tokens.rs` tests.
 const WITHOUT_CASE: &[Api] = &[
+    Api::CreateDelegationToken,
+    Api::RenewDelegationToken,
+    Api::ExpireDelegationToken,
+    Api::DescribeDelegationToken,
     Api::SaslHandshake,
     Api::ApiVersions,
     Api::SaslAuthenticate,

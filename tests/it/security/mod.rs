@@ -6,6 +6,7 @@ pub(crate) mod authorization;
 pub(crate) mod client_quotas;
 pub(crate) mod cluster;
 pub(crate) mod config;
+pub(crate) mod delegation_tokens;
 pub(crate) mod listeners;
 pub(crate) mod quotas;
 pub(crate) mod sasl;

@@ -18,6 +18,7 @@ mod api_versions;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod create_acls;
+mod create_delegation_token;
 mod create_partitions;
 mod create_topics;
 mod delete_acls;
@@ -30,6 +31,7 @@ mod describe_acls;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
+mod describe_delegation_token;
 mod describe_groups;
 mod describe_log_dirs;
 mod describe_producers;
@@ -41,6 +43,7 @@ mod describe_user_scram_credentials;
 mod dsl;
 mod elect_leaders;
 mod end_txn;
+mod expire_delegation_token;
 mod fetch;
 mod find_coordinator;
 mod get_telemetry_subscriptions;
@@ -65,6 +68,7 @@ mod push_telemetry;
 mod read_share_group_state;
 mod read_share_group_state_summary;
 mod remove_raft_voter;
+mod renew_delegation_token;
 mod request_types;
 mod sasl_authenticate;
 mod sasl_handshake;
@@ -106,6 +110,9 @@ pub use consumer_group_heartbeat::{
     CONSUMER_GROUP_HEARTBEAT_REQUEST, CONSUMER_GROUP_HEARTBEAT_RESPONSE,
 };
 pub use create_acls::{CREATE_ACLS_REQUEST, CREATE_ACLS_RESPONSE};
+pub use create_delegation_token::{
+    CREATE_DELEGATION_TOKEN_REQUEST, CREATE_DELEGATION_TOKEN_RESPONSE,
+};
 pub use create_partitions::{CREATE_PARTITIONS_REQUEST, CREATE_PARTITIONS_RESPONSE};
 pub use create_topics::{CREATE_TOPICS_REQUEST, CREATE_TOPICS_RESPONSE};
 pub use delete_acls::{DELETE_ACLS_REQUEST, DELETE_ACLS_RESPONSE};
@@ -124,6 +131,9 @@ pub use describe_cluster::{DESCRIBE_CLUSTER_REQUEST, DESCRIBE_CLUSTER_RESPONSE};
 pub use describe_configs::{
     DESCRIBE_CONFIGS_REQUEST, DESCRIBE_CONFIGS_RESPONSE, DESCRIBE_CONFIGS_RESULT,
 };
+pub use describe_delegation_token::{
+    DESCRIBE_DELEGATION_TOKEN_REQUEST, DESCRIBE_DELEGATION_TOKEN_RESPONSE,
+};
 pub use describe_groups::{DESCRIBE_GROUPS_REQUEST, DESCRIBE_GROUPS_RESPONSE};
 pub use describe_log_dirs::{DESCRIBE_LOG_DIRS_REQUEST, DESCRIBE_LOG_DIRS_RESPONSE};
 pub use describe_producers::{DESCRIBE_PRODUCERS_REQUEST, DESCRIBE_PRODUCERS_RESPONSE};
@@ -141,6 +151,9 @@ pub use describe_user_scram_credentials::{
 pub use dsl::{Field, Kind, Struct, Versions};
 pub use elect_leaders::{ELECT_LEADERS_REQUEST, ELECT_LEADERS_RESPONSE};
 pub use end_txn::{END_TXN_REQUEST, END_TXN_RESPONSE};
+pub use expire_delegation_token::{
+    EXPIRE_DELEGATION_TOKEN_REQUEST, EXPIRE_DELEGATION_TOKEN_RESPONSE,
+};
 pub use fetch::{FETCH_REQUEST, FETCH_RESPONSE};
 pub use find_coordinator::{FIND_COORDINATOR_REQUEST, FIND_COORDINATOR_RESPONSE};
 pub use get_telemetry_subscriptions::{
@@ -177,6 +190,7 @@ pub use read_share_group_state_summary::{
     READ_SHARE_GROUP_STATE_SUMMARY_REQUEST, READ_SHARE_GROUP_STATE_SUMMARY_RESPONSE,
 };
 pub use remove_raft_voter::{REMOVE_RAFT_VOTER_REQUEST, REMOVE_RAFT_VOTER_RESPONSE};
+pub use renew_delegation_token::{RENEW_DELEGATION_TOKEN_REQUEST, RENEW_DELEGATION_TOKEN_RESPONSE};
 pub use request_types::{Key, Latest};
 pub use sasl_authenticate::{SASL_AUTHENTICATE_REQUEST, SASL_AUTHENTICATE_RESPONSE};
 pub use sasl_handshake::{SASL_HANDSHAKE_REQUEST, SASL_HANDSHAKE_RESPONSE};

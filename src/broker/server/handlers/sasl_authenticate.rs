@@ -1,8 +1,8 @@
 //! SaslAuthenticate (36), versions 0-2: carries one token of a SASL exchange.
 //!
 //! From v1, the last response gives the session's lifetime: the shorter of
-//! `connections.max.reauth.ms` and the validity of an OAuth token. After that time, any request
-//! other than SaslHandshake closes the connection.
+//! `connections.max.reauth.ms` and the validity of an OAuth or delegation token. After that time,
+//! any request other than SaslHandshake closes the connection.
 //!
 //! A failure gets SASL_AUTHENTICATION_FAILED after `connection.failed.authentication.delay.ms`, and
 //! the connection closes. On an authenticated connection the response is ILLEGAL_SASL_STATE.

@@ -171,7 +171,7 @@ impl Call {
         Ok(outcomes)
     }
 
-    async fn ask_security_controller(
+    pub(super) async fn ask_security_controller(
         &self,
         request: SecurityRequest,
     ) -> Result<Checked<Vec<SecurityResult>>, CloseReason> {

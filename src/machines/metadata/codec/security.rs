@@ -1,11 +1,15 @@
-//! The bytes of the records for ACLs, SCRAM credentials and client quotas.
+//! The bytes of the records for ACLs, SCRAM credentials, delegation tokens and client quotas.
+
+use std::sync::Arc;
 
 use ringlog_base::types::ByteReader;
 use ringlog_settings::security::acl::{Acl, AclOperation, PatternType, Permission, ResourceType};
 use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
 
 use super::{Reader, RecordError, Writer};
-use crate::metadata::{EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord};
+use crate::metadata::{
+    DelegationToken, EntityName, QuotaEntity, QuotaKind, QuotaLimit, SecurityRecord,
+};
 
 const ACL: u64 = 15;
 const REMOVE_ACL: u64 = 16;
@@ -13,6 +17,8 @@ const CREDENTIAL: u64 = 17;
 const REMOVE_CREDENTIAL: u64 = 18;
 const QUOTA: u64 = 19;
 const REMOVE_QUOTA: u64 = 20;
+pub(super) const TOKEN: u64 = 50;
+pub(super) const REMOVE_TOKEN: u64 = 51;
 
 pub(super) const FIRST_KIND: u64 = ACL;
 pub(super) const LAST_KIND: u64 = REMOVE_QUOTA;
@@ -67,7 +73,24 @@ impl Writer {
                     self.0.extend_from_slice(&limit.get().to_be_bytes());
                 }
             }
+            SecurityRecord::Token(token) => self.token(token),
+            SecurityRecord::RemoveToken(id) => {
+                self.kind(REMOVE_TOKEN);
+                self.string(id);
+            }
         }
+    }
+
+    fn token(&mut self, token: &DelegationToken) {
+        self.kind(TOKEN);
+        self.string(&token.id);
+        self.string(&token.owner);
+        self.string(&token.requester);
+        self.unsigned(token.renewers.len() as u64);
+        token.renewers.iter().for_each(|it| self.string(it));
+        self.signed(token.issued_at_ms);
+        self.signed(token.expires_at_ms);
+        self.signed(token.expires_at_ms_max);
     }
 
     pub(super) fn acl(&mut self, kind: u64, acl: &Acl) {
@@ -106,7 +129,23 @@ impl Reader<'_> {
                     .transpose()?,
             },
             QUOTA | REMOVE_QUOTA => self.quota(kind == QUOTA)?,
+            TOKEN => SecurityRecord::Token(Arc::new(self.token()?)),
+            REMOVE_TOKEN => SecurityRecord::RemoveToken(self.string()?.to_string()),
             _ => return Err(RecordError::UnknownType(kind)),
+        })
+    }
+
+    fn token(&mut self) -> Result<DelegationToken, RecordError> {
+        Ok(DelegationToken {
+            id: self.string()?.to_string(),
+            owner: self.string()?.to_string(),
+            requester: self.string()?.to_string(),
+            renewers: (0..self.count()?)
+                .map(|_| Ok(self.string()?.to_string()))
+                .collect::<Result<_, RecordError>>()?,
+            issued_at_ms: self.signed("issued_at_ms")?,
+            expires_at_ms: self.signed("expires_at_ms")?,
+            expires_at_ms_max: self.signed("expires_at_ms_max")?,
         })
     }
 

@@ -72,7 +72,7 @@ impl KraftSecurity {
     /// Converts everything, or fails on the first entry that Ringlog would not enforce.
     pub(super) fn translate(&self) -> Result<Vec<SecurityRecord>, NotTranslatable> {
         if !self.tokens.is_empty() {
-            let what = "it has delegation tokens, which Ringlog does not support; if nothing \
+            let what = "it has delegation tokens, which Ringlog does not import; if nothing \
                 depends on them, remove them with kafka-delegation-tokens, shut Kafka down cleanly \
                 and retry";
             return Err(NotTranslatable(what.to_owned()));

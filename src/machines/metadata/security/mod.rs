@@ -1,10 +1,11 @@
-//! ACLs, SCRAM credentials and client quotas in the metadata.
+//! ACLs, SCRAM credentials, delegation tokens and client quotas in the metadata.
 
 mod quotas;
 mod record;
 mod state;
 #[cfg(test)]
 mod tests;
+mod token;
 
 pub use quotas::{
     CLIENT_ID_ENTITY, ClientQuotas, EntityName, IP_ENTITY, QuotaEntity, QuotaKind, QuotaLimit,
@@ -12,3 +13,4 @@ pub use quotas::{
 };
 pub use record::SecurityRecord;
 pub use state::SecurityState;
+pub use token::DelegationToken;

@@ -1,6 +1,7 @@
-//! The records that change ACLs, credentials and quotas.
+//! The records that change ACLs, credentials, delegation tokens and quotas.
 
 use std::fmt;
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,6 +11,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::quotas::{QuotaEntity, QuotaKind, QuotaLimit};
+use super::token::DelegationToken;
 use crate::metadata::AnyRecord;
 
 /// Replaying a record twice has the effect of replaying it once. `Debug` and `Display` show no
@@ -30,6 +32,10 @@ pub enum SecurityRecord {
         kind: QuotaKind,
         limit: Option<QuotaLimit>,
     },
+    /// Adds or replaces a token. Release 0.7.0 must be finalized.
+    Token(Arc<DelegationToken>),
+    /// Removes the token with this ID.
+    RemoveToken(String),
 }
 
 impl fmt::Display for SecurityRecord {
@@ -56,6 +62,12 @@ impl fmt::Display for SecurityRecord {
                 Some(limit) => write!(f, "set {} of {entity} to {}", kind.key(), limit.get()),
                 None => write!(f, "remove {} of {entity}", kind.key()),
             },
+            SecurityRecord::Token(token) => write!(
+                f,
+                "set delegation token {} of {:?} to expire at {}",
+                token.id, token.owner, token.expires_at_ms
+            ),
+            SecurityRecord::RemoveToken(id) => write!(f, "remove delegation token {id}"),
         }
     }
 }

@@ -8,6 +8,7 @@ use ringlog_settings::security::scram::{ScramCredential, ScramMechanism};
 
 use super::quotas::ClientQuotas;
 use super::record::SecurityRecord;
+use super::token::DelegationToken;
 
 /// Each user's credentials. No user is without one.
 pub(crate) type ScramCredentials =
@@ -19,11 +20,16 @@ pub struct SecurityState {
     pub acls: Arc<Acls>,
     pub credentials: Arc<ScramCredentials>,
     pub quotas: Arc<ClientQuotas>,
+    /// By ID.
+    pub tokens: Arc<BTreeMap<Arc<str>, Arc<DelegationToken>>>,
 }
 
 impl SecurityState {
     pub fn is_empty(&self) -> bool {
-        self.acls.count() == 0 && self.credentials.is_empty() && self.quotas.is_empty()
+        self.acls.count() == 0
+            && self.credentials.is_empty()
+            && self.quotas.is_empty()
+            && self.tokens.is_empty()
     }
 
     pub(crate) fn credential(
@@ -49,6 +55,8 @@ impl SecurityState {
                 kind,
                 limit,
             } => self.quotas.get(entity, *kind) != *limit,
+            SecurityRecord::Token(token) => self.tokens.get(token.id.as_str()) != Some(token),
+            SecurityRecord::RemoveToken(id) => self.tokens.contains_key(id.as_str()),
         }
     }
 
@@ -76,6 +84,12 @@ impl SecurityState {
                 kind,
                 limit,
             } => Arc::make_mut(&mut self.quotas).set(entity, *kind, *limit),
+            SecurityRecord::Token(token) => {
+                Arc::make_mut(&mut self.tokens).insert(token.id.as_str().into(), Arc::clone(token));
+            }
+            SecurityRecord::RemoveToken(id) => {
+                Arc::make_mut(&mut self.tokens).remove(id.as_str());
+            }
         }
     }
 
@@ -96,6 +110,7 @@ impl SecurityState {
                 limit: Some(limit),
             })
         });
-        acls.chain(credentials).chain(quotas)
+        let tokens = self.tokens.values().cloned().map(SecurityRecord::Token);
+        acls.chain(credentials).chain(quotas).chain(tokens)
     }
 }

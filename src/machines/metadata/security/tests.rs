@@ -17,7 +17,7 @@ fn quota(user: &EntityName, client_id: &EntityName, limit: Option<f64>) -> Secur
 }
 
 /// One record of each type with its bytes. Each odd one undoes the one before it.
-fn samples() -> [(SecurityRecord, &'static [u8]); 6] {
+fn samples() -> [(SecurityRecord, &'static [u8]); 8] {
     let acl = Acl {
         resource_type: ResourceType::Group,
         pattern_type: PatternType::Prefixed,
@@ -37,6 +37,15 @@ fn samples() -> [(SecurityRecord, &'static [u8]); 6] {
         stored_key: b"k".to_vec(),
         server_key: b"v".to_vec(),
         iterations: 4096,
+    };
+    let token = DelegationToken {
+        id: "i".to_owned(),
+        owner: "o".to_owned(),
+        requester: "q".to_owned(),
+        renewers: vec!["r".to_owned()],
+        issued_at_ms: 1,
+        expires_at_ms: 2,
+        expires_at_ms_max: 3,
     };
     let user = EntityName::of(Some("a"));
     let quota = |limit| quota(&user, &EntityName::Default, limit);
@@ -59,6 +68,14 @@ fn samples() -> [(SecurityRecord, &'static [u8]); 6] {
             b"\x01\x13\0\x02\x01a\x01\x01\x40\0\0\0\0\0\0\0",
         ),
         (quota(None), b"\x01\x14\0\x02\x01a\x01\x01"),
+        (
+            SecurityRecord::Token(token.into()),
+            b"\x01\x32\0\x01i\x01o\x01q\x01\x01r\x02\x04\x06",
+        ),
+        (
+            SecurityRecord::RemoveToken("i".to_owned()),
+            b"\x01\x33\0\x01i",
+        ),
     ]
 }
 
@@ -101,7 +118,7 @@ fn a_snapshot_replays_into_its_image_and_removals_leave_nothing() {
     let records = samples().map(|(record, _)| AnyRecord::Security(record));
     let (mut image, mut restored) = (MetadataImage::default(), MetadataImage::default());
     replay(&mut image, records.iter().step_by(2).cloned());
-    assert_eq!(image.full_snapshot().len(), 3);
+    assert_eq!(image.full_snapshot().len(), 4);
     replay(&mut restored, image.full_snapshot());
     assert_eq!(restored, image);
     let earlier = image.clone();

@@ -13,6 +13,7 @@ static THEMES: &[Theme] = &[
     theme("Authentication", security::AUTHENTICATION_KEYS),
     theme("TLS", security::TLS_KEYS),
     theme("SASL", security::SASL_KEYS),
+    theme("Delegation tokens", security::TOKEN_KEYS),
     theme("ACLs, audit log and quotas", security::AUTHORIZATION_KEYS),
     theme("Topics and replication", topics::KEYS),
     theme("Cluster", cluster::KEYS),

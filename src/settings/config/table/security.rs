@@ -162,6 +162,29 @@ pub(in crate::config) const SASL_KEYS: &[Key] = &[
     .doc("Optional, because this node always gets its token from the token endpoint."),
 ];
 
+pub(in crate::config) const TOKEN_KEYS: &[Key] = &[
+    password("delegation.token.secret.key").doc(
+        "Enables delegation tokens, whose secrets derive from it. Use the same long, random value \
+         on every node. A change invalidates the secrets that clients hold.",
+    ),
+    at_least(
+        "delegation.token.max.lifetime.ms",
+        Kind::Long,
+        "604800000",
+        1,
+    )
+    .doc("The time after its creation beyond which a token cannot be renewed."),
+    at_least("delegation.token.expiry.time.ms", Kind::Long, "86400000", 1)
+        .doc("The time for which a new or renewed token is valid."),
+    at_least(
+        "delegation.token.expiry.check.interval.ms",
+        Kind::Long,
+        "3600000",
+        1,
+    )
+    .doc("How often expired tokens are removed."),
+];
+
 pub(in crate::config) const AUTHENTICATION_KEYS: &[Key] = &[
     text("security.inter.broker.protocol")
         .default("PLAINTEXT")
@@ -214,9 +237,15 @@ pub(in crate::config) const AUTHORIZATION_KEYS: &[Key] = &[
 
 /// Returns the keys in this file.
 pub(in crate::config) fn security_keys() -> impl Iterator<Item = &'static Key> {
-    [TLS_KEYS, SASL_KEYS, AUTHENTICATION_KEYS, AUTHORIZATION_KEYS]
-        .into_iter()
-        .flatten()
+    [
+        TLS_KEYS,
+        SASL_KEYS,
+        TOKEN_KEYS,
+        AUTHENTICATION_KEYS,
+        AUTHORIZATION_KEYS,
+    ]
+    .into_iter()
+    .flatten()
 }
 
 /// Returns whether `name` is one of the keys in this file.

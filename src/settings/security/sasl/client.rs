@@ -48,7 +48,11 @@ impl SaslClient {
             }
             Mechanism::Scram(mechanism) => {
                 let (user, password) = user_and_password(&settings, LoginModule::Scram)?;
-                Login::Scram(Arc::new(ScramLogin::new(mechanism, &user, &password)))
+                let mut login = ScramLogin::new(mechanism, &user, &password);
+                let option = jaas::options(&settings)?.remove("tokenauth");
+                login.is_delegation_token =
+                    option.is_some_and(|it| it.eq_ignore_ascii_case("true"));
+                Login::Scram(Arc::new(login))
             }
             Mechanism::OAuthBearer => Login::OAuthBearer(Arc::new(TokenSource::load(&settings)?)),
         };

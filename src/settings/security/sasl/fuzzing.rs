@@ -86,7 +86,13 @@ fn fuzz_scram(data: &[u8]) {
         })
     };
     for first in [data, b"n,,n=user,r=client"] {
-        let started = Challenged::new(ScramMechanism::Sha256, first, "server", &credentials);
+        let started = Challenged::new(
+            ScramMechanism::Sha256,
+            first,
+            "server",
+            &credentials,
+            &|_, _| None,
+        );
         if let Ok((state, challenge)) = started {
             assert!(ServerFirst::parse(&challenge).is_some());
             assert!(state.finish(data).is_err());

@@ -11,6 +11,7 @@ use super::scram_messages::{
     ClientFinal, ClientFirst, GS2_HEADER, ServerFinal, ServerFirst, escape_name,
 };
 use crate::security::SecurityError;
+use crate::security::delegation::TokenLogin;
 use crate::security::scram::{
     ITERATIONS_MIN, ScramCredential, ScramMechanism, random_salt, salted_password,
 };
@@ -30,10 +31,16 @@ fn xor(left: &[u8], right: &[u8]) -> Vec<u8> {
     left.iter().zip(right).map(|(a, b)| a ^ b).collect()
 }
 
+/// Looks up a delegation token by its ID.
+pub(super) type Tokens<'a> = &'a dyn Fn(ScramMechanism, &str) -> Option<TokenLogin>;
+
 /// The broker's state between its challenge and the client's proof.
 pub(super) struct Challenged {
     mechanism: ScramMechanism,
+    /// For a delegation token, its owner.
     user: String,
+    /// Set for a delegation token.
+    pub(super) expires_at_ms: Option<i64>,
     credential: ScramCredential,
     gs2_header: String,
     client_nonce: String,
@@ -50,6 +57,7 @@ impl Challenged {
         message: &[u8],
         server_nonce: &str,
         credentials: &dyn Fn(ScramMechanism, &str) -> Option<ScramCredential>,
+        tokens: Tokens<'_>,
     ) -> Result<(Challenged, Vec<u8>), Rejection> {
         let reject = |reason| Rejection::invalid_credentials(Mechanism::Scram(mechanism), reason);
         if message.len() > CLIENT_FIRST_SIZE_MAX {
@@ -57,14 +65,19 @@ impl Challenged {
         }
         let first = ClientFirst::parse(message);
         let first = first.ok_or_else(|| reject("malformed SCRAM client-first message"))?;
-        let user = first.user;
-        if first.is_delegation_token {
-            return Err(reject("delegation tokens are not supported").of(&user));
-        }
-        if first.authorization_id.is_some_and(|id| id != user) {
+        // A token's ID is kept out of rejections, which are logged.
+        let token = first.is_delegation_token.then(|| {
+            let unknown = "the delegation token does not exist, or tokens are disabled";
+            tokens(mechanism, &first.user).ok_or_else(|| reject(unknown))
+        });
+        let token = token.transpose()?;
+        let user = token.as_ref().map_or(&first.user, |it| &it.owner).clone();
+        if first.authorization_id.is_some_and(|id| id != first.user) {
             return Err(Rejection::other_authorization_id(&user));
         }
-        let Some(credential) = credentials(mechanism, &user) else {
+        let expires_at_ms = token.as_ref().map(|it| it.expires_at_ms);
+        let credential = token.map(|it| it.credential);
+        let Some(credential) = credential.or_else(|| credentials(mechanism, &user)) else {
             return Err(reject("the user has no credential for this mechanism").of(&user));
         };
         if credential.iterations < ITERATIONS_MIN {
@@ -76,6 +89,7 @@ impl Challenged {
         let state = Challenged {
             mechanism,
             user,
+            expires_at_ms,
             credential,
             gs2_header: first.gs2_header.to_owned(),
             client_nonce: first.nonce.to_owned(),
@@ -109,13 +123,16 @@ impl Challenged {
         let stored_key = mechanism.hash(&xor(&last.proof, &signature));
         let has_size = last.proof.len() == mechanism.digest_size();
         if !has_size || !secrets_match(&stored_key, &credential.stored_key) {
-            return Err(reject("wrong password"));
+            return Err(reject(match self.expires_at_ms {
+                Some(_) => "wrong HMAC of a delegation token",
+                None => "wrong password",
+            }));
         }
         let signature = mechanism.hmac(&credential.server_key, transcript.as_bytes());
         Ok(Step::Done {
             response: format!("v={}", STANDARD.encode(signature)).into_bytes(),
             user: self.user,
-            expires_at_ms: None,
+            expires_at_ms: self.expires_at_ms,
         })
     }
 }
@@ -125,6 +142,8 @@ pub(super) struct ScramLogin {
     pub(super) mechanism: ScramMechanism,
     user: String,
     password: String,
+    /// The user name and the password are the ID and the HMAC of a delegation token.
+    pub(super) is_delegation_token: bool,
     /// The latest derivation. It takes milliseconds, and all brokers of a cluster ask for the same.
     derived: Mutex<Option<Derived>>,
 }
@@ -141,12 +160,18 @@ impl ScramLogin {
             mechanism,
             user: user.to_owned(),
             password: password.to_owned(),
+            is_delegation_token: false,
             derived: Mutex::default(),
         }
     }
 
     fn first_bare(&self, nonce: &str) -> String {
-        format!("n={},r={nonce}", escape_name(&self.user))
+        let extension = if self.is_delegation_token {
+            ",tokenauth=true"
+        } else {
+            ""
+        };
+        format!("n={},r={nonce}{extension}", escape_name(&self.user))
     }
 
     pub(super) fn first_message(&self, nonce: &str) -> Vec<u8> {

@@ -7,7 +7,7 @@ use super::mechanism::{Mechanism, SUPPORTED, Settings};
 use super::oauth::TokenValidator;
 use super::outcome::{Rejection, Step};
 use super::plain::PlainUsers;
-use super::scram_exchange::{Challenged, random_nonce};
+use super::scram_exchange::{Challenged, Tokens, random_nonce};
 use crate::config::SecurityProperties;
 use crate::security::SecurityError;
 use crate::security::scram::{ScramCredential, ScramMechanism};
@@ -80,6 +80,7 @@ impl SaslServer {
             mechanism: *mechanism,
             state: State::Started(verifier.clone()),
             deferred: None,
+            has_delegation_token: false,
         })
     }
 
@@ -101,6 +102,7 @@ pub struct ServerExchange {
     state: State,
     /// The response to the client's acknowledgement of an OAUTHBEARER error challenge.
     deferred: Option<Rejection>,
+    has_delegation_token: bool,
 }
 
 enum State {
@@ -128,6 +130,22 @@ impl ServerExchange {
         now_ms: i64,
         scram: &dyn Fn(ScramMechanism, &str) -> Option<ScramCredential>,
     ) -> Result<Step, Rejection> {
+        self.step_with_tokens(message, now_ms, scram, &|_, _| None)
+    }
+
+    /// Returns whether the client logs in with a delegation token.
+    pub fn has_delegation_token(&self) -> bool {
+        self.has_delegation_token
+    }
+
+    /// As [`ServerExchange::step`], where SCRAM also accepts the delegation tokens of `tokens`.
+    pub fn step_with_tokens(
+        &mut self,
+        message: &[u8],
+        now_ms: i64,
+        scram: &dyn Fn(ScramMechanism, &str) -> Option<ScramCredential>,
+        tokens: Tokens<'_>,
+    ) -> Result<Step, Rejection> {
         match std::mem::replace(&mut self.state, State::Ended) {
             State::Started(Verifier::Gssapi(acceptor)) => {
                 let (state, challenge) = Accepting::new(&acceptor, message)?;
@@ -144,14 +162,25 @@ impl ServerExchange {
             State::Started(Verifier::Plain(users)) => users.authenticate(message),
             State::Started(Verifier::Scram(mechanism)) => {
                 let (state, challenge) =
-                    Challenged::new(mechanism, message, &random_nonce(), scram)?;
+                    Challenged::new(mechanism, message, &random_nonce(), scram, tokens)?;
+                self.has_delegation_token = state.expires_at_ms.is_some();
                 self.state = State::Challenged(Box::new(state));
                 Ok(Step::Challenge(challenge))
             }
             State::Started(Verifier::OAuthBearer(validator)) => {
                 validator.authenticate(message, now_ms, &mut self.deferred)
             }
-            State::Challenged(state) => state.finish(message),
+            State::Challenged(state) => match state.finish(message)? {
+                Step::Done {
+                    user,
+                    expires_at_ms: Some(at_ms),
+                    ..
+                } if at_ms < now_ms => {
+                    let reason = "the delegation token has expired";
+                    Err(Rejection::invalid_credentials(self.mechanism, reason).of(&user))
+                }
+                step => Ok(step),
+            },
             State::Ended => Err(self.deferred.take().unwrap_or_else(|| {
                 Rejection::invalid_credentials(self.mechanism, "the exchange has already ended")
             })),

@@ -7,7 +7,7 @@ from differential.rows import features  # noqa: F401
 from differential.rows import replicas  # noqa: F401
 from differential.rows import classic_groups, consumer_groups, group_admin, offsets  # noqa: F401
 from differential.rows import transaction_coordinator, transaction_partitions  # noqa: F401
-from differential.rows import acls, quotas, sasl, scram_credentials  # noqa: F401
+from differential.rows import acls, delegation_tokens, quotas, sasl, scram_credentials  # noqa: F401
 from differential.rows import share_groups, streams_groups  # noqa: F401
 from differential.rows import operation  # noqa: F401
 

@@ -10,6 +10,7 @@ from typing import Any
 from differential import share
 from differential.batch import TRANSACTIONAL, batch
 from differential.rows import acls as acl_rows
+from differential.rows import delegation_tokens
 from differential.rows import produce, quotas, reading, replicas, scram_credentials, share_groups
 from differential.rows.table import NORMAL, table
 from differential.secured import GRANTS, NO_ACLS, connected, logged_in, plain
@@ -202,6 +203,11 @@ REQUESTS: dict[str, Callable[[Resources], Body]] = {
         "Deletions": [scram_credentials.deletion(r.name("old"))],
         "Upsertions": [scram_credentials.upsertion(r.name("user"))]},
     "DescribeQuorum": lambda r: replicas.quorum(r.world, replicas.METADATA_TOPIC, 0),
+    "CreateDelegationToken": lambda r: {},
+    "CreateDelegationToken, for another user": lambda r: delegation_tokens.OF_ANOTHER_USER,
+    "RenewDelegationToken": lambda r: delegation_tokens.HMAC,
+    "ExpireDelegationToken": lambda r: delegation_tokens.HMAC,
+    "DescribeDelegationToken": lambda r: {"Owners": None},
     "UpdateFeatures": lambda r: {"FeatureUpdates": []},
     "DescribeCluster": lambda r: {"IncludeClusterAuthorizedOperations": True},
     "DescribeProducers": lambda r: {"Topics": r.partition("Name", "PartitionIndexes")},
@@ -246,6 +252,7 @@ VERSIONS = {
     "OffsetFetch, all topics": range(2, 11), "FindCoordinator, a transaction": range(1, 7),
     "DeleteTopics, by ID": range(6, 7), "AddPartitionsToTxn, by a client": range(3, 4),
     "FindCoordinator, a share partition": range(6, 7),
+    "CreateDelegationToken, for another user": range(3, 4),
 }
 # A request that is allowed changes the resources, so each user gets its own.
 CHANGING = {"DeleteTopics", "DeleteGroups", "DeleteShareGroupOffsets"}

@@ -9,7 +9,7 @@ use ringlog_control::quorum::VoterClocks;
 use ringlog_settings::config::Settings;
 
 use super::rules::{ClockCheck, ClockSettings, Verdict};
-use crate::shard::kernel::core::Core;
+use crate::shard::kernel::core::{Core, Shard};
 
 /// How often the warning is repeated during a pause.
 const WARNING_INTERVAL: Duration = Duration::from_hours(1);
@@ -54,6 +54,13 @@ impl State {
                 is_due
             }
         }
+    }
+}
+
+impl Shard {
+    /// See [`Core::expiry_time`].
+    pub(crate) fn expiry_time(&self) -> Option<Timestamp> {
+        self.core.expiry_time()
     }
 }
 

@@ -1,3 +1,4 @@
+use ringlog_machines::metadata::DelegationToken;
 use ringlog_settings::security::acl::{
     Acl, AclFilter, AclOperation, PatternType, Permission, ResourceType,
 };
@@ -129,4 +130,41 @@ fn a_filter_beyond_the_budget_deletes_nothing() {
     assert_eq!(codes[199..], [0, KafkaErrorCode::POLICY_VIOLATION.code()]);
     let codes = cluster.secure(SecurityRequest::DeleteAcls(vec![AclFilter::default()]));
     assert_eq!((codes, cluster.image().acls().count()), (vec![0], 0));
+}
+
+fn token(id: usize, owner: usize) -> SecurityRecord {
+    SecurityRecord::Token(Arc::new(DelegationToken {
+        id: id.to_string(),
+        owner: format!("User:{owner}"),
+        requester: "User:a".to_owned(),
+        renewers: Vec::new(),
+        issued_at_ms: 0,
+        expires_at_ms: 10,
+        expires_at_ms_max: 100,
+    }))
+}
+
+#[test]
+fn a_late_renewal_revives_no_token_and_a_late_removal_spares_a_renewed_one() {
+    let mut cluster = Cluster::of(0);
+    cluster.change_security([token(0, 0), token(1, 0), token(2, 0)]);
+    cluster.change_security([SecurityRecord::RemoveToken("0".to_owned())]);
+    let mut renew = |id: &str, now_ms| {
+        cluster.secure(SecurityRequest::SetTokenExpiry {
+            id: id.to_owned(),
+            now_ms,
+            expires_at_ms: 50,
+        })[0]
+    };
+    assert_eq!([renew("0", 5), renew("1", 11), renew("2", 10)], [62, 66, 0]);
+    cluster.secure(SecurityRequest::RemoveExpiredTokens { now_ms: 20 });
+    let ids: Vec<&str> = (cluster.image().security().tokens.keys().map(|it| &**it)).collect();
+    assert_eq!(ids, ["2"]);
+}
+
+#[test]
+fn one_owner_cannot_use_up_all_tokens() {
+    let mut cluster = Cluster::of(0);
+    let codes = cluster.change_security((0..=5000).map(|id| token(id, 0)).chain([token(5001, 1)]));
+    assert_eq!(codes[4999..], [0, 44, 0]);
 }

@@ -41,9 +41,8 @@ fn rfc_salted_password() -> Vec<u8> {
 fn challenge(first: &str) -> Result<(Challenged, Vec<u8>), Rejection> {
     let salt = STANDARD.decode(SALT).unwrap();
     let stored = ScramCredential::from_salted_password(Sha256, &rfc_salted_password(), &salt, 4096);
-    Challenged::new(Sha256, first.as_bytes(), SERVER_NONCE, &|_, _| {
-        Some(stored.clone())
-    })
+    let users = |_, _: &str| Some(stored.clone());
+    Challenged::new(Sha256, first.as_bytes(), SERVER_NONCE, &users, &|_, _| None)
 }
 
 /// Sends a client-final message with a correct proof over `without_proof`.
