@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringlog_settings::security::SecurityError;
-use ringlog_settings::security::sasl::{ClientExchange, LoginError, SaslClient};
+use ringlog_settings::security::sasl::{ClientExchange, LoginError, RenewalClaim, SaslClient};
 
 use super::Reactor;
 
@@ -31,6 +31,10 @@ pub async fn log_in(
             )))
         })?;
     }
+    if let Some(claim) = client.claim_renewal(host) {
+        let renewing = renew_ticket(reactor.clone(), claim, host.to_owned());
+        reactor.spawn(renewing).detach();
+    }
     let (client, host) = (client.clone(), host.to_owned());
     reactor.beside(move || client.start(&host, now_ms)).await
 }
@@ -48,14 +52,20 @@ async fn fetch_ticket(
     })
 }
 
-/// Renews the Kerberos ticket for `host` whenever that is due. Ends when there is no usable one,
-/// after which the next login gets one.
-pub async fn renew_tickets(reactor: &Reactor, client: &SaslClient, host: &str) {
-    while let Some(due_ms) = client.ticket_renewal_time(host, reactor.wall_clock()) {
-        if let Ok(wait_ms @ 1..) = u64::try_from(due_ms - reactor.wall_clock()) {
+/// Renews the Kerberos ticket for `host` whenever that is due, also while there is no connection,
+/// because a ticket from a cache cannot be replaced once it has expired. Ends with the client, or
+/// when there is no usable ticket, after which the next login gets one.
+async fn renew_ticket(reactor: Reactor, claim: RenewalClaim, host: String) {
+    while let Some(client) = SaslClient::of_claim(&claim) {
+        let now_ms = reactor.wall_clock();
+        let Some(due_ms) = client.ticket_renewal_time(&host, now_ms) else {
+            return;
+        };
+        if let Ok(wait_ms @ 1..) = u64::try_from(due_ms - now_ms) {
+            drop(client);
             let wait_time = Duration::from_millis(wait_ms.min(RENEWAL_SLEEP_MAX_MS));
             reactor.sleep(wait_time).await;
-        } else if let Err(error) = fetch_ticket(reactor, client, host).await {
+        } else if let Err(error) = fetch_ticket(&reactor, &client, &host).await {
             logging::warn!("{error}");
             return;
         }

@@ -3,7 +3,7 @@
 import subprocess
 import time
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 from driver import process
 from driver.cluster import eventually
@@ -112,6 +112,26 @@ def rotation(site: Site) -> None:
         writers.finish()
 
 
+def outage(site: Site) -> None:
+    """Ringlog's client renews the ticket of a cache while it has no connection."""
+    cluster = site.start_cluster("alone", site.cluster.binary, 1)
+    (node,) = cluster.nodes
+    admin = site.keytab_login(ADMIN)
+    process.run(site.ringlog("topic create outage", admin, node.address))
+    login = site.cache_login(site.kdc.kinit(ADMIN, "outage", "-r", "1h"))
+    command = [str(word) for word in site.ringlog("produce -t outage", login, node.address)]
+    reader = site.ringlog("consume -t outage -o beginning -e", admin, node.address)
+    with closing(cluster), subprocess.Popen(command, stdin=subprocess.PIPE) as writer:
+        writer.stdin.write(b"before\n")
+        writer.stdin.flush()
+        eventually(lambda: check_equal(process.run(reader), b"before\n", "the records"))
+        cluster.close()
+        repeat_until_tickets_expire(lambda: check(writer.poll() is None, "the writer has exited"))
+        cluster.start()
+        writer.communicate(b"after\n", 2 * DELIVERY_TIMEOUT_S)
+        check_equal(writer.returncode, 0, "the writer's exit code")
+
+
 def mirror(site: Site) -> None:
     """Ringlog copies from a Kerberised Kafka, also after the first tickets have expired."""
     if site.is_kafka:
@@ -152,4 +172,4 @@ def mirror(site: Site) -> None:
     copy_one()
 
 
-ALL = (rolling_restart, rotation, mirror)
+ALL = (rolling_restart, rotation, outage, mirror)

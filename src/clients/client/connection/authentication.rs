@@ -10,13 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_lite::future;
 use kafka_protocol::protocol::Request;
 use ringlog_base::protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use ringlog_base::protocol::{Api, StrBytes, encode_request_frame};
 use ringlog_base::types::{KafkaErrorCode, Monotonic};
-use ringlog_runtime::io::sasl::{log_in, renew_tickets, step_client};
-use ringlog_runtime::io::{OneshotSender, oneshot};
+use ringlog_runtime::io::oneshot;
+use ringlog_runtime::io::sasl::{log_in, step_client};
 use ringlog_settings::security::sasl::{ClientExchange, SaslClient};
 
 use super::{Answer, InFlight, Outgoing, Shared};
@@ -44,8 +43,6 @@ pub(super) struct Session {
     is_renewing: bool,
     /// The SASL request that overtakes the queued requests.
     outgoing: VecDeque<Outgoing>,
-    /// Dropping it ends the task that renews the Kerberos ticket.
-    ticket_renewal: Option<OneshotSender<()>>,
 }
 
 impl Shared {
@@ -129,31 +126,9 @@ impl Shared {
             let stepped = step_client(&self.reactor, exchange, response.auth_bytes).await;
             match stepped.map_err(|error| CallError::authentication(&self.peer, error))? {
                 (continued, Some(next)) => (exchange, message) = (continued, next),
-                (_, None) => {
-                    self.keep_ticket_renewed(sasl);
-                    return Ok(self.renewal_time(sent_at, response.session_lifetime_ms));
-                }
+                (_, None) => return Ok(self.renewal_time(sent_at, response.session_lifetime_ms)),
             }
         }
-    }
-
-    /// Renews the Kerberos ticket while the connection is open, so that neither a re-authentication
-    /// nor a new connection to this broker waits for the KDC.
-    fn keep_ticket_renewed(&self, sasl: &SaslClient) {
-        let mut state = self.state.borrow_mut();
-        let renewal_time = sasl.ticket_renewal_time(&self.host, self.reactor.wall_clock());
-        if renewal_time.is_none() || state.ended.is_some() {
-            return;
-        }
-        let (sender, ended) = oneshot();
-        state.session.ticket_renewal = Some(sender);
-        drop(state);
-        let (reactor, sasl, host) = (self.reactor.clone(), sasl.clone(), self.host.clone());
-        let renewing = async move {
-            let ended = async { _ = ended.await };
-            future::or(ended, renew_tickets(&reactor, &sasl, &host)).await;
-        };
-        self.reactor.spawn(renewing).detach();
     }
 
     async fn select_mechanism(self: &Rc<Self>, mechanism: &'static str) -> Result<(), CallError> {

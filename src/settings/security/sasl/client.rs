@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::jaas::{self, LoginModule};
-use super::kerberos::{self, Initiating};
+use super::kerberos::{self, Initiating, RenewalClaim};
 use super::mechanism::{Mechanism, Settings};
 use super::outcome::{LoginError, excerpt};
 use super::scram_exchange::{ScramLogin, random_nonce, verify_broker};
@@ -73,7 +73,7 @@ impl SaslClient {
         matches!(self.login, Login::OAuthBearer(_) | Login::Gssapi(_))
     }
 
-    fn kerberos(&self) -> Option<&kerberos::Login> {
+    fn kerberos(&self) -> Option<&Arc<kerberos::Login>> {
         match &self.login {
             Login::Gssapi(login) => Some(login),
             _ => None,
@@ -88,6 +88,17 @@ impl SaslClient {
     /// Returns when to renew the Kerberos ticket for `host`, or `None` if there is no usable one.
     pub fn ticket_renewal_time(&self, host: &str, now_ms: i64) -> Option<i64> {
         self.kerberos()?.renewal_time(host, now_ms)
+    }
+
+    /// Returns the duty to renew the Kerberos ticket for `host`, unless another task has it.
+    pub fn claim_renewal(&self, host: &str) -> Option<RenewalClaim> {
+        self.kerberos()?.claim_renewal(host)
+    }
+
+    /// Returns the client of a claim, or `None` once all its clones have been dropped.
+    pub fn of_claim(claim: &RenewalClaim) -> Option<SaslClient> {
+        let login = Login::Gssapi(claim.login.upgrade()?);
+        Some(SaslClient { login })
     }
 
     /// Gets or renews the Kerberos ticket for `host`. It blocks for as long as the KDC takes.

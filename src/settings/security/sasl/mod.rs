@@ -24,6 +24,6 @@ mod token_source;
 
 pub use client::{ClientExchange, SaslClient};
 pub(crate) use fuzzing::fuzz;
-pub use kerberos::export_krb5_config;
+pub use kerberos::{RenewalClaim, export_krb5_config};
 pub use outcome::{LoginError, Rejection, Step};
 pub use server::{SaslServer, ServerExchange};

@@ -3,7 +3,7 @@
 //! Each broker's ticket has a cache of its own in memory. So one can be replaced while exchanges
 //! use the others, and the user's ticket cache is never written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -42,9 +42,25 @@ pub(in crate::security::sasl) struct Login {
     options: KerberosOptions,
     /// By host. Shards lock it, so it is never held during a call to the library.
     tickets: Mutex<BTreeMap<String, Arc<ServiceTicket>>>,
+    /// The hosts that have a [`RenewalClaim`].
+    claimed: Mutex<BTreeSet<String>>,
     /// Locked while the KDC is contacted, so that concurrent connections share the result.
     kdc: Mutex<KdcState>,
     failure_count: AtomicU64,
+}
+
+/// The duty to renew one host's ticket. It does not keep the login alive.
+pub struct RenewalClaim {
+    pub(in crate::security::sasl) login: Weak<Login>,
+    host: String,
+}
+
+impl Drop for RenewalClaim {
+    fn drop(&mut self) {
+        if let Some(login) = self.login.upgrade() {
+            locked(&login.claimed).remove(&self.host);
+        }
+    }
 }
 
 #[derive(Default)]
@@ -115,11 +131,24 @@ impl Login {
             library,
             options,
             tickets: Mutex::default(),
+            claimed: Mutex::default(),
             kdc: Mutex::default(),
             failure_count: AtomicU64::new(0),
         });
         logins.push(Arc::downgrade(&login));
         Ok(login)
+    }
+
+    /// Returns `None` while another claim for `host` exists.
+    pub(in crate::security::sasl) fn claim_renewal(
+        self: &Arc<Login>,
+        host: &str,
+    ) -> Option<RenewalClaim> {
+        let is_new = locked(&self.claimed).insert(host.to_owned());
+        is_new.then(|| RenewalClaim {
+            login: Arc::downgrade(self),
+            host: host.to_owned(),
+        })
     }
 
     pub(super) fn ticket(&self, host: &str) -> Option<Arc<ServiceTicket>> {

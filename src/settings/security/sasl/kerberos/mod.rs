@@ -26,4 +26,5 @@ pub(super) use acceptor::{Accepting, Acceptor};
 pub use configuration::export_krb5_config;
 pub(super) use initiator::Initiating;
 pub(super) use login::Login;
+pub use login::RenewalClaim;
 pub(super) use rules::Rules;

@@ -170,6 +170,15 @@ fn keytabs_are_checked_without_a_kdc() {
     std::fs::write(&path, keytab()).unwrap();
     assert!(error("kafka/other@A.COM").contains("kafka/other@A.COM"));
     let server = load(SERVICE).unwrap();
+    let entry = format!("useKeyTab=true keyTab={path:?} principal={SERVICE:?}");
+    let client = SaslClient::load(&properties(&entry, &[]), "GSSAPI").unwrap();
+    let claim = client.claim_renewal("a").unwrap();
+    assert!(client.claim_renewal("a").is_none() && client.claim_renewal("b").is_some());
+    drop(claim);
+    let claim = client.claim_renewal("a").unwrap();
+    assert!(SaslClient::of_claim(&claim).is_some());
+    drop(client);
+    assert!(SaslClient::of_claim(&claim).is_none());
     let spnego = b"\x60\x08\x06\x06\x2b\x06\x01\x05\x05\x02";
     for token in [&b""[..], b"\x60", b"NTLMSSP\0", spnego, &[0xff; 1000]] {
         let mut exchange = server.start("GSSAPI").unwrap();
