@@ -90,7 +90,8 @@ fn one_partition_fills_a_large_limit_and_is_read_once() {
             let (written, stored) = fill(&mut wire, &topic, 0, &[BATCH_SIZE; 200]);
             let before = disk_read_size(broker);
             let sizes = consume(&mut wire, &topic, &written, 4 * MIB);
-            assert!(path != DIRECT || sizes.len() <= 6, "{sizes:?}");
+            let is_full = sizes[..3].iter().all(|it| *it > 3 * MIB);
+            assert!(path != DIRECT || is_full, "{sizes:?}");
             let read_size = disk_read_size(broker) - before;
             assert!(
                 read_size < stored * 5 / 4,
@@ -108,7 +109,8 @@ fn direct_reads_serve_all_partitions_in_one_response() {
     let topic = create(&mut wire, "t", 12, ONE_SEGMENT);
     let mut positions = Vec::new();
     for partition in 0..12 {
-        fill(&mut wire, &topic, partition, &[BATCH_SIZE; 14]);
+        // The last MiB may be only in the journal.
+        fill(&mut wire, &topic, partition, &[BATCH_SIZE; 24]);
         fetch_in(&mut wire, FETCH_VERSION, &topic, (partition, 0), limit(1));
         positions.push((partition, 1));
     }
