@@ -316,7 +316,7 @@ async fn read_from(
         let size_min = if ahead.is_some() { 0 } else { size };
         let read = ahead.unwrap_or_else(|| file.read_at(position, size, IoClass::Background));
         let chunk = read.await.map_err(|error| LogError::io(&path, error))?;
-        let found = select(&chunk, request, &mut place.continuity)
+        let found = select(&chunk, source, &mut place.continuity)
             .map_err(|(at, fault)| LogError::corrupt(&path, position + at as u64, fault))?;
         match found {
             Selection::Batches {
@@ -416,15 +416,17 @@ enum Selection {
 /// that is not sound; when that is the first of all, the error is its byte and what is wrong.
 fn select(
     chunk: &[u8],
-    request: &ReadRequest,
+    source: &Source<'_>,
     continuity: &mut Continuity,
 ) -> Result<Selection, (usize, String)> {
+    let request = source.request;
+    let note_fault = |_: &String| source.segment.has_failed_read.set(true);
     let mut at = 0;
     let mut found: Option<(usize, Offset)> = None;
     while let Some(rest) = chunk.get(at..).filter(|rest| rest.len() >= HEADER_SIZE) {
         // It counts once the batch is passed: one that is not all there is looked at again.
         let mut behind = *continuity;
-        let header = match follow(rest, &mut behind) {
+        let header = match follow(rest, &mut behind).inspect_err(note_fault) {
             Ok(header) => header,
             Err(_) if found.is_some() => break,
             Err(fault) => return Err((at, fault)),
@@ -459,7 +461,7 @@ fn select(
         if !is_first && at + size - start > request.size_max {
             break;
         }
-        match continuity.check_bytes(bytes) {
+        match continuity.check_bytes(bytes).inspect_err(note_fault) {
             Ok(()) => {}
             Err(_) if !is_first => break,
             Err(fault) => return Err((at, fault)),
