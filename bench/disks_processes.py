@@ -1,4 +1,4 @@
-"""The namespaces, brokers and producers of bench/disks."""
+"""The namespaces, brokers and producers of bench/disks and bench/backlogs."""
 
 import ctypes
 import json

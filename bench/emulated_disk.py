@@ -47,6 +47,9 @@ class Limits:
     flush_s: float | None = 0
 
 
+GP3 = Limits(125e6, 3000, latency_s=0.001, burst_s=0.01, flush_s=None)
+
+
 @dataclass(frozen=True)
 class Counts:
     """Totals of completed requests. Operations include reads."""
@@ -159,6 +162,9 @@ class Disk:
 
     def counts(self) -> Counts:
         return Counts(*COUNTS.unpack_from(self.shared, LIMITS.size))
+
+    def read_size(self) -> int:
+        return int((self.sysfs / "stat").read_text().split()[2]) * 512
 
 
 @dataclass(frozen=True)
