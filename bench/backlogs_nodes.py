@@ -11,7 +11,6 @@ from disks_processes import (
     CLUSTER_ID,
     RINGLOG_PORT,
     Process,
-    Producer,
     RunError,
     Site,
     await_line,
@@ -120,9 +119,13 @@ class Node:
 
 
 def fill(site: Site, address: str, size: int, batch_size: int) -> None:
-    options = [f"--topic={TOPIC}", f"--records={size // RECORD_SIZE}", "--warmup-seconds=0"]
-    options += [f"--record-size={RECORD_SIZE}", f"--batch-size={batch_size}", "--producers=2"]
-    Producer(site, "fill", address, options).report()
+    """Appends records with 100,000 keys to the topic."""
+    records, value = site.root / "records", b"v" * (RECORD_SIZE - 6)
+    with records.open("wb") as file:
+        file.writelines(b"%06d:%b\n" % (it % 100_000, value) for it in range(size // RECORD_SIZE))
+    options = [f"-b{address}", f"-t{TOPIC}", "-K:", f"-Xbatch.size={batch_size}", "-Xlinger.ms=50"]
+    site.spawn("fill", "kcat", "-P", *options, "-l", records).finish()
+    records.unlink()
 
 
 def read(site: Site, address: str, records: range, *options: str) -> Process:

@@ -48,7 +48,7 @@ class Link:
             "ip address add 127.0.0.1/32 dev lo",
             f"sysctl -qw net.ipv4.conf.{DEVICE}.route_localnet=1",
             f"ip address add {NEAR_ADDRESS}/32 dev {DEVICE}",
-            f"ip link set {DEVICE} txqueuelen 65536 up",
+            f"ip link set {DEVICE} txqueuelen 20000 up",
             f"ip route add {FAR_ADDRESS} dev {DEVICE} src {NEAR_ADDRESS} congctl cubic",
         ):
             subprocess.check_call(line.split())

@@ -175,10 +175,12 @@ pub mod partition {
 pub mod profile {
     pub use ringlog_broker::profile::{
         Activity, ApiProfile, BrokerListener, Cause, CauseCount, CauseTime, ClientReport, Disk,
-        Finding, FollowerDelay, Followers, Incident, Origin, Profile, ProfileClient, ProfileError,
-        STAGE_COLOURS, SlowRequest, SlowRequests, Stacks, StageTime, Stall, Tail, Verdict,
-        WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
+        DiskLoad, Event, Finding, FollowerDelay, Followers, Incident, Level, Origin, Percentile,
+        Profile, ProfileClient, ProfileError, STAGE_COLOURS, SlowRequest, SlowRequests, Spread,
+        Stacks, StageTime, Stall, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
     };
+    #[doc(hidden)]
+    pub use {ringlog_base::metrics::Work, ringlog_broker::profile::Picture};
 }
 
 /// Delayed produce and fetch operations.

@@ -11,10 +11,11 @@ use kafka_protocol::messages::{ApiVersionsRequest, BrokerId};
 use ringlog::config::BrokerConfig;
 use ringlog::io::sim::{DiskFault, MachineId, SimOptions, Simulation};
 use ringlog::io::{Reactor, StopSignal};
-use ringlog::profile::{Cause, Followers, Profile, SlowRequest, SlowRequests};
+use ringlog::profile::{Cause, Followers, Profile, SlowRequest, SlowRequests, Waits};
 use ringlog::protocol::from_uuid;
 use ringlog::server::{BrokerPlan, run_shard};
 use ringlog::shard::Shard;
+use ringlog_runtime::io::sim::DiskLimits;
 
 use crate::frames::{Frames, PAGES, start_broker, try_start_broker};
 use crate::stages::{CREATE_VERSION, Client, FETCH_VERSION, create_request};
@@ -315,6 +316,59 @@ fn a_window_counts_only_its_own_requests_and_explains_their_tail() {
     assert_eq!(delays.sum::<u64>(), produce.delay_total_us);
     assert_eq!(produce.tail.threshold_us, produce.slowest[0].delay_us);
     assert!(produce.tail.summary.ends_with("by cause: slow flush (1)."));
+}
+
+#[test]
+fn a_tail_of_20_ms_names_the_reader_that_keeps_the_disk_busy() {
+    let sim = two_shards(1, &["shard.tail.cache.bytes=0", "fetch.path=direct"]);
+    act(&sim, async |_, mut client| {
+        for partition in 1..8 {
+            client.produce(partition, 900_000).await;
+            client.produce(partition, 900_000).await;
+        }
+    });
+    let limits = DiskLimits {
+        latency: Duration::from_millis(1),
+        operations_per_second: 3000,
+        bytes_per_second: 125_000_000,
+        flush_time: Duration::ZERO,
+        burst: Duration::ZERO,
+    };
+    sim.limit_disk(FIRST, std::path::Path::new("/"), limits);
+    sim.run_for(Duration::from_secs(15));
+    let verdict = |reader_count: i32| {
+        let window = begin(&sim, 60);
+        for partition in 1..=reader_count {
+            sim.start(FIRST, 1, move |reactor| async move {
+                let mut client = Client::connect_again(&reactor, 2).await;
+                for _ in 0..8 {
+                    reactor.sleep(reactor.until_multiple_of(INJECTED)).await;
+                    assert!(client.try_fetch(partition).await.1);
+                }
+            });
+        }
+        act(&sim, async |reactor, mut client| {
+            for _ in 0..400 {
+                client.produce(0, 100).await;
+                reactor.sleep(Duration::from_millis(3)).await;
+            }
+        });
+        let profile = end(&sim, &window);
+        (Waits::of_profiles([&profile]).verdict(), profile)
+    };
+    assert_eq!(verdict(0).0.alarm, None);
+    let (verdict, profile) = verdict(4);
+    assert!(!verdict.is_fault);
+    let lines = verdict.lines();
+    let expected = "Main cause: disk busy with reads of a backlog on node 1, in /data";
+    assert!(lines[0].starts_with(expected), "{lines:?}");
+    assert!(
+        lines[0].ends_with("The limit is its bandwidth."),
+        "{lines:?}"
+    );
+    let slowest = &profile.api("Produce").unwrap().slowest[0];
+    let mut reads = slowest.events.iter().filter(|it| it.kind == "read");
+    assert!(reads.any(|it| it.bytes > 900_000), "{slowest:?}");
 }
 
 #[test]

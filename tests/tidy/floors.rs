@@ -62,7 +62,29 @@ const ORDERS: [(&str, &[&str]); 2] = [
             "handlers",
         ],
     ),
-    ("src/storage/log/", &["plan", "journal", "write"]),
+    (
+        "src/storage/log/",
+        &[
+            "index",
+            "replay",
+            "read",
+            "zero_copy",
+            "plan",
+            "journal",
+            "write",
+        ],
+    ),
+];
+
+/// The folders of `log` that have no rank. Those from `journal` on still share cycles with them.
+const UPPER_LOG_FOLDERS: [&str; 7] = [
+    "aborts",
+    "cleaner",
+    "detach",
+    "recovery",
+    "replica",
+    "retention",
+    "space",
 ];
 
 fn ordered_folders(source: &Source) -> Vec<Finding> {
@@ -73,15 +95,19 @@ fn ordered_folders(source: &Source) -> Vec<Finding> {
     let Some((own, _)) = source.path[parent.len()..].split_once('/') else {
         return Vec::new();
     };
-    // The other folders of `log` are above these, or still share cycles with them.
     if rank(own).is_none() && parent.ends_with("/log/") {
         return Vec::new();
     }
+    let is_above = |other: &str| {
+        rank(other) > rank(own)
+            || (rank(own) < rank("journal") && UPPER_LOG_FOLDERS.contains(&other))
+    };
     let mut findings = Vec::new();
     for path in source.paths() {
         if let ["crate", module, other, ..] = path.segments[..]
             && parent.ends_with(&format!("/{module}/"))
-            && rank(other) > rank(own)
+            && is_above(other)
+            && !(parent.ends_with("/log/") && source.is_test(path.position))
         {
             findings.push(Finding {
                 path: source.path.clone(),

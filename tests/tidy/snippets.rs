@@ -352,6 +352,21 @@ fn the_servers_folders_form_no_cycle() {
 }
 
 #[test]
+fn reads_and_indexes_are_below_the_folders_that_use_them() {
+    let text = "//! x\nuse crate::log::recovery::cut;\n";
+    red("src/storage/log/index/a.rs", text, 2, "follow `recovery`");
+    red(
+        "src/storage/log/zero_copy/a.rs",
+        text,
+        2,
+        "follow `recovery`",
+    );
+    let text = "//! x\nuse crate::log::zero_copy::CachedFiles;\n";
+    red("src/storage/log/read/a.rs", text, 2, "follow `zero_copy`");
+    green("src/storage/log/retention/a.rs", text);
+}
+
+#[test]
 fn the_write_path_forms_no_cycle() {
     let text = "//! x\nuse crate::log::write::writer;\n";
     red("src/storage/log/journal/a.rs", text, 2, "follow `write`");

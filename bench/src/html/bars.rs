@@ -28,7 +28,7 @@ impl StackedBar {
 }
 
 /// Returns a stage's own colour, which is the same in all charts, or else the palette's.
-fn part_colour(name: &str, index: usize) -> RGBColor {
+pub(super) fn part_colour(name: &str, index: usize) -> RGBColor {
     const GREY: usize = 10;
     match STAGE_COLOURS
         .iter()

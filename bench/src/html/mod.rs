@@ -6,6 +6,7 @@
 //! | `chart` | the drawing surface, colours and legend of every chart |
 //! | `axis` | scales and tick marks |
 //! | `lines`, `bars` | line charts, the percentile curve, stacked bars and ratio bars |
+//! | `timeline` | a slow request beside the events around it |
 //!
 //! All text is escaped, so callers pass plain text.
 
@@ -14,10 +15,12 @@ mod bars;
 mod chart;
 mod lines;
 mod page;
+mod timeline;
 
 pub(crate) use bars::{RatioBar, StackedBar, ratio_bars, stacked_bars};
 pub(crate) use lines::{LineChart, Scale, Series, lines_over_time, percentile_curve};
 pub(crate) use page::{Figure, Page, Table};
+pub(crate) use timeline::timeline;
 
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,10 @@
 //! Names what limits the producers' throughput, and what to try next.
 //!
 //! A saturated resource is the limit. Without one, the producers wait for responses, and the limit
-//! is what their requests wait for longest.
+//! is what their requests wait for longest. The profiler's verdict says what a disk is busy with.
 
 use ringlog_base::metrics::{RequestStage, Unread};
+use ringlog_broker::profile::{DiskLoad, Finding};
 
 use crate::output::report::ProduceReport;
 use crate::output::validity;
@@ -49,11 +50,37 @@ impl Bottleneck {
         let mut found = of_load(report)
             .or_else(|| of_saturation(report))
             .or_else(|| of_longest_wait(report))
-            .unwrap_or_else(|| unexplained(report));
+            .unwrap_or_else(|| unexplained(report))
+            .refined(report);
         if let Some(node) = report.nodes.iter().find(|it| it.is_lost) {
             found.advice = format!("check the log of node {}, and repeat the run", node.node_id);
         }
         found
+    }
+
+    /// Adds what the brokers' verdict knows about this limit.
+    fn refined(mut self, report: &ProduceReport) -> Bottleneck {
+        let Some(verdict) = &report.explanation.verdict else {
+            return self;
+        };
+        let spread = verdict.spread.as_ref().filter(|it| it.api == "Produce");
+        let usual = spread.and_then(|it| it.median.findings.first());
+        let is_waiting = matches!(self.waits_for, Some("disk" | "followers"));
+        if let Some(alarm) = verdict.alarm.as_ref().filter(|_| self.side == Side::Rate) {
+            self.advice = as_advice(alarm);
+        } else if let Some(usual) = usual.filter(|_| self.side == Side::Disk || is_waiting)
+            && let Some(load) = &usual.load
+        {
+            let limit = match load.limit.as_deref() {
+                Some(DiskLoad::BYTES) => ", at its bandwidth",
+                Some(DiskLoad::OPERATIONS) => ", at its operations per second",
+                _ => "",
+            };
+            let (title, percent) = (usual.origin.title(), load.work_percent);
+            self.text += &format!("; {title} ({percent} % of its load){limit}");
+            self.advice = as_advice(usual);
+        }
+        self
     }
 
     fn new(side: Side, text: &str, advice: &str) -> Bottleneck {
@@ -64,6 +91,12 @@ impl Bottleneck {
             advice: advice.to_owned(),
         }
     }
+}
+
+/// Turns a finding's sentence into the form of the report's advice.
+fn as_advice(finding: &Finding) -> String {
+    let (first, rest) = finding.advice.split_at(1);
+    first.to_lowercase() + rest.trim_end_matches('.')
 }
 
 fn percent(share: f64) -> String {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::join_all;
-use ringlog::profile::{BrokerListener, Followers, SlowRequests, Waits};
+use ringlog::profile::{BrokerListener, Event, Followers, SlowRequests, Waits};
 use serde::{Deserialize, Serialize};
 use tokio::time::MissedTickBehavior;
 use url::Url;
@@ -74,6 +74,8 @@ pub(crate) struct SlowRequest {
     pub(crate) cause: Option<String>,
     /// In English.
     pub(crate) explanation: Option<String>,
+    /// What the broker's flight recorder saw around it.
+    pub(crate) events: Vec<Event>,
 }
 
 #[derive(Clone, Deserialize, Serialize)]

@@ -1,9 +1,9 @@
 //! The main causes and the incidents on the latency page.
 
-use ringlog::profile::{Incident, Origin, Verdict};
+use ringlog::profile::{Finding, Incident, Origin, Verdict};
 use serde::Serialize;
 
-use crate::web::Context;
+use crate::web::{Context, format};
 
 const ROWS_MAX: usize = 20;
 
@@ -23,11 +23,44 @@ impl Diagnosis {
         // Clients and requests can belong to hidden topics.
         if !cx.cluster.rights.sees_all() {
             verdict.findings.retain(|it| it.origin.client_id.is_none());
+            verdict.alarm.take_if(|it| it.origin.client_id.is_some());
+            verdict.spread = None;
             incidents.retain(|it| it.origin.client_id.is_none());
             incidents.iter_mut().for_each(|it| it.slowest = None);
         }
         incidents.truncate(ROWS_MAX);
         Diagnosis { verdict, incidents }
+    }
+
+    /// Returns the causes of a fault, or else the one of a slow median or a wide tail.
+    pub(super) fn alarms(&self) -> &[Finding] {
+        if self.verdict.is_fault {
+            &self.verdict.findings
+        } else {
+            self.verdict.alarm.as_slice()
+        }
+    }
+
+    /// Returns the API and the percentiles that an alarm without a fault rests on.
+    pub(super) fn percentiles(&self) -> Option<String> {
+        let spread = self
+            .verdict
+            .spread
+            .as_ref()
+            .filter(|_| !self.verdict.is_fault)?;
+        let levels = [&spread.median].into_iter().chain(&spread.tails);
+        let levels = levels.map(|it| {
+            format!(
+                "p{} {}",
+                it.percentile,
+                format::duration(it.us as f64 / 1e6)
+            )
+        });
+        Some(format!(
+            "{} {}",
+            spread.api,
+            Vec::from_iter(levels).join(", ")
+        ))
     }
 }
 

@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::response::Response;
 use axum::routing::get;
-use ringlog::profile::{Incident, Origin, STAGE_COLOURS};
+use ringlog::profile::{Cause, Incident, Origin, STAGE_COLOURS};
 use serde::Serialize;
 
 use super::incidents::{self, Diagnosis};
@@ -214,7 +214,15 @@ fn plan(page: &LatencyPage, activity: &Activity) -> Vec<(&'static str, Vec<Line>
 
 impl LatencyPage<'_> {
     fn cause(&self, origin: &Origin) -> String {
-        slow_requests::translate(origin.cause.name(), self.cx.language)
+        let language = self.cx.language;
+        let cause = slow_requests::translate(origin.cause.name(), language);
+        match &origin.work {
+            Some(work) if origin.cause != Cause::BacklogRead => {
+                let work = slow_requests::translate_name("work", work, language);
+                self.cx.t2("metrics.because_of", cause, work)
+            }
+            _ => cause,
+        }
     }
 
     fn place(&self, origin: &Origin) -> String {

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringlog::profile::Picture;
 use serde::Serialize;
 
 use crate::access::ClusterView;
@@ -35,6 +36,9 @@ pub(super) struct Row {
     /// The request's cause in the user's language.
     #[serde(skip)]
     pub(super) cause: Option<String>,
+    /// `None` without events.
+    #[serde(skip)]
+    pub(super) picture: Option<Picture>,
 }
 
 /// One stage in a request's bar, which is 100 wide.
@@ -71,16 +75,27 @@ fn parts(request: &SlowRequest) -> Vec<Part> {
     parts
 }
 
+fn picture(request: &SlowRequest) -> Option<Picture> {
+    let stages = request.waits.iter().chain(&request.stages);
+    let stages = stages.map(|it| (it.stage.as_str(), it.us));
+    (!request.events.is_empty()).then(|| Picture::new(stages, &request.events))
+}
+
 /// Translates a cause. One that only a newer broker knows keeps its name.
 pub(super) fn translate(cause: &str, language: Language) -> String {
-    let key = format!("metrics.cause_{cause}");
+    translate_name("cause", cause, language)
+}
+
+/// Translates the name of a `cause` or of a `work`.
+pub(super) fn translate_name(kind: &str, name: &str, language: Language) -> String {
+    let key = format!("metrics.{kind}_{name}");
     match language.text(&key) {
-        text if text == key => cause.to_owned(),
+        text if text == key => name.to_owned(),
         text => text.to_owned(),
     }
 }
 
-/// Keeps the requests for topics that the user sees. An explanation can name other clients' work.
+/// Keeps the requests for topics that the user sees. Explanations and events show other work.
 pub(super) fn restrict(cluster: &ClusterView, nodes: &mut [(String, Node)]) {
     if cluster.rights.sees_all() {
         return;
@@ -88,6 +103,7 @@ pub(super) fn restrict(cluster: &ClusterView, nodes: &mut [(String, Node)]) {
     for (_, node) in nodes {
         Arc::make_mut(&mut node.slow_requests).retain_mut(|request| {
             request.explanation = None;
+            request.events.clear();
             request
                 .topic
                 .as_ref()
@@ -120,6 +136,7 @@ impl SlowRequests {
             broker: broker.clone(),
             request: request.clone(),
             parts: parts(request),
+            picture: picture(request),
             cause: request.cause.as_ref().map(|it| translate(it, language)),
         });
         let rows = rows.collect();
@@ -134,6 +151,16 @@ impl SlowRequests {
 impl Row {
     pub(super) fn delay(&self) -> String {
         format::duration(self.request.latency_us() as f64 / 1e6)
+    }
+
+    /// Returns the labels of the two ends of the picture's axis.
+    pub(super) fn axis(&self, picture: &Picture) -> [String; 2] {
+        let time = |us: u64| format::duration(us as f64 / 1e6);
+        let after_us = picture.us.saturating_sub(picture.lead_us);
+        [
+            format!("−{}", time(picture.lead_us)),
+            format!("+{}", time(after_us)),
+        ]
     }
 
     pub(super) fn slowest_stage(&self) -> &str {
@@ -189,6 +216,26 @@ mod tests {
             ("2", "read_disk 1.5 s")
         );
         assert_eq!((table.rows.len(), table.errors["3"].as_str()), (2, "404"));
+    }
+
+    #[test]
+    fn every_work_has_a_translation_and_a_request_with_events_a_picture() {
+        for work in ringlog::profile::Work::ALL {
+            let text = translate_name("work", work.name(), Language::Chinese);
+            assert_ne!(text, work.name());
+        }
+        let event = json!({ "kind": "read", "at_us": -5, "us": 9, "count": 1, "bytes": 1 });
+        let requests = json!([{ "delay_us": 1, "events": [event] }, {}]);
+        let node = Node {
+            slow_requests: Arc::new(serde_json::from_value(requests).unwrap()),
+            ..Node::default()
+        };
+        let table = SlowRequests::new(&[("1".to_owned(), node)], Language::English);
+        let lane_counts = table
+            .rows
+            .iter()
+            .map(|it| Some(it.picture.as_ref()?.lanes.len()));
+        assert_eq!(Vec::from_iter(lane_counts), [Some(2), None]);
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! - `released`: [`Counter`], [`Gauge`], [`Stage`] and the other public subsets of those tables.
 //! - [`ShardMetrics`]: the handle that components of a shard record with. A counter costs some
 //!   1 ns, a histogram 10 to 25: record by request, write or flush, never by record.
+//! - `FlightRecorder`: the latest events of a shard, which other shards may read.
 //! - [`Snapshot`]: plain data that crosses shards, is merged, and subtracted for an interval.
 //! - [`prometheus_text`]: snapshots as Prometheus reads them.
 //!
@@ -21,6 +22,7 @@
 
 mod activity;
 mod disks;
+mod flight_recorder;
 mod groups;
 mod histogram;
 mod mirrors;
@@ -43,6 +45,8 @@ pub use activity::{
     ShardActivity, StageActivity, TOTAL_STAGE,
 };
 pub use disks::{DiskReport, disks_text};
+pub use flight_recorder::{ABSENCE_MIN, Event, EventKind, EventRing, FlightRecorder};
+pub use flight_recorder::{NOTABLE_TIME_MIN, Work};
 pub use groups::{GroupMetrics, GroupScrape};
 pub use histogram::Summary;
 pub use mirrors::{MirrorMetrics, mirrors_text};

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::types::KafkaErrorCode;
 
+use super::flight_recorder::FlightRecorder;
 use super::histogram::ShardHistogram;
 use super::names::{Distribution, ShardCounter, ShardGauge};
 use super::snapshot::{HistogramSnapshot, Snapshot};
@@ -39,6 +40,7 @@ struct Inner {
     apis: [RefCell<Option<Box<Api>>>; APIS],
     /// Values that are not in their histograms yet.
     deferred: RefCell<Vec<(Series, u64)>>,
+    events: FlightRecorder,
 }
 
 /// A request records a dozen values, each in a histogram that has left the CPU's caches since the
@@ -88,7 +90,14 @@ impl ShardMetrics {
             work: Default::default(),
             apis: array::from_fn(|_| RefCell::new(None)),
             deferred: RefCell::default(),
+            events: FlightRecorder::default(),
         }))
+    }
+
+    #[doc(hidden)]
+    #[inline]
+    pub fn events(&self) -> &FlightRecorder {
+        &self.0.events
     }
 
     #[doc(hidden)]

@@ -7,10 +7,11 @@ use std::cmp::Reverse;
 use std::ops::Range;
 use std::time::Duration;
 
-use ringlog_base::metrics::{RequestStage, StageClock, Unread};
+use ringlog_base::metrics::{RequestStage, StageClock, Unread, Work};
 use ringlog_base::types::{Monotonic, NodeId, ShardId};
 
 use super::cause::Cause;
+use super::disk_load::Load;
 use super::timeline::Meanwhile;
 
 /// A request that waits for a disk or a peer needs its shard at most about this often.
@@ -40,8 +41,11 @@ pub(super) struct Part {
     pub(super) follower: Option<NodeId>,
     /// An index into `log.dirs`.
     pub(super) log_dir: Option<u16>,
-    /// Whether the shard's own background work was reading from disk.
+    /// Whether reads at that time may be those of background work, and not of a backlog.
     pub(super) has_background_reads: bool,
+    /// The broker's own work that kept the disk or the shard from serving the request.
+    pub(super) work: Option<Work>,
+    pub(super) load: Option<Load>,
 }
 
 impl Part {
@@ -56,6 +60,8 @@ impl Part {
             follower: None,
             log_dir: None,
             has_background_reads: false,
+            work: None,
+            load: None,
         }
     }
 }

@@ -96,6 +96,8 @@ impl Reporter<'_> {
             shard: it.part.shard.index(),
             cause: it.part.cause,
             disk: self.disk(&it.part).cloned(),
+            work: it.part.work.map(|it| it.name().to_owned()),
+            load: self.load(&it.part),
         });
         listed.collect()
     }

@@ -6,6 +6,7 @@ use super::blame::Part;
 use super::cause::Cause;
 use super::report::{Activity, Disk};
 use super::slowest::Kept;
+use super::work::work_text;
 
 /// Formats microseconds with about three digits.
 pub fn format_us(us: u64) -> String {
@@ -44,7 +45,13 @@ fn sentence(request: &Kept, part: &Part, disk: Option<&Disk>) -> String {
     };
     let shard = format!("{role}'s shard {}", shard.index());
     let disk = disk.map(|it| format!(" in {it}")).unwrap_or_default();
-    let (time, stage, during) = (format_us(part.us), part.stage, background(activity));
+    let (time, stage) = (format_us(part.us), part.stage);
+    let work = part.work.map(|it| work_text(it.name()));
+    let during = match &work {
+        Some(work) if part.cause.is_disk() => format!(", which was busy with {work}"),
+        Some(work) => format!(", because of {work}"),
+        None => background(activity),
+    };
     let follower = part
         .follower
         .map_or("the followers".to_owned(), |id| format!("broker {id}"));
@@ -60,7 +67,13 @@ fn sentence(request: &Kept, part: &Part, disk: Option<&Disk>) -> String {
         Cause::Remote if part.is_inherited => {
             format!("{behind}, which waited for the remote store")
         }
+        cause if part.is_inherited && work.is_some() => {
+            format!("{behind}, whose cause was: {cause}{disk}{during}")
+        }
         cause if part.is_inherited => format!("{behind}, whose cause was: {cause}{disk}"),
+        Cause::StalledCore | Cause::SlowHandler | Cause::Unknown if work.is_some() => {
+            format!("{spent}{during}")
+        }
         Cause::SlowFlush => format!("{waited} for the disk to flush its records{disk}{during}"),
         Cause::SlowWrite => format!("{waited} for the disk to write its records{disk}{during}"),
         Cause::SlowRead => format!("{waited} for the disk to read its records{disk}{during}"),

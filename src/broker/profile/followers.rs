@@ -10,6 +10,7 @@ use ringlog_base::types::{NodeId, Timestamp};
 use super::cause::Cause;
 use super::explanation::format_us;
 use super::report::{CauseTime, FollowerDelay, Origin, Profile, SlowRequest, SlowRequests};
+use super::work::work_text;
 
 /// A delay stands for all others of its second, and the brokers' clocks may differ by a second.
 const DISTANCE_MS_MAX: u64 = 2000;
@@ -96,14 +97,17 @@ impl Followers {
             causes.push(CauseTime {
                 origin,
                 us: request.delay_us,
+                load: None,
             });
         }
         let is_wait = |it: &Origin| it.cause == Cause::SlowFollower && it.node_id != node_id;
-        for CauseTime { origin, us } in causes.iter_mut().filter(|it| is_wait(&it.origin)) {
+        for CauseTime { origin, us, load } in causes.iter_mut().filter(|it| is_wait(&it.origin)) {
             match self.evidence(origin.node_id, request, *us) {
                 (Some(delay), _) => {
                     *origin = Origin::new(delay.cause, origin.node_id).on_shard(delay.shard);
                     origin.disk.clone_from(&delay.disk);
+                    origin.work.clone_from(&delay.work);
+                    load.clone_from(&delay.load);
                 }
                 (_, Some(_)) => (origin.cause, origin.leader_id) = (Cause::SlowLink, Some(node_id)),
                 _ => {}
@@ -143,6 +147,8 @@ fn describe(delay: &FollowerDelay) -> String {
         .as_ref()
         .map(|it| format!(" in {it}"))
         .unwrap_or_default();
+    let work = delay.work.as_deref().map(work_text);
+    let disk = work.map_or(disk.clone(), |it| format!("{disk}, because of {it}"));
     match delay.cause {
         Cause::SlowFlush => format!("took {time} to flush records{disk}"),
         Cause::SlowWrite => format!("took {time} to write records{disk}"),

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use ringlog_base::metrics::Work;
 use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::HostTick;
 
@@ -35,15 +36,27 @@ impl Reporter<'_> {
                     (part.cause, part.log_dir) = (Cause::BlockedFileSystem, Some(log_dir));
                 }
             }
+            Cause::SlowFlush | Cause::SlowWrite if let Some(load) = part.load => {
+                if load.work == Work::Fetches && load.is_mostly_reads {
+                    part.cause = Cause::BacklogRead;
+                }
+            }
             // The process's reads cannot be told apart by disk.
             Cause::SlowFlush | Cause::SlowWrite
                 if self.disks.len() == 1
                     && !part.has_background_reads
                     && is_reading(ticks, length) =>
             {
-                part.cause = Cause::BacklogRead;
+                (part.cause, part.work) = (Cause::BacklogRead, Some(Work::Fetches));
             }
             _ => {}
+        }
+        // A task that was running when the shard lost its CPU did not cause that.
+        if matches!(
+            part.cause,
+            Cause::CpuQuota | Cause::PausedProcess | Cause::BlockedFileSystem
+        ) {
+            part.work = None;
         }
         part
     }

@@ -22,11 +22,14 @@
 //! |---|---|
 //! | `recorder` | What one shard does when a request ends |
 //! | `timeline` | Samples of a shard's totals, and its activity between two instants |
+//! | `flights`, `disk_load` | The events around a request, and whether they kept its disk busy |
 //! | `slowest`, `window` | The requests that are kept for each minute and each window |
+//! | `latencies`, `spread` | Percentiles with examples, and what separates them from the median |
 //! | `delays`, `clients` | Stalls, quota pauses and slow links; what clients report |
 //! | `blame`, `host` | The rules that divide a request's time among causes |
-//! | `cause`, `explanation` | The causes, and their sentences |
-//! | `verdict` | The main causes and the incidents of a cluster |
+//! | `cause`, `work`, `explanation` | The causes, and their sentences |
+//! | `picture` | A request beside its events |
+//! | `verdict`, `findings` | The main causes and the incidents of a cluster |
 //! | `filter` | The selection of requests by API, topic and client |
 //! | `discovery`, `followers` | A cluster's metrics listeners, and a slow follower's own cause |
 //! | `report`, `client` | The public results, and the HTTP client that fetches them |
@@ -34,8 +37,8 @@
 //! # Non-obvious
 //! - The recorder has no timers, tasks or messages. Requests and the shard's expiry timer trigger
 //!   the samples, so a simulation's schedule does not depend on the recorder.
-//! - Timelines are the only state that shards share here. A shard never waits for one: if the lock
-//!   is taken, it omits the sample or the owner's activity.
+//! - Timelines and events are the only state that shards share here. A shard never waits for them:
+//!   if a lock is taken, it omits the sample or the evidence.
 
 mod blame;
 mod cause;
@@ -44,18 +47,25 @@ mod clients;
 mod colours;
 mod delays;
 mod discovery;
+mod disk_load;
 mod explanation;
 mod filter;
+mod findings;
+mod flights;
 mod followers;
 mod host;
+mod latencies;
+mod picture;
 mod recorder;
 mod report;
 mod slowest;
+mod spread;
 #[cfg(test)]
 mod tests;
 mod timeline;
 mod verdict;
 mod window;
+mod work;
 
 pub use cause::Cause;
 pub use client::{ProfileClient, ProfileError};
@@ -66,16 +76,19 @@ pub use discovery::{BrokerListener, find_listeners};
 pub use explanation::format_us;
 pub(crate) use filter::WindowFilter;
 pub use filter::{Filter, parse_api};
+pub use findings::Finding;
 pub use followers::Followers;
+pub use picture::{Bar, Lane, Picture};
 pub(crate) use recorder::{Client, Recorder, TICK_INTERVAL, kept_client_id};
 pub use report::{
-    Activity, ApiProfile, CauseCount, CauseTime, Disk, FollowerDelay, Origin, Profile, SlowRequest,
-    SlowRequests, Stacks, StageTime, Stall, Tail,
+    Activity, ApiProfile, CauseCount, CauseTime, Disk, DiskLoad, Event, FollowerDelay, Origin,
+    Percentile, Profile, SlowRequest, SlowRequests, Stacks, StageTime, Stall, Tail,
 };
-pub(crate) use slowest::{Kept, RECENT_TIME, Reporter, list_slowest};
+pub(crate) use slowest::{RECENT_TIME, Recent, Reporter, list_slowest};
+pub use spread::{Level, Spread};
 pub(crate) use timeline::Timelines;
 pub(crate) use verdict::REPLICA_CLIENT_ID;
-pub use verdict::{Finding, Incident, Verdict, Waits};
+pub use verdict::{Incident, Verdict, Waits};
 pub use window::CPU_TIME_MAX;
 pub(crate) use window::{FREQUENCY_MAX, WINDOW_GRACE, WindowPart, summarize};
 pub use window::{WINDOW_TIME_MAX, WindowId};

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringlog_base::metrics::{ABSENCE_MIN, Event, EventKind, NOTABLE_TIME_MIN, Work};
 use ringlog_base::metrics::{RequestStage, ShardMetrics, StageClock};
 use ringlog_base::protocol::Api;
 use ringlog_base::types::{Monotonic, NodeId, ShardId};
@@ -18,8 +19,10 @@ use super::blame::{Evidence, Part, WAIT_MIN_US, blame, blame_write};
 use super::cause::Cause;
 use super::delays::{DelayKind, Delays, KeptDelay};
 use super::filter::WindowFilter;
-use super::slowest::{Kept, Minutes};
+use super::flights::Scene;
+use super::slowest::{DATA_APIS, EXAMPLES_PER_MINUTE, KIND_COUNT, Kept, Minutes, Recent, kind};
 use super::timeline::{Meanwhile, STALL_MIN, Sample, Timelines};
+use super::verdict::REPLICA_CLIENT_ID;
 use super::window::{WINDOW_GRACE, WindowId, WindowPart};
 
 /// The interval of an active shard's timer, and so how late a Produce request may time out.
@@ -41,16 +44,28 @@ const LINK_INTERVAL: Duration = Duration::from_millis(250);
 /// The bytes of a client ID that are kept.
 const CLIENT_ID_SIZE_MAX: usize = 256;
 
-/// Produce, Fetch and all other requests are ranked apart, so that no kind displaces another.
-const KIND_COUNT: usize = 3;
+/// A picture begins this fraction of its request's time earlier.
+const LEAD_DIVISOR: u32 = 4;
 
-/// Produce and Fetch have the API keys 0 and 1.
-fn kind(clock: &StageClock) -> usize {
-    usize::from(clock.api_key().cast_unsigned()).min(KIND_COUNT - 1)
+/// How much of the flight recorders an examination uses.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Depth {
+    /// Only the absences of shards.
+    Causes,
+    /// Also the broker's own work.
+    Work,
+    /// It also keeps the events.
+    Picture,
 }
 
 pub(crate) fn kept_client_id(id: &str) -> &str {
     &id[..id.floor_char_boundary(CLIENT_ID_SIZE_MAX)]
+}
+
+/// A follower's delays count through the producers that wait for it.
+#[inline]
+fn has_latencies(clock: &StageClock, client: &Client) -> bool {
+    kind(clock) < DATA_APIS.len() && **client.id.borrow() != *REPLICA_CLIENT_ID
 }
 
 /// What the recorder knows about one connection.
@@ -149,6 +164,8 @@ pub(crate) struct Recorder {
     /// Stalls during startup delay no client.
     serving_since: Cell<Monotonic>,
     last_sample: Cell<Sample>,
+    /// The thread's major page faults at that sample.
+    fault_count: Cell<u64>,
     timer_due_at: Cell<Monotonic>,
     active_at: Cell<Monotonic>,
     /// Whether the timer is stopped or slowed down.
@@ -176,10 +193,17 @@ impl Recorder {
             true => Monotonic(0),
             false => Monotonic::MAX,
         };
+        let thread = ThreadClock::new(reactor);
+        if is_enabled {
+            let ring = timelines.flights.ring(reactor.shard());
+            metrics.events().start(ring.clone());
+            thread.record_absences(&metrics);
+        }
         Recorder {
             reactor: reactor.clone(),
             metrics,
-            thread: ThreadClock::new(reactor),
+            fault_count: Cell::new(thread.major_fault_count()),
+            thread,
             timelines,
             owners,
             next_sample_at: Cell::new(start),
@@ -259,10 +283,23 @@ impl Recorder {
     /// idle shard, that wait shows a stall as a late timer would.
     #[inline]
     pub(crate) fn request_began(&self, readable_at: Monotonic, now: Monotonic) {
+        if now.since(readable_at) >= ABSENCE_MIN {
+            self.check_sleep(readable_at);
+        }
         if self.is_idle.get() && now.since(readable_at) >= STALL_MIN {
             self.timer_due_at.update(|it| it.min(readable_at));
         }
         self.tick(now);
+    }
+
+    /// Records an absence if the shard has slept on although a request had arrived.
+    fn check_sleep(&self, readable_at: Monotonic) {
+        let sleep = self.thread.take_last_sleep();
+        let overslept = sleep.start.max(readable_at)..sleep.end;
+        if overslept.end.since(overslept.start) >= ABSENCE_MIN {
+            let absence = Event::new(EventKind::Absent, None, overslept);
+            self.metrics.events().record(absence);
+        }
     }
 
     /// Takes a sample if one is due. Call it wherever a request begins or ends a stage.
@@ -294,7 +331,7 @@ impl Recorder {
     #[cold]
     fn push_sample(&self, now: Monotonic) {
         let sample = self.sample(now);
-        self.last_sample.set(sample);
+        self.record_interruptions(&self.last_sample.replace(sample), &sample);
         if self.timelines.try_push(self.reactor.shard(), sample) {
             let interval = if self.is_profiled(now) {
                 FINE_INTERVAL
@@ -303,6 +340,21 @@ impl Recorder {
             };
             self.next_sample_at.set(now + interval);
             self.next_fine_sample_at.set(now + FINE_INTERVAL);
+        }
+    }
+
+    /// Records what kept the thread from running between two samples. It ends at the second.
+    fn record_interruptions(&self, before: &Sample, after: &Sample) {
+        let (events, now) = (self.metrics.events(), after.at);
+        let descheduled = |it: &Sample| Duration::from_nanos(it.thread.descheduled_ns.unwrap_or(0));
+        let time = descheduled(after).saturating_sub(descheduled(before));
+        if time >= NOTABLE_TIME_MIN {
+            events.record(Event::new(EventKind::OffCpu, None, now.before(time)..now));
+        }
+        let fault_count = self.thread.major_fault_count();
+        if self.fault_count.replace(fault_count) < fault_count {
+            let span = before.at.max(now.before(TICK_INTERVAL))..now;
+            events.record_notable(EventKind::Running, Work::PageFaults, span);
         }
     }
 
@@ -349,6 +401,12 @@ impl Recorder {
         if latency_us >= threshold.us || now >= threshold.until {
             self.record(clock, client, now);
         }
+        if self.is_enabled && has_latencies(clock, client) {
+            let mut minutes = self.minutes.borrow_mut();
+            let latencies = &mut minutes[kind(clock)].current(now).latencies;
+            let example = || self.examine(clock, client, Depth::Work);
+            latencies.add(latency_us, EXAMPLES_PER_MINUTE, example);
+        }
         if latency_us >= WAIT_MIN_US {
             client.offer_blocker(clock);
         }
@@ -360,23 +418,56 @@ impl Recorder {
         if [Api::JoinGroup.code(), Api::SyncGroup.code()].contains(&clock.api_key()) {
             return;
         }
-        let kept = LazyCell::new(|| Arc::new(self.examine(clock, client, now)));
         let (mut minutes, mut windows) = (self.minutes.borrow_mut(), self.windows.borrow_mut());
-        let (minute, mut until) = minutes[kind(clock)].current(now);
-        minute.offer(clock.latency_us(), || Arc::clone(&kept));
+        let (minute, latency_us) = (minutes[kind(clock)].current(now), clock.latency_us());
+        let mut until = minute.end();
         windows.retain(|it| now < it.until + WINDOW_GRACE);
+        let selects = |it: &Window| now < it.until && it.filter.matches(clock, &client.id.borrow());
+        let is_listed = latency_us >= minute.slowest.threshold_us()
+            || windows.iter().any(|it| selects(it) && it.part.lists(clock));
+        let depth = if is_listed {
+            Depth::Picture
+        } else {
+            Depth::Causes
+        };
+        let kept = LazyCell::new(|| self.examine(clock, client, depth));
+        minute.slowest.offer(latency_us, || Arc::clone(&kept));
         for window in windows.iter_mut().filter(|it| now < it.until) {
-            if window.filter.matches(clock, &client.id.borrow()) {
-                window.part.record(clock, || Arc::clone(&kept));
-            }
             // A window counts every request.
             until = now;
+            if !selects(window) {
+                continue;
+            }
+            window.part.record(clock, || Arc::clone(&kept));
+            if has_latencies(clock, client) {
+                let example = || self.examine(clock, client, Depth::Work);
+                window.part.add_latency(kind(clock), latency_us, example);
+            }
         }
-        let us = minute.threshold_us();
+        let us = minute.slowest.threshold_us();
         self.thresholds[kind(clock)].set(Threshold { us, until });
     }
 
-    fn examine(&self, clock: &StageClock, client: &Client, now: Monotonic) -> Kept {
+    /// Names the broker's own work in the parts that matter, and returns the events around `span`.
+    fn attribute(&self, parts: &mut [Part], span: &Range<Monotonic>) -> Scene {
+        let start = span.start.before(span.end.since(span.start) / LEAD_DIVISOR);
+        let start = parts
+            .iter()
+            .fold(start, |start, it| start.min(it.span.start));
+        let end = parts.iter().fold(span.end, |end, it| end.max(it.span.end));
+        let mut scene = self
+            .timelines
+            .flights
+            .scene(start..end, self.reactor.recent());
+        for part in parts.iter_mut().filter(|it| it.us >= WAIT_MIN_US) {
+            scene.attribute(part);
+        }
+        scene
+    }
+
+    #[cold]
+    fn examine(&self, clock: &StageClock, client: &Client, depth: Depth) -> Arc<Kept> {
+        let now = clock.last_lap_at();
         let shard = self.reactor.shard();
         let owner = self.owner_of(clock).unwrap_or(shard);
         let latest = self.sample(now);
@@ -415,17 +506,25 @@ impl Recorder {
         }
         let own = during(shard, &span);
         let other = (owner != shard).then(|| during(owner, &span)).flatten();
-        Kept {
+        let (mut parts, mut events) = (blame(&evidence), Vec::new());
+        if depth != Depth::Causes && clock.latency_us() >= WAIT_MIN_US {
+            let scene = self.attribute(&mut parts, &span);
+            if depth == Depth::Picture {
+                events = scene.picture([shard, owner]);
+            }
+        }
+        Arc::new(Kept {
             finished_at: self.reactor.wall_clock(),
             peer: client.peer,
             client_id: Arc::clone(&client.id.borrow()),
             shard,
             owner,
             clock: *clock,
-            parts: blame(&evidence),
+            parts,
+            events,
             activity: own.map(|it| it.activity),
             owner_activity: other.map(|it| it.activity),
-        }
+        })
     }
 
     /// Returns the owner that responded last to a Produce, or that of a Fetch's first partition.
@@ -454,7 +553,9 @@ impl Recorder {
                 log_dir,
                 ..Part::new(cause, self.reactor.shard(), span.clone())
             };
-            blame_write(whole, self.just_now(&span))
+            let mut part = blame_write(whole, self.just_now(&span));
+            self.attribute(std::slice::from_mut(&mut part), &span);
+            part
         });
     }
 
@@ -483,7 +584,9 @@ impl Recorder {
                 .max()
                 .filter(|it| u128::from(it.0) * 3 >= late.as_micros());
             let cause = longest.map_or(Cause::Unknown, |it| it.1);
-            Part::new(cause, self.reactor.shard(), span.clone())
+            let mut part = Part::new(cause, self.reactor.shard(), span.clone());
+            self.attribute(std::slice::from_mut(&mut part), &span);
+            part
         };
         self.offer(DelayKind::Stall, now, late.as_micros() as u64, None, stall);
         // A stalled follower does not replicate.
@@ -566,9 +669,14 @@ impl Recorder {
             .collect()
     }
 
-    pub(crate) fn recent(&self) -> Vec<Arc<Kept>> {
+    pub(crate) fn recent(&self) -> Recent {
         let (minutes, now) = (self.minutes.borrow(), self.reactor.now());
-        minutes.iter().flat_map(|it| it.recent(now)).collect()
+        let all = minutes.iter().flat_map(|it| it.recent(now));
+        let latencies = |kind: usize| minutes[kind].recent(now).map(|it| it.latencies.clone());
+        Recent {
+            requests: all.flat_map(|it| it.slowest.requests()).cloned().collect(),
+            latencies: std::array::from_fn(|kind| latencies(kind).collect()),
+        }
     }
 
     pub(crate) fn begin_window(&self, id: WindowId, until: Monotonic, filter: Arc<WindowFilter>) {

@@ -23,6 +23,60 @@ pub struct SlowRequests {
     /// The latest telemetry of the clients that sent any to this broker in the same time.
     #[serde(default)]
     pub clients: Vec<ClientReport>,
+    /// Of Produce and Fetch. Empty if requests are selected by topic or client.
+    #[serde(default)]
+    pub percentiles: Vec<Percentile>,
+}
+
+/// The median, p99 or p99.9 of one API's requests from their arrival, listed in that order.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Percentile {
+    pub api: String,
+    /// 50, 99 or 99.9.
+    pub percentile: f64,
+    /// Accurate to about 10 %.
+    pub us: u64,
+    /// All requests of the API, except those of followers.
+    pub request_count: u64,
+    /// A sample of the requests around the median, from p99 to p99.5, or above p99.9. It omits
+    /// those below a millisecond.
+    pub examples: Vec<SlowRequest>,
+}
+
+/// Something that the flight recorder saw around a request. Close ones of one kind are merged.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Event {
+    /// `read`, `write` or `flush` of a disk; `task` for background work with its waits; `running`,
+    /// `off_cpu` or `absent` for a shard.
+    pub kind: String,
+    /// What it was for, as in [`Origin::work`].
+    pub work: Option<String>,
+    pub shard: Option<usize>,
+    /// Its start, from the request's arrival.
+    pub at_us: i64,
+    pub us: u64,
+    pub count: u32,
+    pub bytes: u64,
+}
+
+/// What a disk did while the broker kept it busy.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct DiskLoad {
+    pub bytes_per_second: u64,
+    /// A transfer counts once for each 256 KiB.
+    pub operations_per_second: u64,
+    /// The share of [`Origin::work`].
+    pub work_percent: u8,
+    /// [`DiskLoad::BYTES`] or [`DiskLoad::OPERATIONS`]; `None` if it could be either.
+    pub limit: Option<String>,
+}
+
+impl DiskLoad {
+    pub const BYTES: &str = "bytes";
+    pub const OPERATIONS: &str = "operations";
 }
 
 /// One request, from its arrival to its last byte sent.
@@ -70,6 +124,9 @@ pub struct SlowRequest {
     pub activity: Option<Activity>,
     /// The same for the partition's owner, if that is another shard.
     pub owner_activity: Option<Activity>,
+    /// At most 96, and only for the 20 slowest requests of a list.
+    #[serde(default)]
+    pub events: Vec<Event>,
 }
 
 impl SlowRequest {
@@ -95,6 +152,8 @@ pub struct Origin {
     pub client_id: Option<String>,
     /// For [`Cause::SlowLink`]: the other end.
     pub leader_id: Option<NodeId>,
+    /// The broker's own work that kept the disk or the shard busy, such as `compaction`.
+    pub work: Option<String>,
 }
 
 impl Origin {
@@ -106,6 +165,7 @@ impl Origin {
             disk: None,
             client_id: None,
             leader_id: None,
+            work: None,
         }
     }
 
@@ -123,7 +183,7 @@ impl Origin {
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Origin { cause, node_id, .. } = self;
+        let (cause, node_id) = (self.title(), self.node_id);
         match (&self.client_id, self.leader_id) {
             (Some(id), _) => write!(f, "{cause} (client '{id}')")?,
             (_, Some(leader_id)) => write!(f, "{cause} from node {leader_id} to node {node_id}")?,
@@ -145,6 +205,8 @@ pub struct CauseTime {
     #[serde(flatten)]
     pub origin: Origin,
     pub us: u64,
+    /// For a disk that the broker kept busy.
+    pub load: Option<DiskLoad>,
 }
 
 /// A time in which a shard could not serve requests, or a quota kept a client from sending them.
@@ -187,6 +249,9 @@ pub struct FollowerDelay {
     pub cause: Cause,
     /// For a slow flush or write.
     pub disk: Option<Disk>,
+    /// As in [`Origin`] and [`CauseTime`].
+    pub work: Option<String>,
+    pub load: Option<DiskLoad>,
 }
 
 /// The stack samples of a profiling window.
@@ -270,6 +335,9 @@ pub struct Profile {
     /// The latest telemetry of the clients that sent any to this broker in the same time.
     #[serde(default)]
     pub clients: Vec<ClientReport>,
+    /// Of Produce and Fetch.
+    #[serde(default)]
+    pub percentiles: Vec<Percentile>,
 }
 
 impl Profile {

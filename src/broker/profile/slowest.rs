@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{StageClock, Unread};
+use ringlog_base::metrics::{DiskReport, StageClock, Unread};
 use ringlog_base::protocol::Api;
 use ringlog_base::types::{Monotonic, NodeId, ShardId, Timestamp, TopicId};
 use ringlog_runtime::io::HostTick;
@@ -16,7 +16,11 @@ use super::clients::ClientReport;
 use super::delays::KeptDelay;
 use super::explanation::explain;
 use super::filter::Filter;
-use super::report::{Activity, CauseTime, Disk, Origin, SlowRequest, SlowRequests, StageTime};
+use super::flights::Merged;
+use super::latencies::{Latencies, percentiles};
+use super::report::{
+    Activity, CauseTime, Disk, DiskLoad, Event, Origin, SlowRequest, SlowRequests, StageTime,
+};
 
 /// Each shard keeps this many requests of each kind for each of this many minutes.
 const REQUESTS_PER_MINUTE: usize = 10;
@@ -27,6 +31,21 @@ pub(crate) const RECENT_TIME: Duration = Duration::from_secs(60 * MINUTES_MAX);
 /// `/slow-requests` lists this many requests of all shards.
 const LISTED_MAX: usize = 500;
 
+/// The slowest requests of a list that come with their events.
+pub(super) const PICTURED_MAX: usize = 20;
+
+/// The examples in each bucket of a minute's latencies.
+pub(super) const EXAMPLES_PER_MINUTE: u64 = 2;
+
+/// Without the planner's estimate, a disk's break-even size is between these.
+const BREAK_EVEN_SIZES: [f64; 2] = [8192.0, 65536.0];
+
+/// The estimate may be wrong by this factor.
+const BREAK_EVEN_ERROR: f64 = 1.5;
+
+/// Their latencies are kept, in the order of their API keys.
+pub(super) const DATA_APIS: [Api; 2] = [Api::Produce, Api::Fetch];
+
 pub(super) const MINUTE_NS: u64 = 60_000_000_000;
 
 /// What a report needs to know about its broker.
@@ -36,6 +55,8 @@ pub(crate) struct Reporter<'a> {
     pub(crate) topic_name: &'a dyn Fn(TopicId) -> Option<String>,
     /// By index in `log.dirs`.
     pub(crate) disks: BTreeMap<usize, Disk>,
+    /// By log directory.
+    pub(crate) estimates: BTreeMap<String, DiskReport>,
     /// From [`KeptDelay::sorted`].
     pub(crate) delays: Vec<KeptDelay>,
     /// The oldest first.
@@ -51,11 +72,37 @@ impl Reporter<'_> {
         disk.or(only).filter(|_| part.cause.is_disk())
     }
 
+    /// Names the limit if the disk's operations were clearly above or below its break-even size,
+    /// at which both limits are reached together.
+    pub(super) fn load(&self, part: &Part) -> Option<DiskLoad> {
+        let load = part.load?;
+        let estimate = self
+            .disk(part)
+            .and_then(|it| self.estimates.get(&it.log_dir));
+        let estimate = estimate.filter(|it| it.operations_per_second > 0.0);
+        let [small, large] = estimate.map_or(BREAK_EVEN_SIZES, |it| {
+            let size = it.bytes_per_second / it.operations_per_second;
+            [size / BREAK_EVEN_ERROR, size * BREAK_EVEN_ERROR]
+        });
+        let limit = match load.rates.bytes / load.rates.operations {
+            size if size <= small => Some(DiskLoad::OPERATIONS),
+            size if size >= large => Some(DiskLoad::BYTES),
+            _ => None,
+        };
+        Some(DiskLoad {
+            bytes_per_second: load.rates.bytes as u64,
+            operations_per_second: load.rates.operations as u64,
+            work_percent: (100.0 * load.share).round() as u8,
+            limit: limit.map(str::to_owned),
+        })
+    }
+
     pub(super) fn origin(&self, part: &Part, client_id: &str) -> Origin {
         let origin = Origin::new(part.cause, part.follower.unwrap_or(self.node_id));
         Origin {
             disk: self.disk(part).cloned(),
             client_id: part.cause.is_client().then(|| client_id.to_owned()),
+            work: part.work.map(|it| it.name().to_owned()),
             ..origin.on_shard(part.shard.index())
         }
     }
@@ -75,6 +122,8 @@ pub(crate) struct Kept {
     pub(super) parts: Vec<Part>,
     pub(super) activity: Option<Activity>,
     pub(super) owner_activity: Option<Activity>,
+    /// Empty unless it was among the very slowest.
+    pub(super) events: Vec<Merged>,
 }
 
 impl Kept {
@@ -91,6 +140,7 @@ impl Kept {
         let causes = parts.iter().map(|it| CauseTime {
             origin: reporter.origin(it, &self.client_id),
             us: it.us,
+            load: reporter.load(it),
         });
         let replicate = parts.iter().find(|it| it.follower.is_some());
         let (partition, partition_count) = self.clock.subject().unzip();
@@ -116,8 +166,60 @@ impl Kept {
             disk: disk.cloned(),
             activity: self.activity.clone(),
             owner_activity: self.owner_activity.clone(),
+            events: Vec::new(),
         }
     }
+
+    fn listed_events(&self) -> Vec<Event> {
+        let arrival = self.clock.unread_span().start;
+        let events = self.events.iter().map(|it| Event {
+            kind: it.kind.name().to_owned(),
+            work: it.work.map(|it| it.name().to_owned()),
+            shard: it.shard.map(ShardId::index),
+            at_us: it.span.start.0.wrapping_sub(arrival.0).cast_signed() / 1000,
+            us: it.span.end.since(it.span.start).as_micros() as u64,
+            count: it.count,
+            bytes: it.size,
+        });
+        events.collect()
+    }
+}
+
+/// Lists requests that are ordered by their latency. The first of each kind come with events.
+pub(super) fn list<'a>(
+    reporter: &Reporter<'_>,
+    requests: impl Iterator<Item = &'a Kept>,
+    filter: &Filter,
+    count_max: usize,
+) -> Vec<SlowRequest> {
+    let listed = requests.map(|it| (it, it.listed(reporter)));
+    let listed = listed.filter(|it| filter.matches(&it.1)).take(count_max);
+    let mut counts = [0; KIND_COUNT];
+    let mut listed = Vec::from_iter(listed.map(|(kept, mut request)| {
+        counts[kind(&kept.clock)] += 1;
+        if counts[kind(&kept.clock)] <= PICTURED_MAX {
+            request.events = kept.listed_events();
+        }
+        request
+    }));
+    listed.sort_by_key(|it| Reverse(it.delay_us));
+    listed
+}
+
+/// Produce, Fetch and all other requests are ranked apart, so that no kind displaces another.
+pub(super) const KIND_COUNT: usize = DATA_APIS.len() + 1;
+
+#[inline]
+pub(super) fn kind(clock: &StageClock) -> usize {
+    usize::from(clock.api_key().cast_unsigned()).min(KIND_COUNT - 1)
+}
+
+/// What one shard has kept of the last minutes.
+#[derive(Default)]
+pub(crate) struct Recent {
+    pub(super) requests: Vec<Arc<Kept>>,
+    /// For each of [`DATA_APIS`], those of each minute.
+    pub(super) latencies: [Vec<Latencies>; DATA_APIS.len()],
 }
 
 pub(super) fn api_name(api_key: i16) -> String {
@@ -150,19 +252,31 @@ fn named_times(stages: impl Iterator<Item = (&'static str, u64)>) -> Vec<StageTi
 /// Lists the recent requests of all shards.
 pub(crate) fn list_slowest(
     reporter: &Reporter<'_>,
-    mut requests: Vec<Arc<Kept>>,
+    shards: &[Recent],
     filter: &Filter,
 ) -> SlowRequests {
+    let mut requests = Vec::from_iter(shards.iter().flat_map(|it| &it.requests));
     requests.sort_by_key(|it| Reverse(it.clock.latency_us()));
-    let requests = requests.iter().map(|it| it.listed(reporter));
-    let mut requests = Vec::from_iter(requests.filter(|it| filter.matches(it)).take(LISTED_MAX));
-    requests.sort_by_key(|it| Reverse(it.delay_us));
+    let requests = list(
+        reporter,
+        requests.into_iter().map(|it| &**it),
+        filter,
+        LISTED_MAX,
+    );
+    let is_narrowed = filter.topic.is_some() || filter.client_id.is_some();
+    let apis = DATA_APIS.map(Api::name).into_iter().enumerate();
+    let apis = apis.filter(|it| !is_narrowed && filter.has_api(it.1));
+    let levels = apis.flat_map(|(index, api)| {
+        let parts = Vec::from_iter(shards.iter().flat_map(|it| &it.latencies[index]));
+        percentiles(api, &parts, reporter)
+    });
     SlowRequests {
         node_id: reporter.node_id,
         requests,
         follower_delays: Some(reporter.follower_delays()),
         stalls: reporter.stalls(),
         clients: reporter.clients.clone(),
+        percentiles: levels.collect(),
     }
 }
 
@@ -212,26 +326,40 @@ impl Slowest {
     }
 }
 
-/// One shard's slowest requests of each recent minute of the monotonic clock, the oldest first.
+/// One shard's requests of one kind in a minute of the monotonic clock.
+pub(super) struct Minute {
+    number: u64,
+    pub(super) slowest: Slowest,
+    pub(super) latencies: Latencies,
+}
+
+impl Minute {
+    pub(super) fn end(&self) -> Monotonic {
+        Monotonic((self.number + 1) * MINUTE_NS)
+    }
+}
+
+/// The recent minutes, the oldest first.
 #[derive(Default)]
-pub(super) struct Minutes(VecDeque<(u64, Slowest)>);
+pub(super) struct Minutes(VecDeque<Minute>);
 
 impl Minutes {
-    /// Returns the current minute and its end.
-    pub(super) fn current(&mut self, now: Monotonic) -> (&mut Slowest, Monotonic) {
-        let minute = now.0 / MINUTE_NS;
-        if self.0.back().is_none_or(|(last, _)| *last < minute) {
-            self.0.retain(|(it, _)| it + MINUTES_MAX > minute);
-            self.0
-                .push_back((minute, Slowest::new(REQUESTS_PER_MINUTE)));
+    #[inline]
+    pub(super) fn current(&mut self, now: Monotonic) -> &mut Minute {
+        let number = now.0 / MINUTE_NS;
+        if self.0.back().is_none_or(|last| last.number < number) {
+            self.0.retain(|it| it.number + MINUTES_MAX > number);
+            self.0.push_back(Minute {
+                number,
+                slowest: Slowest::new(REQUESTS_PER_MINUTE),
+                latencies: Latencies::default(),
+            });
         }
-        let (_, slowest) = self.0.back_mut().expect("the minute was added");
-        (slowest, Monotonic((minute + 1) * MINUTE_NS))
+        self.0.back_mut().expect("the minute was added")
     }
 
-    pub(super) fn recent(&self, now: Monotonic) -> Vec<Arc<Kept>> {
+    pub(super) fn recent(&self, now: Monotonic) -> impl Iterator<Item = &Minute> {
         let minutes = self.0.iter();
-        let minutes = minutes.filter(|(it, _)| it + MINUTES_MAX > now.0 / MINUTE_NS);
-        minutes.flat_map(|it| it.1.requests()).cloned().collect()
+        minutes.filter(move |it| it.number + MINUTES_MAX > now.0 / MINUTE_NS)
     }
 }

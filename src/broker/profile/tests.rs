@@ -1,3 +1,5 @@
+mod disks;
+mod spreads;
 mod verdicts;
 
 use std::sync::Arc;
@@ -52,6 +54,7 @@ fn reporter(host: Vec<HostTick>) -> Reporter<'static> {
         node_id: 1,
         topic_name: &|_| None,
         disks: [(0, disk)].into(),
+        estimates: Default::default(),
         delays: Vec::new(),
         host,
         clients: Vec::new(),
@@ -69,6 +72,7 @@ fn kept(clock: &StageClock) -> Arc<Kept> {
         parts: blame(&evidence(clock)),
         activity: None,
         owner_activity: None,
+        events: Vec::new(),
     })
 }
 
@@ -81,8 +85,8 @@ fn the_slowest_of_each_minute_are_kept_and_a_long_poll_is_not_slow() {
             (RequestStage::Send, send_us),
         ];
         let clock = clock(&metrics, &stages);
-        let (minute, _) = minutes.current(Monotonic(now));
-        minute.offer(clock.delay_us(), || kept(&clock));
+        let minute = minutes.current(Monotonic(now));
+        minute.slowest.offer(clock.delay_us(), || kept(&clock));
     };
     let mut times: Vec<u64> = (1..=100).collect();
     fastrand::Rng::with_seed(1).shuffle(&mut times);
@@ -92,7 +96,8 @@ fn the_slowest_of_each_minute_are_kept_and_a_long_poll_is_not_slow() {
     offer(MINUTE_NS, 0, 7);
     let delays = |now| {
         let recent = minutes.recent(Monotonic(now));
-        let mut delays: Vec<_> = recent.iter().map(|it| it.clock.delay_us()).collect();
+        let recent = recent.flat_map(|it| it.slowest.requests());
+        let mut delays: Vec<_> = recent.map(|it| it.clock.delay_us()).collect();
         delays.sort_unstable();
         delays
     };

@@ -8,6 +8,7 @@ use ringlog_base::metrics::{BackgroundWork, Totals};
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_runtime::io::ThreadTimes;
 
+use super::flights::Flights;
 use super::report::Activity;
 
 /// A timer that is less late is normal.
@@ -47,7 +48,10 @@ impl Sample {
 
 /// The timelines of all shards. Each shard writes its own and reads the others'.
 #[derive(Clone)]
-pub(crate) struct Timelines(Arc<[RwLock<Vec<Sample>>]>);
+pub(crate) struct Timelines {
+    samples: Arc<[RwLock<Vec<Sample>>]>,
+    pub(super) flights: Flights,
+}
 
 /// A shard's activity during a request, with the evidence that only the diagnosis uses.
 #[derive(Clone, Debug, Default)]
@@ -74,12 +78,15 @@ impl Meanwhile {
 
 impl Timelines {
     pub(crate) fn new(shard_count: usize) -> Timelines {
-        Timelines((0..shard_count).map(|_| RwLock::default()).collect())
+        Timelines {
+            samples: (0..shard_count).map(|_| RwLock::default()).collect(),
+            flights: Flights::new(shard_count),
+        }
     }
 
     /// Returns `false` if another shard is reading the timeline.
     pub(super) fn try_push(&self, shard: ShardId, sample: Sample) -> bool {
-        let Ok(mut samples) = self.0[shard.index()].try_write() else {
+        let Ok(mut samples) = self.samples[shard.index()].try_write() else {
             return false;
         };
         if samples.len() == SAMPLE_COUNT_MAX {
@@ -97,7 +104,7 @@ impl Timelines {
         span: &Range<Monotonic>,
         latest: Option<&Sample>,
     ) -> Option<Meanwhile> {
-        let samples = self.0[shard.index()].try_read().ok()?;
+        let samples = self.samples[shard.index()].try_read().ok()?;
         let first = samples.partition_point(|it| it.at <= span.start);
         let samples = samples[first.saturating_sub(1)..].iter().chain(latest);
         let pairs = samples.clone().zip(samples.skip(1));
@@ -106,7 +113,9 @@ impl Timelines {
             sum.get_or_insert_with(Sum::default)
                 .add(before, after, span);
         }
-        Some(sum?.finish(shard, span))
+        let mut meanwhile = sum?.finish(shard, span);
+        self.flights.add_absences(shard, span, &mut meanwhile);
+        Some(meanwhile)
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fmt;
 
 use ringlog_base::types::{NodeId, Timestamp};
 use serde::Serialize;
@@ -11,17 +10,16 @@ use serde::Serialize;
 use super::cause::Cause;
 use super::clients::ClientReport;
 use super::explanation::format_us;
+use super::findings::{Finding, Shares, key};
 use super::followers::Followers;
 use super::report::{CauseTime, Origin, Profile, SlowRequest, SlowRequests, Stall};
+use super::spread::Spread;
 
 /// A verdict rests on at most this many of the longest waits.
 const EXAMINED_COUNT_MAX: usize = 20;
 
 /// A wait below this fraction of the longest is not examined.
 const LENGTH_RATIO_MAX: u64 = 10;
-
-/// A smaller share makes no second cause.
-const SHARE_MIN: f64 = 0.1;
 
 /// Brokers keep only the slowest requests of each minute, so an incident can have such a gap.
 const INCIDENT_GAP_MS_MAX: i64 = 120_000;
@@ -41,7 +39,10 @@ struct Wait {
 
 /// Everything that delayed the records of a cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Waits(Vec<Wait>);
+pub struct Waits {
+    waits: Vec<Wait>,
+    spreads: Vec<Spread>,
+}
 
 /// The causes of the longest waits.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
@@ -53,19 +54,10 @@ pub struct Verdict {
     pub examined_count: usize,
     /// The largest share first. Empty if nothing waited for a millisecond.
     pub findings: Vec<Finding>,
-}
-
-/// One cause in a [`Verdict`].
-#[derive(Clone, PartialEq, Debug, Serialize)]
-#[non_exhaustive]
-pub struct Finding {
-    #[serde(flatten)]
-    pub origin: Origin,
-    /// Of the examined waits' time, from 0 to 1.
-    pub share: f64,
-    /// The examined waits of which it is the main cause.
-    pub count: usize,
-    pub advice: &'static str,
+    /// The percentiles of the broker and API whose tail matters most. `None` for older brokers.
+    pub spread: Option<Spread>,
+    /// The main cause of a fault, or else of a slow median or a wide tail. `None` if all is calm.
+    pub alarm: Option<Finding>,
 }
 
 /// Waits of at least [`Verdict::FAULT_US`] that have the same main cause and follow each other.
@@ -89,6 +81,9 @@ impl Waits {
         for broker in brokers {
             waits.add_requests(broker.node_id, &broker.requests, &followers);
             waits.add_others(broker.node_id, &broker.stalls, &broker.clients);
+            waits
+                .spreads
+                .extend(Spread::all(broker.node_id, &broker.percentiles, &followers));
         }
         waits
     }
@@ -101,6 +96,9 @@ impl Waits {
                 waits.add_requests(broker.node_id, &api.slowest, &followers);
             }
             waits.add_others(broker.node_id, &broker.stalls, &broker.clients);
+            waits
+                .spreads
+                .extend(Spread::all(broker.node_id, &broker.percentiles, &followers));
         }
         waits
     }
@@ -110,7 +108,7 @@ impl Waits {
             let is_data = matches!(it.api.as_str(), "Produce" | "Fetch");
             is_data && it.cause != Cause::NotSlow && it.client_id != REPLICA_CLIENT_ID
         });
-        self.0.extend(relevant.map(|it| Wait {
+        self.waits.extend(relevant.map(|it| Wait {
             at_ms: it.finished_at_ms,
             us: it.latency_us(),
             causes: followers.causes(node_id, it),
@@ -131,29 +129,31 @@ impl Waits {
             })
         });
         for Stall { at_ms, us, origin } in stalls.iter().cloned().chain(queues) {
-            self.0.push(Wait {
+            self.waits.push(Wait {
                 at_ms,
                 us,
-                causes: vec![CauseTime { origin, us }],
+                causes: vec![CauseTime {
+                    origin,
+                    us,
+                    load: None,
+                }],
                 request: None,
             });
         }
     }
 
-    /// Returns the waits from `start_ms` on.
+    /// Returns the waits from `start_ms` on, without percentiles.
     pub fn since(&self, start_ms: Timestamp) -> Waits {
-        Waits(
-            self.0
-                .iter()
-                .filter(|it| it.at_ms >= start_ms)
-                .cloned()
-                .collect(),
-        )
+        let waits = self.waits.iter().filter(|it| it.at_ms >= start_ms);
+        Waits {
+            waits: waits.cloned().collect(),
+            spreads: Vec::new(),
+        }
     }
 
     /// Divides the time of the longest waits among their causes.
     pub fn verdict(&self) -> Verdict {
-        let mut examined = Vec::from_iter(&self.0);
+        let mut examined = Vec::from_iter(&self.waits);
         examined.sort_by_key(|it| Reverse(it.us));
         examined.truncate(EXAMINED_COUNT_MAX);
         let longest_us = examined.first().map_or(0, |it| it.us);
@@ -163,34 +163,30 @@ impl Waits {
             it.us >= longest_us / LENGTH_RATIO_MAX && (it.us >= Verdict::FAULT_US) == is_fault
         });
         let total_us = examined.iter().map(|it| it.us as f64).sum::<f64>().max(1.0);
-        let mut findings = BTreeMap::<Origin, Finding>::new();
+        let mut shares = Shares::default();
         for wait in &examined {
-            for (index, part) in wait.causes.iter().enumerate() {
-                let origin = self.root(&part.origin, wait.at_ms);
-                let finding = findings.entry(key(origin)).or_insert_with(|| Finding {
-                    origin: origin.clone(),
-                    share: 0.0,
-                    count: 0,
-                    advice: origin.cause.advice(),
-                });
-                finding.share += part.us as f64 / total_us;
-                finding.count += usize::from(index == 0);
-            }
+            let causes = wait.causes.iter().map(|it| CauseTime {
+                origin: self.root(&it.origin, wait.at_ms).clone(),
+                ..it.clone()
+            });
+            shares.add(&Vec::from_iter(causes), 1.0);
         }
-        let mut findings = Vec::from_iter(findings.into_values());
-        findings.sort_by(|a, b| b.share.total_cmp(&a.share));
-        findings.truncate(findings.partition_point(|it| it.share >= SHARE_MIN).max(1));
+        let findings = shares.findings(Some(total_us));
+        let spread = self.spreads.iter().max_by_key(|it| it.weight());
+        let notable = spread.and_then(|it| it.notable().next()?.findings.first());
         Verdict {
             is_fault,
             longest_us,
             examined_count: examined.len(),
+            alarm: findings.first().filter(|_| is_fault).or(notable).cloned(),
             findings,
+            spread: spread.cloned(),
         }
     }
 
     /// Returns the incidents, the one with the longest wait first.
     pub fn incidents(&self) -> Vec<Incident> {
-        let mut waits = Vec::from_iter(self.0.iter().filter(|it| it.us >= Verdict::FAULT_US));
+        let mut waits = Vec::from_iter(self.waits.iter().filter(|it| it.us >= Verdict::FAULT_US));
         waits.sort_by_key(|it| it.at_ms);
         let mut by_origin = BTreeMap::<Origin, Vec<&Wait>>::new();
         for wait in waits {
@@ -220,39 +216,21 @@ impl Waits {
 
     /// Counts a slow read as part of a backlog read that delayed writes to the same disk.
     fn root<'a>(&'a self, origin: &'a Origin, at_ms: Timestamp) -> &'a Origin {
-        if origin.cause != Cause::SlowRead {
+        if origin.cause != Cause::SlowRead || origin.work.is_some() {
             return origin;
         }
-        let backlog = Origin {
-            cause: Cause::BacklogRead,
-            ..origin.clone()
+        let is_backlog = |it: &&Origin| {
+            it.cause == Cause::BacklogRead
+                && (it.node_id, &it.disk) == (origin.node_id, &origin.disk)
         };
         let near = self
-            .0
+            .waits
             .iter()
             .filter(|it| it.at_ms.abs_diff(at_ms) <= INCIDENT_GAP_MS_MAX as u64);
         let mut origins = near
             .filter(|it| it.us >= Verdict::FAULT_US)
             .map(|it| &it.causes[0].origin);
-        origins.find(|it| **it == backlog).unwrap_or(origin)
-    }
-}
-
-/// A client is one cause on every node, and so are the writes and flushes of a disk.
-fn key(origin: &Origin) -> Origin {
-    let node_id = if origin.client_id.is_some() {
-        -1
-    } else {
-        origin.node_id
-    };
-    let cause = match origin.cause {
-        Cause::SlowWrite => Cause::SlowFlush,
-        cause => cause,
-    };
-    Origin {
-        node_id,
-        cause,
-        ..origin.clone()
+        origins.find(is_backlog).unwrap_or(origin)
     }
 }
 
@@ -262,32 +240,60 @@ impl Verdict {
 
     /// Returns the answer as sentences, one for each line. They can contain a client's ID.
     pub fn lines(&self) -> Vec<String> {
-        let longest = format_us(self.longest_us);
-        let Some((main, others)) = self.findings.split_first() else {
-            return vec!["No fault: no Produce or Fetch request waited for 1 ms.".to_owned()];
+        let mut named = self.named_findings().into_iter();
+        let Some((main, text)) = named.next() else {
+            return vec![self.calm_line()];
         };
-        if !self.is_fault {
-            return vec![format!(
-                "No fault: the longest wait was {longest}. Largest part of the tail: {main}."
-            )];
-        }
+        let load = main
+            .load_text()
+            .map_or(String::new(), |it| format!(" {it}"));
         let mut lines = vec![
-            format!("Main cause: {main} of the longest waits, which took up to {longest}."),
+            format!("Main cause: {text}.{load}"),
             format!("What to do: {}", main.advice),
         ];
-        lines.extend(others.iter().map(|it| {
-            if it.advice == main.advice {
-                format!("Also: {it}.")
+        let mut advised = vec![main.advice];
+        for (finding, text) in named {
+            if advised.contains(&finding.advice) {
+                lines.push(format!("Also: {text}."));
             } else {
-                format!("Also: {it}. {}", it.advice)
+                lines.push(format!("Also: {text}. {}", finding.advice));
+                advised.push(finding.advice);
             }
-        }));
+        }
         lines
     }
-}
 
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}, for {:.0} %", self.origin, 100.0 * self.share)
+    /// Returns the findings that deserve attention, the main one first, each with its description.
+    fn named_findings(&self) -> Vec<(&Finding, String)> {
+        let mut named = Vec::new();
+        if let Some((main, others)) = self.findings.split_first().filter(|_| self.is_fault) {
+            let longest = format_us(self.longest_us);
+            named.push((
+                main,
+                format!("{main} of the longest waits, which took up to {longest}"),
+            ));
+            named.extend(others.iter().map(|it| (it, it.to_string())));
+        }
+        if let Some(spread) = &self.spread {
+            for level in spread.notable() {
+                named.extend(level.findings.first().zip(spread.describe(level)));
+            }
+        }
+        named
+    }
+
+    fn calm_line(&self) -> String {
+        let Some(main) = self.findings.first() else {
+            return "No fault: no Produce or Fetch request waited for 1 ms.".to_owned();
+        };
+        let tail = self
+            .spread
+            .as_ref()
+            .and_then(|it| it.describe(it.tails.last()?));
+        format!(
+            "No fault: the longest wait was {}. Largest part of the tail: {}.",
+            format_us(self.longest_us),
+            tail.unwrap_or_else(|| main.to_string())
+        )
     }
 }

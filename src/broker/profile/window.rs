@@ -12,8 +12,12 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::explanation::{explain, format_us};
+use super::filter::Filter;
+use super::latencies::{Latencies, percentiles};
 use super::report::{ApiProfile, CauseCount, Profile, Tail};
-use super::slowest::{Kept, Reporter, Slowest, api_name, stage_times, wait_times, waits_us};
+use super::slowest::{
+    DATA_APIS, Kept, Reporter, Slowest, api_name, list, stage_times, wait_times, waits_us,
+};
 
 /// The longest time that a profiling window records.
 pub const WINDOW_TIME_MAX: Duration = Duration::from_secs(3600);
@@ -32,6 +36,9 @@ const OTHER_REQUESTS_MAX: usize = 128;
 /// A profile lists this many requests of each API.
 const LISTED_MAX: usize = 100;
 
+/// The examples in each bucket of the latencies.
+const EXAMPLE_COUNT: u64 = 8;
+
 type StageTotals = [u64; StageClock::STAGE_COUNT];
 
 /// Identifies an open profiling window of one broker.
@@ -49,6 +56,8 @@ impl fmt::Display for WindowId {
 pub(crate) struct WindowPart {
     /// By API key.
     apis: BTreeMap<i16, ApiPart>,
+    /// For each of [`DATA_APIS`].
+    latencies: [Latencies; DATA_APIS.len()],
     pub(super) polling_time: Duration,
 }
 
@@ -59,6 +68,8 @@ struct ApiPart {
     waits_us: [u64; 2],
     /// By [`Start`].
     slowest: [Slowest; 2],
+    /// Those that a profile may list, which need all evidence.
+    listed: Slowest,
 }
 
 /// From when a request's time is counted.
@@ -78,6 +89,17 @@ impl Start {
 }
 
 impl WindowPart {
+    /// Returns whether a profile may list this request.
+    pub(super) fn lists(&self, clock: &StageClock) -> bool {
+        let part = self.apis.get(&clock.api_key());
+        part.is_none_or(|it| clock.latency_us() >= it.listed.threshold_us())
+    }
+
+    /// Counts a request of [`DATA_APIS`], and calls `request` if it becomes an example.
+    pub(super) fn add_latency(&mut self, kind: usize, us: u64, request: impl Fn() -> Arc<Kept>) {
+        self.latencies[kind].add(us, EXAMPLE_COUNT, request);
+    }
+
     /// Counts a request, and calls `request` if it is among the slowest.
     pub(super) fn record(&mut self, clock: &StageClock, request: impl Fn() -> Arc<Kept>) {
         let part = self.apis.entry(clock.api_key()).or_insert_with_key(|key| {
@@ -90,9 +112,11 @@ impl WindowPart {
                 stages_us: StageTotals::default(),
                 waits_us: [0; 2],
                 slowest: [capacity; 2].map(Slowest::new),
+                listed: Slowest::new(LISTED_MAX),
             }
         });
         part.count += 1;
+        part.listed.offer(clock.latency_us(), &request);
         add(&mut part.stages_us, clock.times_us());
         add(&mut part.waits_us, waits_us(clock));
         for start in [Start::FirstStage, Start::Arrival] {
@@ -121,7 +145,12 @@ pub(crate) fn summarize(
     let apis = apis.map(|(key, parts)| summarize_api(api_name(*key), parts, reporter));
     let mut apis: Vec<_> = apis.collect();
     apis.sort_by_key(|it| Reverse(it.delay_total_us));
+    let levels = DATA_APIS.iter().enumerate().flat_map(|(index, api)| {
+        let parts = Vec::from_iter(shards.iter().map(|it| &it.latencies[index]));
+        percentiles(api.name(), &parts, reporter)
+    });
     Profile {
+        percentiles: levels.collect(),
         node_id: reporter.node_id,
         duration_ms: duration.as_millis() as u64,
         polling_us: Vec::from_iter(shards.iter().map(|it| it.polling_time.as_micros() as u64)),
@@ -141,9 +170,8 @@ fn summarize_api(api: String, parts: &[&ApiPart], reporter: &Reporter<'_>) -> Ap
         add(&mut stages_us, part.stages_us);
         add(&mut unread_us, part.waits_us);
     }
-    let listed = ranked(parts, Start::Arrival).into_iter().take(LISTED_MAX);
-    let mut slowest = Vec::from_iter(listed.map(|it| it.listed(reporter)));
-    slowest.sort_by_key(|it| Reverse(it.delay_us));
+    let by_latency = ranked(parts, Start::Arrival).into_iter();
+    let slowest = list(reporter, by_latency, &Filter::default(), LISTED_MAX);
     ApiProfile {
         count,
         delay_total_us: stages_us.iter().sum::<u64>()

@@ -105,7 +105,7 @@ impl Monitor {
         let filter = self.resolve(filter(query)?)?.filter;
         let requests = self.shard.slow_requests().await.ok_or_else(stopping)?;
         let start = self.reactor.now().before(RECENT_TIME);
-        let page = self.report(start, move |it| json(&list_slowest(it, requests, &filter)));
+        let page = self.report(start, move |it| json(&list_slowest(it, &requests, &filter)));
         page.await
     }
 
@@ -260,6 +260,7 @@ impl Monitor {
         let watchdog = self.profiling.watchdog.as_ref();
         let host = watchdog.map(|it| it.host_ticks(self.reactor.now()));
         let telemetry = self.profiling.telemetry.clone();
+        let estimates = self.shard.disk_reports();
         let work = move || {
             let disks = disks.map(|(index, log_dir, devices)| {
                 let devices = devices.into_iter().filter_map(device_name).collect();
@@ -269,6 +270,7 @@ impl Monitor {
                 node_id,
                 topic_name: &|id| Some(image.topic(id)?.name.to_string()),
                 disks: disks.collect(),
+                estimates: estimates.into_iter().collect(),
                 delays: KeptDelay::sorted(delays),
                 host: host.map(|read| read()).unwrap_or_default(),
                 clients: telemetry

@@ -5,6 +5,7 @@ mod cached;
 mod caveats;
 mod detached;
 mod mapped;
+mod measuring;
 mod syncs;
 mod transfers;
 
@@ -18,7 +19,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::{BackgroundWork, Distribution, ShardCounter, ShardGauge, ShardMetrics};
+use ringlog_base::metrics::{BackgroundWork, Distribution, ShardCounter, ShardMetrics, Work};
 use ringlog_base::types::Monotonic;
 
 use super::buffer::{BufferFiller, BufferSide};
@@ -170,6 +171,8 @@ pub struct Disk {
     /// Limits the background bytes of all shards together.
     shared_background: Rc<OnceCell<SharedSemaphore>>,
     devices: Devices,
+    /// Tells its events from those of other disks.
+    device: u32,
     metrics: ShardMetrics,
     /// Of zeros, as large as [`ZERO_WRITE_SIZE`].
     zero_buffers: Rc<RefCell<Vec<WriteBuffer>>>,
@@ -194,6 +197,7 @@ impl Disk {
             background,
             shared_background: Rc::default(),
             devices: Devices::default(),
+            device: 0,
             metrics: ShardMetrics::new(),
             zero_buffers: Rc::default(),
             last_changed_at: Rc::new(Cell::new(Monotonic(0))),
@@ -519,12 +523,14 @@ impl File {
         );
         let file = self.clone();
         let size = buffer.size();
+        let operation = self
+            .disk
+            .operation(class, size, Distribution::DiskWriteTime);
         self.disk.reactor.spawn(async move {
             let _permit = file.disk.budget(class, size).await;
             file.count_write(position, &buffer);
             let writing = file.write_now(buffer, position, false);
-            let measured = (class, size, Distribution::DiskWriteTime);
-            file.disk.measure(measured, writing).await
+            file.disk.measure(operation, writing).await
         })
     }
 
@@ -542,9 +548,8 @@ impl File {
         self.count_write(position, &buffer);
         // Passed by value, each future would be stored twice in the next.
         let writing = pin!(async { self.write_now(buffer, position, true).await.map(drop) });
-        disk.metrics.count_one(ShardCounter::DiskFlushes);
-        let measured = (IoClass::Commit, size as usize, Distribution::DiskFlushTime);
-        disk.measure(measured, pin!(disk.devices.sync_with(urgency, writing)))
+        let operation = disk.operation(IoClass::Commit, size as usize, Distribution::DiskFlushTime);
+        disk.measure(operation, pin!(disk.devices.sync_with(urgency, writing)))
             .await
     }
 
@@ -598,8 +603,13 @@ impl File {
                 let size_max = ZERO_WRITE_SIZE * file.disk.distance().min(budget_count);
                 let size = (end - at).min(size_max as u64) as usize;
                 let zeros = file.disk.take_zeros(size);
-                let zeros = file.write_at(zeros, at, class).await?;
-                file.disk.keep_zeros(zeros);
+                let write = || file.write_at(zeros, at, class);
+                let writing = file
+                    .disk
+                    .metrics
+                    .events()
+                    .during(Work::Preallocation, write);
+                file.disk.keep_zeros(writing.await?);
                 at += size as u64;
             }
             Ok(())
@@ -610,12 +620,12 @@ impl File {
     /// cross shards.
     pub fn read_at(&self, position: u64, size: usize, class: IoClass) -> Task<Result<Bytes>> {
         let file = self.clone();
+        let operation = self.disk.operation(class, size, Distribution::DiskReadTime);
         self.disk.reactor.spawn(async move {
             let _permit = file.disk.read_budget(class, size).await;
             let reading =
                 async { on_file!(&file.side, file => file.read_at(position, size).await) };
-            let measured = (class, size, Distribution::DiskReadTime);
-            let read = file.disk.measure(measured, reading).await;
+            let read = file.disk.measure(operation, reading).await;
             let metrics = &file.disk.metrics;
             metrics.count_one(ShardCounter::DiskReads);
             if let Ok(bytes) = &read {
@@ -629,10 +639,11 @@ impl File {
     /// (fdatasync). A failure is final: never retried.
     pub fn sync_data(&self) -> Task<Result<()>> {
         let file = self.clone();
+        let operation = self.disk.flush_operation();
         self.disk.reactor.spawn(async move {
             let syncing = async { on_file!(&file.side, file => file.sync_data().await) };
             file.disk
-                .measure_flush(file.disk.devices.sync(syncing))
+                .measure(operation, file.disk.devices.sync(syncing))
                 .await
         })
     }
@@ -640,6 +651,7 @@ impl File {
     /// Makes data, size and extents durable (fsync).
     pub fn sync_all(&self) -> Task<Result<()>> {
         let file = self.clone();
+        let operation = self.disk.flush_operation();
         self.disk.reactor.spawn(async move {
             let devices = &file.disk.devices;
             let syncing = async {
@@ -648,7 +660,7 @@ impl File {
                     FileSide::Sim(file) => devices.sync(file.sync_all()).await,
                 }
             };
-            file.disk.measure_flush(syncing).await
+            file.disk.measure(operation, syncing).await
         })
     }
 
@@ -718,42 +730,6 @@ impl Disk {
         if buffer.size() == ZERO_WRITE_SIZE && spare.len() < ZERO_BUFFERS_MAX {
             spare.push(buffer);
         }
-    }
-
-    /// Counts an operation as long as it is at the disk, and how long that is.
-    async fn measure<T>(
-        &self,
-        (class, size, time): (IoClass, usize, Distribution),
-        operation: impl Future<Output = Result<T>>,
-    ) -> Result<T> {
-        let (depth, amount) = match class {
-            IoClass::Commit => (ShardGauge::CommitDepth, 1),
-            IoClass::Background => (ShardGauge::BackgroundDepthBytes, size as i64),
-        };
-        let submitted = self.reactor.now();
-        self.metrics.adjust_gauge(depth, amount);
-        self.meter.adjust_running(1, submitted);
-        let result = operation.await;
-        self.metrics.adjust_gauge(depth, -amount);
-        let now = self.reactor.now();
-        self.meter.adjust_running(-1, now);
-        match time {
-            Distribution::DiskReadTime => self.last_read_at.set(now),
-            _ => self.last_changed_at.set(now),
-        }
-        self.metrics.record_time(time, now.since(submitted));
-        if result.is_err() {
-            self.metrics.count_one(ShardCounter::DiskErrors);
-        } else if size > 0 {
-            self.meter.record(time, size, now.since(submitted));
-        }
-        result
-    }
-
-    async fn measure_flush(&self, sync: impl Future<Output = Result<()>>) -> Result<()> {
-        self.metrics.count_one(ShardCounter::DiskFlushes);
-        let measured = (IoClass::Commit, 0, Distribution::DiskFlushTime);
-        self.measure(measured, sync).await
     }
 }
 

@@ -36,6 +36,7 @@ mod task;
 mod thread_clock;
 mod tls;
 pub mod uring;
+mod working;
 
 pub use buffer::{BufferFiller, WriteBuffer};
 pub use cpu_share::{CpuShare, Priority, timed};
@@ -76,3 +77,4 @@ pub use uring::{
     allowed_cpus, pinnable_cpus, set_worker_limit, start_with_driver, use_huge_pages_for_code,
     warn_of_slow_paths,
 };
+pub use working::Working;

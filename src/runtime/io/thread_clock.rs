@@ -1,5 +1,10 @@
 //! How a shard's thread has been scheduled.
 
+use std::ops::Range;
+
+use ringlog_base::metrics::ShardMetrics;
+use ringlog_base::types::Monotonic;
+
 use super::reactor::Side;
 use super::{Reactor, sim, uring};
 
@@ -41,6 +46,29 @@ impl ThreadClock {
                 spin_ns: 0,
                 descheduled_ns: Some(handle.paused_ns()),
             },
+        }
+    }
+
+    /// Makes the reactor record the times in which it is awake but looks for no new work.
+    pub fn record_absences(&self, metrics: &ShardMetrics) {
+        if let ThreadClock::Uring(_, handle) = self {
+            handle.record_absences(metrics);
+        }
+    }
+
+    /// Returns the reactor's last sleep, but each only once. A simulated one never oversleeps.
+    pub fn take_last_sleep(&self) -> Range<Monotonic> {
+        match self {
+            ThreadClock::Uring(_, handle) => handle.take_last_sleep(),
+            ThreadClock::Sim(_) => Range::default(),
+        }
+    }
+
+    /// Returns how many of the thread's page faults have waited for a disk. Costs a system call.
+    pub fn major_fault_count(&self) -> u64 {
+        match self {
+            ThreadClock::Uring(clock, _) => clock.major_fault_count(),
+            ThreadClock::Sim(_) => 0,
         }
     }
 

@@ -70,6 +70,7 @@ pub struct ClusterConfig {
     pub replica_fetch_size_max: i32,
     pub is_replica_fetch_size_set: bool,
     pub replica_fetch_response_size_max: i32,
+    pub is_replica_fetch_response_size_set: bool,
     pub high_watermark_checkpoint_interval: Duration,
     pub controlled_shutdown: bool,
     pub auto_leader_rebalance: bool,
@@ -185,6 +186,7 @@ impl ClusterConfig {
             replica_fetch_size_max: size("replica.fetch.max.bytes"),
             is_replica_fetch_size_set: settings.is_set("replica.fetch.max.bytes"),
             replica_fetch_response_size_max: size("replica.fetch.response.max.bytes"),
+            is_replica_fetch_response_size_set: settings.is_set("replica.fetch.response.max.bytes"),
             high_watermark_checkpoint_interval: time(
                 "replica.high.watermark.checkpoint.interval.ms",
             ),

@@ -7,17 +7,17 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardMetrics;
+use ringlog_base::metrics::{ShardMetrics, Work};
 use ringlog_base::types::{Monotonic, Offset, TopicPartition};
 use ringlog_runtime::io::{
     BufferFiller, Caveat, DeviceFlush, Disk, DiskFacts, DiskSpace, Notify, OpenOptions, Permit,
-    Reactor, Semaphore, Task, WriteCache,
+    Reactor, Semaphore, Task, Working, WriteCache,
 };
 
 use super::aborts::aborted::AbortCache;
 use super::failed_flush::{check_failed_flush, note_failed_flush};
 use super::format::FormatState;
-use super::index_cache::IndexCache;
+use super::index::cache::IndexCache;
 use super::journal::{JournalState, Journals};
 use super::log::LogInner;
 use super::read::cold_reads::ColdReads;
@@ -36,6 +36,7 @@ use super::write::positions::Positions;
 use super::write::unwritten::{OwnUnwritten, UnwrittenBytes};
 use super::write::write_window::{SmallWrites, WindowShare, WriteWindow};
 use super::write::{rounds, writer};
+use super::zero_copy::CachedFiles;
 use super::{
     BrokenRule, DirectoryFault, DirectoryState, Landmark, Landmarks, Log, LogError, TailBudget,
 };
@@ -137,6 +138,7 @@ struct DirectoryInner {
     zeroing: Semaphore,
     index_cache: IndexCache,
     cold_reads: ColdReads,
+    cached_files: CachedFiles,
     /// What of [`DirectoryOptions::fault`] has been acted on.
     noticed: Cell<DirectoryState>,
     /// Word of a failed flush was left, or is being left.
@@ -177,6 +179,7 @@ impl LogDirectory {
         let path = options.path.clone();
         let facts = disk.facts(&path).await;
         let facts = facts.map_err(|error| LogError::io(&path, error))?;
+        let disk = disk.identified_by(&facts.disks);
         let disk = match (facts.write_cache, options.broken_rule) {
             (WriteCache::WriteThrough, _) | (_, Some(BrokenRule::RetriesFailedFlush)) => disk,
             _ => disk.on_devices(options.fault.devices()),
@@ -208,8 +211,9 @@ impl LogDirectory {
                 delete_delay: Cell::new(options.delete_delay),
                 zeroed_ahead: Cell::new(0),
                 zeroing: Semaphore::new(ZEROING_LOGS_MAX),
-                index_cache: IndexCache::default(),
+                index_cache: IndexCache::new(options.tail_budget.index_size()),
                 cold_reads,
+                cached_files: CachedFiles::new(options.sealed_files_max),
                 noticed: Cell::default(),
                 is_noted: Cell::new(false),
                 noting: RefCell::default(),
@@ -712,6 +716,16 @@ impl LogDirectory {
     /// Each directory has its own, so that reads that hang delay no other directory.
     pub(super) fn cold_reads(&self) -> &ColdReads {
         &self.inner.cold_reads
+    }
+
+    /// Shows a future as `work` in the flight recorder.
+    #[doc(hidden)]
+    pub fn working<F: Future>(&self, work: Work, future: F) -> Working<F> {
+        self.reactor().working(self.metrics(), work, future)
+    }
+
+    pub(super) fn cached_files(&self) -> &CachedFiles {
+        &self.inner.cached_files
     }
 
     pub(super) fn release_zeros(&self, size: u64) {

@@ -9,10 +9,11 @@
 //! | Module | Job | Rules |
 //! |---|---|---|
 //! | `log`, `segment`, `directory` | The state of a log, a segment and a log directory | 10 |
+//! | `index`, `replay` | Indexes, and the state that follows from stored batches | 7 |
+//! | `read`, `zero_copy` | Reads by offset and time, verification, and sending from files | |
 //! | `plan` | When and where a busy disk is written, without I/O | |
 //! | `journal` | Acknowledging small appends before their segments are written | 12-14 |
 //! | `write` | The tail, segment writes, group commit and rolls | 1-3, 5, 6 |
-//! | `read`, `zero_copy` | Reads by offset and time, verification, and sending from files | |
 //! | `recovery` | Checkpoints, opening a log, torn writes and corruption, imports | 4, 7-9 |
 //! | `retention` | The log start offset, removal of files, and segments for uploads | 9 |
 //! | `cleaner` | Compaction | 11 |
@@ -33,8 +34,7 @@ mod failed_flush;
 mod fault;
 mod foreign;
 mod format;
-mod index_cache;
-mod index_files;
+mod index;
 mod journal;
 mod landmark;
 #[allow(
@@ -48,10 +48,11 @@ mod probe;
 mod read;
 mod recovery;
 mod released;
+mod replay;
 mod replica;
 mod retention;
 mod segment;
-mod segment_index;
+mod segment_files;
 mod segment_state;
 mod space;
 mod stop;
@@ -86,17 +87,17 @@ pub use recovery::adoption::{AdoptionError, KafkasLog, adopt, examine};
 pub use recovery::checkpoint::CHECKPOINT_FILE;
 pub use recovery::judgement::Judgement;
 pub(crate) use recovery::judgement::Unflushed;
-pub(crate) use recovery::mixed::{MixedCheck, StoredHeader};
 pub use recovery::open::PARTITION_METADATA;
 pub use recovery::open_error::OpenError;
 pub use recovery::remainder::end_of_nonzero;
 pub use recovery::remainder::{MAGIC_END, Remainder, RestBounds, RestWalk};
-pub(crate) use recovery::replay::replay_with_aborts;
-pub use recovery::replay::{ScanStop, discontinuity, replay_batch};
 pub(crate) use recovery::rest_search::RestSearch;
 pub(crate) use recovery::suspects::Findings;
 pub use recovery::truncated::parse_truncated_name;
 pub use recovery::written_mark::{mark_place, written_at_most};
+pub(crate) use replay::batches::replay_with_aborts;
+pub use replay::batches::{ScanStop, discontinuity, replay_batch};
+pub(crate) use replay::mixed::{MixedCheck, StoredHeader};
 pub use replica::future::{Chunk, FutureLog, is_future_name, parse_moved_name};
 pub use replica::high_watermarks::ReplicationOffsets;
 pub use replica::replication::ReplicateError;

@@ -11,9 +11,9 @@ use ringlog_runtime::io::{File, Notify, WRITE_UNIT};
 
 use super::LogError;
 use super::aborts::aborted::AbortIndex;
-use super::index_cache::FileFacts;
+use super::index::cache::FileFacts;
+use super::index::entries::SegmentIndex;
 use super::log::LogInner;
-use super::segment_index::SegmentIndex;
 use super::segment_state::{Phase, Preparation, Presence, SegmentState, Unflushed};
 use super::write::allocate_ahead::Allocation;
 use super::zero_copy::CachedSegment;

@@ -1,3 +1,6 @@
+use ringlog_broker::profile::{SlowRequests, Waits};
+use serde_json::json;
+
 use super::*;
 use crate::agents::AgentReport;
 use crate::load::Watched;
@@ -189,4 +192,33 @@ fn the_report_begins_with_the_result_and_its_limit_agrees_with_the_stages() {
         assert!(text.contains(part), "`{part}` is not in\n{text}");
     }
     assert!(text.lines().count() <= 20, "{text}");
+}
+
+#[test]
+fn the_verdict_says_what_a_full_disk_is_busy_with_and_what_to_try() {
+    let load = json!({
+        "bytes_per_second": 1, "operations_per_second": 1, "work_percent": 48, "limit": "bytes",
+    });
+    let cause = json!({
+        "cause": "slow_flush", "node_id": 1, "work": "second_writes", "us": 9000, "load": load,
+    });
+    let request = json!({
+        "finished_at_ms": 0, "api": "Produce", "client_id": "", "client_address": "", "shard": 0,
+        "partition_count": 1, "total_us": 9000, "delay_us": 9000, "stages": [], "causes": [cause],
+    });
+    let median = json!({
+        "api": "Produce", "percentile": 50.0, "us": 9000, "request_count": 9, "examples": [request],
+    });
+    let recent = json!({ "node_id": 1, "requests": [], "percentiles": [median] });
+    let recent: SlowRequests = serde_json::from_value(recent).unwrap();
+    let mut report = report();
+    report.explanation.verdict = Some(Waits::of_recent([&recent]).verdict());
+    report.share_of_appends = Some(0.9);
+    let found = Bottleneck::of(&report);
+    let expected = "; disk busy with second writes (48 % of its load), at its bandwidth";
+    assert!(found.text.ends_with(expected), "{found:?}");
+    assert!(found.advice.starts_with("put the journals on another disk"));
+    report.settings.rate = Some(100);
+    let at_rate = Bottleneck::of(&report);
+    assert_eq!((at_rate.side, at_rate.advice), (Side::Rate, found.advice));
 }

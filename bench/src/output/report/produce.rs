@@ -103,7 +103,11 @@ impl ProduceReport {
                 .filter(|it| !self.warnings.contains(it));
             warnings.try_for_each(|text| wrapped_lines(f, "", text))?;
         }
-        let fault = self.explanation.verdict.as_ref().filter(|it| it.is_fault);
+        let fault = self
+            .explanation
+            .verdict
+            .as_ref()
+            .filter(|it| it.alarm.is_some());
         if let Some(text) = fault.and_then(|it| it.lines().into_iter().next()) {
             wrapped_lines(f, "slow requests", &text)?;
         }

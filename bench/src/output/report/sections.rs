@@ -267,6 +267,12 @@ fn slowest_requests(page: &mut Page, profile: &BrokerProfile) -> Result<()> {
         duration,
     )?);
     page.table(table);
+    for (rank, request) in (1..=LISTED_COUNT_MAX).zip(&profile.slowest) {
+        if !request.events.is_empty() {
+            let title = format!("What the broker did around #{rank}, from its arrival");
+            page.chart(html::timeline(&title, &request.picture())?);
+        }
+    }
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::{ShardCounter, Work};
 use ringlog_base::types::{Monotonic, ShardId};
 use ringlog_runtime::io::OneshotReceiver;
 
@@ -64,8 +64,11 @@ pub(super) async fn attempt(
         Duration::ZERO
     } else {
         let paused_at = core.reactor().now();
-        attempt.switch(paused_at, limits.pause).await;
-        attempt.resume(core.shard_ids().collect()).await;
+        let pausing = async {
+            attempt.switch(paused_at, limits.pause).await;
+            attempt.resume(core.shard_ids().collect()).await;
+        };
+        core.working(Work::ShardMoves, pausing).await;
         core.reactor().now().since(paused_at)
     };
     attempt.report(pause);

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use ringlog_base::batch::Decompressor;
-use ringlog_base::metrics::ShardMetrics;
+use ringlog_base::metrics::{ShardMetrics, Work};
 use ringlog_base::types::{ShardId, TopicIdPartition};
 use ringlog_clients::client::ClientSecurity;
 use ringlog_machines::metadata::OwnerTable;
-use ringlog_runtime::io::Reactor;
+use ringlog_runtime::io::{Reactor, Working};
 use ringlog_settings::config::BrokerConfig;
 use ringlog_storage::log::{DamageReport, Journals, Landmarks, LogError, TailBudget};
 
@@ -120,6 +120,11 @@ impl Core {
 
     pub(in crate::shard) fn metrics(&self) -> &ShardMetrics {
         &self.metrics
+    }
+
+    /// Shows a future as `work` in the flight recorder.
+    pub(in crate::shard) fn working<F: Future>(&self, work: Work, future: F) -> Working<F> {
+        self.reactor.working(&self.metrics, work, future)
     }
 
     pub(in crate::shard) fn landmarks(&self) -> &Landmarks {

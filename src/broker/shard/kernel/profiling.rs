@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ringlog_base::types::Monotonic;
 
 use super::core::Shard;
-use crate::profile::{Kept, KeptDelay, Recorder, WindowFilter, WindowId, WindowPart};
+use crate::profile::{KeptDelay, Recent, Recorder, WindowFilter, WindowId, WindowPart};
 
 /// The calls to all shards return `None` when the broker stops.
 impl Shard {
@@ -13,9 +13,8 @@ impl Shard {
         &self.core.recorder
     }
 
-    pub(crate) async fn slow_requests(&self) -> Option<Vec<Arc<Kept>>> {
-        let replies = self.ask_recorders(Recorder::recent).await?;
-        Some(replies.into_iter().flatten().collect())
+    pub(crate) async fn slow_requests(&self) -> Option<Vec<Recent>> {
+        self.ask_recorders(Recorder::recent).await
     }
 
     pub(crate) async fn delays_since(&self, start: Monotonic) -> Option<Vec<KeptDelay>> {

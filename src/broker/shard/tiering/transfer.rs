@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::{ShardCounter, Work};
 use ringlog_base::types::{Monotonic, Offset};
 use ringlog_runtime::io::store::{Lane, StoreErrorKind};
 use ringlog_runtime::io::{SharedPermit, Task};
@@ -111,6 +111,7 @@ impl Transfer {
     fn spawn(&mut self, request: impl Future<Output = Result<(), Failure>> + 'static) {
         let (base_offset, incomplete) = (self.base_offset, Rc::clone(&self.incomplete));
         let this = self.leadership.clone();
+        let request = this.core.working(Work::Uploads, request);
         let request = self.leadership.core.reactor().spawn_background(async move {
             if let Err(failure) | Ok(Err(failure)) = this.unless_leaving(request).await {
                 let mut first = incomplete.borrow_mut();

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ringlog_base::batch::{
     BatchIter, CrcCheck, NO_LEADER_EPOCH, NO_TIMESTAMP, checksum, empty_batch,
 };
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::{ShardCounter, Work};
 use ringlog_base::types::{Offset, Release};
 use ringlog_machines::partition::Isolation;
 use ringlog_storage::log::{LogError, ReadBatches, ReadRequest};
@@ -288,6 +288,7 @@ impl Leadership {
             let turn = source.cold_turn(&request).await;
             read_in_turn(&source, request, turn, |it| it).await
         };
+        let reading = self.core.working(Work::Uploads, reading);
         if !self.core.has_several_directories() {
             return Ok(reading.await);
         }

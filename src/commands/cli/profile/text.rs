@@ -298,10 +298,14 @@ fn describe(
         .map(|id| format!(" on node {id}"))
         .unwrap_or_default();
     let title = format!("{number}. {api}{node} took {delay}, {age_s} s ago");
+    let named = request
+        .causes
+        .first()
+        .map_or(cause.to_string(), |it| it.origin.title());
     let mut lines = match cause {
         Cause::NotSlow => vec![title],
         _ => vec![
-            format!("{title}: {cause}"),
+            format!("{title}: {named}"),
             format!("   {}", request.explanation),
         ],
     };

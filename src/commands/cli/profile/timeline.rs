@@ -1,15 +1,21 @@
 //! Encodes the slowest requests in the Trace Event Format, which Perfetto opens.
 //!
-//! A node is a process. Each request is a thread, because slices of one thread must not overlap.
+//! A node is a process. Each request and each lane of its events is a thread, because slices of one
+//! thread must not overlap.
 
 use std::collections::BTreeSet;
 
-use ringlog_base::metrics::RequestStage;
 use ringlog_base::types::{NodeId, Timestamp};
 use ringlog_broker::profile::SlowRequest;
 use serde_json::{Value, json};
 
 const REQUEST_COUNT_MAX: u64 = 200;
+
+/// The lanes of one request, including its own.
+const LANE_COUNT_MAX: u64 = 100;
+
+/// Above the process IDs of usual node IDs.
+const FIRST_LANE_THREAD: u64 = 1_000_000;
 
 struct Track {
     process: i64,
@@ -21,6 +27,13 @@ impl Track {
         json!({
             "ph": "M", "pid": self.process, "tid": self.thread, "name": kind,
             "args": { "name": name },
+        })
+    }
+
+    fn order(&self, position: u64) -> Value {
+        json!({
+            "ph": "M", "pid": self.process, "tid": self.thread, "name": "thread_sort_index",
+            "args": { "sort_index": position },
         })
     }
 
@@ -68,20 +81,30 @@ pub(super) fn encode(slowest: &[(NodeId, &SlowRequest)]) -> Vec<u8> {
         let total_us = request
             .total_us
             .saturating_add(request.latency_us() - request.delay_us);
-        let mut at = start_us(request.finished_at_ms, total_us);
+        let arrival_us = start_us(request.finished_at_ms, total_us);
         let name = format!("{}: {}", request.api, request.cause);
-        trace
-            .events
-            .push(track.slice(&name, at, total_us, &json!(request)));
-        // The broker lists `replicate` after the stages that follow it.
-        let last = [RequestStage::ReplyQueue.name(), RequestStage::Send.name()];
-        let mut stages = Vec::from_iter(request.waits.iter().chain(&request.stages));
-        stages.sort_by_key(|it| last.contains(&it.stage.as_str()));
-        for stage in stages {
-            trace
-                .events
-                .push(track.slice(&stage.stage, at, stage.us, &json!({})));
-            at = at.saturating_add(stage.us);
+        let whole = track.slice(&name, arrival_us, total_us, &json!(request));
+        trace.events.push(whole);
+        let picture = request.picture();
+        let zero_us = arrival_us.saturating_sub(picture.lead_us);
+        for (number, lane) in (0..LANE_COUNT_MAX).zip(&picture.lanes) {
+            let (position, name) = (
+                rank * LANE_COUNT_MAX + number,
+                format!("{rank}. {}", lane.label),
+            );
+            let own =
+                (number > 0).then(|| trace.track(node_id, FIRST_LANE_THREAD + position, &name));
+            let track = own.as_ref().unwrap_or(&track);
+            trace.events.push(track.order(position));
+            trace.events.extend(lane.bars.iter().map(|bar| {
+                let name = if number == 0 { &bar.stage } else { &bar.text };
+                track.slice(
+                    name,
+                    zero_us.saturating_add(bar.start_us),
+                    bar.us,
+                    &json!({}),
+                )
+            }));
         }
         if let (Some(id), Some(delay)) = (request.follower, &request.follower_delay) {
             let name = format!("follower of request {rank}");

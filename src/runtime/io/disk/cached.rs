@@ -106,8 +106,9 @@ impl CachedFile {
         let _permit = self.disk.read_budget(IoClass::Background, size).await;
         let inspect = |bytes: Vec<u8>| (bytes.len(), inspect(bytes));
         let loading = async { on_cached!(self, file => file.load(range, inspect).await) };
-        let measured = (IoClass::Background, size, Distribution::DiskReadTime);
-        let loaded = self.disk.measure(measured, loading).await;
+        let operation =
+            (self.disk).operation(IoClass::Background, size, Distribution::DiskReadTime);
+        let loaded = self.disk.measure(operation, loading).await;
         let metrics = &self.disk.metrics;
         metrics.count_one(ShardCounter::DiskReads);
         let (read_size, inspected) = loaded?;

@@ -6,7 +6,9 @@ use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
-use super::Disk;
+use ringlog_base::metrics::{EventKind, Work};
+
+use super::{Disk, WRITE_UNIT};
 use crate::io::reactor::Side;
 use crate::io::{Task, sim, uring};
 
@@ -56,7 +58,21 @@ impl MappedFile {
 
     /// Copies `bytes` into a part of the file that was prepared before. An error is final.
     pub fn store(&self, position: u64, bytes: &[u8]) -> Result<()> {
-        on_mapped!(self.side, file => file.store(position, bytes))
+        let store = || on_mapped!(self.side, file => file.store(position, bytes));
+        // Usually only the first store to a page can fault, so the others read no clock.
+        if position.next_multiple_of(WRITE_UNIT as u64) >= position + bytes.len() as u64 {
+            return store();
+        }
+        let Disk {
+            reactor, metrics, ..
+        } = &self.disk;
+        let began = reactor.now();
+        let stored = store();
+        let span = began..reactor.now();
+        metrics
+            .events()
+            .record_notable(EventKind::Running, Work::PageFaults, span);
+        stored
     }
 
     /// Makes all stores durable. A failure is final.
@@ -69,7 +85,7 @@ impl MappedFile {
                     MappedSide::Sim(file) => disk.devices.sync(file.sync_data()).await,
                 }
             };
-            disk.measure_flush(syncing).await
+            disk.measure(disk.flush_operation(), syncing).await
         })
     }
 }

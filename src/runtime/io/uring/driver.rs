@@ -3,7 +3,7 @@
 //! It is always runnable, and the executor's queue is FIFO. So if no task was scheduled between two
 //! of its turns, the queue is empty. One system call then submits, sleeps and collects completions.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::io::Result;
 use std::sync::Arc;
 use std::task::Waker;
@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use io_uring::opcode;
 use io_uring::types::Timespec;
+use ringlog_base::metrics::{ABSENCE_MIN, Event, EventKind, ShardMetrics};
 use ringlog_base::types::Monotonic;
 
 use super::idle::{self, SleepRate};
@@ -40,6 +41,10 @@ pub(super) struct Driver {
     pub(super) background_time: Cell<Duration>,
     /// Whether [`Polling`] decides which waits poll. Otherwise all do.
     pub(super) adapts_polling: Cell<bool>,
+    /// Where absences are recorded.
+    pub(super) metrics: OnceCell<ShardMetrics>,
+    /// The start and the end of the last sleep.
+    pub(super) last_sleep: Cell<[Monotonic; 2]>,
     postponed: RefCell<Vec<Waker>>,
 }
 
@@ -74,6 +79,8 @@ impl Driver {
             spin_time: Cell::default(),
             background_time: Cell::default(),
             adapts_polling: Cell::new(false),
+            metrics: OnceCell::new(),
+            last_sleep: Cell::default(),
             postponed: RefCell::default(),
         }
     }
@@ -104,11 +111,11 @@ impl Driver {
                     spin
                 };
                 let before = self.spin_time.get();
-                served_at = self.wait(&mut alarms, allowed);
+                served_at = self.wait(&mut alarms, allowed, served_at);
                 polling.record(allowed, self.spin_time.get() - before);
             } else if self.now().since(served_at) >= BUSY_INTERVAL {
                 self.ring.enter(false);
-                served_at = self.now();
+                served_at = self.note_absence(served_at);
                 self.timers.fire(served_at);
             }
             futures_lite::future::yield_now().await;
@@ -117,15 +124,29 @@ impl Driver {
         self.ring.enter(false);
     }
 
+    /// Returns the time, and records an absence if the ring was last served long before.
+    #[inline]
+    fn note_absence(&self, served_at: Monotonic) -> Monotonic {
+        let now = self.now();
+        if now.since(served_at) >= ABSENCE_MIN
+            && let Some(metrics) = self.metrics.get()
+        {
+            let absence = Event::new(EventKind::Absent, None, served_at..now);
+            metrics.events().record(absence);
+        }
+        now
+    }
+
     /// Waits until a task is runnable, and returns the time.
-    fn wait(&self, alarms: &mut Alarms, spin: Duration) -> Monotonic {
-        let mut now = self.now();
+    fn wait(&self, alarms: &mut Alarms, spin: Duration, served_at: Monotonic) -> Monotonic {
+        let mut now = self.note_absence(served_at);
         let began = now;
         loop {
             let deadline = self.timers.earliest();
             let (polled_at, is_spinning) = (now, now.since(began) < spin);
             if is_spinning || deadline.is_some_and(|it| it <= now) {
                 self.ring.enter(false);
+                now = self.note_absence(polled_at);
             } else {
                 if let Some(deadline) = deadline {
                     self.set_timeout(alarms, now, deadline);
@@ -139,8 +160,9 @@ impl Driver {
                 let outside = is_outside.then(timeout);
                 self.wakes
                     .sleep(&self.ring, &mut alarms.other_threads, outside);
+                now = self.now();
+                self.last_sleep.set([polled_at, now]);
             }
-            now = self.now();
             self.timers.fire(now);
             if self.wakes.take_scheduled() {
                 return now;

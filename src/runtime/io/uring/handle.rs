@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::io::Result;
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -14,6 +15,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use nix::libc;
 use nix::sys::utsname::uname;
+use ringlog_base::metrics::ShardMetrics;
 use ringlog_base::types::{Monotonic, ShardId, Timestamp};
 
 use super::disk_threads::DiskThreads;
@@ -48,6 +50,8 @@ pub struct Handle {
 /// The threads that one log directory may occupy, or all work that belongs to none.
 struct Share {
     blocking_calls: Semaphore,
+    /// The blocking calls that may wait for the page cache. One is left for all others.
+    loads: Semaphore,
     workers: Option<WorkerShare>,
     /// `None` on io_uring.
     disk_threads: Option<Rc<DiskThreads>>,
@@ -57,6 +61,7 @@ impl Share {
     fn new(workers: Option<WorkerShare>, disk_threads: Option<Rc<DiskThreads>>) -> Rc<Share> {
         Rc::new(Share {
             blocking_calls: Semaphore::new(BLOCKING_CALLS_MAX),
+            loads: Semaphore::new(BLOCKING_CALLS_MAX - 1),
             workers,
             disk_threads,
         })
@@ -167,6 +172,10 @@ impl Handle {
         self.share.disk_threads.as_ref()
     }
 
+    pub(super) fn loads(&self) -> &Semaphore {
+        &self.share.loads
+    }
+
     pub(super) fn worker_share(&self) -> Option<&WorkerShare> {
         self.share.workers.as_ref()
     }
@@ -189,6 +198,15 @@ impl Handle {
 
     pub(in crate::io) fn adapt_polling(&self) {
         self.driver().adapts_polling.set(true);
+    }
+
+    pub(in crate::io) fn record_absences(&self, metrics: &ShardMetrics) {
+        self.driver().metrics.get_or_init(|| metrics.clone());
+    }
+
+    pub(in crate::io) fn take_last_sleep(&self) -> Range<Monotonic> {
+        let [start, end] = self.driver().last_sleep.take();
+        start..end
     }
 
     pub(in crate::io) fn spin_time(&self) -> Duration {

@@ -17,7 +17,7 @@ use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
 use nix::unistd::{SysconfVar, sysconf};
 
 use super::handle::Handle;
-use crate::io::{FileStamp, WRITE_UNIT};
+use crate::io::{FileStamp, Permit, WRITE_UNIT};
 
 /// File times advance once per kernel tick, which is at most 10 ms.
 const STAMP_AGE_MIN: Duration = Duration::from_millis(20);
@@ -27,6 +27,9 @@ const RESIDENT_TIME_MAX: Duration = Duration::from_millis(100);
 
 /// The bytes whose residency is checked again at a time.
 const CHECKED_SIZE: u64 = 1 << 20;
+
+/// The kernel may ignore what one advice asks for beyond its default read-ahead.
+const ADVISED_SIZE_MAX: u64 = 128 << 10;
 
 /// How often a revocation checks whether the last system call on the file has returned.
 const REVOKE_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -135,11 +138,23 @@ impl UringCachedFile {
         range: Range<u64>,
         inspect: impl FnOnce(Vec<u8>) -> T + Send + 'static,
     ) -> Result<T> {
+        let _turn = self.load_turn(&range).await?;
         let file = self.shared.get()?;
         let loading = self
             .handle
             .blocking(move || read(&file, range).map(inspect));
         loading.await
+    }
+
+    /// Waits for a thread. The disk starts meanwhile, so the threads do not limit its queue.
+    async fn load_turn(&self, range: &Range<u64>) -> Result<Permit> {
+        if let Some(turn) = self.handle.loads().try_acquire(1) {
+            return Ok(turn);
+        }
+        let (file, range) = (self.shared.get()?, range.clone());
+        let starting = self.handle.blocking(move || start_reading(&file, range));
+        starting.await?;
+        Ok(self.handle.loads().acquire(1).await)
     }
 
     pub(in crate::io) fn resident_slice(&self, range: Range<u64>) -> Option<UringSlice> {
@@ -207,6 +222,16 @@ impl Drop for UringCachedFile {
 fn page_size() -> u64 {
     let size = sysconf(SysconfVar::PAGE_SIZE).ok().flatten();
     size.map_or(0, |size| size as u64).max(WRITE_UNIT as u64)
+}
+
+/// Submits the reads of the pages in `range`, and of no others.
+fn start_reading(file: &File, range: Range<u64>) -> Result<()> {
+    for start in range.clone().step_by(ADVISED_SIZE_MAX as usize) {
+        let size = ADVISED_SIZE_MAX.min(range.end - start);
+        let advice = PosixFadviseAdvice::POSIX_FADV_WILLNEED;
+        posix_fadvise(file, start as libc::off_t, size as libc::off_t, advice)?;
+    }
+    Ok(())
 }
 
 /// Reads `range`, or its part before the end of the file. Blocks on pages that are not resident.

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use nix::libc;
+use nix::sys::resource::{UsageWho, getrusage};
 
 use crate::io::ThreadTimes;
 
@@ -30,6 +31,10 @@ impl SchedulerClock {
             spin_ns: 0,
             on_cpu_ns: read_clock_ns(libc::CLOCK_THREAD_CPUTIME_ID),
         }
+    }
+
+    pub(in crate::io) fn major_fault_count(&self) -> u64 {
+        getrusage(UsageWho::RUSAGE_THREAD).map_or(0, |it| it.major_page_faults() as u64)
     }
 
     fn run_queue_ns(&self) -> Option<u64> {

@@ -126,7 +126,8 @@ pub(in crate::config) const KEYS: &[Key] = &[
     ),
     at_least("replica.fetch.response.max.bytes", Kind::Int, "10485760", 0).doc(
         "The maximum size of the records in one response to a follower. The first batch is \
-         returned even if it is larger.",
+         returned even if it is larger. Unless it is set, replicas that are catching up get up \
+         to 48 MiB.",
     ),
     at_least(
         "replica.high.watermark.checkpoint.interval.ms",

@@ -1,23 +1,23 @@
 //! A follower that is far behind, on a link with a long round trip.
 
+use std::path::Path;
 use std::time::Duration;
 
-use ringlog_runtime::io::sim::{Link, MachineId};
+use ringlog_runtime::io::sim::{DiskLimits, Link, MachineId};
 
 use super::rig::{PRODUCE_VERSION, Rig, SECOND, connect, production};
 
 const MIB: usize = 1 << 20;
 const BATCH_SIZE: usize = 256 << 10;
-const BACKLOG_SIZE: usize = 60 * MIB;
 
 const LINK: Link = Link {
     round_trip: Duration::from_millis(200),
     bytes_per_second: 1_000_000_000,
-    window_size: 16 * MIB,
+    window_size: 64 * MIB,
 };
 
 /// Returns the bytes that node 3 copies in a round trip, once its responses have grown.
-fn size_per_round_trip(more: &[&str]) -> usize {
+fn size_per_round_trip(backlog_size: usize, more: &[&str], disk: Option<DiskLimits>) -> usize {
     let settings = [&["shard.tail.cache.bytes=0", "fetch.path=direct"], more].concat();
     let mut rig = Rig::start(0, 3, &settings);
     rig.create("t", 1, &[1, 3]);
@@ -25,21 +25,25 @@ fn size_per_round_trip(more: &[&str]) -> usize {
     rig.node(3).stop.set();
     rig.sim.run_until(|it| !it.is_running(rig.node(3).process));
     let address = rig.address(1);
-    rig.sim.run(MachineId::FIRST, |reactor| async move {
+    rig.sim.run(MachineId::FIRST, move |reactor| async move {
         let (mut wire, request) = (
             connect(&reactor, address).await,
             production("t", 0, BATCH_SIZE),
         );
-        for _ in 0..BACKLOG_SIZE / BATCH_SIZE {
+        for _ in 0..backlog_size / BATCH_SIZE {
             let response = wire.call(PRODUCE_VERSION, &request).await.unwrap().unwrap();
             assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         }
     });
     rig.sim
         .set_link(rig.node(1).machine, rig.node(3).machine, LINK);
+    if let Some(limits) = disk {
+        rig.sim
+            .limit_disk(rig.node(3).machine, Path::new("/"), limits);
+    }
     rig.restart(&settings);
     let [began, ended] = [2, 5].map(|sixths| {
-        let size = (BACKLOG_SIZE * sixths / 6) as f64;
+        let size = (backlog_size * sixths / 6) as f64;
         let deadline = rig.sim.now() + 30 * SECOND;
         loop {
             let copied = rig.metric("replicated_bytes_total");
@@ -55,13 +59,33 @@ fn size_per_round_trip(more: &[&str]) -> usize {
 }
 
 #[test]
-fn a_lagging_partition_gets_the_whole_response() {
-    let size = size_per_round_trip(&[]);
-    assert!(size > 6 * MIB, "{size}");
+fn a_lagging_partition_gets_a_large_response() {
+    let size = size_per_round_trip(150 * MIB, &[], None);
+    assert!(size > 14 * MIB, "{size}");
 }
 
 #[test]
 fn a_limit_that_the_operator_has_set_holds() {
-    let size = size_per_round_trip(&["replica.fetch.max.bytes=2097152"]);
-    assert!((MIB..=2 * MIB + BATCH_SIZE).contains(&size), "{size}");
+    for setting in [
+        "replica.fetch.max.bytes=2097152",
+        "replica.fetch.response.max.bytes=2097152",
+    ] {
+        let size = size_per_round_trip(48 * MIB, &[setting], None);
+        assert!((MIB..=2 * MIB + BATCH_SIZE).contains(&size), "{size}");
+    }
+}
+
+#[test]
+fn a_response_is_stored_while_the_next_one_arrives() {
+    let disk = DiskLimits {
+        latency: Duration::from_millis(1),
+        operations_per_second: 10_000,
+        // A response takes one round trip.
+        bytes_per_second: 10 * MIB as u64,
+        flush_time: Duration::ZERO,
+        burst: Duration::ZERO,
+    };
+    let settings = ["replica.fetch.response.max.bytes=2097152"];
+    let size = size_per_round_trip(48 * MIB, &settings, Some(disk));
+    assert!(size > 3 * MIB / 2, "{size}");
 }

@@ -8,10 +8,10 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{AbortedTransaction, LogState, ProducerState, SNAPSHOT_SIZE_MAX};
 use ringlog_runtime::io::OpenOptions;
 
-use crate::log::recovery::cut::remove_files;
-use crate::log::recovery::replay::SegmentScan;
+use crate::log::index::entries::SegmentIndex;
+use crate::log::replay::batches::SegmentScan;
 use crate::log::segment::{extension, segment_path};
-use crate::log::segment_index::SegmentIndex;
+use crate::log::segment_files::remove_files;
 use crate::log::{LogDirectory, LogError};
 
 /// A segment is smaller than 4 GiB, and an entry is less than a quarter of its transaction's size.

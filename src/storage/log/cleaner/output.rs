@@ -17,8 +17,8 @@ use super::resources::BrokenCleaning;
 use super::swap::CLEANED;
 use crate::log::LogError;
 use crate::log::aborts::aborted::{ABORTED_PER_SEGMENT_MAX, Entries};
+use crate::log::index::entries::{NO_TIMESTAMP, SegmentIndex};
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::segment_index::{NO_TIMESTAMP, SegmentIndex};
 
 /// One write. A flush never waits long behind it.
 const WRITE_SIZE: usize = 256 << 10;

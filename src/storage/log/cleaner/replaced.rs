@@ -7,11 +7,11 @@ use std::rc::{Rc, Weak};
 use ringlog_base::types::Offset;
 use ringlog_runtime::io::{OpenOptions, Permit};
 
+use crate::log::index::entries::SegmentIndex;
 use crate::log::log::LogInner;
 use crate::log::read::reader::{self, Turn};
 use crate::log::recovery::open::SMALL_FILE_SIZE_MAX;
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::segment_index::SegmentIndex;
 use crate::log::segment_state::{Phase, Presence};
 use crate::log::{Log, LogError, ReadBatches, ReadRequest};
 

@@ -20,9 +20,9 @@ use super::backlog::BrokenJournal;
 use super::coverage::Run;
 use super::placement;
 use super::rings::Journal;
+use crate::log::error::is_out_of_space;
 use crate::log::log::LogInner;
 use crate::log::segment::{WRITE_SIZE_MAX, align_down, align_up};
-use crate::log::space::space_wait::is_out_of_space;
 use crate::log::{LogDirectory, LogError};
 
 /// A group takes at most this fraction of the ring.

@@ -68,6 +68,7 @@ impl LogDirectory {
         let failed = |error| LogError::io(&path, error);
         let facts = disk.facts(&path).await.map_err(failed)?;
         let caveats = disk.caveats(&path, &facts).await.map_err(failed)?;
+        let disk = disk.identified_by(&facts.disks);
         let is_separate = facts.disks != self.facts().disks;
         let disk = if !is_separate {
             self.disk().clone()

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use ringlog_base::metrics::Work;
 use ringlog_base::types::{Monotonic, TopicIdPartition};
 use ringlog_runtime::io::Notify;
 
@@ -40,6 +41,13 @@ const PIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Logs that write for a release at the same time, on a local disk. Commits wait behind them in the
 /// device's queue.
 const WRITING_LOGS_MAX: usize = 16;
+
+/// A release that is in no hurry spreads its syncs over this time, or over the appends of half a
+/// generation. Together they would hold up the commits for tens of milliseconds.
+const SPREAD_TIME_MAX: Duration = Duration::from_millis(250);
+
+/// Rings that reach a release sooner than this fill too fast for that.
+const SPREAD_AGE_MIN: Duration = Duration::from_millis(500);
 
 /// The generations of a journal, oldest first. The last one may still be open.
 #[derive(Default)]
@@ -97,17 +105,17 @@ struct Member {
 
 impl Generation {
     fn has_expired(&self, now: Monotonic) -> bool {
-        let is_stored = |it: &Member| {
-            it.log
-                .upgrade()
-                .is_none_or(|log| it.is_stored(&log.core.borrow()))
-        };
         let age = now.since(self.began_at);
-        age >= AGE_MAX || (age >= AGE_MIN && self.members.iter().all(is_stored))
+        age >= AGE_MAX || (age >= AGE_MIN && self.members.iter().all(Member::is_done))
     }
 }
 
 impl Member {
+    fn is_done(&self) -> bool {
+        let log = self.log.upgrade();
+        log.is_none_or(|it| self.is_stored(&it.core.borrow()))
+    }
+
     /// Returns whether the segments hold its batches as safely as the journal does.
     fn is_stored(&self, core: &Core) -> bool {
         self.bytes
@@ -273,7 +281,7 @@ impl Journal {
         let (write_count, size) = unsubmitted(&members);
         self.weigh_release(directory, write_count, size);
         if !directory.breaks_journal(BrokenJournal::ReleasesUnwritten) {
-            store_members(&members, WRITING_LOGS_MAX * directory.disk().distance()).await?;
+            self.store_members(directory, &members).await?;
         }
         directory.check_runs()?;
         let starts = generations.queue.borrow()[count - 1].ends;
@@ -289,6 +297,64 @@ impl Journal {
         generations.changed.notify_all();
         Ok(())
     }
+
+    /// Waits until the segments hold the members' batches as safely as the journal does.
+    async fn store_members(
+        &self,
+        directory: &LogDirectory,
+        members: &[Member],
+    ) -> Result<(), LogError> {
+        let start = (directory.reactor().now(), self.heads());
+        let age = start.0.since(self.generations.queue.borrow()[0].began_at);
+        let is_spread = age >= SPREAD_AGE_MIN && directory.router().plan().rounds.is_none();
+        let running_max = WRITING_LOGS_MAX * directory.disk().distance();
+        let mut unstarted = members.iter().enumerate();
+        for (index, member) in members.iter().enumerate() {
+            let start_count = if index == 0 { running_max } else { 1 };
+            for (position, next) in unstarted.by_ref().take(start_count) {
+                if is_spread && next.needs_flush && !next.is_done() {
+                    let share = position as f64 / members.len() as f64;
+                    self.await_turn(directory, start, share).await;
+                }
+                match next.log.upgrade() {
+                    Some(log) if next.needs_flush => log.demand_flush(next.bytes),
+                    Some(log) => log.demand_write(next.bytes),
+                    None => {}
+                }
+            }
+            // A log is dropped only after it was flushed, or its directory has failed.
+            let Some(log) = member.log.upgrade() else {
+                continue;
+            };
+            log.wait_until(|core| member.is_stored(core)).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until `share` of a spread release has passed, or anything waits for its end.
+    async fn await_turn(
+        &self,
+        directory: &LogDirectory,
+        (began_at, heads): (Monotonic, [u64; 2]),
+        share: f64,
+    ) {
+        let (reactor, generations) = (directory.reactor(), &self.generations);
+        let due_at = began_at + SPREAD_TIME_MAX.mul_f64(share);
+        let due_size = share * (self.ring_size() / GENERATION_DIVISOR / 2) as f64;
+        loop {
+            let mut rings = self.heads().into_iter().zip(heads);
+            let is_due = reactor.now() >= due_at
+                || rings.any(|(head, before)| (head - before) as f64 >= due_size)
+                || generations.wanted_number.get() > generations.first_number.get()
+                || !generations.waiting.borrow().is_empty()
+                || self.growth.is_resizing();
+            if is_due || directory.is_stopped() {
+                return;
+            }
+            let changed = generations.changed.notified();
+            reactor.timeout(due_at.since(reactor.now()), changed).await;
+        }
+    }
 }
 
 /// Returns how many members need a segment write, and the bytes of those writes.
@@ -301,27 +367,6 @@ fn unsubmitted(members: &[Member]) -> (u64, u64) {
     sizes.fold((0, 0), |(count, sum), size| (count + 1, sum + size))
 }
 
-/// Waits until the segments hold the members' batches as safely as the journal does.
-async fn store_members(members: &[Member], running_max: usize) -> Result<(), LogError> {
-    let mut unstarted = members.iter();
-    for (index, member) in members.iter().enumerate() {
-        let start_count = if index == 0 { running_max } else { 1 };
-        for next in unstarted.by_ref().take(start_count) {
-            match next.log.upgrade() {
-                Some(log) if next.needs_flush => log.demand_flush(next.bytes),
-                Some(log) => log.demand_write(next.bytes),
-                None => {}
-            }
-        }
-        // A log is dropped only after it was flushed, or its directory has failed.
-        let Some(log) = member.log.upgrade() else {
-            continue;
-        };
-        log.wait_until(|core| member.is_stored(core)).await?;
-    }
-    Ok(())
-}
-
 /// Releases generations until the directory stops or fails.
 pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
     let (reactor, generations) = (directory.reactor(), &journal.generations);
@@ -331,7 +376,10 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
         if count > 0 || journal.growth.is_resizing() {
             let freed = match count {
                 0 => journal.grow(&directory).await,
-                _ => journal.release_oldest(&directory, count).await,
+                _ => {
+                    let releasing = journal.release_oldest(&directory, count);
+                    directory.working(Work::JournalReleases, releasing).await
+                }
             };
             if let Err(error) = freed {
                 directory.fail(&error);

@@ -15,8 +15,8 @@ use super::claim::Claim;
 use super::coverage::Run;
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint;
-use crate::log::recovery::cut::remove_files;
 use crate::log::replica::replication::append_batches;
+use crate::log::segment_files::remove_files;
 use crate::log::{LogDirectory, LogError, RecoveryReport, discontinuity};
 
 impl LogDirectory {

@@ -23,8 +23,8 @@ use ringlog_formats::log_state::journal_link::{
 use ringlog_runtime::io::{DirEntry, OpenOptions};
 
 use super::backlog::{BrokenJournal, Entry};
-use crate::log::recovery::cut::remove_files;
 use crate::log::recovery::open::PARTITION_METADATA;
+use crate::log::segment_files::remove_files;
 use crate::log::{CHECKPOINT_FILE, LogDirectory, LogError};
 
 const PARTITION_METADATA_SIZE_MAX: usize = 4096;

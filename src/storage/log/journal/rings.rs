@@ -24,7 +24,7 @@ use super::lifecycle::JournalOptions;
 use super::pacing::Pacing;
 use super::release::{self, Generations};
 use super::ring_space::RingSpace;
-use crate::log::space::space_wait::is_out_of_space;
+use crate::log::error::is_out_of_space;
 use crate::log::{LogDirectory, LogError};
 
 /// The first flush may include the writes of other shards that start.

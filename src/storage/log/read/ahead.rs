@@ -7,7 +7,7 @@ use ringlog_base::types::Offset;
 use super::read_types::ReadRequest;
 use super::{index_search, reader};
 use crate::log::Log;
-use crate::log::segment_index::IndexStart;
+use crate::log::index::entries::IndexStart;
 
 impl Log {
     /// Returns the size of batches from the request's offset on, and the offset after them. They

@@ -10,7 +10,6 @@ use ringlog_runtime::io::{Disk, Reactor, Semaphore};
 
 use super::open_files::DirectFiles;
 use super::reader::AheadData;
-use crate::log::zero_copy::CachedFiles;
 
 /// Bytes being read from disk for clients at a time, per directory and shard. The device is given
 /// less at a time (`ReactorOptions`).
@@ -28,7 +27,6 @@ pub(in crate::log) struct ColdReads {
     disk: Disk,
     turns: Semaphore,
     large_searches: Semaphore,
-    cached_files: CachedFiles,
     direct_files: DirectFiles,
     /// Each read-ahead and its start, oldest first.
     ahead: RefCell<VecDeque<(Weak<AheadData>, Monotonic)>>,
@@ -41,14 +39,13 @@ pub(in crate::log) struct ColdReads {
 }
 
 impl ColdReads {
-    /// At most `files_max` files stay open for each read path.
+    /// At most `files_max` files stay open for direct reads.
     pub(in crate::log) fn new(reactor: Reactor, disk: Disk, files_max: usize) -> ColdReads {
         ColdReads {
             reactor,
             disk,
             turns: Semaphore::new(COLD_READS_SIZE_MAX),
             large_searches: Semaphore::new(1),
-            cached_files: CachedFiles::new(files_max),
             direct_files: DirectFiles::new(files_max),
             ahead: RefCell::default(),
             under_way: Cell::new(0),
@@ -67,11 +64,7 @@ impl ColdReads {
         &self.large_searches
     }
 
-    pub(in crate::log) fn cached_files(&self) -> &CachedFiles {
-        &self.cached_files
-    }
-
-    pub(super) fn direct_files(&self) -> &DirectFiles {
+    pub(in crate::log) fn direct_files(&self) -> &DirectFiles {
         &self.direct_files
     }
 

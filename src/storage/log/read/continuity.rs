@@ -12,9 +12,9 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::SegmentManifest;
 
 use crate::log::BrokenRule;
+use crate::log::index::entries::IndexStart;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
-use crate::log::segment_index::IndexStart;
 
 /// What is known of the next batch in a segment, going forward.
 #[derive(Clone, Copy, Debug)]

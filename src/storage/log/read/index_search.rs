@@ -16,13 +16,13 @@ use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
 
 use super::{reader, sealed_index};
 use crate::log::LogError;
-use crate::log::index_cache::{Block, FileFacts};
-use crate::log::index_files::{FILE_SIZE_MAX, read_entries};
-use crate::log::log::LogInner;
-use crate::log::segment::{Segment, segment_path};
-use crate::log::segment_index::{
+use crate::log::index::cache::{Block, FileFacts};
+use crate::log::index::entries::{
     BLOCK_LENGTH, Entry, IndexStart, IndexedTime, SegmentIndex, before_last_block,
 };
+use crate::log::index::files::{FILE_SIZE_MAX, read_entries};
+use crate::log::log::LogInner;
+use crate::log::segment::{Segment, segment_path};
 
 const MISSING: &str = "the index file is missing";
 const NOT_INCREASING: &str = "index entries are not increasing";

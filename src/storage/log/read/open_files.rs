@@ -6,7 +6,6 @@ use std::rc::{Rc, Weak};
 
 use ringlog_base::types::{Lease, LeasePool};
 
-use crate::log::LogDirectory;
 use crate::log::segment::Segment;
 
 /// The file descriptors of one read path.
@@ -35,6 +34,12 @@ impl FileBudget {
         granted
     }
 
+    /// Leases the files beyond `floor` from `pool`.
+    pub(in crate::log) fn share(&self, pool: &LeasePool, floor: usize, on_shortage: &Rc<dyn Fn()>) {
+        self.lease.replace(pool.lease(floor, 1));
+        self.on_shortage.replace(Rc::clone(on_shortage));
+    }
+
     pub(in crate::log) fn floor(&self) -> usize {
         self.lease.borrow().floor()
     }
@@ -42,7 +47,7 @@ impl FileBudget {
 
 /// The sealed segments that are open for direct reads.
 pub(in crate::log) struct DirectFiles {
-    budget: FileBudget,
+    pub(in crate::log) budget: FileBudget,
     /// Oldest first.
     segments: RefCell<VecDeque<Weak<Segment>>>,
 }
@@ -61,6 +66,11 @@ impl DirectFiles {
         self.close_beyond(usize::MAX);
     }
 
+    /// Closes the leased files.
+    pub(in crate::log) fn release(&self) {
+        self.close_beyond(self.budget.floor());
+    }
+
     fn close_beyond(&self, count_max: usize) {
         let mut segments = self.segments.borrow_mut();
         // A truncation can make a segment active again, and its file must then stay open.
@@ -69,27 +79,5 @@ impl DirectFiles {
         for segment in segments.drain(..surplus).filter_map(|it| it.upgrade()) {
             segment.file.replace(None);
         }
-    }
-}
-
-impl LogDirectory {
-    /// Makes each read path lease its files beyond `floor` from `pool`. `on_shortage` must ask all
-    /// shards, by message, to call [`LogDirectory::release_files`].
-    #[doc(hidden)]
-    pub fn share_files(&self, pool: &LeasePool, floor: usize, on_shortage: &Rc<dyn Fn()>) {
-        let reads = self.cold_reads();
-        for budget in [&reads.direct_files().budget, &reads.cached_files().budget] {
-            budget.lease.replace(pool.lease(floor, 1));
-            budget.on_shortage.replace(Rc::clone(on_shortage));
-        }
-    }
-
-    /// Closes the leased files, except those that zero-copy readers are using.
-    #[doc(hidden)]
-    pub fn release_files(&self) {
-        let reads = self.cold_reads();
-        let direct = reads.direct_files();
-        direct.close_beyond(direct.budget.floor());
-        reads.cached_files().release(self.reactor().now());
     }
 }

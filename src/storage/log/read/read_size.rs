@@ -13,9 +13,9 @@ use super::index_search::{self, search_cached, up_to_offset, up_to_position};
 use super::read_types::ReadRequest;
 use super::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN};
 use crate::log::Log;
+use crate::log::index::entries::IndexStart;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
-use crate::log::segment_index::IndexStart;
 
 const SIZE_MAX: u64 = COLD_READ_SIZE as u64;
 

@@ -15,6 +15,26 @@ pub struct ReadRequest {
     pub end_bound: Offset,
 }
 
+impl ReadRequest {
+    #[doc(hidden)]
+    pub fn at_most(self, size_max: usize) -> ReadRequest {
+        ReadRequest {
+            size_max: self.size_max.min(size_max),
+            ..self
+        }
+    }
+
+    /// Returns what is left of it after `size` bytes, which end before `offset`.
+    #[doc(hidden)]
+    pub fn after(self, size: usize, offset: Offset) -> ReadRequest {
+        ReadRequest {
+            offset,
+            size_max: self.size_max.saturating_sub(size),
+            ..self
+        }
+    }
+}
+
 /// Where batches were read from; which path served how many bytes is a metric.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadSource {

@@ -19,9 +19,9 @@ use ringlog_runtime::io::{File, IoClass, OpenOptions, Permit, Semaphore, Task};
 use super::continuity::Continuity;
 use super::read_types::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 use super::{index_search, read_size};
+use crate::log::index::entries::IndexStart;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
-use crate::log::segment_index::IndexStart;
 use crate::log::{Landmark, LogError};
 
 /// Bytes that [`Log::read_cold`](crate::log::Log::read_cold) returns at most, but for a first

@@ -11,11 +11,11 @@ use ringlog_formats::log_state::LogState;
 use super::read_types::ReadRequest;
 use super::reader::{self, Turn};
 use crate::log::LogError;
-use crate::log::index_files::IndexFiles;
+use crate::log::index::entries::{IndexedTime, SegmentIndex};
+use crate::log::index::files::IndexFiles;
 use crate::log::log::LogInner;
-use crate::log::recovery::replay::SegmentScan;
+use crate::log::replay::batches::SegmentScan;
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::segment_index::{IndexedTime, SegmentIndex};
 
 /// Whether the batch with this offset has this time; one that cannot be read does not deny it.
 pub(in crate::log) async fn is_true(

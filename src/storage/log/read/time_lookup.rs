@@ -13,9 +13,9 @@ use super::read_types::{ReadRequest, TimestampOffset};
 use super::reader::{Turn, read_cold};
 use super::{index_search, sealed_index};
 use crate::log::LogError;
+use crate::log::index::entries::{IndexedTime, NO_TIMESTAMP};
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::segment_index::{IndexedTime, NO_TIMESTAMP};
 
 /// Bytes read at a time while looking for a record.
 const LOOKUP_READ_SIZE: usize = 128 << 10;

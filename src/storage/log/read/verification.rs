@@ -23,9 +23,9 @@ use super::continuity::Continuity;
 use super::index_search;
 use super::reader;
 use super::time_lookup;
+use crate::log::index::entries::{IndexStart, NO_TIMESTAMP};
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::segment_index::{IndexStart, NO_TIMESTAMP};
 use crate::log::{Log, LogError};
 
 /// One read, but for a batch that is larger: little enough that no flush waits long behind it.

@@ -19,10 +19,10 @@ use ringlog_runtime::io::{File, IoClass, OpenOptions, Reactor};
 
 use super::checkpoint::{CHECKPOINT_FILE, file_contents};
 use super::open::PARTITION_METADATA;
-use super::replay::SegmentScan;
 use crate::log::LogError;
+use crate::log::index::entries::{NO_TIMESTAMP, SegmentIndex};
+use crate::log::replay::batches::SegmentScan;
 use crate::log::segment::{extension, parse_segment_name, segment_path};
-use crate::log::segment_index::{NO_TIMESTAMP, SegmentIndex};
 use crate::log::stop::LEADER_EPOCH_CHECKPOINT;
 
 /// Largest index, snapshot or small file that is read.

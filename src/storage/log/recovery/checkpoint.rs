@@ -15,7 +15,7 @@ use ringlog_formats::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndex
 use ringlog_runtime::io::{Boxed, File, IoClass, OpenOptions, Semaphore, WRITE_UNIT};
 
 use crate::log::aborts::aborted::{self, Unsaved};
-use crate::log::index_files::{FileEnd, IndexFiles};
+use crate::log::index::files::{FileEnd, IndexFiles};
 use crate::log::journal::link::LinkState;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, segment_path};

@@ -1,13 +1,13 @@
 //! Taking back the end of a log's files: for recovery, which cuts what a crash has torn, and for
 //! truncation (rule 7).
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use ringlog_runtime::io::{Disk, File, IoClass, WRITE_UNIT};
 
 use crate::log::LogError;
+use crate::log::error::is_out_of_space;
 use crate::log::segment::{align_down, align_up};
-use crate::log::space::space_wait::is_out_of_space;
 
 /// Cuts a file at `position`, durably: zeros up to byte `end`, the last one that may not be zero,
 /// so that nothing behind the cut can come back to life, then the size.
@@ -71,21 +71,4 @@ async fn zero_data(file: &File, position: u64, end: u64) -> std::io::Result<()> 
         }
     }
     Ok(())
-}
-
-/// Removes files of the log in `directory`, durably; one that is gone is no error.
-pub(in crate::log) async fn remove_files(
-    disk: &Disk,
-    directory: &Path,
-    paths: Vec<PathBuf>,
-) -> Result<(), LogError> {
-    for path in paths {
-        match disk.remove_file(&path).await {
-            Ok(()) => {}
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            Err(error) => return Err(LogError::io(&path, error)),
-        }
-    }
-    let synced = disk.sync_dir(directory).await;
-    synced.map_err(|error| LogError::flush(directory, error))
 }

@@ -6,10 +6,10 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::journal::UNREPLAYED_FILE;
 use ringlog_runtime::io::DirEntry;
 
-use super::cut::remove_files;
 use super::open::Opening;
 use super::truncated;
 use crate::log::segment::{STRAY_SUFFIX, extension, parse_segment_name, segment_path};
+use crate::log::segment_files::remove_files;
 use crate::log::{LogError, cleaner};
 
 fn report_stray(path: &Path) {

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use super::remainder::Remainder;
-use super::replay::ScanStop;
 use crate::log::LogError;
+use crate::log::replay::batches::ScanStop;
 
 /// How much a log may have written after its last completed flush.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

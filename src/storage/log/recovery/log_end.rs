@@ -8,10 +8,10 @@ use super::cut::{cut_file, zero_behind};
 use super::judgement::{Judgement, Unflushed};
 use super::open::Opening;
 use super::remainder::RestBounds;
-use super::replay::{ScanStop, SegmentScan};
 use super::rest_search::RestSearch;
 use super::suspects::Findings;
 use super::written_mark;
+use crate::log::replay::batches::{ScanStop, SegmentScan};
 use crate::log::segment::{align_up, extension, segment_path};
 use crate::log::{BrokenRule, DamageReport, Landmark, LogError};
 

@@ -17,23 +17,23 @@ use ringlog_formats::log_state::{
 use ringlog_runtime::io::{Boxed, File, IoClass};
 
 use super::checkpoint::{self, CHECKPOINT_FILE, CheckpointFile};
-use super::cut::remove_files;
 use super::log_end::SegmentEnd;
 use super::open_error::OpenError;
 use super::recovery_start::{OpenCheckpoint, Start};
-use super::replay::{ScanStop, SegmentScan};
 use super::scan::Scan;
 use super::truncated::TruncatedFiles;
 use super::written_mark;
 use crate::log::aborts::aborted_recovery;
-use crate::log::index_files::IndexFiles;
+use crate::log::index::entries::SegmentIndex;
+use crate::log::index::files::IndexFiles;
 use crate::log::journal::{self, claim::Claim};
 use crate::log::log::{Core, LogInner};
+use crate::log::replay::batches::{ScanStop, SegmentScan};
 use crate::log::replica::restart;
 use crate::log::retention::log_start;
 use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, align_down, extension, parse_segment_name, segment_path};
-use crate::log::segment_index::SegmentIndex;
+use crate::log::segment_files::remove_files;
 use crate::log::write::{roll, zero_ahead};
 use crate::log::{
     BrokenRule, DamageReport, Landmark, Log, LogDirectory, LogError, OpenLog, RecoveryReport,

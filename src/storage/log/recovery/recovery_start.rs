@@ -12,9 +12,9 @@ use ringlog_runtime::io::{File, IoClass};
 
 use super::checkpoint::CHECKPOINT_FILE;
 use super::open::{Opening, SMALL_FILE_SIZE_MAX};
-use crate::log::index_files::read_entries;
+use crate::log::index::entries::{Entry, SegmentIndex, before_last_block};
+use crate::log::index::files::read_entries;
 use crate::log::segment::{extension, segment_path};
-use crate::log::segment_index::{Entry, SegmentIndex, before_last_block};
 use crate::log::{LogDirectory, LogError};
 
 /// Both slots of a checkpoint file are read in one go up to this size of the file: nearly always.

@@ -10,11 +10,9 @@ use ringlog_base::batch::{BatchHeader, CRC_START, HEADER_SIZE};
 use super::judgement::Unflushed;
 use super::remainder::{RestBounds, RestWalk};
 use super::suspects::{Findings, Suspects};
+use crate::log::replay::batches::BATCH_SIZE_MAX;
 
 const READ_SIZE: u64 = 1 << 20;
-
-/// A longer batch has a corrupt length.
-pub(super) const BATCH_SIZE_MAX: usize = 1 << 30;
 
 /// The most bytes that are read for headers whose CRC turns out wrong, so that values cannot delay
 /// startup without a limit. After that, a header counts as a batch without the check.

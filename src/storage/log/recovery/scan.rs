@@ -6,11 +6,11 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{AbortedTransaction, LogState};
 
 use super::checkpoint::CHECKPOINT_FILE;
-use super::mixed::MixedCheck;
 use super::open_error::OpenError;
-use super::replay::ScanStop;
 use crate::log::LogError;
-use crate::log::segment_index::SegmentIndex;
+use crate::log::index::entries::SegmentIndex;
+use crate::log::replay::batches::ScanStop;
+use crate::log::replay::mixed::MixedCheck;
 
 /// Where the scan is, and what it may not cut.
 pub(super) struct Scan {

@@ -11,9 +11,9 @@ use ringlog_base::types::Offset;
 use ringlog_runtime::io::{Disk, IoClass, OpenOptions};
 
 use super::open::Opening;
-use super::replay::SegmentScan;
 use crate::log::LogError;
 use crate::log::log::LogInner;
+use crate::log::replay::batches::SegmentScan;
 use crate::log::retention::removal::Target;
 use crate::log::segment::align_up;
 

@@ -20,9 +20,9 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::LogState;
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
 
-use super::replay::SegmentScan;
 use crate::log::LogError;
-use crate::log::segment_index::SegmentIndex;
+use crate::log::index::entries::SegmentIndex;
+use crate::log::replay::batches::SegmentScan;
 
 const MAGIC: &[u8; 8] = b"RINGLOGW";
 /// The magic, the base offset, the mark's position, the end, and the CRC32C of these.

@@ -20,11 +20,11 @@ use ringlog_runtime::io::{File, IoClass, OpenOptions};
 use super::truncation::Cut;
 use crate::log::LogError;
 use crate::log::aborts::aborted::{self, AbortIndex};
+use crate::log::index::entries::{IndexStart, SegmentIndex};
 use crate::log::log::LogInner;
 use crate::log::read::index_search::{self, Neighbours};
-use crate::log::recovery::replay::SegmentScan;
+use crate::log::replay::batches::SegmentScan;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
-use crate::log::segment_index::{IndexStart, SegmentIndex};
 use ringlog_formats::log_state::OffsetIndexEntry;
 
 /// The first stretch that is replayed. Each further one is four times as long.

@@ -20,7 +20,7 @@ use ringlog_runtime::io::Semaphore;
 
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint;
-use crate::log::recovery::mixed::can_tear_into_gap;
+use crate::log::replay::mixed::can_tear_into_gap;
 use crate::log::segment::extension;
 use crate::log::write::roll::{self, RELATIVE_OFFSET_MAX};
 use crate::log::write::transactional;

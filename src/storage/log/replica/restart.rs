@@ -13,13 +13,13 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{LogState, ProducerState, RecoveryCheckpoint, SNAPSHOT_SIZE_MAX};
 
 use super::truncation::{self, Cut};
+use crate::log::index::entries::SegmentIndex;
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint::{self, CHECKPOINT_FILE};
-use crate::log::recovery::cut::remove_files;
 use crate::log::retention::log_start;
 use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
-use crate::log::segment_index::SegmentIndex;
+use crate::log::segment_files::remove_files;
 use crate::log::{LEADER_EPOCH_CHECKPOINT, Log, LogConfig, LogDirectory, LogError};
 
 impl Log {

@@ -16,12 +16,13 @@ use ringlog_formats::log_state::LogState;
 use ringlog_runtime::io::{Boxed, File, IoClass, Permit, WRITE_UNIT};
 
 use super::cut_search::find_cut;
+use crate::log::index::entries::SegmentIndex;
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint;
-use crate::log::recovery::cut::{cut_file, remove_files};
-use crate::log::recovery::mixed::may_have_tearable_gap;
+use crate::log::recovery::cut::cut_file;
+use crate::log::replay::mixed::may_have_tearable_gap;
 use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
-use crate::log::segment_index::SegmentIndex;
+use crate::log::segment_files::remove_files;
 use crate::log::write::committer::FlushPhase;
 use crate::log::write::{roll, zero_ahead};
 use crate::log::{BrokenRule, LogError, stop, zero_copy};

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::{ShardCounter, Work};
 use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{File, Notify, OpenOptions};
 
@@ -241,7 +241,8 @@ async fn remove(directory: &LogDirectory, removal: Removal) {
         if directory.removes_nothing() {
             return;
         }
-        remove_files(directory, some).await;
+        let removing = remove_files(directory, some);
+        directory.working(Work::Deletion, removing).await;
     }
     if let Some(path) = &path
         && let Err(error) = disk.remove_dir_all(path).await

@@ -11,20 +11,12 @@ use std::io::{Error, Result};
 use std::path::Path;
 use std::time::Duration;
 
-use nix::libc;
-
+use crate::log::error::is_out_of_space;
 use crate::log::log::LogInner;
 use crate::log::{LogDirectory, LogError};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const RETRIES_MAX: u32 = 20;
-
-/// Returns whether the system rejected an operation for lack of space. An error from one of the
-/// syncs in [`Disk::write_file`](ringlog_runtime::io::Disk::write_file) has no system code and is
-/// excluded.
-pub(in crate::log) fn is_out_of_space(error: &Error) -> bool {
-    matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
-}
 
 impl LogError {
     /// Returns whether the system rejected an operation, other than a flush, for lack of space.

@@ -4,8 +4,8 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_runtime::io::sim::Simulation;
 
 use super::*;
+use crate::log::index::entries::BLOCK_LENGTH;
 use crate::log::read::sealed_index;
-use crate::log::segment_index::BLOCK_LENGTH;
 
 const BATCH_SIZE: u64 = 69;
 
@@ -237,4 +237,29 @@ fn a_hard_link_to_an_index_keeps_its_contents() {
         assert_files_are_whole(&reactor, &log).await;
     });
     assert!(sim.file_contents(MachineId::FIRST, &link) == before);
+}
+
+#[test]
+fn an_index_that_is_replaced_under_an_open_log_costs_nobody_a_record() {
+    for extension in [extension::INDEX, extension::TIME_INDEX] {
+        // An older copy of it, and the index of another segment.
+        for (source, size) in [(5_000, 1_200), (0, usize::MAX)] {
+            let sim = written(5_000, 8_000);
+            let other = sim.file_contents(MachineId::FIRST, &index_path(source, extension));
+            let mut other = other.unwrap();
+            other.truncate(size);
+            run(&sim, move |reactor| async move {
+                let (_directory, log) = open(&reactor, config(5_000)).await;
+                let path = index_path(5_000, extension);
+                reactor.disk().write_file(&path, other).await.unwrap();
+                for added in [0, 2_100] {
+                    append_small(&log, added).await;
+                    crate::log::stop::end_rolls(&log.inner).await.unwrap();
+                    for offset in (5_000..8_000).step_by(251) {
+                        assert_found(&log, offset).await;
+                    }
+                }
+            });
+        }
+    }
 }

@@ -15,10 +15,10 @@ use ringlog_runtime::io::File;
 
 use super::zero_ahead;
 use crate::log::LogError;
+use crate::log::error::is_out_of_space;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, align_up};
 use crate::log::segment_state::Preparation;
-use crate::log::space::space_wait::is_out_of_space;
 
 /// An allocation costs as much as one write on a worker, so it must serve many.
 const AHEAD_WRITE_COUNT: u64 = 16;

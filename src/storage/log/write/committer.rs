@@ -10,11 +10,12 @@ use std::sync::Arc;
 
 use ringlog_base::metrics::Distribution;
 use ringlog_base::types::{Monotonic, Offset};
-use ringlog_runtime::io::{Notify, OneshotSender, Semaphore, oneshot};
+use ringlog_runtime::io::{File, Notify, OneshotSender, Semaphore, Task, oneshot};
 use ringlog_settings::config::IoBudgets;
 
 use super::disk_budget::DiskBudget;
 use super::write_window::WindowShare;
+use super::writer;
 use crate::log::log::{Core, LogInner};
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_state::Unflushed;
@@ -238,6 +239,15 @@ async fn flush_device(
     }
 }
 
+fn start_sync(log: &LogInner, file: &File) -> Task<std::io::Result<()>> {
+    let core = log.core.borrow();
+    let work = writer::work_of(log, core.durable_bytes..core.written_bytes);
+    log.directory
+        .metrics()
+        .events()
+        .during(work, || file.sync_data())
+}
+
 /// Syncs the files of one log that have unflushed writes.
 async fn sync_files(log: Rc<LogInner>) {
     let _permit = log.directory.committer().file_syncs.acquire(1).await;
@@ -256,7 +266,7 @@ async fn sync_files(log: Rc<LogInner>) {
             changed.await;
         }
         let file = segment.open_file().expect("a written segment is open");
-        let mut synced = file.sync_data().await;
+        let mut synced = start_sync(&log, &file).await;
         if synced.is_err() && log.directory.breaks(BrokenRule::RetriesFailedFlush) {
             synced = file.sync_data().await;
         }

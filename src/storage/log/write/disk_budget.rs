@@ -34,10 +34,10 @@ pub struct DiskBudget {
 }
 
 impl DiskBudget {
-    /// Returns `None` if there are so few shards that each has its whole budget.
+    /// Returns `None` if there are too few shards to exceed their budgets, or to be folded.
     pub fn new(budgets: &IoBudgets, shard_count: usize) -> Option<Arc<DiskBudget>> {
         let background = || SharedSemaphore::new(budgets.background_max * FULL_BUDGET_SHARDS_MAX);
-        (shard_count > FULL_BUDGET_SHARDS_MAX).then(|| {
+        (shard_count >= FULL_BUDGET_SHARDS_MAX).then(|| {
             Arc::new(DiskBudget {
                 writer_count: AtomicUsize::new(0),
                 is_window_max_set: budgets.is_write_window_set,
@@ -104,8 +104,8 @@ pub(super) mod tests {
     #[test]
     fn few_shards_and_an_explicit_background_budget_share_nothing() {
         let budgets = BrokerConfig::default().io_budgets();
-        assert!(DiskBudget::new(&budgets, 4).is_none());
-        assert!(DiskBudget::new(&budgets, 5).unwrap().background.is_some());
+        assert!(DiskBudget::new(&budgets, 3).is_none());
+        assert!(DiskBudget::new(&budgets, 4).unwrap().background.is_some());
         let explicit = of_64_shards(&["shard.background.io.max.bytes=2097152"]);
         assert!(explicit.background.is_none());
     }

@@ -4,19 +4,19 @@
 use std::path::Path;
 use std::rc::Rc;
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::{ShardCounter, Work};
 use ringlog_base::types::Timestamp;
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
 
 use super::committer::FlushPhase;
 use super::zero_ahead;
 use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
-use crate::log::index_files::IndexFiles;
+use crate::log::index::entries::NO_TIMESTAMP;
+use crate::log::index::files::IndexFiles;
 use crate::log::log::LogInner;
 use crate::log::retention::removal;
 use crate::log::segment::WRITE_SIZE_MAX;
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::segment_index::NO_TIMESTAMP;
 use crate::log::segment_state::SegmentState;
 use crate::log::{AppendPlan, BrokenRule, Landmark, LogError};
 
@@ -93,7 +93,7 @@ pub(in crate::log) fn roll(
 
 /// A file that cannot be made or sealed fails the directory, as a failed write does.
 async fn report(log: Rc<LogInner>, work: impl Future<Output = Result<(), LogError>>) {
-    if let Err(error) = work.await {
+    if let Err(error) = log.directory.working(Work::SegmentRolls, work).await {
         log.directory.fail(&error);
     }
 }

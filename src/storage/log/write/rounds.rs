@@ -2,7 +2,7 @@
 
 use std::rc::{Rc, Weak};
 
-use ringlog_base::metrics::ShardCounter;
+use ringlog_base::metrics::{ShardCounter, Work};
 
 use super::writer;
 use crate::log::LogDirectory;
@@ -32,7 +32,9 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
         }
         disk.rounds_changed.notify_all();
         directory.metrics().count_one(ShardCounter::DiskRounds);
-        let mut part = write_part(&directory).await;
+        let mut part = directory
+            .working(Work::Rounds, write_part(&directory))
+            .await;
         part.wants_pause &= router.plan().rounds.is_some_and(|it| it.has_pauses);
         let has_ended = disk.locked().rounds.leave(reactor.now(), joined, part);
         if has_ended {

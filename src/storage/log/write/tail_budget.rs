@@ -18,7 +18,7 @@
 //! - Eviction needs no I/O, so a hung disk holds only its unwritten batches. Those count for at
 //!   most half of a shard's equal share.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::{Rc, Weak};
 
@@ -96,6 +96,8 @@ struct BudgetInner {
     used: usize,
     /// Appended bytes that no segment has yet.
     unwritten_size: usize,
+    /// The cached blocks of indexes, which count as unwritten bytes do.
+    index_size: Rc<Cell<usize>>,
     counts_unwritten: bool,
     written: VecDeque<WrittenRun>,
     /// The charged batches of dropped logs. Their runs keep the addresses from being reused.
@@ -117,7 +119,7 @@ impl BudgetInner {
         } else {
             0
         };
-        self.used + self.unwritten_size.min(counted_max)
+        self.used + (self.unwritten_size + self.index_size.get()).min(counted_max)
     }
 
     /// Adjusts the lease, and returns whether the oldest run must be evicted. Otherwise sets the
@@ -152,7 +154,8 @@ impl BudgetInner {
             && self.limit < self.size_max
             && self.written.front().is_some_and(is_needed)
         {
-            self.limit = (self.used + self.unwritten_size).min(self.size_max);
+            let others = self.unwritten_size + self.index_size.get();
+            self.limit = (self.used + others).min(self.size_max);
             self.unmissed_size = 0;
         }
     }
@@ -197,6 +200,7 @@ impl TailBudget {
                 unmissed_size: 0,
                 used: 0,
                 unwritten_size: 0,
+                index_size: Rc::default(),
                 counts_unwritten: false,
                 written: VecDeque::new(),
                 retired: BTreeMap::new(),
@@ -223,6 +227,11 @@ impl TailBudget {
         inner.limit_min = inner.node.share.min(LIMIT_MIN);
         inner.limit = inner.limit_min;
         inner.counts_unwritten = true;
+    }
+
+    /// Returns the total that the shard's index caches keep up to date.
+    pub(in crate::log) fn index_size(&self) -> Rc<Cell<usize>> {
+        Rc::clone(&self.inner.borrow().index_size)
     }
 
     pub(in crate::log) fn add_unwritten(&self, size: u64) {

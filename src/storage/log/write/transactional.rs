@@ -8,7 +8,7 @@ use ringlog_formats::log_state::AbortedTransaction;
 use crate::log::BorrowedBatch;
 use crate::log::aborts::aborted;
 use crate::log::log::LogInner;
-use crate::log::recovery::replay::{replay_data, replay_marker};
+use crate::log::replay::batches::{replay_data, replay_marker};
 
 /// The position of the low byte of a batch's attributes in [`BorrowedBatch::body`].
 const ATTRIBUTES_AT: usize = 22 - HEAD_SIZE;

@@ -7,12 +7,14 @@
 //! - A write is a task of its own that is never dropped; what it covers counts only when it has
 //!   completed, and only as part of the gap-free prefix.
 
+use std::future::poll_fn;
 use std::ops::Range;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringlog_base::metrics::Distribution;
+use ringlog_base::metrics::{Distribution, Work};
 use ringlog_runtime::io::{BufferFiller, File, IoClass, Task, Urgency, WRITE_UNIT, WriteBuffer};
 
 use super::committer::FlushPhase;
@@ -277,6 +279,8 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
     plan.check(&log.core.borrow());
     let is_awaited = plan.is_awaited(log, &log.core.borrow());
     let kind = WriteKind::of(log, &plan, is_awaited);
+    let first = log.core.borrow().submitted_bytes;
+    let work = work_of(log, first..first + (plan.end - plan.start));
     let (segment, start, end) = (&plan.segment, plan.start, plan.end);
     let mut core = log.core.borrow_mut();
     let position = align_down(start);
@@ -319,24 +323,45 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
     };
     let (reactor, log) = (&log.reactor, Rc::clone(log));
     if kind == WriteKind::Durable {
-        return reactor
-            .spawn(write_durably(log, plan, share, buffer))
-            .detach();
+        let writing = write_durably(log, plan, share, buffer, work);
+        return reactor.spawn(writing).detach();
     }
-    let task = plan.file.write_at(buffer, position, IoClass::Commit);
+    let write = || plan.file.write_at(buffer, position, IoClass::Commit);
+    let events = log.directory.metrics().events();
+    let task = events.during(work, write);
     reactor.spawn(finish_plain(log, plan, share, task)).detach();
 }
 
-async fn write_durably(log: Rc<LogInner>, plan: Plan, share: WindowShare, buffer: WriteBuffer) {
+/// Returns what the write or sync of most of these bytes is for. A kill-safe log's journal is only
+/// in memory.
+pub(super) fn work_of(log: &LogInner, bytes: Range<u64>) -> Work {
+    let is_durable = log.core.borrow().placement.durable.bytes > bytes.start.midpoint(bytes.end);
+    if is_durable && log.directory.journal().is_some_and(|it| !it.is_separate()) {
+        Work::SecondWrites
+    } else {
+        Work::Records
+    }
+}
+
+async fn write_durably(
+    log: Rc<LogInner>,
+    plan: Plan,
+    share: WindowShare,
+    buffer: WriteBuffer,
+    work: Work,
+) {
     let (metrics, position) = (log.directory.metrics(), align_down(plan.start));
     let landmarks = log.directory.landmarks();
     landmarks.count_path(|| WritePath::DurableSegmentWrite);
     metrics.record(Distribution::FlushLogs, 1);
     metrics.record(Distribution::FlushSize, plan.end - plan.start);
-    match plan
-        .file
-        .write_durably(buffer, position, Urgency::Bulk)
-        .await
+    let mut writing = pin!(plan.file.write_durably(buffer, position, Urgency::Bulk));
+    match poll_fn(|context| {
+        metrics
+            .events()
+            .during(work, || writing.as_mut().poll(context))
+    })
+    .await
     {
         Ok(()) => completed(&log, &plan, share),
         Err(error) => log

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell, RefMut};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use ringlog_base::types::Monotonic;
+use ringlog_base::types::{LeasePool, Monotonic};
 use ringlog_runtime::io::{CachedFile, FileStamp, Semaphore};
 
 use super::runs::VerifiedRuns;
@@ -80,7 +80,7 @@ impl CachedSegment {
 
 /// Bounds the open files and the verified runs of one directory on one shard.
 pub(in crate::log) struct CachedFiles {
-    pub(in crate::log) budget: FileBudget,
+    budget: FileBudget,
     /// Oldest first.
     segments: RefCell<Vec<Weak<Segment>>>,
     opening_count: Cell<usize>,
@@ -110,7 +110,7 @@ impl CachedFiles {
     }
 
     /// Closes the unused files beyond the floor, and returns their lease.
-    pub(in crate::log) fn release(&self, now: Monotonic) {
+    fn release(&self, now: Monotonic) {
         let segments = self.open_segments();
         let mut count = segments.len() + self.opening_count.get();
         for segment in &segments {
@@ -135,6 +135,24 @@ impl CachedFiles {
     }
 }
 
+impl LogDirectory {
+    /// Makes each read path lease its files beyond `floor` from `pool`. `on_shortage` must ask all
+    /// shards, by message, to call [`LogDirectory::release_files`].
+    #[doc(hidden)]
+    pub fn share_files(&self, pool: &LeasePool, floor: usize, on_shortage: &Rc<dyn Fn()>) {
+        let direct = self.cold_reads().direct_files();
+        direct.budget.share(pool, floor, on_shortage);
+        self.cached_files().budget.share(pool, floor, on_shortage);
+    }
+
+    /// Closes the leased files, except those that zero-copy readers are using.
+    #[doc(hidden)]
+    pub fn release_files(&self) {
+        self.cold_reads().direct_files().release();
+        self.cached_files().release(self.reactor().now());
+    }
+}
+
 fn close_unused(segment: &Segment, now: Monotonic) -> bool {
     let mut cached = segment.cached.borrow_mut();
     cached.take_if(|cached| cached.may_close(now)).is_some()
@@ -150,7 +168,7 @@ pub(super) async fn open(log: &LogInner, segment: &Rc<Segment>) -> Option<Rc<Cac
     if let Some(cached) = segment.cached() {
         return Some(cached);
     }
-    let files = log.directory.cold_reads().cached_files();
+    let files = log.directory.cached_files();
     let is_readable = log.check_readable().is_ok() && !segment.is_dropped();
     // A truncation may still replace the file of the segment that it cuts.
     if !is_readable || log.is_truncating.get() || !files.make_room(log.reactor.now()) {
@@ -169,7 +187,7 @@ pub(in crate::log) fn adopt(
     segment: &Rc<Segment>,
     file: CachedFile,
 ) -> Rc<CachedSegment> {
-    let files = directory.cold_reads().cached_files();
+    let files = directory.cached_files();
     let cached = Rc::new(CachedSegment {
         file,
         loading: Semaphore::new(1),

@@ -19,7 +19,7 @@ use crate::log::segment::Segment;
 use crate::log::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Landmark, Log, ReadOutcome, ReadRequest};
 
 /// Bytes of one partition in a response, and that are loaded ahead for the next one.
-const RESPONSE_SIZE_MAX: usize = 32 << 20;
+const RESPONSE_SIZE_MAX: usize = 48 << 20;
 
 /// After this time, a response takes what has been loaded, so that a busy disk causes no timeouts.
 const FILL_TIME_MAX: Duration = Duration::from_millis(250);
@@ -56,7 +56,7 @@ impl Log {
             cached: segment.cached()?,
             segment,
         };
-        source.hit(&limited(request))
+        source.hit(&request.at_most(RESPONSE_SIZE_MAX))
     }
 
     /// Loads and verifies batches of the current generation, up to the request's size. Returns
@@ -79,7 +79,7 @@ impl Log {
             cached: files::open(log, &segment).await?,
             segment,
         };
-        source.fill(&limited(request)).await
+        source.fill(&request.at_most(RESPONSE_SIZE_MAX)).await
     }
 
     /// Estimates the bytes from `offset` to the end of the log; stops counting after `size_max`.
@@ -100,25 +100,9 @@ impl Log {
     }
 }
 
-fn limited(request: &ReadRequest) -> ReadRequest {
-    ReadRequest {
-        size_max: request.size_max.min(RESPONSE_SIZE_MAX),
-        ..*request
-    }
-}
-
 /// Returns whether one load cannot fill the request.
 fn is_large(request: &ReadRequest) -> bool {
     request.size_max > COLD_READ_SIZE
-}
-
-/// Returns what is left of a request after `run`.
-fn rest_after(request: &ReadRequest, run: &Run) -> ReadRequest {
-    ReadRequest {
-        offset: run.next_offset,
-        size_max: request.size_max.saturating_sub(run.size as usize),
-        ..*request
-    }
 }
 
 fn is_cold(log: &LogInner, request: &ReadRequest) -> bool {
@@ -252,7 +236,7 @@ impl Source {
 
     /// Loads the batches after `first`, and adds those that fit.
     async fn extend(&self, first: Run, request: &ReadRequest) -> Found {
-        let rest = rest_after(request, &first);
+        let rest = request.after(first.size as usize, first.next_offset);
         let start = self.start_at(first.end_position(), rest.offset);
         let next = self.load_selected(start, &rest).await;
         let (run, tail) = match next.filter(|it| it.0.size <= rest.size_max as u64) {
@@ -374,7 +358,7 @@ impl Source {
         let count = batches.partition_point(|batch| batch.end_position() <= cached_end);
         if count > 0 {
             self.cached.runs().insert(&batches[..count]);
-            self.log.directory.cold_reads().cached_files().limit_runs();
+            self.log.directory.cached_files().limit_runs();
         }
     }
 
@@ -406,7 +390,8 @@ impl Source {
         let (position, rest) = if self.cached.runs().starts_at(request.offset) {
             let run = self.cached.runs().find(request)?;
             let is_short = is_large(request) && self.is_load_better(&run, request);
-            is_short.then(|| (run.end_position(), rest_after(request, &run)))?
+            let rest = request.after(run.size as usize, run.next_offset);
+            is_short.then(|| (run.end_position(), rest))?
         } else {
             (position, *request)
         };

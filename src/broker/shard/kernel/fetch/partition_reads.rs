@@ -234,7 +234,7 @@ impl<'a> Fetch<'a> {
             size_max: size_max.min(throttled_size_max.unwrap_or(usize::MAX)),
             end_bound,
         };
-        let request = at_most(whole, size_left);
+        let request = whole.at_most(size_left);
         if target.bounds.is_remote {
             return Started::Done(self.read_remote(target, &replica, request));
         }
@@ -341,7 +341,7 @@ impl<'a> Fetch<'a> {
         whole: ReadRequest,
         announcing: Announcing,
     ) -> Started {
-        let mut request = at_most(whole, self.size_left.unwrap_or(0));
+        let mut request = whole.at_most(self.size_left.unwrap_or(0));
         // Sockets keep the pages that they are given, so only records that no truncation removes
         // are sent without a copy.
         let high_watermark = target.bounds.high_watermark;
@@ -356,7 +356,7 @@ impl<'a> Fetch<'a> {
         let reading = if is_zero_copy && self.fits_page_cache() {
             // A short backlog leaves the rest of its limit to the other partitions.
             let backlog_size = log.backlog_size(request.offset, request.size_max as u64);
-            request = at_most(request, backlog_size as usize + COLD_READ_SIZE);
+            request = request.at_most(backlog_size as usize + COLD_READ_SIZE);
             self.spawn_read(
                 log.clone(),
                 below(request, high_watermark),
@@ -376,10 +376,7 @@ impl<'a> Fetch<'a> {
             let Some(direct_left) = self.direct_left else {
                 return Started::Done(target.skipped());
             };
-            request = at_most(
-                request,
-                direct_left.clamp(COLD_READ_SIZE_MIN, COLD_READ_SIZE),
-            );
+            request = request.at_most(direct_left.clamp(COLD_READ_SIZE_MIN, COLD_READ_SIZE));
             self.direct_left = spend(direct_left, request.size_max);
             let holding = self.reserve(&target, &request);
             self.spawn_read(log.clone(), request, ColdPath::Direct(holding, announcing))
@@ -513,11 +510,7 @@ async fn announce(
     mut batches: ReadBatches,
     request: ReadRequest,
 ) -> Result<Records, ReadBatches> {
-    let next = ReadRequest {
-        offset: batches.next_offset,
-        size_max: request.size_max.saturating_sub(batches.size),
-        ..request
-    };
+    let next = request.after(batches.size, batches.next_offset);
     let Some((size, next_offset)) = log.measure_ahead(&next).await else {
         return Err(batches);
     };
@@ -525,13 +518,6 @@ async fn announce(
     batches.rest = Some(Rest { offset, size });
     batches.size += size;
     Ok(Records::Announced(batches, log.generation()))
-}
-
-fn at_most(request: ReadRequest, size_max: usize) -> ReadRequest {
-    ReadRequest {
-        size_max: request.size_max.min(size_max),
-        ..request
-    }
 }
 
 fn below(request: ReadRequest, end: Offset) -> ReadRequest {

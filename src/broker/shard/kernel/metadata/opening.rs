@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use ringlog_base::metrics::BackgroundWork;
+use ringlog_base::metrics::{BackgroundWork, Work};
 use ringlog_base::types::{DirectoryId, TopicIdPartition, TopicPartition};
 use ringlog_control::controller::ReplicaFault;
 use ringlog_formats::log_state::ProducerReset;
@@ -440,7 +440,8 @@ async fn open_with_retries(
     let _running = directory.metrics().begin_work(BackgroundWork::Recovery);
     let mut wait = directory.space_wait();
     loop {
-        match Log::open_with_cause(directory, options(), producer_reset).await {
+        let opening = Log::open_with_cause(directory, options(), producer_reset);
+        match directory.working(Work::Recovery, opening).await {
             Err(failure) if wait.should_repeat(failure.error()).await => {}
             outcome => return outcome,
         }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use ringlog_base::metrics::{ShardCounter, ShardGauge};
+use ringlog_base::metrics::{ShardCounter, ShardGauge, Work};
 use ringlog_base::types::{Monotonic, TopicId, TopicIdPartition};
 use ringlog_machines::partition::Isolation;
 use ringlog_runtime::io::Notify;
@@ -168,7 +168,8 @@ async fn clean(core: &Core, replica: &Replica) -> Option<CleanReport> {
         settings: &|| is_wanted().then(|| cleaner.config.get()),
     };
     let partition = replica.log().partition();
-    let report = match replica.log().clean(&request).await {
+    let cleaning = core.working(Work::Compaction, replica.log().clean(&request));
+    let report = match cleaning.await {
         Ok(report) => report,
         // The pass was cancelled, or the directory's failure has been logged.
         Err(LogError::Closed | LogError::Failed { .. } | LogError::Full { .. }) => return None,

@@ -6,6 +6,7 @@ use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringlog_base::metrics::Work;
 use ringlog_base::types::{DirectoryId, KafkaErrorCode, TopicIdPartition};
 use ringlog_control::controller::DirectoryMove;
 use ringlog_runtime::io::{Notify, Semaphore};
@@ -247,6 +248,7 @@ async fn alter(core: &Rc<Core>, request: MoveRequest) -> Result<(), KafkaErrorCo
         let mut running = moves.running.borrow_mut();
         running.insert(partition, Rc::clone(&started));
         let moving = mover::run(Rc::clone(core), Rc::clone(&started), replica.log().clone());
+        let moving = core.working(Work::DirectoryMoves, moving);
         core.reactor.spawn_background(moving).detach();
         break started;
     };

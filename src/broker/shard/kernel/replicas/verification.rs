@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicI64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use ringlog_base::metrics::ShardGauge;
+use ringlog_base::metrics::{ShardGauge, Work};
 use ringlog_base::types::{Monotonic, ShardId, TopicIdPartition};
 use ringlog_formats::log_state::UnverifiedRange;
 use ringlog_storage::log::{Log, LogError, VerifyCursor, VerifyPace, VerifyStop};
@@ -218,6 +218,7 @@ impl Scan {
             // The log could move before a task starts, but not once the task refers to it.
             let (log, owner) = (find_log(core, index, partition), Rc::clone(core));
             let stepping = async move { owner.answer(to, step(log, cursor, pace).await) };
+            let stepping = core.working(Work::Verification, stepping);
             core.reactor.spawn_background(stepping).detach();
         };
         self.core.ask(owner, call).await

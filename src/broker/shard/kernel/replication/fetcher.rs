@@ -3,6 +3,9 @@
 //! A fetch offset acknowledges the records below it, so each round stores its records before the
 //! next one starts. One flush covers all partitions of the round. A partition whose disk is slow,
 //! or that has an error, is left out so that the others continue.
+//!
+//! The exception is an offset below the leader's high watermark. It neither commits a record nor
+//! admits its replica to the ISR, so such a replica stores one response while the next arrives.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -27,6 +30,7 @@ use super::standing::StandingConnection;
 use super::state::BrokenReplication;
 use super::throttle::{CopyLimit, Reservation};
 use crate::shard::kernel::broker_connection::BrokerCallError;
+use crate::shard::kernel::budgets::catch_up_size_max;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
 
@@ -165,6 +169,8 @@ pub(super) struct Followed {
     /// The leader's high watermark at two times at least [`JOIN_TIME_MAX`] apart, older first. Both
     /// begin as that of the first response.
     leader_marks: Cell<Option<[(Monotonic, Offset); 2]>>,
+    /// The fetch offset and the leader's high watermark of the last response without a throttle.
+    last_response: Cell<Option<(Offset, Offset)>>,
     /// When it last had a share of the balancer's throttle.
     copied_at: Cell<Monotonic>,
     /// When it was first fetched without a throttle.
@@ -181,6 +187,7 @@ impl Followed {
             pushable_at: Cell::default(),
             added_at: Cell::default(),
             leader_marks: Cell::new(None),
+            last_response: Cell::new(None),
             copied_at: Cell::default(),
             unthrottled_at: OnceCell::new(),
         })
@@ -197,6 +204,17 @@ impl Followed {
         self.leader_marks
             .get()
             .is_some_and(|[older, _]| older.1 <= end)
+    }
+
+    /// Returns whether it may ask for the records after the end of its log.
+    fn may_fetch(&self, core: &Core) -> bool {
+        let replica = &self.replica;
+        let is_catching_up = |(fetch_offset, high_watermark): (Offset, Offset)| {
+            !replica.state.role.is_busy()
+                && replica.log().state().log_end_offset < high_watermark
+                && replica.stored_end(core) >= fetch_offset
+        };
+        replica.has_stored_all(core) || self.last_response.get().is_some_and(is_catching_up)
     }
 
     fn record_high_watermark(&self, now: Monotonic, offset: Offset) {
@@ -316,6 +334,7 @@ async fn round(
     let Selection {
         wanted,
         wait,
+        response_size_max,
         reservation,
     } = select(core, fetcher);
     if wanted.is_empty() {
@@ -324,6 +343,7 @@ async fn round(
     }
     let began = core.reactor.recent();
     let size_max = RESPONSE_SIZE_STEP + fetcher.received.borrow_mut().get(began);
+    let size_max = size_max.min(response_size_max);
     let request = complete(core, session.request(&wanted), wait, size_max);
     let timeout = wait + core.replication.config.replica_socket_timeout;
     let call = connection.call_within(fetch_version(&connection)?, &request, timeout);
@@ -382,34 +402,54 @@ struct Selection<'a> {
     wanted: Vec<(TopicIdPartition, Position)>,
     /// How long the partitions that are left out allow a poll to wait.
     wait: Duration,
+    response_size_max: usize,
     reservation: Option<Reservation<'a>>,
 }
 
-/// Returns the bytes for one partition in a response. Replicas that are catching up divide the
-/// whole response, unless the operator has set a limit or producers would wait for a large one.
-fn share_of_response(core: &Core, partitions: &BTreeMap<TopicIdPartition, Rc<Followed>>) -> usize {
-    let config = &core.replication.config;
-    let usual = config.replica_fetch_size_max as usize;
-    let is_awaited = |followed: &Rc<Followed>| {
-        let follower = followed.replica.state.role.follower();
-        follower.is_some_and(|it| it.is_in_sync)
-    };
-    if config.is_replica_fetch_size_set || partitions.values().any(is_awaited) {
-        return usual;
+/// The most bytes of a response, and of each partition in it.
+struct SizeLimits {
+    response: usize,
+    partition: usize,
+}
+
+impl SizeLimits {
+    /// Replicas that are catching up divide a large response, unless the operator has set a limit
+    /// or producers would wait for it.
+    fn of(core: &Core, partitions: &BTreeMap<TopicIdPartition, Rc<Followed>>) -> SizeLimits {
+        let config = &core.replication.config;
+        let mut limits = SizeLimits {
+            response: config.replica_fetch_response_size_max as usize,
+            partition: config.replica_fetch_size_max as usize,
+        };
+        let is_awaited = |followed: &Rc<Followed>| {
+            let follower = followed.replica.state.role.follower();
+            follower.is_some_and(|it| it.is_in_sync)
+        };
+        if partitions.values().any(is_awaited) {
+            return limits;
+        }
+        if !config.is_replica_fetch_response_size_set {
+            limits.response = catch_up_size_max(&core.config, limits.response);
+        }
+        if !config.is_replica_fetch_size_set {
+            let share = limits.response / partitions.len().max(1);
+            limits.partition = limits.partition.max(share);
+        }
+        limits
     }
-    usual.max(config.replica_fetch_response_size_max as usize / partitions.len().max(1))
 }
 
 fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
     let (replication, now) = (&core.replication, core.reactor.now());
     let partitions = fetcher.partitions.borrow();
+    let limits = SizeLimits::of(core, &partitions);
     let mut selection = Selection {
+        response_size_max: limits.response,
         wanted: Vec::with_capacity(partitions.len()),
         wait: replication.config.replica_fetch_wait_max,
         reservation: None,
     };
     let (mut copies, mut copy_limit, mut is_awaited) = (Vec::new(), None::<CopyLimit>, false);
-    let share = share_of_response(core, &partitions);
     for followed in partitions.values() {
         let (replica, retry_at) = (&followed.replica, followed.retry_at.get());
         if retry_at > now {
@@ -417,7 +457,7 @@ fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
             continue;
         }
         let size_max = match limit_of(core, replica) {
-            _ if !replica.has_stored_all(core) => {
+            _ if !followed.may_fetch(core) => {
                 // One that has just lost its lane needs a single flush, and producers wait for it.
                 selection.wait_at_most(now.since(followed.added_at.get()) / 4);
                 None
@@ -435,7 +475,7 @@ fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
             }
         };
         match size_max {
-            Some(size_max) => selection.add(core, replica, size_max.min(share)),
+            Some(size_max) => selection.add(core, replica, size_max.min(limits.partition)),
             None => selection.wait_at_most(LEFT_OUT_INTERVAL),
         }
     }
@@ -534,7 +574,7 @@ fn complete(core: &Core, request: FetchRequest, wait: Duration, size_max: usize)
         .with_replica_state(sender)
         .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
         .with_min_bytes(1)
-        .with_max_bytes(size_max.min(core.replication.config.replica_fetch_response_size_max))
+        .with_max_bytes(size_max)
 }
 
 /// Hands each partition its part of a response, and returns those that have something to store.
@@ -543,7 +583,7 @@ fn apply(
     fetcher: &Fetcher,
     session: &mut Session,
     response: FetchResponse,
-) -> Vec<Rc<Replica>> {
+) -> Vec<Rc<Followed>> {
     let (mut storing, mut has_ignored_offsets) = (Vec::new(), false);
     for topic in response.responses {
         let topic_id = from_uuid(topic.topic_id);
@@ -559,7 +599,13 @@ fn apply(
             };
             let replica = Rc::clone(&followed.replica);
             let size = data.records.as_ref().map_or(0, |it| it.len());
-            match limit_of(core, &replica) {
+            let limit = limit_of(core, &replica);
+            let response = (position.offset, data.high_watermark);
+            let is_valid = data.error_code == 0 && data.diverging_epoch.end_offset < 0;
+            followed
+                .last_response
+                .set((is_valid && limit.is_none()).then_some(response));
+            match limit {
                 Some(Limit::Operator(_)) => core.replication.throttles.follower.charge(size),
                 Some(Limit::Balancer(_)) => core.replication.throttles.balancer.charge(size),
                 None => {}
@@ -572,13 +618,13 @@ fn apply(
             response::apply(
                 core,
                 Fetched {
-                    followed,
+                    followed: Rc::clone(&followed),
                     position,
                     data,
                 },
             );
-            if !replica.has_stored_all(core) {
-                storing.push(replica);
+            if !followed.may_fetch(core) {
+                storing.push(followed);
             }
         }
     }
@@ -589,8 +635,9 @@ fn apply(
     storing
 }
 
-async fn stored(core: &Core, replicas: &[Rc<Replica>]) {
-    for replica in replicas {
+async fn stored(core: &Core, storing: &[Rc<Followed>]) {
+    for followed in storing {
+        let replica = &followed.replica;
         let follows = || {
             replica
                 .state
@@ -598,7 +645,7 @@ async fn stored(core: &Core, replicas: &[Rc<Replica>]) {
                 .follower()
                 .is_some_and(|it| it.source.is_some())
         };
-        while follows() && !replica.incoming_lane.is_open() && !replica.has_stored_all(core) {
+        while follows() && !replica.incoming_lane.is_open() && !followed.may_fetch(core) {
             replica.changed.notified().await;
         }
     }

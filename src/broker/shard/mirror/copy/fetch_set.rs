@@ -10,8 +10,9 @@ use ringlog_base::protocol::messages::FetchRequest;
 use ringlog_base::types::{LeaderEpoch, Monotonic, TopicIdPartition};
 use ringlog_clients::client::replica_session::{Position, Session};
 
-use super::link::{RESPONSE_SIZE_MAX, RESPONSE_SIZE_MIN};
+use super::link::RESPONSE_SIZE_MIN;
 use super::partition::PartitionCopy;
+use crate::shard::kernel::budgets::CATCH_UP_SIZE_MAX;
 use crate::shard::kernel::core::Core;
 
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
@@ -54,7 +55,7 @@ impl FetchSet {
                     offset,
                     last_epoch,
                     log_start_offset: -1,
-                    size_max: RESPONSE_SIZE_MAX as i32,
+                    size_max: CATCH_UP_SIZE_MAX as i32,
                 };
                 self.ready.insert(id, (Rc::clone(copy), position));
             } else {

@@ -23,16 +23,13 @@ use uuid::Uuid;
 use super::fetch_set::{FetchSet, Members};
 use super::locator::Source;
 use super::partition::{PartitionCopy, Setback};
+use crate::shard::kernel::budgets::catch_up_size_max;
 use crate::shard::kernel::core::Core;
 use crate::shard::mirror::source::{FETCH_BY_NAME, fetch_version};
 
 /// The limit of a response grows from the minimum by the size of the recent ones. It thus doubles
 /// while they are full, and stays small on a link that would need long for a large one.
 pub(super) const RESPONSE_SIZE_MIN: usize = 4 << 20;
-pub(super) const RESPONSE_SIZE_MAX: usize = 32 << 20;
-
-/// A response is at most a shard's request memory divided by this.
-const MEMORY_DIVISOR: usize = 4;
 
 const FETCH_VERSION_MAX: i16 = 15;
 
@@ -188,8 +185,7 @@ impl Fetcher {
 
     fn allowance(&mut self) -> Option<usize> {
         let now = self.core.reactor().now();
-        let memory = self.core.config().shard_request_memory_bytes / MEMORY_DIVISOR;
-        let size_max = memory.clamp(RESPONSE_SIZE_MIN, RESPONSE_SIZE_MAX);
+        let size_max = catch_up_size_max(self.core.config(), RESPONSE_SIZE_MIN);
         let size = (RESPONSE_SIZE_MIN + self.received.get(now)).min(size_max);
         match self.source.rate.get() {
             Some(rate) => Some(size.min(self.source.throttle.allowance(now, rate)?)),

@@ -21,6 +21,7 @@ use ringlog_runtime::io::Task;
 use ringlog_storage::log::ReplicateError;
 
 use super::registry::Copies;
+use crate::shard::kernel::budgets::CATCH_UP_SIZE_MAX;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::replicas::replica::Replica;
@@ -29,7 +30,7 @@ use crate::shard::mirror::round::REPORTED_MAX;
 use crate::shard::mirror::source::SourceError;
 
 /// A partition does not fetch while its share of these bytes awaits the high watermark.
-const UNCOMMITTED_SIZE_MAX: usize = 32 << 20;
+const UNCOMMITTED_SIZE_MAX: usize = CATCH_UP_SIZE_MAX;
 
 const RETRY_PAUSE_MIN: Duration = Duration::from_millis(100);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3);

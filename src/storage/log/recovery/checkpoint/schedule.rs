@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use ringlog_base::metrics::Work;
 use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{Notify, Semaphore};
 
@@ -246,7 +247,7 @@ pub(in crate::log) async fn run(directory: LogDirectory) {
             let permit = slots.acquire(weight.min(IN_FLIGHT_MAX / 2)).await;
             reactor
                 .spawn(async move {
-                    serve(&log).await;
+                    log.directory.working(Work::Checkpoints, serve(&log)).await;
                     drop(permit);
                 })
                 .detach();

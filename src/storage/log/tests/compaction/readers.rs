@@ -184,7 +184,7 @@ fn an_imported_segment_before_a_huge_gap_is_cleaned() {
         put(&log, &[(1, Some(1)), (2, Some(2)), (3, Some(3))]);
         directory.stop().await.unwrap();
     });
-    let mut imported = segment_index::SegmentIndex::new(far).checkpoint();
+    let mut imported = index::entries::SegmentIndex::new(far).checkpoint();
     (imported.state.log_end_offset, imported.gaps_end) = (far, far);
     let (contents, _) = checkpoint::file_contents(&imported.encode());
     let path = Path::new(LOG_PATH).join(CHECKPOINT_FILE);

@@ -5,17 +5,17 @@ use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::{OffsetIndexEntry, RecoveryCheckpoint, TimeIndexEntry};
 
-use super::segment::extension;
+use crate::log::segment::extension;
 
 /// `timestamp` when there is none.
-pub(super) const NO_TIMESTAMP: Timestamp = -1;
+pub(in crate::log) const NO_TIMESTAMP: Timestamp = -1;
 
 /// The entries that are read and cached together. A block of either index is a multiple of the
 /// write unit.
-pub(super) const BLOCK_LENGTH: usize = 1024;
+pub(in crate::log) const BLOCK_LENGTH: usize = 1024;
 
 /// An entry of either index.
-pub(super) trait Entry: Copy + 'static {
+pub(in crate::log) trait Entry: Copy + 'static {
     /// Its place in arrays that have an element for each index.
     const KIND: usize;
     const EXTENSION: &'static str;
@@ -70,7 +70,7 @@ impl Entry for TimeIndexEntry {
 }
 
 /// Appends the entries in `bytes` up to the first that does not increase, which is corrupt.
-pub(super) fn decode_entries<E: Entry>(bytes: &[u8], entries: &mut Vec<E>) {
+pub(in crate::log) fn decode_entries<E: Entry>(bytes: &[u8], entries: &mut Vec<E>) {
     entries.reserve(bytes.len() / E::ENCODED_SIZE);
     for entry in bytes.chunks_exact(E::ENCODED_SIZE).map(E::from_bytes) {
         if !entry.can_follow(entries.last()) {
@@ -81,38 +81,38 @@ pub(super) fn decode_entries<E: Entry>(bytes: &[u8], entries: &mut Vec<E>) {
 }
 
 /// Returns the number of entries before the last block of a file that has `count`.
-pub(super) fn before_last_block(count: usize) -> usize {
+pub(in crate::log) fn before_last_block(count: usize) -> usize {
     count.saturating_sub(1) / BLOCK_LENGTH * BLOCK_LENGTH
 }
 
 /// Offset index, time index, and what decides about their next entries. As Kafka's `LogSegment`
 /// keeps them, so that the files come out the same for the same batches.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct SegmentIndex {
-    pub(super) base_offset: Offset,
+pub(in crate::log) struct SegmentIndex {
+    pub(in crate::log) base_offset: Offset,
     /// The entries before `offsets` and before `times`, which only the files have.
     ///
     /// **Invariant:** they are whole blocks, durable, and followed by an entry in memory.
-    pub(super) stored_counts: [usize; 2],
-    pub(super) offsets: Vec<OffsetIndexEntry>,
-    pub(super) times: Vec<TimeIndexEntry>,
-    pub(super) bytes_since_entry: u64,
+    pub(in crate::log) stored_counts: [usize; 2],
+    pub(in crate::log) offsets: Vec<OffsetIndexEntry>,
+    pub(in crate::log) times: Vec<TimeIndexEntry>,
+    pub(in crate::log) bytes_since_entry: u64,
     /// Largest timestamp so far, and the last offset of the first batch that has it.
-    pub(super) max_timestamp: Timestamp,
-    pub(super) max_timestamp_offset: Offset,
+    pub(in crate::log) max_timestamp: Timestamp,
+    pub(in crate::log) max_timestamp_offset: Offset,
     /// Timestamp of the first batch: time-based rolling counts from it.
-    pub(super) first_timestamp: Timestamp,
+    pub(in crate::log) first_timestamp: Timestamp,
 }
 
 /// A time, and an offset of the batch whose latest record has it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct IndexedTime {
-    pub(super) timestamp: Timestamp,
-    pub(super) offset: Offset,
+pub(in crate::log) struct IndexedTime {
+    pub(in crate::log) timestamp: Timestamp,
+    pub(in crate::log) offset: Offset,
 }
 
 impl IndexedTime {
-    pub(super) fn of(base_offset: Offset, entry: TimeIndexEntry) -> IndexedTime {
+    pub(in crate::log) fn of(base_offset: Offset, entry: TimeIndexEntry) -> IndexedTime {
         IndexedTime {
             timestamp: entry.timestamp,
             offset: base_offset + i64::from(entry.relative_offset),
@@ -122,15 +122,15 @@ impl IndexedTime {
 
 /// Where a search in a segment begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct IndexStart {
-    pub(super) position: u64,
+pub(in crate::log) struct IndexStart {
+    pub(in crate::log) position: u64,
     /// Of the batch that begins there; `None` at the segment's start.
-    pub(super) last_offset: Option<Offset>,
+    pub(in crate::log) last_offset: Option<Offset>,
 }
 
 impl IndexStart {
     /// Without an entry, it is the start of the segment.
-    pub(super) fn of(base_offset: Offset, entry: Option<OffsetIndexEntry>) -> IndexStart {
+    pub(in crate::log) fn of(base_offset: Offset, entry: Option<OffsetIndexEntry>) -> IndexStart {
         IndexStart {
             position: entry.map_or(0, |entry| u64::from(entry.position)),
             last_offset: entry.map(|entry| base_offset + i64::from(entry.relative_offset)),
@@ -139,7 +139,7 @@ impl IndexStart {
 }
 
 impl SegmentIndex {
-    pub(super) fn new(base_offset: Offset) -> SegmentIndex {
+    pub(in crate::log) fn new(base_offset: Offset) -> SegmentIndex {
         SegmentIndex {
             base_offset,
             stored_counts: [0; 2],
@@ -154,7 +154,11 @@ impl SegmentIndex {
 
     /// The index of a segment from the bytes of its files. Entries that do not grow, which are
     /// damaged, end it.
-    pub(super) fn decode(base_offset: Offset, offsets: &[u8], times: &[u8]) -> SegmentIndex {
+    pub(in crate::log) fn decode(
+        base_offset: Offset,
+        offsets: &[u8],
+        times: &[u8],
+    ) -> SegmentIndex {
         let mut index = SegmentIndex::new(base_offset);
         decode_entries(offsets, &mut index.offsets);
         decode_entries(times, &mut index.times);
@@ -166,19 +170,19 @@ impl SegmentIndex {
     }
 
     /// Whether the entries are in the order in which they are searched.
-    pub(super) fn is_growing(&self) -> bool {
+    pub(in crate::log) fn is_growing(&self) -> bool {
         (self.offsets).is_sorted_by(|one, next| next.can_follow(Some(one)))
             && (self.times).is_sorted_by(|one, next| next.can_follow(Some(one)))
     }
 
     /// Returns the number of entries in the offset index and in the time index.
-    pub(super) fn counts(&self) -> [usize; 2] {
+    pub(in crate::log) fn counts(&self) -> [usize; 2] {
         let [offsets, times] = self.stored_counts;
         [offsets + self.offsets.len(), times + self.times.len()]
     }
 
     /// Frees all but the last block of the first `durable_counts` entries.
-    pub(super) fn forget(&mut self, durable_counts: [usize; 2]) {
+    pub(in crate::log) fn forget(&mut self, durable_counts: [usize; 2]) {
         fn forget_in<E>(entries: &mut Vec<E>, stored_count: &mut usize, durable_count: usize) {
             let count = before_last_block(durable_count).saturating_sub(*stored_count);
             if count > 0 {
@@ -194,7 +198,7 @@ impl SegmentIndex {
 
     /// What a checkpoint says of the segment and its index, all of which the files have; the rest
     /// is the caller's.
-    pub(super) fn checkpoint(&self) -> RecoveryCheckpoint {
+    pub(in crate::log) fn checkpoint(&self) -> RecoveryCheckpoint {
         let [offset_count, time_count] = self.counts();
         RecoveryCheckpoint {
             segment_base_offset: self.base_offset,
@@ -209,7 +213,7 @@ impl SegmentIndex {
     }
 
     /// Takes in a batch of `size` bytes that begins at `position`.
-    pub(super) fn add_batch(
+    pub(in crate::log) fn add_batch(
         &mut self,
         last_offset: Offset,
         max_timestamp: Timestamp,
@@ -236,7 +240,7 @@ impl SegmentIndex {
     }
 
     /// Why a batch at `position` cannot be in this segment; none of ours is such.
-    pub(super) fn misfit(&self, batch: &BatchHeader, position: u64) -> Option<String> {
+    pub(in crate::log) fn misfit(&self, batch: &BatchHeader, position: u64) -> Option<String> {
         let relative = batch.last_offset().checked_sub(self.base_offset);
         let is_near = relative.is_some_and(|relative| u32::try_from(relative).is_ok());
         let is_low = u32::try_from(position).is_ok();
@@ -250,7 +254,7 @@ impl SegmentIndex {
     }
 
     /// Returns the index from which a replay continues at `position`, which has an offset entry.
-    pub(super) fn up_to(&self, position: u64) -> SegmentIndex {
+    pub(in crate::log) fn up_to(&self, position: u64) -> SegmentIndex {
         assert_eq!(self.stored_counts, [0; 2], "all entries are in memory");
         let mut index = SegmentIndex::new(self.base_offset);
         let offsets = self.offsets.iter().copied();
@@ -269,7 +273,7 @@ impl SegmentIndex {
     }
 
     /// The segment takes no more batches: the time index ends with the largest timestamp.
-    pub(super) fn seal(&mut self) {
+    pub(in crate::log) fn seal(&mut self) {
         self.add_time_entry();
     }
 
@@ -291,7 +295,7 @@ impl SegmentIndex {
     }
 
     /// The largest timestamp; [`NO_TIMESTAMP`] if there is none.
-    pub(super) fn latest(&self) -> IndexedTime {
+    pub(in crate::log) fn latest(&self) -> IndexedTime {
         IndexedTime {
             timestamp: self.max_timestamp,
             offset: self.max_timestamp_offset,
@@ -299,7 +303,7 @@ impl SegmentIndex {
     }
 
     /// Whether one of the files has reached `size_max` bytes (`segment.index.bytes`).
-    pub(super) fn is_full(&self, size_max: usize) -> bool {
+    pub(in crate::log) fn is_full(&self, size_max: usize) -> bool {
         let offsets_max = size_max / OffsetIndexEntry::SIZE;
         let times_max = (size_max / TimeIndexEntry::SIZE).saturating_sub(1);
         let [offset_count, time_count] = self.counts();
@@ -307,7 +311,7 @@ impl SegmentIndex {
     }
 
     /// Returns the bytes of the `.index` file after its stored entries.
-    pub(super) fn encode_offsets(&self) -> Vec<u8> {
+    pub(in crate::log) fn encode_offsets(&self) -> Vec<u8> {
         self.offsets
             .iter()
             .flat_map(|entry| entry.encode())
@@ -315,7 +319,7 @@ impl SegmentIndex {
     }
 
     /// Returns the bytes of the `.timeindex` file after its stored entries.
-    pub(super) fn encode_times(&self) -> Vec<u8> {
+    pub(in crate::log) fn encode_times(&self) -> Vec<u8> {
         self.times.iter().flat_map(|entry| entry.encode()).collect()
     }
 }

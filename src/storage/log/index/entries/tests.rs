@@ -9,17 +9,17 @@ macro_rules! kafkas {
     ($base:literal) => {
         [
             include_bytes!(concat!(
-                "../../../../tests/golden/segments/indexed-0/",
+                "../../../../../tests/golden/segments/indexed-0/",
                 $base,
                 ".log"
             )) as &[u8],
             include_bytes!(concat!(
-                "../../../../tests/golden/segments/indexed-0/",
+                "../../../../../tests/golden/segments/indexed-0/",
                 $base,
                 ".index"
             )) as &[u8],
             include_bytes!(concat!(
-                "../../../../tests/golden/segments/indexed-0/",
+                "../../../../../tests/golden/segments/indexed-0/",
                 $base,
                 ".timeindex"
             )) as &[u8],

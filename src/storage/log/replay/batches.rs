@@ -12,11 +12,13 @@ use ringlog_formats::log_state::{AbortedTransaction, LogState, ProducerBatch, Pr
 use ringlog_runtime::io::{File, IoClass};
 
 use super::mixed::{MixedCheck, Origin, StoredHeader};
-use super::rest_search::BATCH_SIZE_MAX;
 use crate::log::LogError;
+use crate::log::index::entries::SegmentIndex;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
-use crate::log::segment_index::SegmentIndex;
+
+/// A longer batch has a corrupt length.
+pub(in crate::log) const BATCH_SIZE_MAX: usize = 1 << 30;
 
 /// One read of the scan.
 const SCAN_READ_SIZE: u64 = 1 << 20;
@@ -185,7 +187,11 @@ impl<'a> SegmentScan<'a> {
     }
 
     /// Returns `size` bytes, or those up to the end of the file.
-    pub(super) async fn read(&self, position: u64, size: u64) -> Result<bytes::Bytes, LogError> {
+    pub(in crate::log) async fn read(
+        &self,
+        position: u64,
+        size: u64,
+    ) -> Result<bytes::Bytes, LogError> {
         let size = size.min(self.size - position) as usize;
         let read = self.file.read_at(position, size, IoClass::Background).await;
         let bytes = read.map_err(|error| LogError::io(self.path, error))?;

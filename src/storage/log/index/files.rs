@@ -7,20 +7,20 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
 use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 
-use super::recovery::cut::remove_files;
-use super::segment::{extension, segment_path};
-use super::segment_index::{BLOCK_LENGTH, Entry, SegmentIndex, decode_entries};
-use super::space::space_wait::is_out_of_space;
-use super::{LogDirectory, LogError};
+use super::entries::{BLOCK_LENGTH, Entry, SegmentIndex, decode_entries};
+use crate::log::error::is_out_of_space;
+use crate::log::segment::{extension, segment_path};
+use crate::log::segment_files::remove_files;
+use crate::log::{LogDirectory, LogError};
 
 /// The largest index file that is read: that of `segment.index.bytes` and more.
-pub(super) const FILE_SIZE_MAX: usize = 256 << 20;
+pub(in crate::log) const FILE_SIZE_MAX: usize = 256 << 20;
 
 /// The entries of one read.
 const READ_LENGTH_MAX: usize = 64 * BLOCK_LENGTH;
 
 /// Returns the entries in `range`, or those before the first that is missing or corrupt.
-pub(super) async fn read_entries<E: Entry>(
+pub(in crate::log) async fn read_entries<E: Entry>(
     file: &File,
     range: Range<usize>,
 ) -> std::io::Result<Vec<E>> {
@@ -38,11 +38,11 @@ pub(super) async fn read_entries<E: Entry>(
 }
 
 /// The end of an index file.
-pub(super) struct FileEnd {
-    pub(super) extension: &'static str,
+pub(in crate::log) struct FileEnd {
+    pub(in crate::log) extension: &'static str,
     /// The file already has the bytes before it. A multiple of the write unit.
-    pub(super) position: usize,
-    pub(super) bytes: Vec<u8>,
+    pub(in crate::log) position: usize,
+    pub(in crate::log) bytes: Vec<u8>,
 }
 
 impl FileEnd {
@@ -79,13 +79,13 @@ impl FileEnd {
 }
 
 /// What a segment's index has in memory, as the ends of both files.
-pub(super) struct IndexFiles {
+pub(in crate::log) struct IndexFiles {
     base_offset: Offset,
-    pub(super) ends: [FileEnd; 2],
+    pub(in crate::log) ends: [FileEnd; 2],
 }
 
 impl IndexFiles {
-    pub(super) fn of(index: &SegmentIndex) -> IndexFiles {
+    pub(in crate::log) fn of(index: &SegmentIndex) -> IndexFiles {
         let [offset_count, time_count] = index.stored_counts;
         IndexFiles {
             base_offset: index.base_offset,
@@ -106,7 +106,7 @@ impl IndexFiles {
 
     /// Completes the files in the directory of a log. A crash can leave zeros at their ends, so the
     /// recovery point may pass the segment only afterwards.
-    pub(super) async fn write(&self, disk: &Disk, log: &Path) -> Result<(), LogError> {
+    pub(in crate::log) async fn write(&self, disk: &Disk, log: &Path) -> Result<(), LogError> {
         for end in &self.ends {
             let path = segment_path(log, self.base_offset, end.extension);
             end.write(disk, &path).await?;
@@ -115,7 +115,7 @@ impl IndexFiles {
     }
 
     /// Completes the files, and waits briefly for free space if the disk is full.
-    pub(super) async fn write_with_retries(
+    pub(in crate::log) async fn write_with_retries(
         &self,
         directory: &LogDirectory,
         log: &Path,
@@ -131,7 +131,7 @@ impl IndexFiles {
 
     /// Completes the files of a sealed segment, or removes them if the disk stays full.
     /// Missing indexes are rebuilt when needed, and retention can only delete a sealed segment.
-    pub(super) async fn write_or_remove(
+    pub(in crate::log) async fn write_or_remove(
         &self,
         directory: &LogDirectory,
         log: &Path,

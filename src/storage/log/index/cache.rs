@@ -5,8 +5,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
-use super::segment::Segment;
-use super::segment_index::{BLOCK_LENGTH, Entry, SegmentIndex};
+use super::entries::{BLOCK_LENGTH, Entry, SegmentIndex};
+use crate::log::segment::Segment;
 
 /// The memory of all blocks. It has the offset indexes of at least 4 GiB of records.
 const SIZE_MAX: usize = 8 << 20;
@@ -16,17 +16,17 @@ const BLOCK_OVERHEAD: usize = 160;
 
 /// What is known about the index files of a segment. The default forgets its blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct FileFacts {
+pub(in crate::log) struct FileFacts {
     /// Names these files in the cache, once it is not 0.
-    pub(super) id: u64,
+    pub(in crate::log) id: u64,
     /// The entries in each file of a sealed segment.
-    pub(super) counts: [Option<u32>; 2],
+    pub(in crate::log) counts: [Option<u32>; 2],
     /// A rebuild has failed, because the segment is corrupt too.
-    pub(super) is_beyond_repair: bool,
+    pub(in crate::log) is_beyond_repair: bool,
 }
 
 /// The increasing entries at the start of a block: all of them, unless it is corrupt.
-pub(super) type Block<E> = Rc<Vec<E>>;
+pub(in crate::log) type Block<E> = Rc<Vec<E>>;
 
 /// The files' ID, the kind of index, and the number of the block.
 type Key = (u64, usize, usize);
@@ -37,18 +37,40 @@ struct Cached {
     was_used: Cell<bool>,
 }
 
-#[derive(Default)]
-pub(super) struct IndexCache {
+pub(in crate::log) struct IndexCache {
     blocks: RefCell<BTreeMap<Key, Cached>>,
     /// The next block to be evicted is the first, unless it was used since its last turn.
     queue: RefCell<VecDeque<Key>>,
     size: Cell<usize>,
+    /// The size of all caches of the shard.
+    shard_size: Rc<Cell<usize>>,
     last_id: Cell<u64>,
 }
 
+impl Drop for IndexCache {
+    fn drop(&mut self) {
+        self.set_size(0);
+    }
+}
+
 impl IndexCache {
+    pub(in crate::log) fn new(shard_size: Rc<Cell<usize>>) -> IndexCache {
+        IndexCache {
+            blocks: RefCell::default(),
+            queue: RefCell::default(),
+            size: Cell::new(0),
+            shard_size,
+            last_id: Cell::new(0),
+        }
+    }
+
+    fn set_size(&self, size: usize) {
+        let before = self.size.replace(size);
+        self.shard_size.update(|it| it - before + size);
+    }
+
     /// Returns the facts about a segment's files, with an ID.
-    pub(super) fn facts_of(&self, segment: &Segment) -> FileFacts {
+    pub(in crate::log) fn facts_of(&self, segment: &Segment) -> FileFacts {
         let mut facts = segment.index_facts.get();
         if facts.id == 0 {
             self.last_id.update(|it| it + 1);
@@ -58,28 +80,28 @@ impl IndexCache {
         facts
     }
 
-    pub(super) fn get<E: Entry>(&self, id: u64, number: usize) -> Option<Block<E>> {
+    pub(in crate::log) fn get<E: Entry>(&self, id: u64, number: usize) -> Option<Block<E>> {
         let blocks = self.blocks.borrow();
         let cached = blocks.get(&(id, E::KIND, number))?;
         cached.was_used.set(true);
         Rc::clone(&cached.block).downcast().ok()
     }
 
-    pub(super) fn insert<E: Entry>(&self, id: u64, number: usize, block: &Block<E>) {
+    pub(in crate::log) fn insert<E: Entry>(&self, id: u64, number: usize, block: &Block<E>) {
         let (mut blocks, mut queue) = (self.blocks.borrow_mut(), self.queue.borrow_mut());
         let key = (id, E::KIND, number);
         if blocks.contains_key(&key) {
             return;
         }
         let size = block.capacity() * size_of::<E>() + BLOCK_OVERHEAD;
-        self.size.update(|it| it + size);
+        self.set_size(self.size.get() + size);
         while self.size.get() > SIZE_MAX
             && let Some(oldest) = queue.pop_front()
         {
             if blocks[&oldest].was_used.take() {
                 queue.push_back(oldest);
             } else {
-                self.size.update(|it| it - blocks[&oldest].size);
+                self.set_size(self.size.get() - blocks[&oldest].size);
                 blocks.remove(&oldest);
             }
         }
@@ -94,7 +116,12 @@ impl IndexCache {
 
     /// Replaces what is known of a sealed segment's files by `index`, and caches at most the last
     /// `block_count_max` blocks of each.
-    pub(super) fn adopt(&self, segment: &Segment, index: &SegmentIndex, block_count_max: usize) {
+    pub(in crate::log) fn adopt(
+        &self,
+        segment: &Segment,
+        index: &SegmentIndex,
+        block_count_max: usize,
+    ) {
         segment.index_facts.set(FileFacts {
             counts: index.counts().map(|it| Some(it as u32)),
             ..FileFacts::default()
@@ -120,7 +147,8 @@ mod tests {
 
     #[test]
     fn a_block_in_use_survives_a_scan_and_the_size_stays_within_the_limit() {
-        let cache = IndexCache::default();
+        let shard_size = Rc::default();
+        let cache = IndexCache::new(Rc::clone(&shard_size));
         let block = Rc::new(vec![OffsetIndexEntry::decode(&[1; 8]); BLOCK_LENGTH]);
         cache.insert(1, 0, &block);
         for number in 0..5_000 {
@@ -131,5 +159,8 @@ mod tests {
         assert!(cache.get::<OffsetIndexEntry>(2, 0).is_none());
         let count = SIZE_MAX / (8 * BLOCK_LENGTH + BLOCK_OVERHEAD);
         assert_eq!(cache.blocks.borrow().len(), count);
+        assert_eq!(shard_size.get(), cache.size.get());
+        drop(cache);
+        assert_eq!(shard_size.get(), 0);
     }
 }

@@ -1,0 +1,24 @@
+//! Removes files of a log's segments.
+
+use std::path::{Path, PathBuf};
+
+use ringlog_runtime::io::Disk;
+
+use super::LogError;
+
+/// Removes files of the log in `directory`, durably; one that is gone is no error.
+pub(super) async fn remove_files(
+    disk: &Disk,
+    directory: &Path,
+    paths: Vec<PathBuf>,
+) -> Result<(), LogError> {
+    for path in paths {
+        match disk.remove_file(&path).await {
+            Ok(()) => {}
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) => return Err(LogError::io(&path, error)),
+        }
+    }
+    let synced = disk.sync_dir(directory).await;
+    synced.map_err(|error| LogError::flush(directory, error))
+}
