@@ -36,14 +36,17 @@ impl Reporter<'_> {
                     (part.cause, part.log_dir) = (Cause::BlockedFileSystem, Some(log_dir));
                 }
             }
-            Cause::SlowFlush | Cause::SlowWrite if let Some(load) = part.load => {
-                if load.work == Work::Fetches && load.is_mostly_reads {
-                    part.cause = Cause::BacklogRead;
-                }
+            Cause::SlowFlush | Cause::SlowWrite
+                if part
+                    .load
+                    .is_some_and(|it| it.work == Work::Fetches && it.is_mostly_reads) =>
+            {
+                part.cause = Cause::BacklogRead;
             }
             // The process's reads cannot be told apart by disk.
             Cause::SlowFlush | Cause::SlowWrite
-                if self.disks.len() == 1
+                if part.load.is_none()
+                    && self.disks.len() == 1
                     && !part.has_background_reads
                     && is_reading(ticks, length) =>
             {
