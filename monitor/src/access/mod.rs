@@ -11,7 +11,7 @@ mod rights;
 mod routes;
 mod settings;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod view;
 
 pub(crate) use mask::Mask;

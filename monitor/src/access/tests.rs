@@ -24,7 +24,7 @@ fn config(text: &str) -> anyhow::Result<Config> {
     config.check().map(|()| config)
 }
 
-fn shop() -> rights::ClusterRights {
+pub(crate) fn shop() -> rights::ClusterRights {
     let groups = ["Shop, EU".to_owned()];
     Rights::new(&config(RULES).unwrap(), "ann", Role::Viewer, Some(&groups)).in_cluster("a")
 }

@@ -254,7 +254,7 @@ async fn page(cx: Context) -> Result<Response> {
     let brokers = nodes.iter().map(|node| node.0.clone()).collect();
     let broker = cx.param("broker");
     nodes.retain(|(id, node)| node.error.is_none() && ["", id].contains(&broker));
-    slow_requests::restrict(&cx.cluster, &mut nodes);
+    slow_requests::restrict(&cx.cluster.rights, &mut nodes);
     let mut activity = Activity::default();
     nodes.iter().for_each(|node| activity.merge(&node.1.recent));
     let name = match cx.param("api") {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ringlog::profile::Picture;
 use serde::Serialize;
 
-use crate::access::ClusterView;
+use crate::access::ClusterRights;
 use crate::history::{Node, SlowRequest};
 use crate::web::{Language, format};
 
@@ -96,18 +96,15 @@ pub(super) fn translate_name(kind: &str, name: &str, language: Language) -> Stri
 }
 
 /// Keeps the requests for topics that the user sees. Explanations and events show other work.
-pub(super) fn restrict(cluster: &ClusterView, nodes: &mut [(String, Node)]) {
-    if cluster.rights.sees_all() {
+pub(super) fn restrict(rights: &ClusterRights, nodes: &mut [(String, Node)]) {
+    if rights.sees_all() {
         return;
     }
     for (_, node) in nodes {
         Arc::make_mut(&mut node.slow_requests).retain_mut(|request| {
             request.explanation = None;
             request.events.clear();
-            request
-                .topic
-                .as_ref()
-                .is_some_and(|it| cluster.rights.sees(it))
+            request.topic.as_ref().is_some_and(|it| rights.sees(it))
         });
     }
 }
@@ -236,6 +233,23 @@ mod tests {
             .iter()
             .map(|it| Some(it.picture.as_ref()?.lanes.len()));
         assert_eq!(Vec::from_iter(lane_counts), [Some(2), None]);
+    }
+
+    #[test]
+    fn a_limited_user_gets_neither_events_nor_hidden_topics() {
+        let event = json!({ "kind": "read", "at_us": -5, "us": 9, "count": 1, "bytes": 1 });
+        let requests = ["shop.orders", "hr"].map(|it| json!({ "topic": it, "events": [event] }));
+        let node = Node {
+            slow_requests: Arc::new(serde_json::from_value(json!(requests)).unwrap()),
+            ..Node::default()
+        };
+        let mut nodes = [("1".to_owned(), node)];
+        restrict(&crate::access::tests::shop(), &mut nodes);
+        let [request] = &nodes[0].1.slow_requests[..] else {
+            panic!("only the visible topic's request must remain");
+        };
+        assert_eq!(request.topic.as_deref(), Some("shop.orders"));
+        assert!(request.events.is_empty());
     }
 
     #[test]

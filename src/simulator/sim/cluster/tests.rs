@@ -51,7 +51,7 @@ fn acknowledging_before_the_isr_is_caught() {
 
 #[test]
 fn reporting_before_the_flush_is_caught() {
-    assert_caught(BrokenReplication::ReportsBeforeFlush, 56);
+    assert_caught(BrokenReplication::ReportsBeforeFlush, 9);
 }
 
 #[test]

@@ -1,8 +1,10 @@
-//! A follower that is far behind, on a link with a long round trip.
+//! A follower or a mirror that is far behind, on a link with a long round trip.
 
 use std::path::Path;
 use std::time::Duration;
 
+use ringlog_base::protocol::mirror::MirrorSpec;
+use ringlog_clients::client::{Admin, Client, ClientOptions};
 use ringlog_runtime::io::sim::{DiskLimits, Link, MachineId};
 
 use super::rig::{PRODUCE_VERSION, Rig, SECOND, connect, production};
@@ -16,37 +18,29 @@ const LINK: Link = Link {
     window_size: 64 * MIB,
 };
 
-/// Returns the bytes that node 3 copies in a round trip, once its responses have grown.
-fn size_per_round_trip(backlog_size: usize, more: &[&str], disk: Option<DiskLimits>) -> usize {
-    let settings = [&["shard.tail.cache.bytes=0", "fetch.path=direct"], more].concat();
-    let mut rig = Rig::start(0, 3, &settings);
-    rig.create("t", 1, &[1, 3]);
-    rig.configure("min.insync.replicas", "1");
-    rig.node(3).stop.set();
-    rig.sim.run_until(|it| !it.is_running(rig.node(3).process));
+const UNCACHED: [&str; 2] = ["shard.tail.cache.bytes=0", "fetch.path=direct"];
+
+fn store_backlog(rig: &Rig, size: usize) {
     let address = rig.address(1);
     rig.sim.run(MachineId::FIRST, move |reactor| async move {
         let (mut wire, request) = (
             connect(&reactor, address).await,
             production("t", 0, BATCH_SIZE),
         );
-        for _ in 0..backlog_size / BATCH_SIZE {
+        for _ in 0..size / BATCH_SIZE {
             let response = wire.call(PRODUCE_VERSION, &request).await.unwrap().unwrap();
             assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         }
     });
-    rig.sim
-        .set_link(rig.node(1).machine, rig.node(3).machine, LINK);
-    if let Some(limits) = disk {
-        rig.sim
-            .limit_disk(rig.node(3).machine, Path::new("/"), limits);
-    }
-    rig.restart(&settings);
+}
+
+/// Returns the growth of `metric` in a round trip, once the responses have grown.
+fn growth_per_round_trip(rig: &Rig, metric: &str, backlog_size: usize) -> usize {
     let [began, ended] = [2, 5].map(|sixths| {
         let size = (backlog_size * sixths / 6) as f64;
         let deadline = rig.sim.now() + 30 * SECOND;
         loop {
-            let copied = rig.metric("replicated_bytes_total");
+            let copied = rig.metric(metric);
             if copied >= size {
                 return (rig.sim.now(), copied);
             }
@@ -56,6 +50,42 @@ fn size_per_round_trip(backlog_size: usize, more: &[&str], disk: Option<DiskLimi
     });
     let round_trips = ended.0.since(began.0).div_duration_f64(LINK.round_trip);
     ((ended.1 - began.1) / round_trips) as usize
+}
+
+/// Returns the bytes that node 3 copies in a round trip.
+fn size_per_round_trip(backlog_size: usize, more: &[&str], disk: Option<DiskLimits>) -> usize {
+    let settings = [&UNCACHED, more].concat();
+    let mut rig = Rig::start(0, 3, &settings);
+    rig.create("t", 1, &[1, 3]);
+    rig.configure("min.insync.replicas", "1");
+    rig.node(3).stop.set();
+    rig.sim.run_until(|it| !it.is_running(rig.node(3).process));
+    store_backlog(&rig, backlog_size);
+    rig.sim
+        .set_link(rig.node(1).machine, rig.node(3).machine, LINK);
+    if let Some(limits) = disk {
+        rig.sim
+            .limit_disk(rig.node(3).machine, Path::new("/"), limits);
+    }
+    rig.restart(&settings);
+    growth_per_round_trip(&rig, "replicated_bytes_total", backlog_size)
+}
+
+#[test]
+fn a_lagging_mirror_gets_a_large_response() {
+    let (rig, backlog_size) = (Rig::start(0, 1, &UNCACHED), 150 * MIB);
+    rig.create("t", 1, &[1]);
+    store_backlog(&rig, backlog_size);
+    let machine = rig.start_other_cluster(&[]).machine;
+    rig.sim.set_link(rig.node(1).machine, machine, LINK);
+    let spec = MirrorSpec::new(rig.address(1).to_string(), "t");
+    rig.sim.run(MachineId::FIRST, move |reactor| async move {
+        let options = ClientOptions::new(&format!("{}:9092", machine.address()));
+        let client = Client::connect(&reactor, options).await.unwrap();
+        Admin::new(&client).create_mirror("m", &spec).await.unwrap();
+    });
+    let size = growth_per_round_trip(&rig, "fetched_direct_bytes_total", backlog_size);
+    assert!(size > 8 * MIB, "{size}");
 }
 
 #[test]

@@ -164,6 +164,19 @@ impl Rig {
         self.wait_until_serving();
     }
 
+    /// Starts a single node that is a cluster of its own, and is not among the `nodes`.
+    pub(super) fn start_other_cluster(&self, settings: &[&str]) -> Node {
+        let machine = self.sim.add_machine();
+        let formatted = config(&[machine], 1, 1, settings);
+        self.sim.run(machine, |reactor| async move {
+            Shard::format(&reactor, &formatted).await.unwrap();
+        });
+        let node = Node::start(self, machine, config(&[machine], 1, 1, settings));
+        self.sim
+            .run_until(|_| node.is_ready.load(Ordering::Relaxed));
+        node
+    }
+
     fn wait_until_serving(&self) {
         for node in &self.nodes {
             self.sim
