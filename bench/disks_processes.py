@@ -215,32 +215,39 @@ class Site:
             await_line(broker, " listens on ")
         return Cluster(f"127.0.0.1:{RINGLOG_PORT + 1}", brokers, data_disks, journal_disks)
 
-    def start_kafka(self, jars: Path, disk: Disk) -> Cluster:
-        address, controller = f"127.0.0.1:{KAFKA_PORT}", f"127.0.0.1:{KAFKA_PORT + 1}"
-        disk.limit_dirty_pages(KAFKA_DIRTY_SIZE_MAX)
-        file = self.properties("kafka", [
-            "node.id=1", "process.roles=broker,controller", f"log.dirs={disk.directory}/data",
-            f"listeners=PLAINTEXT://{address},CONTROLLER://{controller}",
-            "controller.listener.names=CONTROLLER", f"controller.quorum.voters=1@{controller}",
-            *KAFKA_SETTINGS,
-        ])
-        java = [*JAVA, "-cp", f"{jars}/*"]
-        options = [f"--cluster-id={CLUSTER_ID}", "-c", str(file)]
-        self.spawn("format", *java, "kafka.tools.StorageTool", "format", *options).finish()
-        broker = self.spawn("kafka", *java, "kafka.Kafka", file)
-        await_line(broker, "Kafka Server started")
-        return Cluster(address, [broker], [disk])
+    def start_kafka(self, jars: Path, disks: Sequence[Disk]) -> Cluster:
+        """Starts one node for each disk."""
+        java, brokers = [*JAVA, "-cp", f"{jars}/*"], []
+        nodes = range(1, len(disks) + 1)
+        voters = ",".join(f"{it}@127.0.0.1:{KAFKA_PORT + 10 + it}" for it in nodes)
+        for node, disk in zip(nodes, disks, strict=True):
+            disk.limit_dirty_pages(KAFKA_DIRTY_SIZE_MAX)
+            listeners = f"listeners=PLAINTEXT://127.0.0.1:{KAFKA_PORT + node}"
+            listeners += f",CONTROLLER://127.0.0.1:{KAFKA_PORT + 10 + node}"
+            file = self.properties(f"kafka-{node}", [
+                f"node.id={node}", "process.roles=broker,controller", listeners,
+                f"log.dirs={disk.directory}/data", "controller.listener.names=CONTROLLER",
+                f"controller.quorum.voters={voters}", *KAFKA_SETTINGS,
+            ])
+            options = [f"--cluster-id={CLUSTER_ID}", "-c", str(file)]
+            self.spawn("format", *java, "kafka.tools.StorageTool", "format", *options).finish()
+            brokers.append(self.spawn(f"kafka-{node}", *java, "kafka.Kafka", file))
+        for broker in brokers:
+            await_line(broker, "Kafka Server started")
+        return Cluster(f"127.0.0.1:{KAFKA_PORT + 1}", brokers, disks)
 
     def delete_topics(self, cluster: Cluster) -> None:
-        """Lifts the limits of a single node's disk, and waits until the topics' files are gone."""
+        """Lifts the limits of the disks, and waits until the topics' files are gone."""
         cluster.limit(Limits())
         topic = [str(self.programs / "ringlog"), "topic", "-b", cluster.address]
         names = re.findall(r"ringlog-bench\S*", self.spawn("list", *topic, "list").finish())
         if names:
             self.spawn("delete", *topic, "delete", *names).finish()
-        data = cluster.data_disks[0].directory / "data"
-        cluster.brokers[0].wait_for("delete", lambda: not any(data.glob("ringlog-bench*")))
-        subprocess.check_call(["sync", "--file-system", data])
+        directories = [it.directory / "data" for it in cluster.data_disks]
+        cluster.brokers[0].wait_for(
+            "delete", lambda: not any(any(it.glob("ringlog-bench*")) for it in directories)
+        )
+        subprocess.check_call(["sync", "--file-system", *directories])
 
 
 def await_line(broker: Process, text: str) -> None:

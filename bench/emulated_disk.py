@@ -155,10 +155,13 @@ class Disk:
         if cache.read_text().strip() != mode:
             cache.write_text(mode)
 
-    def limit_dirty_pages(self, size: int) -> None:
-        """Needs Linux 6.2."""
-        (self.sysfs / "bdi/strict_limit").write_text("1")
-        (self.sysfs / "bdi/max_bytes").write_text(str(size))
+    def limit_dirty_pages(self, size: int | None) -> None:
+        """Needs Linux 6.2. With None, only the host's own limit applies."""
+        (self.sysfs / "bdi/strict_limit").write_text("1" if size else "0")
+        if size:
+            (self.sysfs / "bdi/max_bytes").write_text(str(size))
+        else:
+            (self.sysfs / "bdi/max_ratio").write_text("100")
 
     def counts(self) -> Counts:
         return Counts(*COUNTS.unpack_from(self.shared, LIMITS.size))
