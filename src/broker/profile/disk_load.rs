@@ -183,7 +183,7 @@ impl Usual {
         let ended = &events[..events.partition_point(|it| it.end <= span.end)];
         let totals = self.totals(ended.iter());
         let (first, mut rates) = (ended.first()?, totals.rates(time));
-        // The disk may have done a part of the first operation earlier, so these are the least rates.
+        // The disk may have done part of the first operation earlier, so use the lowest rates.
         let earlier = 1.0 - first.overlap_us(span) as f64 / f64::from(first.us.max(1));
         rates.bytes -= earlier * f64::from(first.size) / time.as_secs_f64();
         rates.operations -= earlier * operation_count(first) as f64 / time.as_secs_f64();
