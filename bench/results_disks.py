@@ -31,7 +31,8 @@ FIXED_LOADS: dict[str, Load] = {
 RATE_METHOD = (
     "Each node has an emulated cloud volume with XFS: 125 MB/s, 3,000 operations a second and "
     "1 ms. Figures are MB/s of acknowledged 1 KiB records. Keyed loads send batches of up to "
-    "16 KiB to 100 partitions. Kafka with a flush has `flush.messages=1`."
+    "16 KiB to 100 partitions. There is one producer, or four with 1,000 partitions or three "
+    "nodes. Kafka with a flush has `flush.messages=1`."
 )
 LATENCY_METHOD = (
     "Eight keyed producers offer a share of that volume's bandwidth. Figures are the milliseconds "
@@ -103,27 +104,27 @@ def latency_table(runs: Runs) -> str:
 
 
 def rate_sentence(runs: Runs) -> str:
-    unflushed, flushed = (
-        [rate_ratios(runs, LOADS[it], broker)["median"] for it in ["16 KiB batches", "Keyed"]]
-        for broker in ["kafka", "kafka-flush"]
-    )
+    def of(broker: str, *titles: str) -> list[float]:
+        return [rate_ratios(runs, LOADS[it], broker)["median"] for it in titles]
+
+    plain, keyed = of("kafka", "16 KiB batches", "Keyed")
+    one, eight = of("kafka-flush", "Keyed", "Keyed, eight producers")
     return (
-        f"on an emulated cloud volume with 16 KiB batches, it has {unflushed[0]:.2f} of Kafka's "
-        f"unflushed throughput, or {unflushed[1]:.2f} with keys. When Kafka flushes too, Ringlog "
-        f"has {flushed[0]:.1f} and {flushed[1]:.1f} times as much."
+        f"on an emulated cloud volume with 16 KiB batches, it has {plain:.2f} of Kafka's unflushed "
+        f"throughput, or {keyed:.2f} with keys. If Kafka flushes too, Ringlog is {one:.0f} times "
+        f"as fast with one keyed producer, and {eight:.0f} times with eight."
     )
 
 
 def latency_sentence(runs: Runs) -> str:
-    def text(broker: str) -> str:
-        figures = rounds(runs, FIXED_LOADS["A quarter"], broker)
-        if not keeps_up(figures):
-            return "does not keep up"
-        return f"has a p99 of {median(figures, 'p99_ms'):.1f} ms"
+    def p99(title: str, broker: str) -> str:
+        figures = rounds(runs, FIXED_LOADS[title], broker)
+        return f"{median(figures, 'p99_ms'):.1f} ms" if keeps_up(figures) else "overloaded"
 
     return (
-        f"at a quarter of that volume's bandwidth, Ringlog {text('ringlog')}. Kafka "
-        f"{text('kafka')} without a flush, and {text('kafka-flush')} with one."
+        f"at a quarter of that volume's bandwidth, its p99 is {p99('A quarter', 'ringlog')}, and "
+        f"unflushed Kafka's is {p99('A quarter', 'kafka')}. At half, they are "
+        f"{p99('Half', 'ringlog')} and {p99('Half', 'kafka')}."
     )
 
 

@@ -137,8 +137,12 @@ class Headlines(unittest.TestCase):
     def test_the_lead_states_losses_and_wins(self):
         text = " ".join(script.lead_text(measured(rows(2)), usual_runs()).split())
         self.assertIn("0.80 of Kafka's unflushed throughput", text)
-        self.assertIn("has 5.0 and 5.0 times as much", text)
-        self.assertIn("p99 of 2.0 ms without a flush, and does not keep up with one", text)
+        self.assertIn("is 5 times as fast with one keyed producer", text)
+        self.assertIn("its p99 is 8.0 ms, and unflushed Kafka's is 2.0 ms", text)
+
+    def test_the_lead_has_no_latency_of_a_broker_that_fell_behind(self):
+        behind = runs(ringlog=[(9, 8, False)], kafka=[(20, 2, True)], kafka_flush=[(5, 5, False)])
+        self.assertIn("At half, they are overloaded and 2.0 ms", disks.latency_sentence(behind))
 
 
 class EmulatedDisks(unittest.TestCase):
