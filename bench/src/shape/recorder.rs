@@ -29,6 +29,8 @@ const MARKER_SPREAD_MS: i64 = 20;
 /// A class spans this fraction of a doubling of the number of records, and of their size.
 const COUNT_CLASS_WIDTH: f64 = 0.25;
 const SIZE_CLASS_WIDTH: f64 = 0.5;
+/// A fill time may be this many times what the rate and the sizes of the batches imply.
+const FILL_MARGIN: f64 = 2.0;
 /// The two length fields of a header.
 const HEADER_OVERHEAD: usize = 2;
 
@@ -203,7 +205,7 @@ impl Recorder {
         let flows = || self.topics.iter().flat_map(|it| it.flows.values());
         let intervals = || flows().flat_map(|flow| flow.classes.keys().map(|key| key.0));
         let intervals = intervals().min()?..intervals().max()? + 1;
-        let topics = self.topics.into_iter().map(|it| it.finish(&intervals));
+        let topics = (self.topics.into_iter()).map(|it| it.finish(&intervals, self.interval_ms));
         Some(Shape {
             format: FORMAT.to_owned(),
             version: VERSION,
@@ -222,7 +224,7 @@ fn kind_of(batch: &BatchView<'_>) -> ProducerKind {
 }
 
 impl TopicTally {
-    fn finish(mut self, intervals: &Range<usize>) -> Topic {
+    fn finish(mut self, intervals: &Range<usize>, interval_ms: u64) -> Topic {
         for ((kind, codec), tally) in self.flows {
             let mut outcomes = Vec::new();
             if kind == ProducerKind::Transactional {
@@ -242,7 +244,7 @@ impl TopicTally {
                 producers: tally.concurrent_producers(),
                 transactions: outcomes.len().max(transactions_min) as u64,
                 aborted_transactions: outcomes.iter().filter(|it| !**it).count() as u64,
-                fill_ms: tally.fill_time.estimate_ms(),
+                fill_ms: tally.fill_ms(intervals.len() as u64 * interval_ms),
                 key_bytes: tally.key_bytes,
                 header_bytes: tally.header_bytes,
                 stored_bytes: tally.stored_bytes,
@@ -320,6 +322,20 @@ impl FlowTally {
             Some(*count)
         });
         counts.max()
+    }
+
+    /// If nearly all batches have one record, a single stall decides the estimate. A batch that
+    /// stays open collects the records that arrive meanwhile, so their number bounds the time.
+    fn fill_ms(&self, period_ms: u64) -> f64 {
+        let estimate_ms = self.fill_time.estimate_ms();
+        let Some(producer_count) = self.concurrent_producers() else {
+            return estimate_ms;
+        };
+        let total = (self.classes.values()).fold(BatchClass::default(), |sum, it| sum.plus(*it));
+        let stream_count = producer_count * self.records_by_partition.len();
+        let record_gap_ms = period_ms as f64 * stream_count as f64 / total.records as f64;
+        let later_records = total.records as f64 / total.batches as f64 - 1.0;
+        estimate_ms.min((FILL_MARGIN * later_records * record_gap_ms).ceil())
     }
 
     fn records_by_interval(&self, intervals: &Range<usize>) -> Vec<u64> {

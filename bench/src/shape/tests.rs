@@ -169,6 +169,25 @@ const VERSION_1: &str = r#"{
 "#;
 
 #[test]
+fn a_stall_before_single_records_is_not_taken_for_a_linger_time() {
+    let mut log = Log::new(4);
+    for index in 0..900 {
+        let is_first = index < 4;
+        log.write(Batch {
+            fill_ms: 1000,
+            producer_id: Some(1),
+            ..batch(
+                index % 4,
+                1000 + 10 * index as i64,
+                if is_first { 25 } else { 1 },
+            )
+        });
+    }
+    // 96 later records in 900 batches, and a record for each partition every 36 ms.
+    assert_eq!(log.shape().topics[0].flows[0].fill_ms, 8.0);
+}
+
+#[test]
 fn a_recording_has_only_counts_and_reads_back() {
     assert_eq!(to_text(&small_shape()).unwrap(), VERSION_1);
     assert_eq!(parse(VERSION_1).unwrap(), small_shape());
