@@ -238,13 +238,14 @@ impl TopicTally {
             let transactions_min = usize::from(kind == ProducerKind::Transactional);
             let by_partition = |index| tally.records_by_partition.get(&index).map_or(0, |it| *it);
             let records_by_interval = tally.records_by_interval(intervals);
+            let producers = tally.concurrent_producers();
             self.topic.flows.push(Flow {
                 codec,
                 kind,
-                producers: tally.concurrent_producers(),
+                producers,
                 transactions: outcomes.len().max(transactions_min) as u64,
                 aborted_transactions: outcomes.iter().filter(|it| !**it).count() as u64,
-                fill_ms: tally.fill_ms(intervals.len() as u64 * interval_ms),
+                fill_ms: tally.fill_ms(producers, intervals.len() as u64 * interval_ms),
                 key_bytes: tally.key_bytes,
                 header_bytes: tally.header_bytes,
                 stored_bytes: tally.stored_bytes,
@@ -326,9 +327,9 @@ impl FlowTally {
 
     /// If nearly all batches have one record, a single stall decides the estimate. A batch that
     /// stays open collects the records that arrive meanwhile, so their number bounds the time.
-    fn fill_ms(&self, period_ms: u64) -> f64 {
+    fn fill_ms(&self, producers: Option<usize>, period_ms: u64) -> f64 {
         let estimate_ms = self.fill_time.estimate_ms();
-        let Some(producer_count) = self.concurrent_producers() else {
+        let Some(producer_count) = producers else {
             return estimate_ms;
         };
         let total = (self.classes.values()).fold(BatchClass::default(), |sum, it| sum.plus(*it));
