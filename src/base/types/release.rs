@@ -15,19 +15,21 @@ pub enum Release {
     V0_5,
     V0_6,
     V0_7,
+    V0_8,
 }
 
 impl Release {
-    pub const CURRENT: Release = Release::V0_7;
+    pub const CURRENT: Release = Release::V0_8;
 
     /// Oldest first.
-    pub const ALL: [Release; 6] = [
+    pub const ALL: [Release; 7] = [
         Release::V0_2,
         Release::V0_3,
         Release::V0_4,
         Release::V0_5,
         Release::V0_6,
         Release::V0_7,
+        Release::V0_8,
     ];
 
     pub const fn name(self) -> &'static str {
@@ -38,6 +40,7 @@ impl Release {
             Release::V0_5 => "0.5.0",
             Release::V0_6 => "0.6.0",
             Release::V0_7 => "0.7.0",
+            Release::V0_8 => "0.8.0",
         }
     }
 
@@ -49,7 +52,12 @@ impl Release {
     pub const fn metadata_level(self) -> i16 {
         match self {
             Release::V0_2 => 27,
-            Release::V0_3 | Release::V0_4 | Release::V0_5 | Release::V0_6 | Release::V0_7 => 33,
+            Release::V0_3
+            | Release::V0_4
+            | Release::V0_5
+            | Release::V0_6
+            | Release::V0_7
+            | Release::V0_8 => 33,
         }
     }
 
@@ -61,6 +69,7 @@ impl Release {
             Release::V0_5 => 2,
             Release::V0_6 => 3,
             Release::V0_7 => 4,
+            Release::V0_8 => 5,
         }
     }
 

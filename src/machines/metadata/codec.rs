@@ -44,6 +44,7 @@ fn feature_version(release: Release) -> u64 {
         Release::V0_5 => 3,
         Release::V0_6 => 4,
         Release::V0_7 => 5,
+        Release::V0_8 => 6,
     }
 }
 

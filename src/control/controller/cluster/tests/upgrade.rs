@@ -15,6 +15,8 @@ fn every_broker_voter_and_observer_must_run_this_release() {
     check_upgrade(Release::V0_5, Release::V0_6);
     check_upgrade(Release::V0_5, Release::V0_7);
     check_upgrade(Release::V0_6, Release::V0_7);
+    check_upgrade(Release::V0_6, Release::V0_8);
+    check_upgrade(Release::V0_7, Release::V0_8);
 }
 
 #[test]
