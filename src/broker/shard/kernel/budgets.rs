@@ -31,12 +31,16 @@ const READ_PATH_COUNT: usize = 2;
 /// The largest response that a replica or a mirror asks for, unless the operator sets a limit.
 pub(in crate::shard) const CATCH_UP_SIZE_MAX: usize = 48 << 20;
 
-/// Such a response is at most a shard's request memory divided by this.
+/// One such response from each leader is at most a shard's request memory divided by this.
 const CATCH_UP_MEMORY_DIVISOR: usize = 4;
 
 /// Returns the size that the responses to a replica or a mirror may grow to from `size_min`.
-pub(in crate::shard) fn catch_up_size_max(config: &BrokerConfig, size_min: usize) -> usize {
-    let memory = config.shard_request_memory_bytes / CATCH_UP_MEMORY_DIVISOR;
+pub(in crate::shard) fn catch_up_size_max(
+    config: &BrokerConfig,
+    leader_count: usize,
+    size_min: usize,
+) -> usize {
+    let memory = config.shard_request_memory_bytes / CATCH_UP_MEMORY_DIVISOR / leader_count.max(1);
     memory.min(CATCH_UP_SIZE_MAX).max(size_min)
 }
 

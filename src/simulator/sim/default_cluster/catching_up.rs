@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ringlog_base::protocol::mirror::MirrorSpec;
+use ringlog_base::types::NodeId;
 use ringlog_clients::client::{Admin, Client, ClientOptions};
 use ringlog_runtime::io::sim::{DiskLimits, Link, MachineId};
 
@@ -21,11 +22,15 @@ const LINK: Link = Link {
 const UNCACHED: [&str; 2] = ["shard.tail.cache.bytes=0", "fetch.path=direct"];
 
 fn store_backlog(rig: &Rig, size: usize) {
-    let address = rig.address(1);
+    store_in(rig, 1, ("t", 0), size);
+}
+
+fn store_in(rig: &Rig, leader: NodeId, (topic, index): (&'static str, i32), size: usize) {
+    let address = rig.address(leader);
     rig.sim.run(MachineId::FIRST, move |reactor| async move {
         let (mut wire, request) = (
             connect(&reactor, address).await,
-            production("t", 0, BATCH_SIZE),
+            production(topic, index, BATCH_SIZE),
         );
         for _ in 0..size / BATCH_SIZE {
             let response = wire.call(PRODUCE_VERSION, &request).await.unwrap().unwrap();
@@ -118,4 +123,41 @@ fn a_response_is_stored_while_the_next_one_arrives() {
     let settings = ["replica.fetch.response.max.bytes=2097152"];
     let size = size_per_round_trip(48 * MIB, &settings, Some(disk));
     assert!(size > 3 * MIB / 2, "{size}");
+}
+
+#[test]
+fn a_slow_disk_is_given_at_most_half_of_the_request_memory_from_all_leaders() {
+    const PARTITION_COUNT: i32 = 32;
+    let settings = [
+        "shards=1",
+        "shard.request.memory.bytes=16777216",
+        "socket.request.max.bytes=1048576",
+    ];
+    let (mut rig, leaders) = (Rig::start(0, 3, &settings), [(1, "a"), (2, "b")]);
+    rig.configure("min.insync.replicas", "1");
+    for (leader, topic) in leaders {
+        rig.create(topic, PARTITION_COUNT, &[leader, 3]);
+    }
+    rig.node(3).stop.set();
+    rig.sim.run_until(|it| !it.is_running(rig.node(3).process));
+    for (leader, topic) in leaders {
+        for index in 0..PARTITION_COUNT {
+            store_in(&rig, leader, (topic, index), MIB / 2);
+        }
+    }
+    let disk = DiskLimits {
+        latency: Duration::from_millis(1),
+        operations_per_second: 10_000,
+        bytes_per_second: 2 * MIB as u64,
+        flush_time: Duration::ZERO,
+        burst: Duration::ZERO,
+    };
+    rig.sim
+        .limit_disk(rig.node(3).machine, Path::new("/"), disk);
+    rig.restart(&settings);
+    rig.within(30 * SECOND, || {
+        let [unwritten, copied] = rig.metrics(["unwritten_bytes", "replicated_bytes_total"]);
+        assert!(unwritten <= (8 * MIB) as f64, "{unwritten}");
+        copied >= (32 * MIB) as f64
+    });
 }

@@ -6,9 +6,13 @@
 //!
 //! The exception is an offset below the leader's high watermark. It neither commits a record nor
 //! admits its replica to the ISR, so such a replica stores one response while the next arrives.
+//!
+//! **Invariant:** a fetcher asks for nothing of a log directory that has yet to write more than one
+//! of its responses, so at most two wait there.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -96,6 +100,13 @@ impl Fetchers {
             .sum()
     }
 
+    /// Returns the number of leaders that have partitions to fetch.
+    fn leader_count(&self) -> usize {
+        let fetchers = self.0.borrow();
+        let has_partitions = |it: &&Rc<Fetcher>| !it.partitions.borrow().is_empty();
+        fetchers.values().filter(has_partitions).count()
+    }
+
     pub(super) fn has_partitions(&self, leader_id: NodeId) -> bool {
         !self.of(leader_id).partitions.borrow().is_empty()
     }
@@ -139,6 +150,8 @@ struct Fetcher {
     returned: Notify,
     /// The shortest round with a copy of the balancer, which stands for the idle link's latency.
     copy_time_min: Cell<Option<Duration>>,
+    /// Since when a log directory has been left out for its unwritten bytes.
+    backlogged_at: Cell<Option<Monotonic>>,
 }
 
 impl Fetcher {
@@ -425,18 +438,37 @@ impl SizeLimits {
             let follower = followed.replica.state.role.follower();
             follower.is_some_and(|it| it.is_in_sync)
         };
-        if partitions.values().any(is_awaited) {
-            return limits;
-        }
+        let is_awaited = partitions.values().any(is_awaited);
         if !config.is_replica_fetch_response_size_set {
-            limits.response = catch_up_size_max(&core.config, limits.response);
+            let leader_count = core.replication.fetchers.leader_count();
+            let size = catch_up_size_max(&core.config, leader_count, limits.partition);
+            limits.response = if is_awaited {
+                size.min(limits.response)
+            } else {
+                size
+            };
         }
-        if !config.is_replica_fetch_size_set {
+        if !is_awaited && !config.is_replica_fetch_size_set {
             let share = limits.response / partitions.len().max(1);
             limits.partition = limits.partition.max(share);
         }
         limits
     }
+}
+
+/// Returns the log directories that have yet to write more than `size_max` bytes of `partitions`.
+fn backlogged_directories(
+    partitions: &BTreeMap<TopicIdPartition, Rc<Followed>>,
+    size_max: usize,
+) -> Vec<&OsStr> {
+    let mut sizes = BTreeMap::new();
+    for log in partitions.values().map(|it| it.replica.log()) {
+        if let size @ 1.. = log.unwritten_bytes() {
+            *sizes.entry(log.directory().as_os_str()).or_default() += size;
+        }
+    }
+    sizes.retain(|_, size: &mut u64| *size > size_max as u64);
+    sizes.into_keys().collect()
 }
 
 fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
@@ -449,6 +481,13 @@ fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
         wait: replication.config.replica_fetch_wait_max,
         reservation: None,
     };
+    let backlogged = backlogged_directories(&partitions, limits.response);
+    let since = fetcher.backlogged_at.take().unwrap_or(now);
+    if !backlogged.is_empty() {
+        fetcher.backlogged_at.set(Some(since));
+        // A fast disk must not run out of work before the next round.
+        selection.wait_at_most(now.since(since) / 4);
+    }
     let (mut copies, mut copy_limit, mut is_awaited) = (Vec::new(), None::<CopyLimit>, false);
     for followed in partitions.values() {
         let (replica, retry_at) = (&followed.replica, followed.retry_at.get());
@@ -457,6 +496,7 @@ fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
             continue;
         }
         let size_max = match limit_of(core, replica) {
+            _ if backlogged.contains(&replica.log().directory().as_os_str()) => None,
             _ if !followed.may_fetch(core) => {
                 // One that has just lost its lane needs a single flush, and producers wait for it.
                 selection.wait_at_most(now.since(followed.added_at.get()) / 4);

@@ -185,7 +185,7 @@ impl Fetcher {
 
     fn allowance(&mut self) -> Option<usize> {
         let now = self.core.reactor().now();
-        let size_max = catch_up_size_max(self.core.config(), RESPONSE_SIZE_MIN);
+        let size_max = catch_up_size_max(self.core.config(), 1, RESPONSE_SIZE_MIN);
         let size = (RESPONSE_SIZE_MIN + self.received.get(now)).min(size_max);
         match self.source.rate.get() {
             Some(rate) => Some(size.min(self.source.throttle.allowance(now, rate)?)),
