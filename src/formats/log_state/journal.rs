@@ -258,6 +258,11 @@ impl FrameScan {
         Some((partition, if is_valid { size } else { 0 }))
     }
 
+    /// Returns the position after the last frame that was found, or else the ring's start.
+    pub fn end(&self) -> u64 {
+        self.header.starts[self.ring as usize] + self.found_end as u64
+    }
+
     /// Returns the batches in the order of their frames. Those of torn or corrupt frames are
     /// incomplete or empty.
     pub fn finish(self) -> impl Iterator<Item = (TopicIdPartition, Bytes)> {

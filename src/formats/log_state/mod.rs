@@ -14,9 +14,10 @@
 //! | `ringlog-checkpoint` | [`RecoveryCheckpoint`] |
 //! | `ringlog-journal-*` | `journal` |
 //! | `ringlog-retired`, `ringlog-unclaimed.*` | `journal_link` |
+//! | `ringlog-ring-ends` | `ring_ends` |
 //! | `ringlog-verification` | [`VerificationProgress`] |
 //!
-//! All but the last four are Kafka's, byte for byte; `docs/disk-format.md` draws them.
+//! All but the last five are Kafka's, byte for byte; `docs/disk-format.md` draws them.
 
 mod abort_summary;
 mod checkpoint_text;
@@ -34,6 +35,7 @@ mod producer_state;
 mod producer_table;
 mod recovery_checkpoint;
 mod released;
+pub mod ring_ends;
 mod state;
 mod transaction_status;
 mod transactions;

@@ -5,6 +5,7 @@ use std::io::{ErrorKind, Result};
 use std::path::Path;
 
 use ringlog_base::types::{Offset, TopicPartition};
+use ringlog_formats::log_state::ring_ends::outdated_journal;
 use ringlog_formats::log_state::{
     FORMAT_VERSION, FormatError, MetaProperties, decode_offsets, format_version,
 };
@@ -103,6 +104,9 @@ fn read_journals(
     let journals = JournalContents::read(files, directory)?;
     for path in &journals.corrupt {
         report.problem(path, "both copies of the journal's header are corrupt");
+    }
+    for path in &journals.outdated {
+        report.problem(path, outdated_journal(directory));
     }
     Ok(journals)
 }

@@ -14,6 +14,7 @@ use ringlog_formats::log_state::journal::{
 use ringlog_formats::log_state::journal_link::{
     FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
 };
+use ringlog_formats::log_state::ring_ends::{RING_ENDS_FILE, RingEnds};
 use ringlog_formats::log_state::{FoundCheckpoints, decode_partition_metadata, journal_folder};
 
 use super::files::{Files, read_small_file};
@@ -31,6 +32,8 @@ pub struct JournalContents {
     retired: Vec<RetiredJournal>,
     /// Journals without a valid header, which prevent startup.
     pub corrupt: Vec<PathBuf>,
+    /// Journals that end before their recorded ends, which prevent it too.
+    pub(super) outdated: Vec<PathBuf>,
 }
 
 impl JournalContents {
@@ -43,6 +46,8 @@ impl JournalContents {
             let saved = read_small_file(files, &log_directory.join(set.file_name()))?;
             contents.batches.insert(set, split_batches(saved.into()));
         }
+        let recorded = read_small_file(files, &log_directory.join(RING_ENDS_FILE));
+        let recorded = RingEnds::decode_all(&recorded.unwrap_or_default()).unwrap_or_default();
         let folder = ring_folder(files, log_directory);
         let entries = files.list(&folder).map_err(|error| {
             let text = format!(
@@ -53,7 +58,10 @@ impl JournalContents {
             );
             Error::new(error.kind(), text)
         })?;
-        for shard in entries.iter().filter_map(|it| journal_shard(&it.name)) {
+        for entry in &entries {
+            let Some(shard) = journal_shard(&entry.name) else {
+                continue;
+            };
             let path = folder.join(Ring::Direct.file_name(shard));
             let mut bytes = vec![0; JOURNAL_HEADER_SIZE];
             files.open(&path)?.read_at(0, &mut bytes)?;
@@ -66,6 +74,11 @@ impl JournalContents {
                 continue;
             }
             contents.complete.insert(journal);
+            let mut ends = RingEnds {
+                journal,
+                positions: header.starts,
+                file_size: entry.size,
+            };
             for ring in Ring::ALL {
                 let file = match files.open(&folder.join(ring.file_name(shard))) {
                     Err(error) if error.kind() == ErrorKind::NotFound => continue,
@@ -77,10 +90,14 @@ impl JournalContents {
                     let read_size = file.read_at(position, &mut bytes)?;
                     scan.add(&bytes[..read_size]);
                 }
+                ends.positions[ring as usize] = scan.end();
                 for (partition, batch) in scan.finish() {
                     let set = FrameSet { partition, journal };
                     contents.batches.entry(set).or_default().push(batch);
                 }
+            }
+            if ends.is_outdated_by(&recorded) {
+                contents.outdated.push(path);
             }
         }
         Ok(contents)

@@ -1,15 +1,24 @@
-//! A small durable write whose duration shows whether a log directory's disk works, with or without
-//! traffic.
+//! A small durable write whose duration shows whether a log directory's disk and that of its
+//! journals work, with or without traffic.
+
+use std::path::{Path, PathBuf};
 
 use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 
 use super::{LogDirectory, LogError, SpaceLevel};
 
-const PROBE_FILE: &str = ".ringlog-probe";
+pub(super) const PROBE_FILE: &str = ".ringlog-probe";
 
 /// It lives on shard 0 of a cluster node.
 pub struct DiskProbe {
     directory: LogDirectory,
+    own: Target,
+    /// `None` while the journals are in the log directory.
+    journals: Option<Target>,
+}
+
+struct Target {
+    path: PathBuf,
     disk: Disk,
     file: Option<File>,
 }
@@ -25,41 +34,56 @@ impl LogDirectory {
 impl DiskProbe {
     pub fn new(directory: LogDirectory) -> DiskProbe {
         DiskProbe {
-            disk: directory.disk().unobserved(),
+            own: Target::new(directory.path(), directory.disk()),
+            journals: None,
             directory,
+        }
+    }
+
+    /// Overwrites one block on each disk and flushes it. As anywhere, a failed flush fails the
+    /// directory.
+    pub async fn run(&mut self) {
+        let directory = &self.directory;
+        if directory.is_stopped() || directory.is_at_reserve() {
+            return;
+        }
+        if self.journals.is_none() {
+            let folder = directory.journal_folder().await;
+            self.journals = folder.map(|(path, disk)| Target::new(&path, &disk));
+        }
+        for target in self.journals.iter_mut().chain([&mut self.own]) {
+            if let Err(error) = target.write().await {
+                logging::debug!(%error, "failed to probe a disk");
+                directory.fail_if_flush(&error);
+            }
+        }
+    }
+}
+
+impl Target {
+    fn new(folder: &Path, disk: &Disk) -> Target {
+        Target {
+            path: folder.join(PROBE_FILE),
+            disk: disk.unobserved(),
             file: None,
         }
     }
 
-    /// Overwrites one block and flushes it. As anywhere, a failed flush fails the directory.
-    pub async fn run(&mut self) {
-        if self.directory.has_failed() || self.directory.is_at_reserve() {
-            return;
-        }
-        if let Err(error) = self.write().await {
-            logging::debug!(%error, "failed to probe a log directory");
-            self.directory.fail_if_flush(&error);
-        }
-    }
-
     async fn write(&mut self) -> Result<(), LogError> {
-        let path = self.directory.path().join(PROBE_FILE);
-        let failed = |error| LogError::io(&path, error);
+        let Target { path, disk, file } = self;
+        let failed = |error| LogError::io(path, error);
         let options = OpenOptions {
             write: true,
             create: true,
             lock_within: None,
         };
-        let file = match &self.file {
+        let file = match file {
             Some(file) => file,
-            None => self
-                .file
-                .insert(self.disk.open(&path, options).await.map_err(failed)?),
+            None => file.insert(disk.open(path, options).await.map_err(failed)?),
         };
-        let written = file.write_at(self.disk.buffer(WRITE_UNIT), 0, IoClass::Commit);
+        let written = file.write_at(disk.buffer(WRITE_UNIT), 0, IoClass::Commit);
         written.await.map_err(failed)?;
-        file.sync_data()
-            .await
-            .map_err(|error| LogError::flush(&path, error))
+        let synced = file.sync_data().await;
+        synced.map_err(|error| LogError::flush(path, error))
     }
 }

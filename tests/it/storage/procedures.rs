@@ -1,5 +1,6 @@
 //! The manual's procedures that move, copy or restore a single node's data, and mistakes in them.
 
+use std::cell::Cell;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -31,6 +32,11 @@ const METADATA: &str = "a/__cluster_metadata-0";
 /// A ring starts with 1/128 of its size. That must hold a write unit for each of [`VALUES`], or a
 /// batch bypasses the journal whenever the ring grows too slowly.
 const JOURNAL_SIZE: &str = "shard.journal.bytes=2097152";
+
+thread_local! {
+    /// Whether this test's brokers have `journals` as their `shard.journal.dir`.
+    static HAS_JOURNAL_DIR: Cell<bool> = const { Cell::new(false) };
+}
 
 /// A stopped broker with the log directories `a` and `b`.
 struct Node {
@@ -93,12 +99,30 @@ impl Node {
         format!("log.dirs={}", paths.collect::<Vec<_>>().join(","))
     }
 
+    fn journal_setting(&self) -> String {
+        if !HAS_JOURNAL_DIR.get() {
+            return "shard.journal.dir=".to_owned();
+        }
+        fs::create_dir_all(self.path("journals")).unwrap();
+        format!("shard.journal.dir={}", self.path("journals").display())
+    }
+
+    /// Returns the path of a file of the first journal of `b`, after a kill.
+    fn ring(&self, extension: &str) -> String {
+        let text = fs::read_to_string(self.path("b/meta.properties")).unwrap();
+        let folder = text
+            .lines()
+            .find_map(|it| it.strip_prefix("ringlog.journal.folder="));
+        format!("{}/ringlog-journal-0.{extension}", folder.unwrap_or("b"))
+    }
+
     fn start(&self) -> BrokerProcess {
         let (log_dirs, cordon) = (
             self.setting(),
             format!("cordoned.log.dirs={}", self.path("a").display()),
         );
-        let settings = [&log_dirs, &cordon, "shards=1", JOURNAL_SIZE];
+        let journals = self.journal_setting();
+        let settings = [&log_dirs, &cordon, &journals, "shards=1", JOURNAL_SIZE];
         let stderr = Stdio::from(fs::File::create(self.path("log")).unwrap());
         BrokerProcess::start_with(self.root.path(), &settings, "warn", stderr)
     }
@@ -143,6 +167,22 @@ impl Node {
             self.logged()
         );
     }
+}
+
+#[test]
+fn the_remedies_for_partitions_work_with_a_journal_folder() {
+    HAS_JOURNAL_DIR.set(true);
+    a_directory_is_added_and_another_emptied_and_removed();
+    a_partition_that_was_absent_gets_its_own_records_back();
+    an_offline_partition_is_restored_from_a_backup_or_truncated();
+}
+
+#[test]
+fn the_remedies_for_journals_and_metadata_work_with_a_journal_folder() {
+    HAS_JOURNAL_DIR.set(true);
+    the_loss_of_a_journal_must_be_accepted();
+    older_metadata_is_restored_and_a_topic_recreated_around_its_records();
+    the_metadata_is_recovered_without_its_checkpoint();
 }
 
 #[test]
@@ -340,7 +380,7 @@ fn the_loss_of_a_journal_must_be_accepted() {
         ("cached", "the journal's other file"),
         ("direct", "ringlog log accept-loss"),
     ] {
-        node.rename(&format!("b/ringlog-journal-0.{file}"), file);
+        node.rename(&node.ring(file), file);
         node.assert_offline(cause, Signal::SIGTERM);
         assert_eq!(log("verify", &[], &node.path("b")).code, Some(1));
     }
@@ -402,7 +442,8 @@ fn older_metadata_is_restored_and_a_topic_recreated_around_its_records() {
         assert_eq!(node.read("t"), VALUES);
         node.add_topic("u", ending);
         node.replace(METADATA, "backup");
-        start_in_vain(node.root.path(), &[&node.setting()], || Ok(())).check(&["u-0-stray"]);
+        let settings = [&*node.setting(), &node.journal_setting()];
+        start_in_vain(node.root.path(), &settings, || Ok(())).check(&["u-0-stray"]);
         node.rename("b/u-0", "b/u-0-stray");
         let broker = node.start();
         create(&mut broker.connect(), "u", 1, &[]);

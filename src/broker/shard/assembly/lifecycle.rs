@@ -11,6 +11,7 @@ use ringlog_control::controller::{
 };
 use ringlog_machines::metadata::{Endpoint, RegisterBroker};
 use ringlog_runtime::io::{StopSignal, oneshot};
+use ringlog_storage::log::LogDirectory;
 
 use super::plan::ShardPlan;
 use crate::shard::balance::start_balancing;
@@ -145,6 +146,8 @@ impl Shard {
             core.reactor().spawn(writing).detach();
             let writing = write_checkpoints(Rc::clone(core), index);
             core.reactor().spawn(writing).detach();
+            let watching = watch_journals(Rc::clone(core), index, directory);
+            core.reactor().spawn(watching).detach();
             let retaining = retention::run(Rc::clone(core), index);
             core.reactor().spawn(retaining).detach();
         }
@@ -354,6 +357,27 @@ async fn write_checkpoints(core: Rc<Core>, index: usize) {
         if core.is_open() {
             core.refresh_created_replicas().await;
         }
+    }
+}
+
+/// Takes a directory offline whose journal has lost a file, once the segments have its records.
+async fn watch_journals(core: Rc<Core>, index: usize, directory: LogDirectory) {
+    let Some(error) = directory.watch_journals().await else {
+        return;
+    };
+    let abandon = async move |core: Rc<Core>| {
+        if let Some(directory) = core.directory_at(index)
+            && let Err(error) = directory.abandon_journal().await
+        {
+            directory.fail(&error);
+        }
+    };
+    for reply in core.ask_all(abandon) {
+        reply.await;
+    }
+    // Otherwise a shutdown stores the records, or it is not true that the segments have them.
+    if core.is_open() && !directory.has_failed() {
+        directory.fail(&error);
     }
 }
 

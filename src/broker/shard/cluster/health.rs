@@ -108,7 +108,10 @@ async fn check_disk(
     id: DirectoryId,
     directory: LogDirectory,
 ) {
-    let name = format!("the disk of {}", directory.path().display());
+    let mut name = format!("the disk of {}", directory.path().display());
+    if let Some(journals) = core.config().journal_dir() {
+        name += &format!(" or of its journals in {}", journals.display());
+    }
     let mut probe = DiskProbe::new(directory);
     while !node.is_stopped() {
         timed(&core, &node, Part::Disk(id), &name, probe.run()).await;

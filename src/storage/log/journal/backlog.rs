@@ -11,6 +11,7 @@ use ringlog_formats::log_state::journal_link::{FrameSet, JournalId, RetiredJourn
 use ringlog_settings::config::BrokerConfig;
 
 use super::DiskPlanner;
+use super::watch::Watched;
 use crate::log::{FlushFault, Route, StatedLimits};
 
 /// A rule of the journal that a simulation breaks, so that its checks can be seen to fail.
@@ -66,6 +67,8 @@ pub(super) struct Backlog {
     pub(super) has_old_files: bool,
     /// The journals on disk, old or running, by the number in their files' names.
     pub(super) journals: BTreeMap<u16, JournalId>,
+    /// The journals of this process.
+    pub(super) running: Vec<Arc<Watched>>,
     /// The numbers of retired journals of which only the direct ring is left.
     pub(super) half_removed: BTreeSet<u16>,
     /// What the old ones hold.

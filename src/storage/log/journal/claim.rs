@@ -24,6 +24,9 @@ pub(in crate::log) struct Claim {
     /// Its directory has an [`UNREPLAYED_FILE`].
     pub(in crate::log) has_saved_file: bool,
     pub(super) batches: Vec<Bytes>,
+    /// Its link says that the segments have these. They are only compared, because the log may
+    /// have discarded them since.
+    pub(super) stored_batches: Vec<Bytes>,
     pub(super) has_torn_cached_frame: bool,
     /// The entries and the files that the batches come from, each with its log directory.
     pub(super) entries: Vec<(PathBuf, FrameSet)>,
@@ -40,6 +43,15 @@ impl Claim {
 
     pub(in crate::log) fn mixed_check(&self, recovery_point: Offset) -> MixedCheck {
         MixedCheck::new(recovery_point, self.batches.clone())
+    }
+
+    fn add(&mut self, journal: JournalId, batches: &[Bytes], has_torn_cached_frame: bool) {
+        if self.link == JournalLink::Stored(journal) {
+            self.stored_batches.extend_from_slice(batches);
+        } else {
+            self.batches.extend_from_slice(batches);
+            self.has_torn_cached_frame |= has_torn_cached_frame;
+        }
     }
 
     /// Returns whether batches of this journal were found.
@@ -93,10 +105,7 @@ impl Shared {
                 let is_unlinked = set.journal == JournalId::UNLINKED;
                 if named == Some(set.journal) || (is_unlinked && (is_relocated || path == own)) {
                     claim.entries.push((path.clone(), *set));
-                    if link != JournalLink::Stored(set.journal) {
-                        claim.batches.extend_from_slice(&entry.batches);
-                        claim.has_torn_cached_frame |= entry.has_torn_cached_frame;
-                    }
+                    claim.add(set.journal, &entry.batches, entry.has_torn_cached_frame);
                 }
             }
         }
@@ -144,11 +153,9 @@ impl Opening<'_> {
                     && !shared.rules_out(directory.path(), FrameSet { partition, journal })
             })
         };
-        for (path, set) in &claim.files {
-            if claim.link != JournalLink::Stored(set.journal) {
-                let path = path.join(set.file_name());
-                claim.batches.extend(directory.read_batches(&path).await?);
-            }
+        for (path, set) in claim.files.clone() {
+            let batches = directory.read_batches(&path.join(set.file_name())).await?;
+            claim.add(set.journal, &batches, false);
         }
         if claim.has_saved_file {
             let path = self.path.join(UNREPLAYED_FILE);

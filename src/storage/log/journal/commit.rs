@@ -321,6 +321,8 @@ impl Journal {
         commits.durable.update(|it| it.max(range.end));
         // A flush that failed on another shard may have discarded this write (rule 10).
         directory.check_works()?;
+        // Any frame of the group shows this position, so a corrupt one harms only its partition.
+        self.watched.reached(Ring::Direct, range.start + 1);
         self.report_durable(directory, group);
         Ok(())
     }

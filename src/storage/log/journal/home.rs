@@ -13,7 +13,9 @@ use ringlog_formats::log_state::journal::parse_ring_name;
 use ringlog_formats::log_state::{MetaProperties, journal_folder};
 use ringlog_runtime::io::{Caveat, DirEntry, Disk, DiskFacts, WriteCache};
 
+use super::load::read_ends;
 use super::owner::OWNER_FILE;
+use crate::log::probe::PROBE_FILE;
 use crate::log::{DirectoryFault, LogDirectory, LogError};
 
 const LOCK_FILE: &str = ".lock";
@@ -64,6 +66,10 @@ impl LogDirectory {
         let Some(path) = folder else {
             return Ok(Rc::new(own(self.path())));
         };
+        let known = &self.journal_state().folder;
+        if let Some(home) = known.borrow().as_ref().filter(|it| it.path == path) {
+            return Ok(Rc::clone(home));
+        }
         let disk = self.reactor().disk().for_directory(self.metrics().clone());
         let failed = |error| LogError::io(&path, error);
         let facts = disk.facts(&path).await.map_err(failed)?;
@@ -81,13 +87,21 @@ impl LogDirectory {
                 .map(|it| self.journals().flush_fault(*it));
             disk.on_devices(DirectoryFault::on(faults.collect()).devices())
         };
-        Ok(Rc::new(Home {
+        let home = Rc::new(Home {
             caveats,
             path,
             disk,
             facts,
             is_separate,
-        }))
+        });
+        known.replace(Some(Rc::clone(&home)));
+        Ok(home)
+    }
+
+    /// Returns the journals' folder and its disk, unless they are in the log directory.
+    pub(in crate::log) async fn journal_folder(&self) -> Option<(PathBuf, Disk)> {
+        let home = self.journal_home().await.ok()?;
+        (home.path != self.path()).then(|| (home.path.clone(), home.disk.clone()))
     }
 
     /// Finds the folder that `meta.properties` names, and fails the directory without it. One shard
@@ -116,15 +130,45 @@ impl LogDirectory {
             unusable(named, text)
         };
         let folder = self.configured_folder(&text)?.ok_or_else(wrong_key)?;
-        let has_moved = folder == named || !self.has_rings(named).await.unwrap_or(false);
-        // A symbolic link may give one folder both names.
-        if !has_moved && !self.has_rings(&folder).await.unwrap_or(false) {
-            return Err(wrong_key());
+        if folder != named && self.has_rings(named).await.unwrap_or(false) {
+            if !self.has_rings(&folder).await.unwrap_or(false) {
+                return Err(wrong_key());
+            }
+            self.check_copy(named, &folder).await?;
         }
         match self.take_folder(&folder).await {
             Err(error) if error.is_not_found() => Err(self.absent_folder(&folder)),
             taken => taken,
         }
+    }
+
+    /// Fails if `copy` lacks anything that this directory has written to the folder `named`.
+    async fn check_copy(&self, named: &Path, copy: &Path) -> Result<(), LogError> {
+        let read_own = async || match self.has_other_owner(named).await? {
+            // This is a copy of the log directory, and its original may have run since.
+            true => Ok(Vec::new()),
+            false => read_ends(self.disk(), named).await,
+        };
+        // A failing disk may be the reason for the move.
+        let originals = read_own().await.unwrap_or_else(|error| {
+            logging::warn!(%error, copy = %copy.display(),
+                "cannot compare the journals with their originals; using the copy");
+            Vec::new()
+        });
+        let copies = read_ends(self.disk(), copy).await?;
+        if originals
+            .iter()
+            .all(|it| copies.iter().any(|copy| copy.covers(it)))
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "the broker was not shut down cleanly, and the journals of {} in this folder are older \
+             than those in {}. Set shard.journal.dir back, or copy that folder again",
+            self.path().display(),
+            named.display()
+        );
+        Err(unusable(copy, text))
     }
 
     fn absent_folder(&self, folder: &Path) -> LogError {
@@ -238,7 +282,7 @@ impl LogDirectory {
             return;
         };
         // A file that remains makes the folder's removal fail.
-        let files = [OWNER_FILE, LOCK_FILE].map(|it| folder.join(it));
+        let files = [OWNER_FILE, PROBE_FILE, LOCK_FILE].map(|it| folder.join(it));
         self.disk().remove_each(files.into()).await;
         if let Err(error) = self.disk().remove_dir(&folder).await {
             logging::warn!(path = %folder.display(), %error, "failed to remove the journal folder");

@@ -57,7 +57,11 @@ pub(in crate::log) struct JournalState {
     /// Held during the first attempt to start a deferred journal.
     starting: Semaphore,
     /// Held while journal files are created or removed.
-    changing: Semaphore,
+    pub(super) changing: Semaphore,
+    /// The journal has lost a file, and takes no more batches.
+    pub(super) is_abandoned: Cell<bool>,
+    /// The journals' folder, once this shard has used it.
+    pub(super) folder: RefCell<Option<Rc<Home>>>,
     /// Limits the checkpoints that end links to old journals.
     pub(super) unlinking: Semaphore,
     pub(super) router: Router,
@@ -77,6 +81,8 @@ impl JournalState {
             deferred: Cell::new(None),
             starting: Semaphore::new(1),
             changing: Semaphore::new(1),
+            is_abandoned: Cell::new(false),
+            folder: RefCell::new(None),
             unlinking: Semaphore::new(checkpoint::IN_FLIGHT_MAX),
             ring_lease: RefCell::new(Lease::fixed(usize::MAX)),
         }
@@ -361,7 +367,9 @@ impl LogDirectory {
     }
 
     async fn forget_journals(&self) -> Result<(), LogError> {
-        self.set_journal_format(None).await?;
+        // Older releases would ignore saved batches, but those need no folder.
+        let format = self.has_saved_batches().await.then_some(None);
+        self.set_journal_format(format).await?;
         self.remove_folder().await;
         Ok(())
     }
@@ -372,7 +380,7 @@ impl LogDirectory {
     pub async fn close_journals(&self) -> Result<(), LogError> {
         let removed = self.remove_journals().await;
         let closed = match removed.inspect_err(|error| self.fail_if_flush(error)) {
-            Ok(true) if !self.has_saved_batches().await => self.forget_journals().await,
+            Ok(true) => self.forget_journals().await,
             kept => kept.map(drop),
         };
         match closed {

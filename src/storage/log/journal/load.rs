@@ -6,10 +6,12 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ringlog_formats::log_state::journal::{
-    FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, parse_ring_name, split_batches,
+    FrameScan, JOURNAL_HEADER_SIZE, JournalHeader, Ring, journal_shard, parse_ring_name,
+    split_batches,
 };
 use ringlog_formats::log_state::journal_link::{FrameSet, RETIRED_FILE, RetiredJournal};
-use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
+use ringlog_formats::log_state::ring_ends::{RING_ENDS_FILE, RingEnds, outdated_journal};
+use ringlog_runtime::io::{Disk, File, IoClass, OpenOptions, WRITE_UNIT};
 
 use super::home::{Home, list_files};
 use crate::log::{LogDirectory, LogError};
@@ -35,6 +37,11 @@ impl LogDirectory {
         let ring_files = if home.path == self.path() {
             &files
         } else {
+            if is_own(0) && names.clone().any(|it| parse_ring_name(it).is_some()) {
+                logging::warn!(directory = %self.path().display(), journals = %home.path.display(),
+                    "ignoring the journal files in the log directory, because its journals are in \
+                     another folder; shut down cleanly and start again to replay them");
+            }
             &home.list_files().await?
         };
         let rings = ring_files.iter().filter_map(|it| parse_ring_name(&it.name));
@@ -54,13 +61,30 @@ impl LogDirectory {
                 None => {}
             }
         }
+        let mut recorded = Vec::new();
+        if files.iter().any(|it| it.name == RING_ENDS_FILE) {
+            let path = self.path().join(RING_ENDS_FILE);
+            let read = self.disk().read_file(&path, FILE_SIZE_MAX).await;
+            match RingEnds::decode_all(&read.map_err(|error| LogError::io(&path, error))?) {
+                Some(ends) => recorded = ends,
+                None if is_own(0) => logging::warn!(path = %path.display(),
+                    "ignoring this torn or corrupt file; an older copy of a journal would go \
+                     unnoticed"),
+                None => {}
+            }
+        }
         for shard in shards.into_iter().filter(|&shard| is_own(shard)) {
-            self.load_journal(&home, shard).await?;
+            self.load_journal(&home, shard, &recorded).await?;
         }
         Ok(())
     }
 
-    async fn load_journal(&self, home: &Home, shard: u16) -> Result<(), LogError> {
+    async fn load_journal(
+        &self,
+        home: &Home,
+        shard: u16,
+        recorded: &[RingEnds],
+    ) -> Result<(), LogError> {
         let direct = self.open_ring(home, Ring::Direct, shard).await?;
         let cached = self.open_ring(home, Ring::Cached, shard).await?;
         let Some(direct) = direct else {
@@ -89,19 +113,15 @@ impl LogDirectory {
                 .then_some(())
                 .ok_or_else(|| incomplete(&direct, Ring::Cached, shard));
         }
-        let mut scans = Vec::new();
-        for (ring, file) in [(Ring::Cached, cached), (Ring::Direct, Some(direct))] {
-            let Some(file) = file else { continue };
-            let mut scan = FrameScan::new(ring, header);
-            while let Some((position, size)) = scan.wanted(READ_SIZE) {
-                scan.add(&read(&file, position, size).await?);
-            }
-            scans.push((ring, scan));
+        let (ends, scans) = scan_rings(header, cached.as_ref(), &direct).await?;
+        if ends.is_outdated_by(recorded) {
+            let text = outdated_journal(self.path());
+            return Err(LogError::io(direct.path(), Error::other(text)));
         }
         // A log must not take a partly read journal for a whole one.
         self.journals().with(self.path(), |backlog| {
             backlog.journals.insert(shard, journal);
-            for (ring, scan) in scans {
+            for (ring, scan) in Ring::ALL.into_iter().zip(scans) {
                 for (partition, batch) in scan.finish() {
                     let entry = backlog
                         .entries
@@ -143,6 +163,50 @@ impl LogDirectory {
         let contents = read.map_err(|error| LogError::io(path, error))?;
         Ok(split_batches(contents.into()))
     }
+}
+
+/// Returns the ends of the complete journals in `folder`, without locking or changing them.
+pub(super) async fn read_ends(disk: &Disk, folder: &Path) -> Result<Vec<RingEnds>, LogError> {
+    let (files, mut found) = (list_files(disk, folder).await?, Vec::new());
+    let open = async |name: &str| {
+        let path = folder.join(name);
+        let opened = disk.open(&path, OpenOptions::default()).await;
+        opened.map_err(|error| LogError::io(&path, error))
+    };
+    for shard in files.iter().filter_map(|it| journal_shard(&it.name)) {
+        let direct = open(&Ring::Direct.file_name(shard)).await?;
+        let cached = match open(&Ring::Cached.file_name(shard)).await {
+            Err(error) if error.is_not_found() => None,
+            opened => Some(opened?),
+        };
+        let header = JournalHeader::decode(&read(&direct, 0, JOURNAL_HEADER_SIZE).await?);
+        let is_complete = |it: &JournalHeader| cached.is_some() || it.has_cached_ring != Some(true);
+        if let Some(header) = header.filter(is_complete) {
+            found.push(scan_rings(header, cached.as_ref(), &direct).await?.0);
+        }
+    }
+    Ok(found)
+}
+
+/// Finds the frames of both rings, in the order of [`Ring::ALL`].
+async fn scan_rings(
+    header: JournalHeader,
+    cached: Option<&File>,
+    direct: &File,
+) -> Result<(RingEnds, [FrameScan; 2]), LogError> {
+    let mut scans = Ring::ALL.map(|ring| FrameScan::new(ring, header));
+    for (scan, file) in scans.iter_mut().zip([cached, Some(direct)]) {
+        let Some(file) = file else { continue };
+        while let Some((position, size)) = scan.wanted(READ_SIZE) {
+            scan.add(&read(file, position, size).await?);
+        }
+    }
+    let ends = RingEnds {
+        journal: header.id(),
+        positions: scans.each_ref().map(FrameScan::end),
+        file_size: direct.size(),
+    };
+    Ok((ends, scans))
 }
 
 async fn read(file: &File, position: u64, size: usize) -> Result<Bytes, LogError> {

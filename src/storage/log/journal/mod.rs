@@ -20,6 +20,7 @@
 //! | `pacing` | Acknowledging kill-safe bulk at the disk's pace |
 //! | `release` | Freeing ring space once the segments have its batches |
 //! | `link` | Recording in a log's checkpoint which journal it depends on |
+//! | `watch` | Noticing removed files, and recording how far the rings are written |
 //! | `backlog`, `load` | The journals of earlier processes |
 //! | `claim`, `replay` | Finding a log's batches in those, and appending them |
 //! | `retire` | Removing journals, and keeping the batches that no log has claimed |
@@ -45,6 +46,7 @@ mod retire;
 mod ring_space;
 mod rings;
 mod routing;
+mod watch;
 
 pub use backlog::{BrokenJournal, Journals};
 pub use lifecycle::JournalOptions;

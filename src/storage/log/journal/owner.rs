@@ -76,15 +76,27 @@ fn other_owner(text: &str, directory: &Identity, folder: &Identity) -> Option<Id
 }
 
 impl LogDirectory {
-    /// Records this directory as the owner of a locked folder, unless it has journals of another.
-    pub(super) async fn own_folder(&self, folder: &Path, has_rings: bool) -> Result<(), LogError> {
+    /// Returns a folder's [`OWNER_FILE`], and the identities of this directory and of the folder.
+    async fn read_owner(&self, folder: &Path) -> Result<(Vec<u8>, Identity, Identity), LogError> {
         let (disk, path) = (self.disk(), folder.join(OWNER_FILE));
         let stored = match disk.read_file(&path, OWNER_SIZE_MAX).await {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             read => read.map_err(|error| LogError::io(&path, error))?,
         };
         let directory = Identity::of(disk, self.path()).await;
-        let own = Identity::of(disk, folder).await;
+        Ok((stored, directory, Identity::of(disk, folder).await))
+    }
+
+    /// Returns whether a folder belongs to another log directory with the same ID.
+    pub(super) async fn has_other_owner(&self, folder: &Path) -> Result<bool, LogError> {
+        let (stored, directory, own) = self.read_owner(folder).await?;
+        Ok(other_owner(&String::from_utf8_lossy(&stored), &directory, &own).is_some())
+    }
+
+    /// Records this directory as the owner of a locked folder, unless it has journals of another.
+    pub(super) async fn own_folder(&self, folder: &Path, has_rings: bool) -> Result<(), LogError> {
+        let (stored, directory, own) = self.read_owner(folder).await?;
+        let path = folder.join(OWNER_FILE);
         let owner = other_owner(&String::from_utf8_lossy(&stored), &directory, &own);
         if let Some(owner) = owner.filter(|_| has_rings) {
             let text = format!(

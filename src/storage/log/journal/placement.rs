@@ -145,7 +145,9 @@ impl LogInner {
     /// Returns whether the log's small appends go to a journal, if the directory has one. The
     /// metadata log needs its segments for rule 8, and a moving log's copy shares its source's key.
     pub(in crate::log) fn can_use_journal(&self) -> bool {
-        !self.config.borrow().waits_for_each_batch && !self.is_future()
+        !self.config.borrow().waits_for_each_batch
+            && !self.is_future()
+            && !self.directory.journal_state().is_abandoned.get()
     }
 
     /// Starts writing the first `bytes` to the segments.

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
 use ringlog_base::types::{Offset, TopicIdPartition};
+use ringlog_formats::log_state::LogState;
 use ringlog_formats::log_state::journal::{UNREPLAYED_FILE, order_batches};
 use ringlog_formats::log_state::journal_link::JournalLink;
 
@@ -40,9 +41,9 @@ pub(in crate::log) fn replay(log: &Rc<LogInner>, mut claim: Claim, report: &mut 
     let has_work = claim.has_saved_file
         || !(claim.entries.is_empty() && claim.files.is_empty())
         || (claim.link.needed().is_some() && !report.created);
-    batches.retain(|it| BatchHeader::parse(it).is_ok_and(|header| !contains(log, &header)));
-    if !order_batches(batches, Offset::MIN).is_empty() {
-        // This may be an older copy of the log, so the batches are kept for the original.
+    batches.append(&mut claim.stored_batches);
+    if !contains_all(&log.state.borrow(), batches) {
+        // The log may be an older copy, or may have replayed an older copy of the journal.
         claim.entries.clear();
         claim.files.clear();
     }
@@ -69,12 +70,15 @@ pub(in crate::log) fn replay(log: &Rc<LogInner>, mut claim: Claim, report: &mut 
     reactor.spawn(storing).detach();
 }
 
-/// Returns whether the log has a batch, or has had it.
-fn contains(log: &LogInner, batch: &BatchHeader) -> bool {
-    let state = log.state.borrow();
-    let epoch = state.epochs.epoch_for_offset(batch.base_offset);
-    batch.base_offset < state.log_end_offset
-        && epoch.is_none_or(|it| it == batch.partition_leader_epoch)
+/// Returns whether a log has all valid ones of these batches, or has had them.
+pub(super) fn contains_all(state: &LogState, mut batches: Vec<Bytes>) -> bool {
+    let contains = |batch: BatchHeader| {
+        let epoch = state.epochs.epoch_for_offset(batch.base_offset);
+        batch.base_offset < state.log_end_offset
+            && epoch.is_none_or(|it| it == batch.partition_leader_epoch)
+    };
+    batches.retain(|it| BatchHeader::parse(it).is_ok_and(|header| !contains(header)));
+    order_batches(batches, Offset::MIN).is_empty()
 }
 
 /// Takes the claimed batches out of the backlog. With `has_work`, the journals that the log depends

@@ -20,9 +20,11 @@ use ringlog_formats::log_state::journal::{
 use ringlog_formats::log_state::journal_link::{
     FrameSet, JournalId, JournalLink, RETIRED_FILE, RetiredJournal,
 };
+use ringlog_formats::log_state::ring_ends::RING_ENDS_FILE;
 use ringlog_runtime::io::{DirEntry, OpenOptions};
 
 use super::backlog::{BrokenJournal, Entry};
+use super::replay::contains_all;
 use crate::log::recovery::open::PARTITION_METADATA;
 use crate::log::segment_files::remove_files;
 use crate::log::{CHECKPOINT_FILE, LogDirectory, LogError};
@@ -62,6 +64,8 @@ impl LogDirectory {
         self.check_works()?;
         self.record_retired(&entries).await?;
         self.remove_rings().await?;
+        // It may not exist, and says nothing about later journals.
+        let _ = self.disk().remove_file(&path.join(RING_ENDS_FILE)).await;
         journals.with(path, |backlog| {
             backlog.has_old_files = false;
             backlog.journals.clear();
@@ -82,8 +86,10 @@ impl LogDirectory {
         logs.retain(|log| entry.open_log.as_ref() != Some(log));
         let mut is_kept = entry.is_obsolete || self.breaks_journal(BrokenJournal::DropsUnclaimed);
         for log in logs {
-            let link = self.peek_checkpoint(&log).await.map(|(_, link)| link);
-            if link == Some(JournalLink::Stored(set.journal)) {
+            let (state, link) = self.peek_checkpoint(&log).await.unzip();
+            if link == Some(JournalLink::Stored(set.journal))
+                && state.is_some_and(|it| contains_all(&it, entry.batches.clone()))
+            {
                 is_kept |= self.sync_checkpoint(&log).await?;
             }
             if set.journal != JournalId::UNLINKED && link != Some(JournalLink::Needs(set.journal)) {
@@ -167,7 +173,13 @@ impl LogDirectory {
     /// Removes the journals' files, except those that an operator has added since startup.
     async fn remove_rings(&self) -> Result<(), LogError> {
         let home = self.journal_home().await?;
-        let files = home.list_files().await?;
+        let files = match home.list_files().await {
+            Err(error) if error.is_not_found() && home.path != self.path() => {
+                logging::warn!(%error, "the journal folder was removed; no log depends on it");
+                return Ok(());
+            }
+            listed => listed?,
+        };
         let used = files
             .iter()
             .filter(|it| it.size > JOURNAL_HEADER_SIZE as u64);

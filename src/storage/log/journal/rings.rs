@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +25,7 @@ use super::lifecycle::JournalOptions;
 use super::pacing::Pacing;
 use super::release::{self, Generations};
 use super::ring_space::RingSpace;
+use super::watch::Watched;
 use crate::log::error::is_out_of_space;
 use crate::log::{LogDirectory, LogError};
 
@@ -47,6 +49,7 @@ pub(in crate::log) struct Journal {
     pub(super) commits: Commits,
     pub(super) generations: Generations,
     pub(super) growth: Growth,
+    pub(super) watched: Arc<Watched>,
     pub(in crate::log) gathering: Gathering,
     pub(in crate::log) pacing: Pacing,
 }
@@ -90,8 +93,11 @@ impl Journal {
         let written = disk.write_file(&path, header.encode()).await;
         written.map_err(|error| LogError::replacing(&path, error))?;
         let file = disk.open(&path, directory.locked_for_writing(false)).await;
+        let paths = is_cached.then_some(&mapped_path).into_iter().chain([&path]);
+        let watched = Watched::new(disk, id, paths).await?;
         Ok(Rc::new(Journal {
             id,
+            watched,
             home,
             growth: Growth::new(ring_size_max),
             spaces: Ring::ALL.map(|_| RingSpace::new(ring_size)),
@@ -112,7 +118,10 @@ impl Journal {
             self.time_round_trip(directory).await;
             self.time_flushes(directory).await;
         }
-        let reactor = directory.reactor();
+        let (journals, reactor) = (directory.journals(), directory.reactor());
+        journals.with(directory.path(), |it| {
+            it.running.push(Arc::clone(&self.watched))
+        });
         let committing = commit::run(Rc::clone(self), directory.clone());
         reactor.spawn(committing).detach();
         let releasing = release::run(Rc::clone(self), directory.clone());
@@ -150,7 +159,11 @@ impl Journal {
         written.map_err(|error| LogError::io(self.file.path(), error))?;
         let synced = self.file.sync_data().await;
         synced.map_err(|error| LogError::flush(self.file.path(), error))?;
-        directory.check_works()
+        directory.check_works()?;
+        for (ring, start) in Ring::ALL.into_iter().zip(starts) {
+            self.watched.reached(ring, start);
+        }
+        Ok(())
     }
 
     /// Overwrites a unit of the empty ring, so that the disk's round trip is known before any load.
@@ -314,7 +327,11 @@ impl Journal {
         };
         prepared.map_err(|error| LogError::io(path, error))?;
         let synced = file.sync_data().await;
-        synced.map_err(|error| LogError::flush(path, error))
+        synced.map_err(|error| LogError::flush(path, error))?;
+        if !directory.has_failed() {
+            self.watched.grown_to(range.end);
+        }
+        Ok(())
     }
 
     /// Copies a batch into the cached ring. Returns whether it had space.

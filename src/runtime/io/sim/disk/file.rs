@@ -207,7 +207,7 @@ impl Handle {
         let disk = &world.machine(self.machine()).disk;
         let (used, total) = disk.usage(path);
         Ok(DiskSpace {
-            directory: (disk.device_of(path), disk.find_directory(path)?),
+            directory: (disk.device_of(path), disk.inode_number(path)?),
             free_bytes: total.saturating_sub(used),
             total_bytes: total,
         })

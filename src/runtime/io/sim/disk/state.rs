@@ -790,8 +790,8 @@ impl DiskState {
         self.power_cut_count
     }
 
-    /// The number of a directory.
-    pub(in crate::io::sim) fn find_directory(&self, path: &Path) -> Result<u64> {
-        self.names.find_directory(path)
+    pub(in crate::io::sim) fn inode_number(&self, path: &Path) -> Result<u64> {
+        let (Node::File(number) | Node::Directory(number)) = self.names.find(path)?;
+        Ok(number)
     }
 }

@@ -1,6 +1,7 @@
 //! Journals on a disk of their own, which fails, hangs or fills up.
 
 use ringlog_base::metrics::ShardCounter;
+use ringlog_formats::log_state::ring_ends::RING_ENDS_FILE;
 use ringlog_runtime::io::sim::DiskFault;
 
 use super::super::*;
@@ -76,4 +77,49 @@ fn batches_go_to_their_segments_while_the_journals_disk_is_full() {
         let metrics = directory.metrics().snapshot();
         assert!(metrics.counter_value(ShardCounter::JournalOverflowBytes) > 300_000);
     });
+}
+
+#[test]
+fn a_clean_shutdown_does_not_need_a_folder_that_was_removed() {
+    let sim = with_two_disks(4);
+    let world = Rc::clone(&sim);
+    run(&sim, async move |reactor| {
+        let (directory, _log) = start(&reactor).await;
+        let (folder, _) = directory.journal_folder().await.unwrap();
+        world.remove_directory(MachineId::FIRST, &folder);
+        directory.stop().await.unwrap();
+        directory.close_journals().await.unwrap();
+    });
+    run(&sim, async |reactor| {
+        assert_eq!(timestamps(&start(&reactor).await.1).await.len(), 2);
+    });
+}
+
+#[test]
+fn no_crash_makes_a_journal_look_outdated() {
+    for seed in 0..24 {
+        let sim = with_two_disks(seed);
+        let process = sim.start(MachineId::FIRST, 1, |reactor| async move {
+            let (directory, log) = start(&reactor).await;
+            let watching = async move { directory.watch_journals().await };
+            reactor.spawn(watching).detach();
+            loop {
+                append_sized(&reactor, &log, 100 + reactor.random() as usize % 8000);
+                // Many commits are in flight when the ends are recorded.
+                let pause = reactor.until_multiple_of(Duration::from_secs(1)) / 8;
+                reactor.sleep(pause.max(Duration::from_micros(50))).await;
+            }
+        });
+        let path = Path::new(DIRECTORY).join(RING_ENDS_FILE);
+        for _ in 0..2 + seed % 3 {
+            let before = sim.file_contents(MachineId::FIRST, &path);
+            sim.run_until(|it| it.file_contents(MachineId::FIRST, &path) != before);
+        }
+        // The record then outlives the power loss, whatever the journal's disk has kept.
+        let recorded = sim.file_contents(MachineId::FIRST, &path).unwrap();
+        sim.kill(process);
+        sim.power_cut(MachineId::FIRST);
+        sim.put_file(MachineId::FIRST, &path, &recorded).unwrap();
+        run(&sim, async |reactor| drop(start(&reactor).await));
+    }
 }
