@@ -16,6 +16,7 @@ INSTALLED = ROOT / "target/image"
 TOOLS = INSTALLED / "tools/bin"
 # Testcontainers for Node and Python take the tag for a version of Confluent's image.
 IMAGE = "localhost/ringlog:8.0.0"
+# The last release whose image ignores KAFKA_LOG_DIR, and whose pods stop without a check.
 EARLIER_RELEASE, EARLIER_COMMIT = "0.6.0", "9db3cb9b"
 EARLIER_IMAGE = f"localhost/ringlog:{EARLIER_RELEASE}"
 SOCKET = "/run/podman.sock"

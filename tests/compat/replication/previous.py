@@ -14,8 +14,9 @@ COMMITS = {
     "0.4.0": "1c41743",
     "0.5.0": "b1561e0",
     "0.6.0": "9db3cb9b",
+    "0.7.0": "7b5815ba",
 }
-LATEST = "0.6.0"
+LATEST = "0.7.0"
 PROGRAMS = ROOT / "target" / "releases"
 
 
