@@ -76,6 +76,38 @@ fn a_recording_of_a_replay_has_the_shape() {
 }
 
 #[test]
+fn a_recording_of_release_0_7_is_replayed() {
+    let directory = directory();
+    let broker = start_broker(&directory);
+    let (directory, address) = (directory.path(), broker.info().address.to_string());
+    let sample = include_str!("../../../tests/data/shape-1.json");
+    fs::write(directory.join("shape.json"), sample).unwrap();
+    let topics = load(directory, &address, "e2e --shape shape.json");
+    let topics = topics.replace("topics ", "").replace(' ', "");
+    let arguments = format!("-b {address} --topic {topics}");
+    let (replayed, _) = record(directory, &arguments, "again.json");
+    let recorded = serde_json::from_str(sample).unwrap();
+    assert_eq!(counts(&replayed), counts(&recorded));
+}
+
+/// Returns the figures of each topic that a replay reproduces exactly.
+fn counts(shape: &Value) -> Vec<Value> {
+    let of_flow = |flow: &Value| {
+        let fields = ["codec", "kind", "transactions", "key_bytes", "header_bytes"];
+        let by_partition = flow["records_by_partition"].as_array().unwrap().iter();
+        let by_partition = Vec::from_iter(by_partition.map(|it| it.as_u64().unwrap()));
+        let is_used = Vec::from_iter(by_partition.iter().map(|&it| it > 0));
+        let record_count: u64 = by_partition.iter().sum();
+        json!([fields.map(|it| &flow[it]), record_count, is_used])
+    };
+    let topics = shape["topics"].as_array().unwrap().iter().map(|topic| {
+        let flows = Vec::from_iter(topic["flows"].as_array().unwrap().iter().map(of_flow));
+        json!([topic["partitions"], topic["groups"], flows])
+    });
+    topics.collect()
+}
+
+#[test]
 fn a_scaled_replay_is_verified_in_every_topic() {
     let directory = directory();
     let directory = directory.path();

@@ -43,7 +43,7 @@ const GROUP_SETTINGS: [&str; 2] = [
     "share.assignment.interval.ms=500",
 ];
 
-fn check_settings(wire: &mut Wire, resource: (i8, &str), settings: &[&str]) {
+pub(super) fn check_settings(wire: &mut Wire, resource: (i8, &str), settings: &[&str]) {
     for setting in settings {
         let (key, expected) = setting.split_once('=').unwrap();
         let (found, _) = value(wire, resource, key);
@@ -60,7 +60,7 @@ fn check(address: SocketAddr, expected_levels: [i16; 4]) {
     assert_eq!(values(wire, &topic, 0), ["a", "b"]);
 }
 
-fn finalize(address: SocketAddr) {
+pub(super) fn finalize(address: SocketAddr) {
     finish(spawn(address, "finalize --yes", ""), 0);
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod format;
 mod image;
 pub(crate) mod leader_moves;
 mod level_3_sample;
+mod level_4_sample;
 pub(crate) mod metrics;
 pub(crate) mod owners;
 mod pods;

@@ -166,7 +166,7 @@ fn run(file: &str, body: impl AsyncFn(Client) + Clone + Send + 'static) -> Resul
     thread.unwrap().join().pop().unwrap().unwrap()
 }
 
-pub(super) fn connect(file: &str) -> Result<(), ClientError> {
+pub(crate) fn connect(file: &str) -> Result<(), ClientError> {
     run(file, async |_: Client| {})
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod hung_disk;
 mod imitated_mark;
 pub(crate) mod journal;
 mod journal_folder;
+mod journal_samples;
 pub(crate) mod kafkas_directories;
 pub(crate) mod log_dir_moves;
 pub(crate) mod procedures;
