@@ -16,7 +16,7 @@ disks = script.results_disks
 
 
 def part(name, disk_rate):
-    host = {"cpu_model": "a", "core_count": 2, "kernel": "6", "build_profile": "release"}
+    host = {"cpu_model": "a", "core_count": 2, "kernel": "6.1-a-2", "build_profile": "release"}
     return {
         "host": host | {"file_system": "xfs on /dev/a"},
         "brokers": [{"name": "Kafka", "description": "Kafka 4, Java"}],
@@ -90,6 +90,9 @@ class Parts(unittest.TestCase):
     def test_a_short_run_does_not_replace_the_steady_one(self):
         names = [it["name"] for it in merged(part("defaults", 400))["workloads"]]
         self.assertEqual(names, ["steady-defaults", "queue", "defaults"])
+
+    def test_the_kernel_is_published_without_its_suffix(self):
+        self.assertEqual(merged(part("defaults", 400))["host"]["kernel"], "6.1")
 
     def test_different_builds_are_an_error(self):
         steady = part("defaults", 400)
