@@ -12,6 +12,7 @@ use ringlog_control::quorum::QuorumError;
 use ringlog_machines::metadata::{AnyRecord, MetadataRecord, encode_entry};
 
 use super::forward::{NodeReply, NodeRequest};
+use super::isr_log::{IsrChanges, IsrLog};
 use super::loader::Queued;
 use super::node::ClusterNode;
 use super::watch::Watches;
@@ -73,7 +74,7 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
             .borrow_mut()
             .set_first_release(release);
     }
-    let mut watches = Watches::default();
+    let (mut watches, mut isr_log) = (Watches::default(), IsrLog::default());
     while node.quorum.active_term() == Some(term) {
         let is_planning = (node.loader.controller.borrow_mut()).step_balancer(core.reactor().now());
         let is_tick = core.reactor().now() >= tick_at;
@@ -93,7 +94,8 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
             }
             continue;
         };
-        let reply = execute(core, node, term, request).await;
+        let reply = execute(core, node, term, request, &mut isr_log).await;
+        isr_log.write_if_due(core.reactor().now());
         let is_undecided = matches!(reply, Err(QuorumError::TimedOut | QuorumError::Stopped));
         respond(caller, reply);
         // The entry may still be committed, so no decision in this term could rely on the image.
@@ -105,6 +107,7 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
             tick_at = core.reactor().now() + TICK_INTERVAL;
         }
     }
+    isr_log.write();
 }
 
 async fn execute(
@@ -112,6 +115,7 @@ async fn execute(
     node: &ClusterNode,
     term: u64,
     request: NodeRequest,
+    isr_log: &mut IsrLog,
 ) -> Result<NodeReply, QuorumError> {
     let respond = |reply| {
         let index = node.quorum.applied_index();
@@ -135,10 +139,16 @@ async fn execute(
         NodeRequest::Register { registration, .. } => ClusterRequest::Register(*registration),
     };
     let needs_commit = is_administrative(&request);
+    let is_by_leader = matches!(request, ClusterRequest::AlterIsr { .. });
     let decision = decide(core, node, request);
     if needs_commit || !decision.records.is_empty() {
         let entry = encode_entry(&decision.records);
+        let changes = {
+            let controller = node.loader.controller.borrow();
+            IsrChanges::of(controller.image(), &decision.records, is_by_leader)
+        };
         node.quorum.propose(term, entry).await?;
+        isr_log.committed(changes);
     }
     for notice in decision.notices {
         logging::warn!("{notice}");

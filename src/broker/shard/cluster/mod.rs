@@ -10,6 +10,7 @@ pub(super) mod forward;
 mod gauges;
 mod health;
 mod heartbeat;
+mod isr_log;
 pub(super) mod load;
 mod loader;
 pub(super) mod node;

@@ -7,6 +7,7 @@ mod connection_limits;
 mod connections;
 mod folding;
 mod interrupted_changes;
+mod isr_log;
 mod journal_disk;
 mod large_changes;
 mod move_limits;
