@@ -11,10 +11,11 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from disks_clock import Clock
 from emulated_disk import Disk, Limits
 
 TIMEOUT_S = 120
@@ -94,6 +95,12 @@ class Process:
 
     def has_ended(self) -> bool:
         return self.child.poll() is not None
+
+    def cpu_s(self) -> float:
+        """Returns the CPU time of all threads so far, including the kernel's io_uring workers."""
+        fields = Path(f"/proc/{self.child.pid}/stat").read_text().rpartition(")")[2].split()
+        user_ticks, system_ticks = map(int, fields[11:13])
+        return (user_ticks + system_ticks) / os.sysconf("SC_CLK_TCK")
 
     def log(self) -> str:
         return self.stdout.read_text() + self.stderr.read_text()
@@ -178,9 +185,10 @@ class Site:
     root: Path
     programs: Path
     stack: ExitStack
+    clock: Clock = field(default_factory=Clock)
 
     def spawn(self, name: str, *command: str | Path) -> Process:
-        return Process(self.root / name, command, self.stack)
+        return Process(self.root / name, [*self.clock.launcher(), *command], self.stack)
 
     def properties(self, name: str, lines: Sequence[str]) -> Path:
         file = self.root / f"{name}.properties"
@@ -188,10 +196,11 @@ class Site:
         return file
 
     def start_ringlog(
-        self, data_disks: Sequence[Disk], journal_disks: Sequence[Disk], settings: Sequence[str]
+        self, data_disks: Sequence[Disk], journal_disks: Sequence[Disk], settings: Sequence[str],
+        program: Path | None = None,
     ) -> Cluster:
-        """Starts one node for each data disk."""
-        ringlog, brokers = self.programs / "ringlog", []
+        """Starts one node for each data disk. `program` replaces the site's `ringlog`."""
+        ringlog, brokers = program or self.programs / "ringlog", []
         nodes = range(1, len(data_disks) + 1)
         voters = ",".join(f"{it}@127.0.0.1:{RINGLOG_PORT + 10 + it}" for it in nodes)
         for node, disk in zip(nodes, data_disks, strict=True):
@@ -213,6 +222,8 @@ class Site:
             brokers.append(self.spawn(f"ringlog-{node}", ringlog, "start", "-c", file))
         for broker in brokers:
             await_line(broker, " listens on ")
+            if not self.clock.is_used_by(broker.child.pid):
+                raise RunError(f"{ringlog} ignores LD_PRELOAD; slow time needs a dynamic build")
         return Cluster(f"127.0.0.1:{RINGLOG_PORT + 1}", brokers, data_disks, journal_disks)
 
     def start_kafka(self, jars: Path, disks: Sequence[Disk]) -> Cluster:

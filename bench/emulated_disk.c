@@ -1,7 +1,7 @@
 // Serves a disk image from memory through FUSE, with a latency and limits on bytes and operations.
 // emulated_disk.py builds and starts it:
 //
-//   emulated_disk FUSE_FD SHARED_FD SIZE RESIDENT_SIZE
+//   emulated_disk FUSE_FD SHARED_FD SIZE RESIDENT_SIZE KEEPS_VALUES
 //
 // It prints a line when it is ready, and ends when the image is unmounted or its input is closed.
 
@@ -31,14 +31,17 @@ enum {
     BACKGROUND_COUNT_MAX = 4096,
     PENDING_COUNT_MAX = 2 * BACKGROUND_COUNT_MAX,
     SECOND_NS = 1000000000,
+    // This many capital letters in a row identify a value of `bench produce`.
+    LETTER_COUNT = 64,
 };
 
 // The layout must match Limits and Counts in emulated_disk.py.
 struct shared {
     // The parent may change these at any time. A rate of 0 is unlimited.
     int64_t bytes_per_second, operations_per_second, latency_ns, burst_ns, flush_ns;
+    int64_t seek_ns, flush_stalls;
     // Totals of completed requests. Operations include reads.
-    int64_t write_count, written_size, operation_count, flush_count;
+    int64_t write_count, written_size, operation_count, flush_count, discarded_read_count;
 };
 
 struct pending {
@@ -62,6 +65,12 @@ static uint64_t image_size;
 static uint32_t *slot_of_block;
 static char *slots;
 static uint32_t slot_count = 1;
+// Without `keeps_values`, a block of record values gets no slot, and reads as zeros.
+static bool keeps_values;
+static bool *is_discarded;
+
+// When each limit has served all transfers so far.
+static int64_t operations_free_ns, bytes_free_ns;
 
 static int64_t max(int64_t a, int64_t b) { return a > b ? a : b; }
 static int64_t min(int64_t a, int64_t b) { return a < b ? a : b; }
@@ -90,13 +99,47 @@ static void *map(size_t size, int flags, int file) {
     return memory;
 }
 
+static bool holds_value(const char *bytes, uint32_t size) {
+    for (uint32_t start = 0; start + LETTER_COUNT <= size; start += LETTER_COUNT) {
+        uint32_t end = start;
+        while (end < start + LETTER_COUNT && bytes[end] >= 'A' && bytes[end] <= 'Z') end++;
+        if (end == start + LETTER_COUNT) return true;
+    }
+    return false;
+}
+
+static char *stored_at(uint64_t position) {
+    size_t slot = slot_of_block[position / BLOCK_SIZE];
+    return slots + slot * BLOCK_SIZE + position % BLOCK_SIZE;
+}
+
+static void write_in_block(const char *bytes, uint64_t position, uint32_t size) {
+    uint64_t block = position / BLOCK_SIZE;
+    if (!keeps_values && size == BLOCK_SIZE) is_discarded[block] = false;
+    if (slot_of_block[block] == 0) {
+        if (!keeps_values && holds_value(bytes, size)) {
+            is_discarded[block] = true;
+            return;
+        }
+        if (!keeps_values && memcmp(bytes, slots, size) == 0) return;
+        slot_of_block[block] = slot_count++;
+    }
+    memcpy(stored_at(position), bytes, size);
+}
+
+static void read_in_block(char *bytes, uint64_t position, uint32_t size) {
+    if (!keeps_values && is_discarded[position / BLOCK_SIZE]) shared->discarded_read_count++;
+    memcpy(bytes, stored_at(position), size);
+}
+
 static void copy(char *buffer, uint64_t position, uint32_t size, bool is_write) {
     while (size > 0) {
-        uint32_t *slot = &slot_of_block[position / BLOCK_SIZE];
-        if (is_write && *slot == 0) *slot = slot_count++;
-        char *stored = slots + (size_t)*slot * BLOCK_SIZE + position % BLOCK_SIZE;
         uint32_t length = min(size, BLOCK_SIZE - position % BLOCK_SIZE);
-        memcpy(is_write ? stored : buffer, is_write ? buffer : stored, length);
+        if (is_write) {
+            write_in_block(buffer, position, length);
+        } else {
+            read_in_block(buffer, position, length);
+        }
         buffer += length;
         position += length;
         size -= length;
@@ -116,8 +159,9 @@ static int64_t operations_of(uint32_t size) {
 
 // Charges a transfer to both limits, and returns when it completes. It waits for the operations
 // before it, and for all bytes including its own. An idle limit saves up to `burst_ns` of credit.
-static int64_t schedule(uint32_t size) {
-    static int64_t operations_free_ns, bytes_free_ns;
+// A transfer that does not continue the previous one also takes a seek from the bandwidth.
+static int64_t schedule(uint64_t position, uint32_t size) {
+    static uint64_t head_position;
     int64_t operations_per_second = shared->operations_per_second;
     int64_t bytes_per_second = shared->bytes_per_second;
     int64_t admitted_ns = now_ns();
@@ -130,9 +174,18 @@ static int64_t schedule(uint32_t size) {
     if (bytes_per_second > 0) {
         bytes_free_ns = max(bytes_free_ns, credit_from_ns);
         bytes_free_ns += (int64_t)size * SECOND_NS / bytes_per_second;
+        if (position != head_position) bytes_free_ns += shared->seek_ns;
         admitted_ns = max(admitted_ns, bytes_free_ns);
     }
+    head_position = position + size;
     return admitted_ns + shared->latency_ns;
+}
+
+// Returns when a flush completes.
+static int64_t schedule_flush(void) {
+    if (!shared->flush_stalls) return now_ns() + shared->flush_ns;
+    bytes_free_ns = max(bytes_free_ns, now_ns()) + shared->flush_ns;
+    return bytes_free_ns;
 }
 
 static void push(struct queue *queue, struct pending request) {
@@ -178,7 +231,7 @@ static void accept_transfer(const struct fuse_in_header *header) {
         return;
     }
     push(&transfers, (struct pending){
-        .due_ns = schedule(transfer->size), .unique = header->unique,
+        .due_ns = schedule(transfer->offset, transfer->size), .unique = header->unique,
         .position = transfer->offset, .opcode = header->opcode, .size = transfer->size,
     });
     if (header->opcode == FUSE_WRITE) {
@@ -195,7 +248,7 @@ static void accept_request(const struct fuse_in_header *header) {
         break;
     case FUSE_FSYNC:
         push(&flushes, (struct pending){
-            .due_ns = now_ns() + shared->flush_ns, .unique = unique, .opcode = FUSE_FSYNC,
+            .due_ns = schedule_flush(), .unique = unique, .opcode = FUSE_FSYNC,
         });
         break;
     case FUSE_INIT: {
@@ -254,15 +307,19 @@ static _Noreturn void serve(void) {
 }
 
 int main(int count, char **arguments) {
-    if (count != 5) errx(2, "usage: emulated_disk FUSE_FD SHARED_FD SIZE RESIDENT_SIZE");
+    if (count != 6) {
+        errx(2, "usage: emulated_disk FUSE_FD SHARED_FD SIZE RESIDENT_SIZE KEEPS_VALUES");
+    }
     fuse = atoi(arguments[1]);
     if (fcntl(fuse, F_SETFL, O_NONBLOCK) < 0) fail("configure the connection");
     shared = map(sizeof *shared, MAP_SHARED, atoi(arguments[2]));
     image_size = atoll(arguments[3]);
+    keeps_values = atoi(arguments[5]);
 
     size_t block_count = image_size / BLOCK_SIZE + 2;
     int sparse = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE;
     slot_of_block = map(block_count * sizeof *slot_of_block, sparse, -1);
+    is_discarded = map(block_count * sizeof *is_discarded, sparse, -1);
     slots = map(block_count * BLOCK_SIZE, sparse, -1);
     madvise(slots, block_count * BLOCK_SIZE, MADV_HUGEPAGE);
     // Page faults would take the CPU from the programs that are measured.

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 SOURCE = Path(__file__).resolve().with_suffix(".c")
-PROGRAM = SOURCE.parents[1] / "target" / "emulated_disk"
+TARGET = SOURCE.parents[1] / "target"
 RELEASE_TIMEOUT_S = 60
 MKFS = {
     "xfs": ["mkfs.xfs", "-qK"],
@@ -27,8 +27,12 @@ MKFS = {
         "-Enodiscard,lazy_itable_init=0,lazy_journal_init=0",
     ],
 }
+# A large ext4 would take minutes to initialize, so it stays uninitialized instead.
+LARGE_SIZE_MIN = 128 << 30
+LARGE_EXT4_MKFS = ["-Enodiscard,lazy_itable_init=1,lazy_journal_init=1"]
+LARGE_EXT4_MOUNT = ["-o", "noinit_itable,no_prefetch_block_bitmaps"]
 # The two halves of `struct shared`.
-LIMITS, COUNTS = struct.Struct("5q"), struct.Struct("4q")
+LIMITS, COUNTS = struct.Struct("7q"), struct.Struct("5q")
 # From linux/loop.h.
 LOOP_CTL_ADD, LOOP_CTL_REMOVE = 0x4C80, 0x4C81
 LOOP_NUMBERS = range(1000, 2000)
@@ -45,6 +49,10 @@ class Limits:
     burst_s: float = 0
     # None for a disk without a write cache, to which the kernel sends no flushes.
     flush_s: float | None = 0
+    # Added to each transfer that does not continue the previous one. Needs a limit on bytes.
+    seek_s: float = 0
+    # A flush starts after the queued transfers, and the bandwidth is unused until it ends.
+    flush_stalls: bool = False
 
 
 GP3 = Limits(125e6, 3000, latency_s=0.001, burst_s=0.01, flush_s=None)
@@ -58,15 +66,19 @@ class Counts:
     written_size: int
     operation_count: int
     flush_count: int
+    # Reads of blocks whose record values the disk did not keep.
+    discarded_read_count: int
 
 
-def build() -> Path:
-    if not PROGRAM.exists() or PROGRAM.stat().st_mtime < SOURCE.stat().st_mtime:
-        PROGRAM.parent.mkdir(exist_ok=True)
-        unfinished = PROGRAM.with_suffix(f".{os.getpid()}")
-        subprocess.check_call(["cc", "-O2", "-Wall", "-Wextra", "-o", unfinished, SOURCE])
-        unfinished.replace(PROGRAM)
-    return PROGRAM
+def build(source: Path = SOURCE, *options: str) -> Path:
+    """Compiles a C file into target/ if it has changed, and returns the output."""
+    output = TARGET / source.stem
+    if not output.exists() or output.stat().st_mtime < source.stat().st_mtime:
+        TARGET.mkdir(exist_ok=True)
+        unfinished = output.with_suffix(f".{os.getpid()}")
+        subprocess.check_call(["cc", "-O2", "-Wall", "-Wextra", "-o", unfinished, source, *options])
+        unfinished.replace(output)
+    return output
 
 
 def add_loop_device(stack: ExitStack) -> Path:
@@ -98,16 +110,18 @@ class Disk:
     """A disk that is mounted at `directory`, which must not exist, until `stack` closes.
 
     It starts without limits. Only written blocks need memory, of which `resident_size` bytes are
-    allocated in advance.
+    allocated in advance. Without `keeps_values`, blocks that hold values of `bench produce` need
+    none, and read as zeros.
     """
 
     def __init__(
-        self, directory: Path, file_system: str, size: int, resident_size: int, stack: ExitStack
+        self, directory: Path, file_system: str, size: int, resident_size: int, stack: ExitStack,
+        keeps_values: bool = True,
     ) -> None:
         self.directory = directory
         directory.mkdir()
         image = directory.with_suffix(".image").resolve()
-        self.shared = self.serve(image, size, resident_size, stack)
+        self.shared = self.serve(image, size, resident_size, stack, keeps_values)
         device = add_loop_device(stack)
         self.sysfs = Path("/sys/block", device.name)
         subprocess.check_call(["losetup", "--direct-io=on", device, image])
@@ -115,14 +129,17 @@ class Disk:
         stack.enter_context(device.open("rb"))
         subprocess.check_call(["losetup", "--detach", device])
         (self.sysfs / "queue/scheduler").write_text("none")
-        subprocess.check_call([*MKFS[file_system], device])
-        subprocess.check_call(["mount", device, directory])
+        is_lazy = file_system == "ext4" and size >= LARGE_SIZE_MIN
+        subprocess.check_call([*MKFS[file_system], *(LARGE_EXT4_MKFS if is_lazy else []), device])
+        subprocess.check_call(["mount", *(LARGE_EXT4_MOUNT if is_lazy else []), device, directory])
         # The kernel closes the files of a killed broker's io_uring after the process has ended.
         stack.callback(subprocess.check_call, ["umount", "--lazy", directory])
         stack.callback(self.limit, Limits())
 
     @staticmethod
-    def serve(image: Path, size: int, resident_size: int, stack: ExitStack) -> mmap.mmap:
+    def serve(
+        image: Path, size: int, resident_size: int, stack: ExitStack, keeps_values: bool = True
+    ) -> mmap.mmap:
         """Mounts the emulator's file at `image`, and returns the memory that it shares."""
         program = build()
         image.touch()
@@ -135,7 +152,7 @@ class Disk:
             subprocess.check_call(command, pass_fds=files)
             stack.callback(subprocess.check_call, ["umount", "-c", "--lazy", image])
             server = subprocess.Popen(
-                [str(it) for it in (program, *files, size, resident_size)],
+                [str(it) for it in (program, *files, size, resident_size, int(keeps_values))],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, pass_fds=files,
                 start_new_session=True,  # Unmounting after Ctrl-C needs the disk.
             )
@@ -147,8 +164,9 @@ class Disk:
     def limit(self, limits: Limits) -> None:
         """Applies to the requests that arrive from now on."""
         rates = (limits.bytes_per_second, limits.operations_per_second)
-        times_ns = (it * 1e9 for it in (limits.latency_s, limits.burst_s, limits.flush_s or 0))
-        self.shared[: LIMITS.size] = LIMITS.pack(*map(round, (*rates, *times_ns)))
+        times_s = (limits.latency_s, limits.burst_s, limits.flush_s or 0, limits.seek_s)
+        values = (*rates, *(it * 1e9 for it in times_s), limits.flush_stalls)
+        self.shared[: LIMITS.size] = LIMITS.pack(*map(round, values))
         cache = self.sysfs / "queue/write_cache"
         mode = "write through" if limits.flush_s is None else "write back"
         # Writing the setting drains the device's queue.

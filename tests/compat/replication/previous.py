@@ -1,8 +1,12 @@
-"""Builds the broker of an earlier release from the Git history."""
+"""Builds the broker of an earlier release from the Git history.
+
+`python3 -m replication.previous RELEASE PROFILE` prints the program's path.
+"""
 
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
@@ -20,17 +24,25 @@ LATEST = "0.7.0"
 PROGRAMS = ROOT / "target" / "releases"
 
 
-def build(release: str) -> Path:
-    """Returns a debug build with the release's own dependencies, which is kept for later runs."""
-    program = PROGRAMS / f"ringlog-{release}"
+def build(release: str, profile: str = "dev") -> Path:
+    """Returns a build with the release's own dependencies, which is kept for later runs."""
+    is_debug = profile == "dev"
+    program = PROGRAMS / (f"ringlog-{release}" if is_debug else f"ringlog-{release}-{profile}")
     if program.exists():
         return program
     PROGRAMS.mkdir(parents=True, exist_ok=True)
     archive = subprocess.check_output(["git", "archive", COMMITS[release]], cwd=ROOT)
-    environment = os.environ | {"CARGO_INCREMENTAL": "0", "CARGO_PROFILE_DEV_DEBUG": "false"}
+    # These save space, but would change the speed of an optimised build.
+    smaller = {"CARGO_INCREMENTAL": "0", "CARGO_PROFILE_DEV_DEBUG": "false"}
+    environment = os.environ | (smaller if is_debug else {})
     with tempfile.TemporaryDirectory(dir=PROGRAMS) as source:
         subprocess.run(["tar", "-x", "-C", source], input=archive, check=True)
         command = ["cargo", "build", "--locked", "-p", "ringlog", "--target-dir", "target"]
-        subprocess.run(command, cwd=source, env=environment, check=True)
-        shutil.move(Path(source) / "target" / "debug" / "ringlog", program)
+        subprocess.run([*command, "--profile", profile], cwd=source, env=environment, check=True)
+        output = Path(source) / "target" / ("debug" if is_debug else profile)
+        shutil.move(output / "ringlog", program)
     return program
+
+
+if __name__ == "__main__":
+    print(build(*sys.argv[1:]))
