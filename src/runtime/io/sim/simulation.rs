@@ -423,7 +423,7 @@ impl Simulation {
         world.counts.power_cuts += 1;
         world.record_fault("power cut", machine.0.into());
         let disk = &mut world.machines[machine.0 as usize].disk;
-        disk.power_cut(&mut world.counts, &mut world.tears);
+        disk.power_cut(&mut world.counts, &mut world.tears, world.survival);
     }
 
     /// Makes power cuts also tear units, so that any subset of unflushed sectors may survive.
@@ -432,6 +432,12 @@ impl Simulation {
         let tears = self.random("tears");
         self.world.lock().tears = Some(tears);
         self
+    }
+
+    /// Makes every later power cut lose all that is not durable, instead of a random part.
+    #[doc(hidden)]
+    pub fn lose_all_unflushed_data(&self) {
+        self.world.lock().survival = Some(0.0);
     }
 
     /// Fails the next `count` operations of a kind on paths that `path` holds for, with EIO.

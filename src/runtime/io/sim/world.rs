@@ -98,6 +98,8 @@ pub(super) struct World {
     pub(super) failed_durable_writes: u64,
     /// Chooses the sectors of torn units. Without it, units are atomic.
     pub(super) tears: Option<Random>,
+    /// The probability that unflushed data survives a power cut. `None`: each cut draws one.
+    pub(super) survival: Option<f64>,
     pub(super) schedule: Random,
     /// Nanoseconds that messages from one shard to another take longer, in every process.
     pub(super) mesh_delays: Vec<(ShardId, ShardId, u64)>,
@@ -121,6 +123,7 @@ impl World {
             counts: FaultCounts::default(),
             failed_durable_writes: 0,
             tears: None,
+            survival: None,
             schedule: Random::stream(seed, "schedule", 0),
             mesh_delays: Vec::new(),
             hosts: BTreeMap::new(),

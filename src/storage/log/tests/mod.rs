@@ -2,6 +2,7 @@
 
 mod adoption;
 mod allocate_ahead;
+mod broken_rules;
 mod budgets;
 mod checkpoints;
 mod compaction;

@@ -723,9 +723,10 @@ impl DiskState {
         &mut self,
         counts: &mut FaultCounts,
         tears: &mut Option<Random>,
+        survival: Option<f64>,
     ) {
         self.power_cut_count += 1;
-        let survival = Survival::draw(&mut self.chance);
+        let survival = survival.map_or_else(|| Survival::draw(&mut self.chance), Survival::Some);
         let (sequence, probability) = (self.tick(), survival.probability());
         for inode in self.inodes.values_mut() {
             let chance = &mut self.chance;

@@ -1,6 +1,7 @@
 //! The journal, on the simulated disk.
 
 mod behaviour;
+mod broken_rules;
 mod costs;
 mod distant;
 pub(super) mod fixture;
