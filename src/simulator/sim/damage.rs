@@ -78,6 +78,16 @@ pub(super) fn strike(
     }
 }
 
+/// Flips bits in the last record of a scenario's only segment.
+#[cfg(test)]
+pub(super) fn corrupt_last_batch((sim, machine): (&Simulation, MachineId), ledger: &Ledger) {
+    let found = find(sim, machine, ledger, &mut sim.random("damages")).expect("a batch on disk");
+    let position = found.batches[found.batches.len() - 1].bytes.end - 1;
+    assert!(sim.corrupt(machine, &found.file, position));
+    let hit = position..position + 1;
+    found.tell((sim, machine), ledger, Fault::BitRot, &hit);
+}
+
 impl Found {
     /// The unit that a batch begins in or one behind it, and how many of its bytes an earlier write
     /// had brought: up to a border of batches.

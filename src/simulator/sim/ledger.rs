@@ -130,6 +130,11 @@ impl Ledger {
         self.states.borrow_mut()[state as usize] += 1;
     }
 
+    #[cfg(test)]
+    pub(super) fn count_of(&self, state: State) -> u64 {
+        self.states.borrow()[state as usize]
+    }
+
     pub(super) fn tally(&self) -> Tally {
         let mut tally = Tally::new();
         tally.add_states(&self.states.borrow());

@@ -1,6 +1,10 @@
 //! The brokers of a seed, one after the other, and what befalls them.
 
 #[cfg(test)]
+mod broken_promises;
+#[cfg(test)]
+pub(super) mod script;
+#[cfg(test)]
 mod tests;
 mod tiering;
 mod transactions;
@@ -104,7 +108,7 @@ struct Life {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Ending {
+pub(super) enum Ending {
     Stop,
     Kill,
     PowerCut,

@@ -20,6 +20,7 @@
 //! | `operator/` | a separate simulation of an operator who rearranges a broker's files |
 //! | `transactions/` | transactional clients and a share group, for one broker and a cluster |
 //! | `tiering/` | a faulty object store for tiered topics, for one broker and a cluster |
+//! | `directed` | what the directed test of a break flag must show |
 //! | `segments` | reads replicas directly from the simulated disks |
 //! | `shard_moves` | the seeds that move partitions between shards |
 //! | `wire` | frames made by hand |
@@ -45,6 +46,8 @@ mod compaction;
 mod damage;
 #[cfg(test)]
 mod default_cluster;
+#[cfg(test)]
+mod directed;
 mod group_plan;
 mod imitation;
 mod ledger;

@@ -211,6 +211,37 @@ impl Scenario {
         }
     }
 
+    /// A scenario for scripts: one shard and one power-safe partition, with large caches, and a
+    /// journal unless `settings` remove it. With tiering, its segments are small.
+    #[cfg(test)]
+    pub(super) fn scripted(random: &mut Random, settings: &[String]) -> Scenario {
+        let fixed = [
+            "shard.tail.cache.bytes=1048576",
+            "shard.journal.bytes=1048576",
+            "shard.journal.cached.enable=true",
+            "log.disk.bytes.per.second=0",
+            "log.index.size.max.bytes=1048576",
+        ];
+        let settings = [&fixed.map(str::to_owned)[..], settings].concat();
+        let groups = GroupsPlan::default();
+        let mut scenario = Scenario::draw(random, false, "direct", groups, &settings);
+        let mut topic = TopicPlan {
+            name: "t0".to_owned(),
+            partition_count: 1,
+            is_power_safe: true,
+            local_retention: None,
+            configs: [("flush.before.ack".to_owned(), "true".to_owned())].into(),
+        };
+        if scenario.has_tiering {
+            topic.add_tiering(random, true);
+            scenario.config.log_segment_size_limit = 8 << 10;
+        }
+        scenario.topics = vec![topic];
+        scenario.shard_count_max = 1;
+        scenario.auto_topics.clear();
+        scenario
+    }
+
     /// A scenario with only transactional clients, in which the cleaner and retention run often.
     pub(super) fn draw_with_transactions(
         random: &mut Random,

@@ -4,7 +4,7 @@ use ringlog_broker::shard::RandomMoves;
 
 use super::Tally;
 
-/// Lower seeds have no moves, so that known seeds keep their histories.
+/// Lower seeds have no moves.
 const FIRST_SEED: u64 = 1_000_000_000;
 
 /// From this seed on, brokers have at least 16 shards, and keep folding and spreading groups.

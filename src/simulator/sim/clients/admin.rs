@@ -2,7 +2,7 @@
 //! unknown is repeated until it is known; what was sent before may still be carried out after that,
 //! as long as the broker lives, so that the name is left alone until the next one.
 
-use ringlog_base::types::{KafkaErrorCode, TopicId};
+use ringlog_base::types::{KafkaErrorCode, Offset, TopicId};
 use ringlog_clients::client::{Admin, ClientError, OffsetSpec};
 
 use super::cast::Cast;
@@ -89,9 +89,9 @@ fn created(cast: &Cast, listing: &TopicListing) {
 /// A deletion under a regular load keeps fewer records than this, as at a retention limit.
 const REGULAR_KEPT_COUNT_MAX: u64 = 64;
 
-struct Administrator {
-    cast: Cast,
-    admin: Admin,
+pub(super) struct Administrator {
+    pub(super) cast: Cast,
+    pub(super) admin: Admin,
 }
 
 impl Administrator {
@@ -150,7 +150,7 @@ impl Administrator {
         topics.left_unanswered(name, ledger.life.get());
     }
 
-    async fn create(&self, plan: &TopicPlan) {
+    pub(super) async fn create(&self, plan: &TopicPlan) {
         let ledger = &self.cast.ledger;
         let generation = ledger.topics.borrow().generation(&plan.name);
         let mut is_unknown = false;
@@ -198,7 +198,7 @@ impl Administrator {
         created(&self.cast, &listing);
     }
 
-    async fn delete(&self, name: &str) {
+    pub(super) async fn delete(&self, name: &str) {
         let ledger = &self.cast.ledger;
         if let (Some(store), Some(state)) = (&ledger.store, ledger.name_state(name)) {
             store.permit_removal(state.topic_id);
@@ -229,11 +229,25 @@ impl Administrator {
         }
     }
 
-    /// Deletes the oldest records of a partition.
+    /// Deletes the oldest records of a random partition.
     async fn delete_records(&self, plan: &TopicPlan) {
         let ledger = &self.cast.ledger;
-        let name = plan.name.as_str();
         let partition = ledger.below(plan.partition_count as u64) as i32;
+        let draw_start = |end: Offset| match ledger.scenario.regular {
+            Some(_) => (end - ledger.below(REGULAR_KEPT_COUNT_MAX) as i64).max(0),
+            None => ledger.below(end as u64 + 1) as i64,
+        };
+        self.raise_start(&plan.name, partition, draw_start).await;
+    }
+
+    /// Deletes the records below the offset that `start_of` returns for the partition's end.
+    pub(super) async fn raise_start(
+        &self,
+        name: &str,
+        partition: i32,
+        start_of: impl FnOnce(Offset) -> Offset,
+    ) {
+        let ledger = &self.cast.ledger;
         let Some(NameState { topic_id, .. }) = ledger.name_state(name) else {
             return;
         };
@@ -243,11 +257,7 @@ impl Administrator {
             let Some(checker) = ledger.check(found) else {
                 return;
             };
-            let end = checker.end_floor();
-            let before = match ledger.scenario.regular {
-                Some(_) => (end - ledger.below(REGULAR_KEPT_COUNT_MAX) as i64).max(0),
-                None => ledger.below(end as u64 + 1) as i64,
-            };
+            let before = start_of(checker.end_floor());
             checker.deleting(before);
             (before, checker.known_bounds())
         };
@@ -267,7 +277,7 @@ impl Administrator {
 
     /// The high watermark of each partition is not below what was seen before; the log begins where
     /// deletions have left it.
-    async fn list_offsets(&self, name: &str) {
+    pub(super) async fn list_offsets(&self, name: &str) {
         let ledger = &self.cast.ledger;
         let Some(state) = ledger.name_state(name) else {
             return;

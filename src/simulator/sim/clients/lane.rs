@@ -2,6 +2,9 @@
 //! and sends batches again that were answered long ago. Every answer must give the offset that the
 //! batch has had from the beginning.
 
+#[cfg(test)]
+pub(super) mod script;
+
 use std::collections::VecDeque;
 
 use bytes::Bytes;
@@ -118,13 +121,7 @@ struct Lane {
 }
 
 pub(super) async fn run(cast: Cast) {
-    let number = cast.ledger.add_producer(Guarantee::OnceInOrder);
-    let mut lane = Lane {
-        number,
-        lost_number: cast.ledger.add_producer(Guarantee::Never),
-        cast,
-        wire: None,
-    };
+    let mut lane = Lane::new(cast);
     while !lane.cast.is_over() {
         if lane.cast.ledger.one_in(4) {
             lane.try_old_id().await;
@@ -137,6 +134,15 @@ pub(super) async fn run(cast: Cast) {
 }
 
 impl Lane {
+    fn new(cast: Cast) -> Lane {
+        Lane {
+            number: cast.ledger.add_producer(Guarantee::OnceInOrder),
+            lost_number: cast.ledger.add_producer(Guarantee::Never),
+            cast,
+            wire: None,
+        }
+    }
+
     /// The connection, opened if need be. `None` when no broker answers now.
     async fn wire(&mut self) -> Option<&mut Wire> {
         if self.wire.is_none() {
@@ -220,26 +226,32 @@ impl Lane {
             3
         };
         for _ in 0..count {
-            let records: Vec<_> = (0..=ledger.below(record_count_max))
-                .map(|_| ledger.next_record(self.number))
-                .collect();
-            let producer = Producer {
-                id: target.producer_id,
-                epoch: 0,
-                base_sequence: target.next_sequence,
-            };
-            target.next_sequence += records.len() as i32;
-            target.sent.push_back(SentBatch {
-                bytes: batch_of(&records, Some(producer), self.cast.reactor.wall_clock()),
-                records,
-                base_offset: None,
-                life: ledger.life.get(),
-            });
-        }
-        while target.sent.len() > BATCHES_REMEMBERED {
-            target.sent.pop_front();
+            self.add_batch(target, 1 + ledger.below(record_count_max));
         }
         target.sent.len() - count..target.sent.len()
+    }
+
+    /// Makes the next batch, and forgets the oldest if the broker does.
+    fn add_batch(&self, target: &mut Target, record_count: u64) {
+        let ledger = &self.cast.ledger;
+        let records: Vec<_> = (0..record_count)
+            .map(|_| ledger.next_record(self.number))
+            .collect();
+        let producer = Producer {
+            id: target.producer_id,
+            epoch: 0,
+            base_sequence: target.next_sequence,
+        };
+        target.next_sequence += records.len() as i32;
+        target.sent.push_back(SentBatch {
+            bytes: batch_of(&records, Some(producer), self.cast.reactor.wall_clock()),
+            records,
+            base_offset: None,
+            life: ledger.life.get(),
+        });
+        if target.sent.len() > BATCHES_REMEMBERED {
+            target.sent.pop_front();
+        }
     }
 
     /// Sends these batches, and those again that got no answer, until all have one.

@@ -12,6 +12,7 @@
 //! | `interrupter` | half requests, connections cut |
 //! | `inspector` | at the end: everything that must be there |
 //! | `lookups` | finds again by time and by epoch what was read |
+//! | `script` | single requests with the same checks, for directed tests |
 //! | `damaged` | the same where the disk has damaged something |
 
 mod admin;
@@ -25,6 +26,8 @@ mod lane;
 mod lookups;
 mod producer;
 mod reader;
+#[cfg(test)]
+pub(super) mod script;
 mod settings;
 
 pub(super) use cast::{Cast, run_clients};

@@ -176,7 +176,7 @@ fn between(ledger: &Ledger, low: u64, high: u64) -> String {
 }
 
 /// Whether the change was acknowledged. Then it is also what is described.
-async fn alter(
+pub(super) async fn alter(
     cast: &Cast,
     admin: &Admin,
     target: &ConfigTarget,

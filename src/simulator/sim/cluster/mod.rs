@@ -26,6 +26,8 @@
 //! - A deposed leader may serve stale reads, as in Kafka. Checks for monotonic reads therefore
 //!   apply only if the responding node led the partition from the request until the response.
 
+#[cfg(test)]
+mod broken_rules;
 mod checker;
 mod clients;
 mod event;

@@ -69,7 +69,7 @@ const FAULTS: [Event; 26] = [
     Event::MajorityReturns,
 ];
 
-/// Drawn separately, so that known seeds keep their nodes, topics and settings.
+/// Each seed enables about a third of these.
 const PORT_FAULTS: [Event; 3] = [
     Event::BlockedPort,
     Event::NoNewConnections,
@@ -327,6 +327,30 @@ impl Plan {
             ]);
         }
         plan
+    }
+
+    /// Leaves a script what it needs in any seed: combined nodes 1 to 3, further brokers up to
+    /// `node_count`, and one power-safe partition with three replicas that stays where it is.
+    #[cfg(test)]
+    pub(super) fn simplify(&mut self, node_count: usize) {
+        assert!(self.nodes.len() >= node_count && !self.has_tiering);
+        self.nodes.truncate(node_count);
+        for node in &mut self.nodes {
+            (node.is_broker, node.is_controller) = (true, node.id <= 3);
+        }
+        self.topics.drain(1..self.topics.len() - 1);
+        self.topics[0] = TopicPlan {
+            partition_count: 1,
+            replication_factor: 3,
+            min_isr: 2,
+            is_power_safe: true,
+            allows_unclean_election: false,
+            ..self.topics[0]
+        };
+        self.starts_as_single_node = false;
+        self.group_protocol = None;
+        self.may_reassign = false;
+        self.fetching_node = 0;
     }
 
     /// Adds transactions and tiering, and draws the settings.

@@ -4,9 +4,12 @@ use ringlog_runtime::io::sim::{SimOptions, Simulation};
 use ringlog_storage::log::BrokenCleaning;
 
 use super::checker::{Checker, Entry};
-use super::draw_settings;
-use crate::sim::lives::Driver;
-use crate::sim::{Invariant, Outcome, SeedOptions, Tally};
+use super::{draw_settings, run_client};
+use crate::sim::directed::assert_detects;
+use crate::sim::lives::script::Script;
+use crate::sim::lives::{Driver, Ending};
+use crate::sim::tally::State;
+use crate::sim::{Invariant, Outcome, SeedOptions, Violation};
 
 /// Returns the seeds that have a compacted topic.
 fn seeds() -> impl Iterator<Item = u64> {
@@ -25,19 +28,39 @@ fn run(seed: u64, broken: Option<BrokenCleaning>) -> Outcome {
 
 #[test]
 fn latest_values_survive_crashes_during_cleaning() {
-    let mut tally = Tally::new();
     for seed in seeds().take(8) {
-        let outcome = run(seed, None);
-        assert_eq!(outcome.violation, None, "seed {seed}");
-        tally.merge(&outcome.tally);
+        assert_eq!(run(seed, None).violation, None, "seed {seed}");
     }
-    let mut missing = tally.missing();
-    missing.retain(|name| name.contains("compaction"));
-    assert_eq!(missing, [""; 0]);
+}
+
+/// Runs the client until the cleaner has removed values, and then cuts the power.
+fn clean_and_cut_power(seed: u64, broken: Option<BrokenCleaning>) -> Option<Violation> {
+    let settings = ["backoff.ms=10", "dedupe.buffer.size=1048576"];
+    let mut script = Script::new(seed, &settings.map(|it| format!("log.cleaner.{it}")));
+    script.driver.broken_cleaning = broken;
+    script.spawn(run_client);
+    script.wait_until(|ledger| ledger.count_of(State::ValueRemoved) >= 100);
+    script.end(Ending::PowerCut);
+    script.finish()
+}
+
+fn assert_caught(flag: BrokenCleaning) {
+    let failure = match flag {
+        BrokenCleaning::KeepsFirstValues => "compaction lost the latest value",
+        BrokenCleaning::SwapsUnsynced => "the compacted topic",
+    };
+    assert_detects(flag, failure, clean_and_cut_power);
 }
 
 #[test]
 fn broken_cleaners_are_caught() {
+    assert_caught(BrokenCleaning::KeepsFirstValues);
+    assert_caught(BrokenCleaning::SwapsUnsynced);
+}
+
+#[test]
+#[ignore = "searches seeds"]
+fn search_finds_broken_cleaners() {
     for broken in [
         BrokenCleaning::KeepsFirstValues,
         BrokenCleaning::SwapsUnsynced,

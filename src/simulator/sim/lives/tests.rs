@@ -42,9 +42,8 @@ fn operations_count_only_while_a_broker_serves() {
 }
 
 #[test]
-fn a_journal_that_loses_acknowledged_records_is_caught() {
-    use ringlog_storage::log::BrokenJournal;
-
+#[ignore = "searches seeds"]
+fn search_finds_a_journal_that_loses_acknowledged_records() {
     for broken in [BrokenJournal::SkipsFlush, BrokenJournal::ReplaysNothing] {
         let is_caught = |seed| {
             let mut driver = super::Driver::new(&crate::sim::SeedOptions::new(seed));

@@ -32,6 +32,8 @@ pub(super) struct World {
     pub(super) random: RefCell<Random>,
     pub(super) tally: RefCell<Tally>,
     pub(super) broken: Option<BrokenJournal>,
+    /// These replace the drawn settings of every broker.
+    pub(super) settings: Vec<String>,
     pub(super) shard_moves: ShardMoves,
 }
 
@@ -68,6 +70,7 @@ impl World {
             format!("log.dirs={}", log_dirs.join(",")),
         ];
         settings.extend(draw_journal_settings(&mut self.random.borrow_mut()));
+        settings.extend_from_slice(&self.settings);
         let mut config = BrokerConfig::load(None, &settings).expect("valid settings");
         config.log_segment_size_limit = 128 << 10;
         let (stop, started, reports) = (

@@ -11,7 +11,7 @@ use super::event::Event;
 use super::files::Tree;
 use super::run::Verdict;
 
-fn is_journal(name: &str) -> bool {
+pub(super) fn is_journal(name: &str) -> bool {
     parse_ring_name(name).is_some()
 }
 

@@ -18,7 +18,7 @@ use crate::sim::{ClusterOutcome, Tally};
 const PARTITION_COUNT: usize = 5;
 
 /// After this time a new broker has removed the old journals and started its own.
-const SETTLE_TIME: Duration = Duration::from_millis(500);
+pub(super) const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 pub(super) type Verdict<T = ()> = Result<T, String>;
 
@@ -34,27 +34,7 @@ pub struct OperatorOptions {
 
 /// Runs one seed until it ends or a check fails.
 pub fn run_operator_seed(options: &OperatorOptions) -> ClusterOutcome {
-    let sim = Simulation::new(SimOptions {
-        keep_trace: options.keep_trace,
-        ..SimOptions::with_seed(options.seed)
-    });
-    let partitions = (0..PARTITION_COUNT).map(|index| Partition {
-        topic: format!("t{index}"),
-        is_power_safe: index.is_multiple_of(2),
-        ..Partition::default()
-    });
-    let mut tally = Tally::default();
-    Event::ALL.iter().for_each(|it| tally.add(it.name(), 0));
-    let mut world = World {
-        client_machine: sim.add_machine(),
-        log_dirs: ["/data/a", "/data/b", "/data/c"].map(PathBuf::from).into(),
-        partitions: partitions.map(Rc::new).collect(),
-        random: RefCell::new(sim.random("operator")),
-        tally: RefCell::new(tally),
-        broken: options.broken,
-        shard_moves: ShardMoves::of_seed(options.seed),
-        sim,
-    };
+    let mut world = World::new(options);
     let violation = world.run(options.steps).err();
     world.shard_moves.add_to(world.tally.get_mut());
     ClusterOutcome {
@@ -68,14 +48,45 @@ pub fn run_operator_seed(options: &OperatorOptions) -> ClusterOutcome {
 }
 
 impl World {
-    fn run(&mut self, round_count: u64) -> Verdict {
-        let mut broker = self.start()?;
+    pub(super) fn new(options: &OperatorOptions) -> World {
+        let sim = Simulation::new(SimOptions {
+            keep_trace: options.keep_trace,
+            ..SimOptions::with_seed(options.seed)
+        });
+        let partitions = (0..PARTITION_COUNT).map(|index| Partition {
+            topic: format!("t{index}"),
+            is_power_safe: index.is_multiple_of(2),
+            ..Partition::default()
+        });
+        let mut tally = Tally::default();
+        Event::ALL.iter().for_each(|it| tally.add(it.name(), 0));
+        World {
+            client_machine: sim.add_machine(),
+            log_dirs: ["/data/a", "/data/b", "/data/c"].map(PathBuf::from).into(),
+            partitions: partitions.map(Rc::new).collect(),
+            random: RefCell::new(sim.random("operator")),
+            tally: RefCell::new(tally),
+            broken: options.broken,
+            settings: Vec::new(),
+            shard_moves: ShardMoves::of_seed(options.seed),
+            sim,
+        }
+    }
+
+    /// Starts the first broker, and creates the topics.
+    pub(super) fn set_up(&self) -> Verdict<Broker> {
+        let broker = self.start()?;
         for partition in &self.partitions {
             let created = self
                 .sim
                 .run(self.client_machine, |it| Rc::clone(partition).create(it));
             created.ok_or("cannot create a topic")?;
         }
+        Ok(broker)
+    }
+
+    fn run(&mut self, round_count: u64) -> Verdict {
+        let mut broker = self.set_up()?;
         for round in 0..round_count {
             let snapshot = self.write_and_end(&broker);
             self.interrupt_starts();
@@ -141,7 +152,7 @@ impl World {
     }
 
     /// With all files back, every acknowledged record must be served.
-    fn check_recovered(&self) -> Verdict<Broker> {
+    pub(super) fn check_recovered(&self) -> Verdict<Broker> {
         self.interrupt_starts();
         let broker = self.start()?;
         for partition in &self.partitions {

@@ -10,9 +10,14 @@ use ringlog_storage::remote::{
 
 use super::bucket::{BrokenStore, Bucket};
 use super::is_tiered_seed;
+use crate::sim::clients::script::{Request, Write};
+use crate::sim::directed::assert_detects;
 use crate::sim::lives::Driver;
+use crate::sim::lives::script::Script;
+use crate::sim::scenario::Scenario;
 use crate::sim::{Invariant, SeedOptions, Violation};
 
+const FLAGS: [BrokenStore; 2] = [BrokenStore::DropsUpload, BrokenStore::LosesContents];
 const SEED_COUNT_MAX: usize = 20;
 const STEPS: u64 = 200;
 
@@ -24,17 +29,42 @@ fn run(seed: u64, broken: Option<BrokenStore>) -> Option<Violation> {
     driver.outcome().violation
 }
 
+fn failure(flag: BrokenStore) -> &'static str {
+    match flag {
+        BrokenStore::DropsUpload => "the store lacks objects",
+        BrokenStore::LosesContents => "CORRUPT_MESSAGE",
+    }
+}
+
+/// Writes several segments, and reads them after local retention has deleted them.
+fn read_from_the_store(seed: u64, broken: Option<BrokenStore>) -> Option<Violation> {
+    let settings = Scenario::draw_tiering_settings(&mut Random::stream(seed, "tiering", 0));
+    let mut script = Script::new(seed, &settings);
+    let store = script.driver.store().expect("the settings enable tiering");
+    store.with_bucket(|bucket| bucket.broken = broken);
+    script.send(Request::CreateTopic);
+    script.send(Request::Write(Write::Batches(200)));
+    script.wait_for_tiering();
+    script.send(Request::Fetch);
+    script.finish()
+}
+
 #[test]
 fn a_store_that_loses_a_confirmed_object_is_caught() {
-    for (broken, expected) in [
-        (BrokenStore::DropsUpload, "the store lacks objects"),
-        (BrokenStore::LosesContents, "CORRUPT_MESSAGE"),
-    ] {
+    for flag in FLAGS {
+        assert_detects(flag, failure(flag), read_from_the_store);
+    }
+}
+
+#[test]
+#[ignore = "searches seeds"]
+fn search_finds_a_store_that_loses_a_confirmed_object() {
+    for broken in FLAGS {
         let mut seeds = (0..).filter(|it| is_tiered_seed(*it)).take(SEED_COUNT_MAX);
         let found = seeds.find_map(|seed| Some((seed, run(seed, Some(broken))?)));
         let (seed, violation) = found.unwrap_or_else(|| panic!("{broken:?} was not noticed"));
         assert!(
-            violation.text.contains(expected),
+            violation.text.contains(failure(broken)),
             "seed {seed}: {violation}"
         );
         assert_eq!(run(seed, None), None, "seed {seed}");

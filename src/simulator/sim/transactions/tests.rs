@@ -1,13 +1,21 @@
 //! Shows that the checker accepts correct histories and rejects anomalies and broken brokers.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
 
 use ringlog_base::types::Offset;
 use ringlog_broker::shard::{Broken, BrokenPromise};
+use ringlog_runtime::io::Reactor;
 
-use super::history::{History, Identity, Verdict};
+use super::history::{History, Identity, TransactionNumber, Verdict};
+use super::link::Link;
 use super::plan::Policy;
-use super::world::Partition;
+use super::session::Session;
+use super::workload::create_topic;
+use super::world::{Partition, World};
+use crate::sim::directed::assert_detects;
+use crate::sim::lives::script::Script;
 use crate::sim::lives::{Driver, Workload};
 use crate::sim::{Invariant, SeedOptions};
 
@@ -150,6 +158,62 @@ fn only_committed_records_replace_others_in_compaction() {
     assert_rejected(compacted(false), "is not visible");
 }
 
+/// Creates the topics, and begins a transaction in the old protocol.
+async fn begin(reactor: &Reactor, world: &Rc<World>) -> (Session, TransactionNumber) {
+    for topic in world.plan.all_topics() {
+        create_topic(Link::new(reactor, world), topic).await;
+    }
+    let mut session = Session::new(Link::new(reactor, world), 0);
+    (session.is_v2, session.timeout_ms) = (false, 10_000);
+    // The first attempts may find the coordinator still loading.
+    while session.initialize().await.is_err() {}
+    let number = world.history.borrow_mut().begin(session.identity);
+    session.add_partition(FIRST).await.unwrap();
+    (session, number)
+}
+
+/// Without verification, the write opens a transaction that nothing ends.
+#[test]
+fn a_late_write_without_verification_is_caught() {
+    assert_detects("no verification", "last stable offset", |seed, broken| {
+        let mut script = Script::with_transactions(seed, broken.is_none());
+        let world = script.transactions();
+        script.run(async move |cast| {
+            let (mut session, number) = begin(&cast.reactor, &world).await;
+            let batch = session.batch(number, FIRST);
+            world.observe(|history| history.aborted(number, String::new));
+            session.end(false).await.unwrap();
+            cast.reactor.sleep(Duration::from_secs(1)).await;
+            let _ = session.produce(&[batch]).await;
+        });
+        script.finish()
+    });
+}
+
+#[test]
+fn skipped_batches_are_caught() {
+    assert_detects(
+        BrokenPromise::SkipsBatches,
+        "is not visible",
+        |seed, broken| {
+            let mut script = Script::with_transactions(seed, true);
+            script.break_promise(broken);
+            let world = script.transactions();
+            script.run(async move |cast| {
+                let (mut session, number) = begin(&cast.reactor, &world).await;
+                for _ in 0..50 {
+                    let batch = session.batch(number, FIRST);
+                    session.produce(&[batch]).await.unwrap();
+                }
+                world.history.borrow_mut().request_commit(number);
+                session.end(true).await.unwrap();
+                world.observe(|history| history.committed(number, String::new));
+            });
+            script.finish()
+        },
+    );
+}
+
 /// Requires a seed that violates one of the `expected` invariants before any other.
 fn assert_caught(broken: Broken, verifies_partitions: bool, expected: &[Invariant]) {
     let found = (0..40).find_map(|seed| {
@@ -172,7 +236,8 @@ fn assert_caught(broken: Broken, verifies_partitions: bool, expected: &[Invarian
 }
 
 #[test]
-fn late_writes_without_verification_are_caught() {
+#[ignore = "searches seeds"]
+fn search_finds_late_writes_without_verification() {
     // The write hangs, or the producer's next transaction commits it.
     assert_caught(
         Broken::default(),
@@ -182,7 +247,8 @@ fn late_writes_without_verification_are_caught() {
 }
 
 #[test]
-fn skipped_batches_are_caught() {
+#[ignore = "searches seeds"]
+fn search_finds_skipped_batches() {
     let broken = Broken {
         promise: Some(BrokenPromise::SkipsBatches),
         ..Broken::default()

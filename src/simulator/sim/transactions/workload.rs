@@ -44,7 +44,7 @@ pub(in crate::sim) async fn run_workload(reactor: Reactor, world: Rc<World>) {
 }
 
 /// Retries until the topic exists.
-async fn create_topic(mut link: Link, topic: &Topic) {
+pub(super) async fn create_topic(mut link: Link, topic: &Topic) {
     let configs = topic.configs.iter().map(|(key, value)| {
         CreatableTopicConfig::default()
             .with_name(text(key))

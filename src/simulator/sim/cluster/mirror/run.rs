@@ -96,7 +96,7 @@ impl Pair {
         }
     }
 
-    fn start_source(&mut self) -> Verdict {
+    pub(super) fn start_source(&mut self) -> Verdict {
         self.start_nodes(Side::Source);
         self.create_topic(PLAIN, 1, &[])?;
         self.create_topic(TRANSACTIONAL, 1, &[])?;
@@ -116,7 +116,7 @@ impl Pair {
         Ok(())
     }
 
-    fn start_mirror(&mut self) -> Verdict {
+    pub(super) fn start_mirror(&mut self) -> Verdict {
         self.start_nodes(Side::Destination);
         let shared = Rc::clone(&self.destination.shared);
         self.count(if shared.is_clustered.get() {

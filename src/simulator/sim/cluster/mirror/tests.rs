@@ -1,15 +1,20 @@
 //! A sample of seeds, and proof that the checks notice a mirror that ignores a truncation.
 
-use ringlog_broker::shard::BrokenReplication;
+use std::rc::Rc;
 
+use ringlog_base::types::MirrorStop;
+use ringlog_broker::shard::BrokenReplication;
+use ringlog_runtime::io::sim::{SimOptions, Simulation};
+
+use super::pair::{Pair, Verdict};
 use super::run_mirror_seed;
 use super::surprises::SURPRISES;
 use crate::sim::ClusterOptions;
+use crate::sim::directed::assert_detects;
 
-fn violation(seed: u64, broken: Option<BrokenReplication>) -> Option<String> {
+fn violation(seed: u64) -> Option<String> {
     run_mirror_seed(&ClusterOptions {
         steps: 4,
-        broken,
         ..ClusterOptions::new(seed)
     })
     .violation
@@ -18,19 +23,33 @@ fn violation(seed: u64, broken: Option<BrokenReplication>) -> Option<String> {
 #[test]
 fn the_invariants_hold_with_each_surprise() {
     for seed in 0..SURPRISES.len() as u64 {
-        assert_eq!(violation(seed, None), None, "seed {seed}");
+        assert_eq!(violation(seed), None, "seed {seed}");
     }
 }
 
 #[test]
 fn ignoring_a_truncation_is_caught() {
-    let violation = violation(0, Some(BrokenReplication::MirrorTrustsSource)).unwrap();
-    assert!(violation.contains("Truncated"), "{violation}");
+    let flag = BrokenReplication::MirrorTrustsSource;
+    assert_detects(flag, "Truncated", |seed, broken| {
+        let sim = Rc::new(Simulation::new(SimOptions::with_seed(seed)));
+        let mut pair = Pair::new(&sim, broken);
+        let verdict = truncate_source(&mut pair);
+        pair.violation().or(verdict.err())
+    });
+}
+
+fn truncate_source(pair: &mut Pair) -> Verdict {
+    pair.start_source()?;
+    pair.create_victim(MirrorStop::Truncated)?;
+    pair.start_mirror()?;
+    pair.settle()?;
+    pair.surprise(MirrorStop::Truncated)?;
+    pair.settle()
 }
 
 #[test]
 fn resuming_on_restored_metadata_keeps_the_promoted_records() {
-    assert_eq!(violation(9, None), None);
+    assert_eq!(violation(9), None);
 }
 
 /// In 1950 the source has records above its high watermark. In 2426 a topic is copied again.

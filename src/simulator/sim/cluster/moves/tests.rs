@@ -44,9 +44,9 @@ fn with_stopped_broker(script: impl FnOnce(&mut Cluster)) {
         ..ClusterOptions::new(0)
     };
     let adjust = |plan: &mut Plan| {
-        assert!(!plan.node(BROKER).is_controller);
+        plan.simplify(BROKER as usize);
         plan.directories = &[LOG_DIRECTORY, SECOND_DIRECTORY];
-        (plan.may_reassign, plan.has_balancer, plan.rack_count) = (false, false, 0);
+        (plan.has_balancer, plan.rack_count) = (false, 0);
         plan.settings.push("cluster.balance.mode=off".to_owned());
     };
     let outcome = run_script(&options, adjust, |cluster| {
