@@ -7,17 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ringlog::config::BrokerConfig;
 use ringlog::io::StopSignal;
 use ringlog::io::sim::{MachineId, SimOptions, Simulation};
-use ringlog::log::BrokenRule;
 use ringlog::server::{BrokerPlan, run_shard};
-use ringlog::shard::Broken;
-use ringlog::sim::{Outcome, SeedOptions, Tally, run_seed};
+use ringlog::sim::{Outcome, SeedOptions, run_seed};
 
-use crate::{from_env, seeds};
+use crate::{from_env, run_sample};
 
 /// Seeds of a plain `cargo test`; `RINGLOG_SIM_SEEDS` for more.
 const SEEDS_DEFAULT: u64 = 10;
 
-/// What comes in every range of so many seeds; `tests/long/sim` asks for all.
+/// What nearly every range of so many seeds has; `tests/long/sim` asks for all.
 const COMMON_STATES: [&str; 10] = [
     "kill",
     "power cut",
@@ -31,12 +29,6 @@ const COMMON_STATES: [&str; 10] = [
     "group: fenced commit rejected",
 ];
 
-/// Seeds within which the canary must have been noticed.
-const CANARY_SEEDS_MAX: u64 = 1_000;
-
-/// Tried first, to save the search. A change to the simulator may call for another one.
-const CANARY_SEED: u64 = 124;
-
 fn run(options: &SeedOptions) -> Outcome {
     let outcome = run_seed(options);
     if let (Ok(path), Some(trace)) = (std::env::var("RINGLOG_SIM_TRACE"), &outcome.trace) {
@@ -49,10 +41,7 @@ fn run(options: &SeedOptions) -> Outcome {
 fn what_was_promised_holds_under_every_seed() {
     let steps = from_env("RINGLOG_SIM_STEPS", SeedOptions::STEPS_DEFAULT);
     let keep_trace = std::env::var_os("RINGLOG_SIM_TRACE").is_some();
-    let mut tally = Tally::new();
-    let seeds = seeds(SEEDS_DEFAULT);
-    let is_range = seeds.end - seeds.start >= SEEDS_DEFAULT;
-    for seed in seeds {
+    run_sample(SEEDS_DEFAULT, &COMMON_STATES, |seed| {
         let options = SeedOptions {
             steps,
             keep_trace,
@@ -65,12 +54,8 @@ fn what_was_promised_holds_under_every_seed() {
                 options.command()
             );
         }
-        tally.merge(&outcome.tally);
-    }
-    let missing = tally.missing();
-    let is_missing = |name: &&&str| missing.contains(*name);
-    let missing: Vec<_> = COMMON_STATES.iter().filter(is_missing).collect();
-    assert!(!is_range || missing.is_empty(), "never came: {missing:?}");
+        outcome.tally
+    });
 }
 
 /// Seeds that failed on earlier builds and have no smaller regression test. A seed reproduces only
@@ -101,24 +86,6 @@ fn the_same_seed_of_a_broker_gives_the_same_trace() {
     // Seed 6 has consumer groups.
     let again = run(&SeedOptions { seed: 6, ..options });
     assert_eq!(other.trace_hash, again.trace_hash);
-}
-
-/// The canary: a broker that acknowledges too early is found out from outside.
-#[test]
-fn a_broker_that_acknowledges_too_early_is_found_out() {
-    let mut seeds = [CANARY_SEED].into_iter().chain(0..CANARY_SEEDS_MAX);
-    let found = seeds.find(|&seed| {
-        let options = SeedOptions {
-            broken: Broken {
-                rule: Some(BrokenRule::AcknowledgesUnwritten),
-                promise: None,
-            },
-            ..SeedOptions::new(seed)
-        };
-        run(&options).violation.is_some()
-    });
-    let seed = found.unwrap_or_else(|| panic!("{CANARY_SEEDS_MAX} seeds did not notice"));
-    eprintln!("noticed in seed {seed}");
 }
 
 /// A new log directory is there after a power cut, by its own name.

@@ -1,12 +1,12 @@
 //! A sample of the cluster simulation's seeds. `tests/long/sim cluster` runs more.
 
-use ringlog::sim::{ClusterOptions, Tally, run_cluster_seed};
+use ringlog::sim::{ClusterOptions, run_cluster_seed};
 
-use crate::seeds;
+use crate::run_sample;
 
 const SEED_COUNT: u64 = 6;
 
-/// Events that occur in every range of that many seeds.
+/// Events that occur in nearly every range of that many seeds.
 const COMMON_EVENTS: [&str; 8] = [
     "client: batch retried on another leader",
     "client: read from a follower",
@@ -20,20 +20,12 @@ const COMMON_EVENTS: [&str; 8] = [
 
 #[test]
 fn the_invariants_hold_under_every_seed() {
-    let seeds = seeds(SEED_COUNT);
-    let is_range = seeds.end - seeds.start >= SEED_COUNT;
-    let mut tally = Tally::default();
-    for options in seeds.map(ClusterOptions::new) {
+    run_sample(SEED_COUNT, &COMMON_EVENTS, |seed| {
+        let options = ClusterOptions::new(seed);
         let outcome = run_cluster_seed(&options);
         assert_eq!(outcome.violation, None, "{}", options.command());
-        tally.merge(&outcome.tally);
-    }
-    for event in COMMON_EVENTS.iter().filter(|_| is_range) {
-        let has_occurred = tally
-            .iter()
-            .any(|(name, count)| name == *event && count > 0);
-        assert!(has_occurred, "never occurred: {event}");
-    }
+        outcome.tally
+    });
 }
 
 #[test]

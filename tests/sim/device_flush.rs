@@ -29,6 +29,9 @@ const DISKS: [(&str, Tell); 4] = [
 /// How many records of a log are there after a loss of power.
 fn kept(seed: u64, tell: Option<Tell>) -> i64 {
     let sim = Simulation::new(SimOptions::with_seed(seed));
+    if seed == 0 {
+        sim.lose_all_unflushed_data();
+    }
     if let Some(tell) = tell {
         sim.sync_files_alone(MachineId::FIRST, tell);
     }

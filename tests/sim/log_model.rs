@@ -14,7 +14,7 @@ use ringlog::log::{BrokenRule, Landmark, LogDirectory, LogError};
 use ringlog::sim::Tally;
 use ringlog_storage::log::{Journals, SpaceBudget};
 
-use crate::{from_env, seeds};
+use crate::{from_env, run_sample, seeds};
 use actor::{Actor, Shared};
 
 /// Seeds of a plain `cargo test`; `RINGLOG_SIM_SEEDS` for more.
@@ -40,7 +40,7 @@ const LANDMARKS: [Landmark; 4] = [
     Landmark::ColdRead,
 ];
 
-/// What comes in every range of so many seeds; `tests/long/sim` asks for all.
+/// What nearly every range of so many seeds has; `tests/long/sim` asks for all.
 const COMMON_STATES: [&str; 8] = [
     "kill",
     "power cut",
@@ -255,23 +255,16 @@ fn what_was_acknowledged_survives_every_seed() {
 /// Runs the seeds that the environment names, and calls `announce` before each.
 pub(crate) fn check_seeds(announce: fn(u64)) {
     let steps = from_env("RINGLOG_SIM_STEPS", STEPS_DEFAULT);
-    let mut tally = Tally::default();
-    let seeds = seeds(SEEDS_DEFAULT);
-    let is_range = seeds.end - seeds.start >= SEEDS_DEFAULT;
-    let is_one = seeds.end - seeds.start == 1;
-    for seed in seeds {
+    let is_one = seeds(SEEDS_DEFAULT).count() == 1;
+    let tally = run_sample(SEEDS_DEFAULT, &COMMON_STATES, |seed| {
         announce(seed);
         let outcome = run_seed(seed, steps, is_one);
         assert!(outcome.restarts > 0);
-        tally.merge(&outcome.tally);
-    }
+        outcome.tally
+    });
     if let Ok(path) = std::env::var("RINGLOG_SIM_TALLY") {
         std::fs::write(path, tally.to_string()).expect("RINGLOG_SIM_TALLY can be written");
     }
-    let missing = tally.missing();
-    let is_missing = |name: &&&str| missing.contains(*name);
-    let missing: Vec<_> = COMMON_STATES.iter().filter(is_missing).collect();
-    assert!(!is_range || missing.is_empty(), "never came: {missing:?}");
 }
 
 /// A failed `RWF_DSYNC` write needs a reboot, like a failed flush.

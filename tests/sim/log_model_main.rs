@@ -11,7 +11,7 @@
 mod log_model;
 mod seeds;
 
-use seeds::{from_env, seeds};
+use seeds::{from_env, run_sample, seeds};
 
 fn main() {
     // A panic aborts, so no destructor can name the seed.

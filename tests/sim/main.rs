@@ -50,4 +50,4 @@ mod verification;
 mod wall_clock;
 mod zero_ahead;
 
-use seeds::{from_env, seeds};
+use seeds::{from_env, reach, run_sample, seeds};

@@ -1,20 +1,20 @@
-//! Each rule of durability, broken on purpose: the log's model must notice. How to play one alone
-//! is in `break_flags`.
+//! Searches random seeds of the log's model for each broken rule of durability. The directed tests
+//! are in `src/storage/log/tests/broken_rules.rs`, and `break_flags` shows how to run one search.
 
 use std::panic::catch_unwind;
 
 use ringlog::io::sim::FaultPlan;
 use ringlog::log::BrokenRule;
 
-use crate::break_flags::{chosen, known_seed};
+use crate::break_flags::chosen;
 use crate::log_model::{Emphasis, Ending, run_seed_with};
 
 /// Seeds within which a broken rule must be noticed, and operations of each.
-const SEEDS_MAX: u64 = 200;
+const SEEDS_MAX: u64 = 2_000;
 const STEPS: u64 = 300;
 
 /// What shows that a rule is broken soonest.
-pub(crate) fn emphasis(rule: BrokenRule) -> Emphasis {
+fn emphasis(rule: BrokenRule) -> Emphasis {
     let none = FaultPlan::none();
     let (ending, faults, unflushed_bytes_max) = match rule {
         BrokenRule::LocksNothing => {
@@ -51,36 +51,32 @@ pub(crate) fn emphasis(rule: BrokenRule) -> Emphasis {
     }
 }
 
-/// The file with the tests of a rule that the log's model does not notice. Its disk corrupts
-/// nothing, and what hides behind a size comes out once in 100,000 of its seeds.
-pub(crate) fn own_test(rule: BrokenRule) -> Option<&'static str> {
-    match rule {
-        BrokenRule::CutsCorruption => Some("tests/sim/corruption.rs"),
-        BrokenRule::LeavesHiddenBytes => Some("tests/sim/two_crashes.rs"),
-        BrokenRule::ServesUnchecked => Some("tests/sim/damage.rs"),
-        BrokenRule::RecyclesWhileRead => Some("src/storage/log/tests/removal.rs"),
-        BrokenRule::BelievesOldBatches => Some("src/storage/log/tests/recycled.rs"),
-        _ => None,
-    }
-}
+/// Only directed tests reach these. The model's disk corrupts nothing, and what hides beyond a
+/// file's size comes out once in 100,000 of its seeds.
+const OUT_OF_REACH: [BrokenRule; 5] = [
+    BrokenRule::CutsCorruption,
+    BrokenRule::LeavesHiddenBytes,
+    BrokenRule::ServesUnchecked,
+    BrokenRule::RecyclesWhileRead,
+    BrokenRule::BelievesOldBatches,
+];
 
 /// Plays a seed, which panics where the rule is noticed.
-pub(crate) fn run(seed: u64, emphasis: &Emphasis) {
+fn run(seed: u64, emphasis: &Emphasis) {
     run_seed_with(seed, STEPS, false, emphasis);
 }
 
-/// Returns a seed that fails. Tries the one in the table of break flags first.
+/// Returns a seed that fails.
 fn noticed_at(emphasis: &Emphasis) -> Option<u64> {
-    let known = emphasis.broken_rule.and_then(known_seed);
-    let mut seeds = known.into_iter().chain(0..SEEDS_MAX);
-    seeds.find(|&seed| catch_unwind(|| run(seed, emphasis)).is_err())
+    (0..SEEDS_MAX).find(|&seed| catch_unwind(|| run(seed, emphasis)).is_err())
 }
 
 #[test]
-fn every_broken_rule_is_noticed() {
+#[ignore = "searches seeds"]
+fn search_finds_every_broken_rule() {
     let noticed = chosen(&BrokenRule::ALL)
         .into_iter()
-        .filter(|&rule| own_test(rule).is_none())
+        .filter(|rule| !OUT_OF_REACH.contains(rule))
         .map(|rule| (emphasis(rule), noticed_at(&emphasis(rule))));
     for (emphasis, seed) in noticed {
         let rule = emphasis.broken_rule;

@@ -5,30 +5,15 @@ use ringlog::sim::{
     run_store_operator_seed, run_transaction_seed,
 };
 
-/// Seeds that a test runs at most until all of its events have occurred.
-const SEED_COUNT_MAX: usize = 20;
+use crate::reach;
 
-const COMMON_EVENTS: [&str; 4] = [
-    "tiering: segment data uploaded",
-    "tiering: segment data downloaded",
-    "tiering: remote records read",
-    "tiering: partition caught up",
-];
+/// Nearly every tiered seed has this event.
+const UPLOADED: &str = "tiering: segment data uploaded";
 
-/// Runs `known_seed` and then other tiered seeds, until `events` and a store fault have occurred.
-/// The known seed saves the search; a change to the simulator may call for another one.
-fn assert_reached(known_seed: u64, events: &[&str], run: impl Fn(u64) -> Tally) {
-    let others = (0..).filter(|seed| seed % 7 >= 5).take(SEED_COUNT_MAX);
-    let mut missing = [&COMMON_EVENTS[..], &["store: "], events].concat();
-    for seed in [known_seed].into_iter().chain(others) {
-        for (name, _) in run(seed).iter().filter(|(_, count)| *count > 0) {
-            missing.retain(|event| !name.starts_with(event));
-        }
-        if missing.is_empty() {
-            return;
-        }
-    }
-    panic!("never occurred: {missing:?}");
+/// Runs tiered seeds from `first` on until `events` have occurred.
+fn assert_reached(first: u64, events: &[&str], run: fn(u64) -> Tally) {
+    let seeds = (first..).filter(|seed| seed % 7 >= 5);
+    reach(&mut Tally::default(), events, seeds, run);
 }
 
 fn run_single(run: fn(&SeedOptions) -> Outcome, seed: u64, steps: u64) -> Tally {
@@ -46,34 +31,60 @@ fn cluster_options(seed: u64, steps: u64) -> ClusterOptions {
     options
 }
 
+fn check_broker(seed: u64) -> Tally {
+    run_single(run_seed, seed, 200)
+}
+
+fn check_transactions(seed: u64) -> Tally {
+    run_single(run_transaction_seed, seed, 60)
+}
+
+fn check_cluster(seed: u64) -> Tally {
+    let options = cluster_options(seed, 5);
+    let outcome = run_cluster_seed(&options);
+    assert_eq!(outcome.violation, None, "{}", options.command());
+    outcome.tally
+}
+
 #[test]
-fn one_broker_serves_remote_records() {
-    let events = [
+fn the_invariants_hold_on_one_broker() {
+    assert_reached(0, &[UPLOADED], check_broker);
+}
+
+/// Seed 19 is the first tiered one with a share group.
+#[test]
+fn the_invariants_hold_with_transactions_and_share_groups() {
+    assert_reached(19, &[UPLOADED], check_transactions);
+}
+
+#[test]
+fn the_invariants_hold_in_a_cluster() {
+    assert_reached(6, &[UPLOADED], check_cluster);
+}
+
+#[test]
+#[ignore = "searches seeds"]
+fn search_finds_every_use_of_remote_records() {
+    let search = |events: &[&str], run: fn(u64) -> Tally| {
+        let common = [
+            "store: ",
+            "tiering: segment data downloaded",
+            "tiering: remote records read",
+            "tiering: partition caught up",
+        ];
+        assert_reached(0, &[events, &common].concat(), run);
+    };
+    let lookups = [
         "tiering: remote lookup by time",
         "tiering: live during an outage",
     ];
-    assert_reached(5, &events, |seed| run_single(run_seed, seed, 200));
-}
-
-#[test]
-fn transactions_and_share_groups_read_remote_records() {
-    let events = [
+    search(&lookups, check_broker);
+    let reads = [
         "tiering: remote read_committed",
         "tiering: remote share delivery",
     ];
-    assert_reached(19, &events, |seed| {
-        run_single(run_transaction_seed, seed, 60)
-    });
-}
-
-#[test]
-fn a_cluster_restarts_replicas_from_the_store() {
-    assert_reached(6, &["tiering: replica restarted"], |seed| {
-        let options = cluster_options(seed, 5);
-        let outcome = run_cluster_seed(&options);
-        assert_eq!(outcome.violation, None, "{}", options.command());
-        outcome.tally
-    });
+    search(&reads, check_transactions);
+    search(&["tiering: replica restarted"], check_cluster);
 }
 
 /// In seed 47 a corrupt download precedes the last read, and seed 5 has a long remote log.

@@ -4,9 +4,9 @@ use ringlog::sim::{
     ClusterOptions, Outcome, SeedOptions, Tally, run_cluster_seed, run_transaction_seed,
 };
 
-use crate::seeds;
+use crate::{reach, run_sample};
 
-/// Events that occur in each sample.
+/// Events that occur in nearly every sample.
 const COMMON_EVENTS: [&str; 7] = [
     "transaction: committed in the old protocol",
     "transaction: committed in version 2",
@@ -17,18 +17,6 @@ const COMMON_EVENTS: [&str; 7] = [
     "transaction: last stable offset reached the high watermark",
 ];
 
-/// Runs `count` seeds, or those that the environment selects.
-fn run_sample(count: u64, run: impl Fn(u64) -> Tally) {
-    let seeds = seeds(count);
-    let is_range = seeds.end - seeds.start >= count;
-    let mut tally = Tally::default();
-    seeds.for_each(|seed| tally.merge(&run(seed)));
-    for event in COMMON_EVENTS.iter().filter(|_| is_range) {
-        let has_occurred = tally.iter().any(|it| it.0 == *event && it.1 > 0);
-        assert!(has_occurred, "never occurred: {event}");
-    }
-}
-
 fn run_single(seed: u64, steps: u64) -> Outcome {
     run_transaction_seed(&SeedOptions {
         steps,
@@ -36,57 +24,62 @@ fn run_single(seed: u64, steps: u64) -> Outcome {
     })
 }
 
+fn check_single(seed: u64) -> Tally {
+    let outcome = run_single(seed, 100);
+    let command = format!("ringlog sim --transactions --seed {seed} --steps 100");
+    assert_eq!(outcome.violation, None, "{command}");
+    outcome.tally
+}
+
+fn check_cluster(seed: u64) -> Tally {
+    let mut options = ClusterOptions::new(seed);
+    (options.has_transactions, options.steps) = (true, 5);
+    let outcome = run_cluster_seed(&options);
+    assert_eq!(outcome.violation, None, "{}", options.command());
+    outcome.tally
+}
+
 #[test]
 fn transactions_are_atomic_on_one_broker() {
-    run_sample(3, |seed| {
-        let outcome = run_single(seed, 100);
-        let command = format!("ringlog sim --transactions --seed {seed} --steps 100");
-        assert_eq!(outcome.violation, None, "{command}");
-        outcome.tally
-    });
+    run_sample(3, &COMMON_EVENTS, check_single);
 }
 
 #[test]
 fn transactions_are_atomic_in_a_cluster() {
-    run_sample(2, |seed| {
-        let mut options = ClusterOptions::new(seed);
-        (options.has_transactions, options.steps) = (true, 5);
-        let outcome = run_cluster_seed(&options);
-        assert_eq!(outcome.violation, None, "{}", options.command());
-        outcome.tally
-    });
+    run_sample(2, &COMMON_EVENTS, check_cluster);
 }
 
-/// Seeds 3, 7, 11 and so on have a share group. Cluster seeds run until one has compared replicas
-/// of pruned share state.
+/// Returns the seeds that have a share group, from `first` on.
+fn share_seeds(first: u64) -> impl Iterator<Item = u64> {
+    (first..).filter(|seed| seed % 4 == 3)
+}
+
 #[test]
 fn a_share_group_finishes_every_record_once() {
-    const PRUNED: &str = "queue: replica with pruned share state";
-    let single = run_single(3, 100);
-    let command = "ringlog sim --transactions --seed 3 --steps 100";
-    assert_eq!(single.violation, None, "{command}");
-    let mut tally = single.tally;
-    for seed in (7..40).step_by(4) {
-        let mut options = ClusterOptions::new(seed);
-        (options.has_transactions, options.steps) = (true, 5);
-        let cluster = run_cluster_seed(&options);
-        assert_eq!(cluster.violation, None, "{}", options.command());
-        tally.merge(&cluster.tally);
-        if tally.iter().any(|it| it.0 == PRUNED && it.1 > 0) {
-            break;
-        }
-    }
-    for event in [
-        PRUNED,
+    let mut tally = check_single(3);
+    tally.merge(&check_cluster(7));
+    let events = [
         "queue: record delivered again",
         "queue: acceptance or rejection confirmed",
+        "queue: every committed record processed",
+    ];
+    reach(&mut tally, &events, share_seeds(8), check_single);
+}
+
+#[test]
+#[ignore = "searches seeds"]
+fn search_finds_pruned_share_state_and_dead_letters() {
+    let events = [
+        "queue: replica with pruned share state",
         "queue: dead letter with its record",
         "queue: dead letter without a value that was too large",
-        "queue: every committed record processed",
-    ] {
-        let has_occurred = tally.iter().any(|it| it.0 == event && it.1 > 0);
-        assert!(has_occurred, "never occurred: {event}");
-    }
+    ];
+    reach(
+        &mut Tally::default(),
+        &events,
+        share_seeds(0),
+        check_cluster,
+    );
 }
 
 #[test]

@@ -66,22 +66,23 @@ fn a_single_log_opens_the_window_again_after_the_disk_was_slow() {
     run(&sim, async move |reactor| {
         let directory = open_directory_with_window(&reactor, 16 << 20).await;
         let log = open_log(&directory, "t", LogConfig::default()).await;
-        let mut sizes = Vec::new();
-        for (delay_ms, count) in [(0, 64), (30, 32), (0, 96)] {
+        for (delay_ms, size) in [(0, 1 << 20), (30, 256 << 10), (0, 1 << 20)] {
             world.end_disk_delays(MachineId::FIRST);
             let delay = Duration::from_millis(delay_ms);
             world.delay_disk(MachineId::FIRST, DiskFault::Write, delay);
-            (0..count).for_each(|_| _ = append_sized(&reactor, &log, 1_000_000));
-            // A disk that stayed slow would open the window too.
-            let has_shut =
-                || delay_ms > 0 && directory.write_window().write_size_max() == 256 << 10;
-            let durable = log
-                .inner
-                .wait_until(|core| core.durable_bytes == core.appended_bytes || has_shut());
-            durable.await.unwrap();
-            sizes.push(directory.write_window().write_size_max() >> 10);
+            // Single slow writes narrow the window, and a disk that stayed slow would open it.
+            let has_size = || directory.write_window().write_size_max() == size;
+            let was_reached = Cell::new(false);
+            for _ in (0..8).take_while(|_| !was_reached.get()) {
+                (0..64).for_each(|_| _ = append_sized(&reactor, &log, 1_000_000));
+                let waiting = log.inner.wait_until(|core| {
+                    was_reached.update(|it| it || has_size());
+                    core.durable_bytes == core.appended_bytes || (delay_ms > 0 && has_size())
+                });
+                waiting.await.unwrap();
+            }
+            assert!(was_reached.get(), "{size} bytes with a delay of {delay:?}");
         }
-        assert_eq!(sizes, [1024, 256, 1024]);
     });
 }
 
