@@ -42,6 +42,8 @@ mod shape;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
+use anyhow::{Context, Result};
+use ringlog_launcher::cli::terminal::log_output::{self, LogOutput};
 use ringlog_launcher::cli::{LocalCluster, escape_control, parse_arguments};
 
 use commands::cli::{Cli, Command};
@@ -66,12 +68,30 @@ fn main() -> ExitCode {
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new("warn"));
     tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+        .with_writer(|| LogOutput)
         .with_ansi(std::io::stderr().is_terminal())
         // A line that cannot be written is lost; the complaint about it would be a panic.
         .log_internal_errors(false)
         .init();
-    let outcome = match parse_arguments::<Cli>().command {
+    let command = parse_arguments::<Cli>().command;
+    // The embedded broker logs too.
+    let started = log_output::start_thread().context("cannot start the thread for log output");
+    let outcome = started.and_then(|()| run(command));
+    log_output::flush();
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            base::console::note(escape_control(&format!("bench: {error:#}")));
+            if error.is::<Regression>() {
+                return ExitCode::from(Regression::EXIT_STATUS);
+            }
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(command: Command) -> Result<()> {
+    match command {
         Command::Produce(args) => commands::produce::run(&args.run, args.verify.into()),
         Command::E2e(args) => commands::produce::run_end_to_end(*args),
         Command::Sweep(args) => commands::sweep::run(&args),
@@ -84,15 +104,5 @@ fn main() -> ExitCode {
         Command::Groups(args) => commands::groups::run(&args),
         Command::Agent(args) => agents::run(&args),
         Command::Man(args) => args.write_pages(<Cli as clap::CommandFactory>::command()),
-    };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            base::console::note(escape_control(&format!("bench: {error:#}")));
-            if error.is::<Regression>() {
-                return ExitCode::from(Regression::EXIT_STATUS);
-            }
-            ExitCode::FAILURE
-        }
     }
 }

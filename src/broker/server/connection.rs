@@ -371,7 +371,7 @@ impl ConnectionState {
             self.client_gone.notify_all();
         }
         if let Err(reason) = end {
-            reason.log(self.peer);
+            reason.log(node, self.peer);
             if reason.is_malformed() {
                 let metrics = node.shard.metrics();
                 metrics.count_one(ShardCounter::RequestsMalformed);
@@ -619,6 +619,11 @@ async fn read_frame(
     frames.frame(reader, size, went_on).await.map(Frame::whole)
 }
 
+/// The first bytes of HTTP requests. As sizes, they all exceed 1 GiB.
+const HTTP_PREFIXES: [&[u8; 4]; 9] = [
+    b"GET ", b"HEAD", b"POST", b"PUT ", b"DELE", b"OPTI", b"PATC", b"CONN", b"PRI ",
+];
+
 /// Checks a frame's size against the limit of the session's phase.
 fn frame_size(node: &Node, session: &Session, prefix: [u8; 4]) -> Result<usize, CloseReason> {
     let size_max = session.frame_size_max();
@@ -631,6 +636,7 @@ fn frame_size(node: &Node, session: &Session, prefix: [u8; 4]) -> Result<usize, 
     request_frame_size(prefix, size_max).map_err(|error| match prefix {
         // The start of a TLS handshake record.
         [0x16, 0x03, ..] => CloseReason::UnexpectedTls,
+        _ if HTTP_PREFIXES.contains(&&prefix) => CloseReason::UnexpectedHttp,
         _ => error.into(),
     })
 }

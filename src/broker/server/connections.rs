@@ -13,6 +13,7 @@ use ringlog_base::metrics::{Baseline, ConnectionActivity, ShardCounter};
 use ringlog_runtime::io::{Notify, Reactor};
 
 use super::connection::{ConnectionState, Overdue};
+use super::dispatch::ProbeWarnings;
 use super::moves;
 use super::node::Node;
 use super::peer_allowance::PeerAllowance;
@@ -107,6 +108,7 @@ struct Inner {
     draining: Cell<bool>,
     drain_begun: Notify,
     changed: Notify,
+    probe_warnings: ProbeWarnings,
 }
 
 /// Membership in [`Connections`], given up when dropped.
@@ -124,8 +126,13 @@ impl Connections {
                 draining: Cell::new(false),
                 drain_begun: Notify::new(),
                 changed: Notify::new(),
+                probe_warnings: ProbeWarnings::default(),
             }),
         }
+    }
+
+    pub(super) fn probe_warnings(&self) -> &ProbeWarnings {
+        &self.inner.probe_warnings
     }
 
     pub(super) fn register(&self, state: Rc<ConnectionState>) -> Registration {

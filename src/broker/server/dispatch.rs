@@ -45,6 +45,8 @@ const UNCOUNTED_SIZE_MAX: usize = 4 << 10;
 /// partition become what is found out of it, a structure of the answer, and its part of the frame.
 const ELEMENT_ANSWER_SIZE: usize = 256;
 
+const PROBE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
 /// The answer to a request. It runs when all earlier requests of the connection are answered.
 ///
 /// **Invariant:** what makes a large answer does so in here, not before. A client that sends
@@ -79,6 +81,8 @@ pub(super) enum CloseReason {
     RecordsGone(KafkaErrorCode),
     #[error("the client speaks TLS, but this listener does not; check its security.protocol")]
     UnexpectedTls,
+    #[error("the client speaks HTTP; send health checks and scrapes to metrics.listener")]
+    UnexpectedHttp,
     #[error("the controller listener does not serve {0}; connect the client to a broker")]
     NotForController(Api),
     /// The audit log has the reason.
@@ -103,12 +107,16 @@ impl CloseReason {
                 | CloseReason::UnsupportedVersion { .. }
                 | CloseReason::Malformed { .. }
                 | CloseReason::UnexpectedTls
+                | CloseReason::UnexpectedHttp
         )
     }
 
     /// The one line in the log. A peer that went away is no event.
-    pub(super) fn log(&self, peer: SocketAddr) {
+    pub(super) fn log(&self, node: &Node, peer: SocketAddr) {
+        let warnings = node.connections.probe_warnings();
         match self {
+            CloseReason::UnexpectedHttp => self.log_probe(node, peer, &warnings.next_http_at),
+            CloseReason::UnexpectedTls => self.log_probe(node, peer, &warnings.next_tls_at),
             CloseReason::Io(error) => logging::debug!(%peer, %error, "connection ended"),
             CloseReason::Stopping | CloseReason::Unauthenticated => {
                 logging::debug!(%peer, "connection ended: {self}");
@@ -116,6 +124,22 @@ impl CloseReason {
             _ => logging::warn!(%peer, "connection closed: {self}"),
         }
     }
+
+    fn log_probe(&self, node: &Node, peer: SocketAddr, next_warning_at: &Cell<Monotonic>) {
+        let now = node.reactor.now();
+        if now < next_warning_at.get() {
+            return logging::debug!(%peer, "connection closed: {self}");
+        }
+        next_warning_at.set(now + PROBE_WARNING_INTERVAL);
+        logging::warn!(%peer, "connection closed: {self} (a shard warns of this once a minute)");
+    }
+}
+
+/// When a shard may again warn of a client with another protocol. Health checks repeat for ever.
+#[derive(Default)]
+pub(super) struct ProbeWarnings {
+    next_http_at: Cell<Monotonic>,
+    next_tls_at: Cell<Monotonic>,
 }
 
 /// When a request came.

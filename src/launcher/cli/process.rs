@@ -9,14 +9,15 @@ use tracing_subscriber::EnvFilter;
 
 use super::systemd::WithPriority;
 use super::terminal::escapes::escape_control;
-use super::terminal::log_output::LogOutput;
+use super::terminal::log_output::{self, LogOutput};
 use super::terminal::signals::Stopped;
 
 const STDERR: WithPriority<LogOutput> = WithPriority(|| LogOutput);
 
-/// Prints the error of a command that failed, and returns its exit code.
+/// Prints the error of a command that failed, writes the queued log lines, and returns the exit
+/// code.
 pub fn exit_code(outcome: Result<()>, has_multiline_errors: bool) -> ExitCode {
-    match outcome {
+    let code = match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
@@ -27,7 +28,9 @@ pub fn exit_code(outcome: Result<()>, has_multiline_errors: bool) -> ExitCode {
             let stopped = error.downcast_ref::<Stopped>();
             stopped.map_or(ExitCode::FAILURE, Stopped::exit_code)
         }
-    }
+    };
+    log_output::flush();
+    code
 }
 
 /// Parses the process's arguments, or exits with clap's message. Control characters in the

@@ -8,7 +8,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use nix::libc::c_int;
 use ringlog_broker::server::{Broker, BrokerInfo, StartError};
@@ -21,6 +21,7 @@ use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM, SIGXFSZ};
 use self::service::ServiceReports;
 use super::image;
 use super::ownership::OwnerGuard;
+use super::terminal::log_output;
 use super::terminal::signals::FirstSignal;
 use super::time_options::convert_durations;
 use super::tune::warn_of_fixed_buffers;
@@ -140,6 +141,7 @@ pub fn run_and_announce(args: &ConfigArgs, announce: &dyn Fn()) -> Result<()> {
     FirstSignal::register(&stop_signals(), &stop, FAREWELL)?;
     // Else a limit on the size of files ends the process; so the write fails, as on a full disk.
     signal_hook::flag::register(SIGXFSZ, Arc::default())?;
+    log_output::start_thread().context("cannot start the thread for log output")?;
     let progress = StartupProgress::default();
     let service = ServiceReports::start(&progress, &stop)?;
     let broker = match Broker::start_observed(config.clone(), stop, None, progress) {
@@ -154,6 +156,8 @@ pub fn run_and_announce(args: &ConfigArgs, announce: &dyn Fn()) -> Result<()> {
     if memory.total > memory.limit {
         logging::warn!("{memory}. That exceeds the limit; lower `shards` or the budgets");
     }
+    // In a terminal, the banner follows the lines of the startup.
+    log_output::flush();
     banner(&broker, &config);
     announce();
     if let Err(error) = broker.wait() {

@@ -282,6 +282,7 @@ fn an_unclean_election_logs_the_offsets_that_it_loses() {
     cluster.wait_for_log(9, "the log of broker 2 ends at offset 1");
     cluster.start_nodes(&[1]);
     wait_for_copy(&cluster, 1, &topic, &["a", "d"]);
+    cluster.wait_for_log(1, "committed records are lost");
     let log = cluster.log(1);
     let line = log
         .lines()

@@ -138,6 +138,11 @@ fn dynamic_settings_without_effect_are_stored_with_a_warning() {
     for (node, key, text, warning_count) in settings {
         set(&mut wire, (BROKER, node), key, text);
         let warning = format!("setting `{key}` is stored but has no effect");
+        let count = || installation.log().matches(&warning).count();
+        crate::eventually(key, || (count() >= warning_count).then_some(()));
+    }
+    for (_, key, _, warning_count) in settings {
+        let warning = format!("setting `{key}` is stored but has no effect");
         let count = installation.log().matches(&warning).count();
         assert_eq!(count, warning_count, "{key}");
     }

@@ -61,35 +61,55 @@ fn fill(pipe: &PipeWriter) -> usize {
     }
 }
 
-/// Sends what is no request: the broker complains, and closes the connection.
-fn be_complained_of(broker: &BrokerProcess) {
+/// Sends bytes that are no request, so that the broker closes the connection.
+fn send_garbage(broker: &BrokerProcess, bytes: &[u8]) {
     let mut wire = broker.connect();
-    wire.write(&[0xff; 8]);
+    wire.write(bytes);
     assert!(matches!(wire.read(), Outcome::Closed));
 }
 
-/// As after Ctrl-S in a terminal: who reads is there, and does not.
-#[test]
-fn a_log_output_that_nobody_reads_keeps_nobody_waiting() {
+/// Calls `act` while the log output is blocked, as after Ctrl-S in a terminal. Returns the log.
+fn log_while_blocked(act: impl FnOnce(&BrokerProcess)) -> String {
     let (mut reading, writing) = std::io::pipe().unwrap();
     let directory = directory();
     let stderr = writing.try_clone().unwrap().into();
     let mut broker = BrokerProcess::start_with(directory.path(), &[], "info", stderr);
-    let size = fill(&writing);
+    fill(&writing);
     drop(writing);
-    be_complained_of(&broker);
-    be_complained_of(&broker);
-    let mut wire = broker.connect();
-    let topic = create(&mut wire, "t", 1, &[]);
-    produce(&mut wire, &topic, 0, &batch(&["a"]));
-    reading.read_exact(&mut vec![0; size]).unwrap();
+    act(&broker);
     broker.signal(Signal::SIGTERM);
+    let mut logged = String::new();
+    reading.read_to_string(&mut logged).unwrap();
     assert_eq!(broker.wait().code(), Some(0));
-    let mut said = String::new();
-    reading.read_to_string(&mut said).unwrap();
-    let said = said.trim_start_matches('.');
-    let note = "ringlog: log lines dropped because standard error was not being read: 2\n";
-    assert!(said.starts_with(note), "{said}");
+    logged
+}
+
+#[test]
+fn a_blocked_log_output_delays_no_request_and_loses_no_line() {
+    let logged = log_while_blocked(|broker| {
+        (0..20).for_each(|_| send_garbage(broker, &[0xff; 8]));
+        let mut wire = broker.connect();
+        let topic = create(&mut wire, "t", 1, &[]);
+        produce(&mut wire, &topic, 0, &batch(&["a"]));
+    });
+    let logged = logged.replace("....", "");
+    assert_eq!(logged.matches("connection closed").count(), 20, "{logged}");
+    assert!(logged.ends_with("stopped cleanly\n"), "{logged}");
+}
+
+#[test]
+fn probes_with_another_protocol_cause_one_warning_on_each_shard() {
+    let logged = log_while_blocked(|broker| {
+        for probe in [b"GET ", b"HEAD", b"\x16\x03\x01\x02"].repeat(10) {
+            send_garbage(broker, probe);
+        }
+    });
+    let logged = logged.replace("....", "");
+    for protocol in ["speaks HTTP", "speaks TLS"] {
+        let count = logged.matches(protocol).count();
+        assert!((1..=2).contains(&count), "{logged}");
+    }
+    assert!(!logged.contains("frame size"), "{logged}");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use nix::sys::signal::Signal;
 
 use crate::broker::directory;
 use crate::config::apis::{DELETE, NODE, SET, alter, set, value};
@@ -25,33 +26,31 @@ fn a_level_decides_what_is_logged() {
     let root = directory();
     let log = root.path().join("log");
     let (start, output) = (command(&root.path().join("data"), &[]), File::create(&log));
-    let broker = BrokerProcess::spawn(start, "error,ringlog::log=info", output.unwrap().into());
+    let mut broker = BrokerProcess::spawn(start, "error,ringlog::log=info", output.unwrap().into());
     // The broker logs a warning before it closes a connection with an invalid frame size.
-    let logs_warning = || {
-        let count = || {
-            fs::read_to_string(&log)
-                .unwrap()
-                .matches("connection closed")
-                .count()
-        };
-        let (before, mut wire) = (count(), broker.connect());
-        wire.write(&[0xff; 4]);
+    let provoke_warning = |size: i32| {
+        let mut wire = broker.connect();
+        wire.write(&size.to_be_bytes());
         assert_eq!(wire.read_size(), None);
-        count() > before
     };
     let wire = &mut broker.connect();
-    assert!(!logs_warning());
+    provoke_warning(-1);
     set(wire, LOGGERS, "root", "WARN");
-    assert!(logs_warning());
+    provoke_warning(-2);
     assert_eq!(level(wire, "ringlog.log.cleaner"), "INFO");
     set(wire, LOGGERS, "ringlog.server", "FATAL");
-    assert!(!logs_warning());
+    provoke_warning(-3);
     assert_eq!(level(wire, "ringlog.server.handlers"), "FATAL");
     assert_eq!(level(wire, "ringlog.shard"), "WARN");
     assert_eq!(alter(wire, LOGGERS, ("ringlog.server", DELETE, None)).0, 0);
-    assert!(logs_warning());
+    provoke_warning(-4);
     set(wire, LOGGERS, "root", "ERROR");
-    assert!(!logs_warning());
+    provoke_warning(-5);
+    broker.signal(Signal::SIGTERM);
+    assert!(broker.wait().success());
+    let logged = fs::read_to_string(&log).unwrap();
+    let is_logged = |size: &i32| logged.contains(&format!("frame size {size} "));
+    assert_eq!(Vec::from_iter((-5..0).filter(is_logged)), [-4, -2]);
 }
 
 #[test]

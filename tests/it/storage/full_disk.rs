@@ -113,11 +113,10 @@ fn retention_frees_a_full_volume_and_writes_resume() {
         (start_offset(&mut wire, &topic, 0) > 0).then_some(())
     });
     produce_with_retries(&mut wire, &topic);
-    let logged = std::fs::read_to_string(log).unwrap();
-    assert!(
-        logged.contains("is full and rejects produce requests"),
-        "{logged}"
-    );
+    eventually("the full disk is logged", || {
+        let logged = std::fs::read_to_string(&log).unwrap();
+        (logged.contains("is full and rejects produce requests")).then_some(())
+    });
     produce_until_full(&mut wire, &topic);
     broker.signal(Signal::SIGTERM);
     assert_eq!(broker.wait().code(), Some(0));

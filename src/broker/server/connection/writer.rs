@@ -53,7 +53,7 @@ pub(super) async fn send_replies(
         match sent {
             Ok(count) => state.answered(count),
             Err(reason) => {
-                reason.log(state.peer);
+                reason.log(&node, state.peer);
                 break;
             }
         }

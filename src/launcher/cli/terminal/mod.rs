@@ -2,6 +2,7 @@
 
 pub mod escapes;
 pub mod log_output;
+mod log_queue;
 pub mod output;
 pub mod password;
 pub mod prompt;
