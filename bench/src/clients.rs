@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use ringlog_client::client::{
     Admin, Client, ClientError, ClientOptions, ClientProperties, ClientRole, ClientSecurity,
-    NewTopic, OffsetSpec,
+    ConfigTarget, NewTopic, OffsetSpec,
 };
 use ringlog_client::io::{self, Reactor, ReactorOptions};
 use ringlog_client::types::KafkaErrorCode;
@@ -15,6 +15,7 @@ use ringlog_launcher::cli::escape_control;
 
 use crate::options::AckClass;
 use crate::options::topic::TopicArgs;
+use crate::records::checker::{Checker, Faults, Retained, Written};
 
 /// Start of the names of the load generator's threads.
 pub(crate) const THREAD_NAME: &str = "client";
@@ -269,4 +270,41 @@ pub(crate) async fn bounds(
         end: end.unwrap_or(0),
     });
     Ok(partitions.iter().copied().zip(parts).collect())
+}
+
+/// Looks up what the log of a topic still holds.
+pub(crate) async fn retained(client: &Client, topic: &str, partitions: &[u32]) -> Result<Retained> {
+    let target = ConfigTarget::Topic(topic.to_owned());
+    let admin = Admin::new(client);
+    let entries = admin.describe_configs(&target, Some(&["cleanup.policy"]));
+    let unknown = || format!("cannot describe `{topic}`, to tell lost records from compacted ones");
+    let entries = entries.await.with_context(unknown)?;
+    let mut policies = entries.iter().filter_map(|it| it.value.as_deref());
+    let indexes = Vec::from_iter(partitions.iter().map(|it| it.cast_signed()));
+    let parts = bounds(client, topic, &indexes).await?.into_iter();
+    let range = |part: Part| part.position.unsigned_abs()..part.end.unsigned_abs();
+    Ok(Retained {
+        offsets: (parts.map(|(index, part)| (index.unsigned_abs(), range(part)))).collect(),
+        is_compacted: policies.any(|it| it.contains("compact")),
+    })
+}
+
+/// Returns the faults of checkers that have finished, each with its partitions of `topic`.
+pub(crate) async fn faults(
+    client: &Client,
+    topic: &str,
+    checkers: Vec<(Checker, Vec<u32>)>,
+    written: Option<&Written>,
+) -> Result<Faults> {
+    let lacking = (checkers.iter()).filter(|(checker, own)| checker.lacks_records(own, written));
+    let partitions = Vec::from_iter(lacking.flat_map(|it| &it.1).copied());
+    let mut log = Retained::default();
+    if !partitions.is_empty() {
+        log = retained(client, topic, &partitions).await?;
+    }
+    let mut faults = Faults::default();
+    for (checker, own) in checkers {
+        faults.merge(checker.finish(&own, written, &log));
+    }
+    Ok(faults)
 }

@@ -57,6 +57,9 @@ impl Cluster {
             "shards=1".to_owned(),
             "group.initial.rebalance.delay.ms=0".to_owned(),
             "offsets.topic.num.partitions=1".to_owned(),
+            "share.coordinator.state.topic.num.partitions=1".to_owned(),
+            "group.share.min.heartbeat.interval.ms=50".to_owned(),
+            "group.share.heartbeat.interval.ms=50".to_owned(),
             "shard.spin.before.park.us=0".to_owned(),
         ];
         let config = BrokerConfig::load(None, &settings).unwrap();
@@ -219,6 +222,17 @@ fn a_lagging_high_watermark_is_not_reported_as_loss() {
     let consume = format!("consume --topic {topic} --records 1000 --raw-seconds 0");
     let (code, _, errors) = cluster.bench(&consume);
     assert_eq!(code, Some(0), "{errors}");
+}
+
+#[test]
+fn a_queue_waits_for_a_lagging_high_watermark() {
+    let cluster = Cluster::start(Lag {
+        empty_log_count: 5,
+        ..Lag::default()
+    });
+    let (code, report, errors) = cluster.bench(&format!("{SHORT_RUN} --verify queue"));
+    assert_eq!(code, Some(0), "{errors}");
+    assert_eq!(report["verified"]["rate"]["records"], 1000);
 }
 
 #[test]

@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use ringlog_client::batch::Decompressor;
 use ringlog_client::client::{
-    Client, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher, StartOffset,
+    Client, ClientProperties, ClientRole, FetchOptions, FetchedPartition, Fetcher, OffsetReset,
+    StartOffset,
 };
 use ringlog_client::io::Reactor;
 use ringlog_client::protocol::ApiKey;
@@ -31,7 +32,7 @@ use crate::options::{ConsumeArgs, ReadingArgs};
 use crate::output::outputs::Outputs;
 use crate::output::report::{ConsumeReport, CpuReport};
 use crate::output::validity;
-use crate::records::checker::{Checker, Faults, Written};
+use crate::records::checker::{Checker, Faults, Retained, Written};
 
 /// How often a consumer that receives nothing checks whether it must stop.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,6 +51,18 @@ pub(crate) struct Reading {
     pub(crate) queue: Option<String>,
     /// What must be there, if it is known.
     pub(crate) written: Option<Written>,
+}
+
+impl Reading {
+    /// Returns what the log holds, so that the readers do not wait for removed records. If the
+    /// lookup fails, they wait, and the lookup after the reading reports the error.
+    pub(crate) async fn retained_at_start(&self, client: &Client, partitions: &[u32]) -> Retained {
+        if self.written.is_none() {
+            return Retained::default();
+        }
+        let log = clients::retained(client, &self.topic, partitions).await;
+        log.unwrap_or_default()
+    }
 }
 
 /// `bench consume`.
@@ -250,11 +263,15 @@ async fn read(reactor: &Reactor, plan: &ReaderPlan) -> Result<Faults> {
     let own = (0..topic.partitions.len() as i32).skip(reactor.shard().index());
     let own: Vec<i32> = own.step_by(reactor.shard_count()).collect();
     let mut unfinished = bounds(&client, &reading.topic, &own).await?;
-    let fetcher = Fetcher::new(
-        &client,
-        plan.properties.fetch_options(FetchOptions::default())?,
-    );
+    let own = Vec::from_iter(own.iter().map(|it| it.unsigned_abs()));
+    let defaults = FetchOptions {
+        // Retention can overtake the reader.
+        reset: OffsetReset::Nearest,
+        ..FetchOptions::default()
+    };
+    let fetcher = Fetcher::new(&client, plan.properties.fetch_options(defaults)?);
     let mut reader = Reader {
+        log: reading.retained_at_start(&client, &own).await,
         checker: (!reading.args.no_check).then(Checker::default),
         decompressor: Decompressor::new(),
     };
@@ -288,9 +305,8 @@ async fn read(reactor: &Reactor, plan: &ReaderPlan) -> Result<Faults> {
             }
         }
     }
-    let own: Vec<u32> = own.iter().map(|&partition| partition as u32).collect();
-    let faults = reader.checker.map(|checker| checker.finish(&own, written));
-    Ok(faults.unwrap_or_default())
+    let checkers = Vec::from_iter(reader.checker.map(|it| (it, own)));
+    clients::faults(&client, &reading.topic, checkers, written).await
 }
 
 /// Handles a timeout: gives up on the partitions that have been read to their high watermark. The
@@ -300,6 +316,11 @@ async fn drop_exhausted(
     topic: &str,
     unfinished: &mut BTreeMap<i32, Part>,
 ) -> Result<()> {
+    let partitions: Vec<i32> = unfinished.keys().copied().collect();
+    let latest = bounds(client, topic, &partitions).await?;
+    for (partition, part) in unfinished.iter_mut() {
+        part.position = part.position.max(latest[partition].position);
+    }
     if let Some((partition, part)) = unfinished.iter().find(|(_, part)| part.position < part.end) {
         bail!(
             "no records arrived for {:?}, although {topic}-{partition} has more after offset {}; \
@@ -308,8 +329,6 @@ async fn drop_exhausted(
             part.position
         );
     }
-    let partitions: Vec<i32> = unfinished.keys().copied().collect();
-    let latest = bounds(client, topic, &partitions).await?;
     unfinished.retain(|partition, part| {
         part.end = latest[partition].end;
         part.position < part.end
@@ -347,15 +366,17 @@ fn wait_for_records(target: &Target, topic: &str, count: u64, interrupt: &Interr
 struct Reader {
     /// `None`: records are only counted.
     checker: Option<Checker>,
+    /// At the start of the reading.
+    log: Retained,
     decompressor: Decompressor,
 }
 
 impl Reader {
     /// Returns whether a partition is read to its high watermark and no written record is missing.
     fn has_finished(&self, partition: i32, part: &Part, written: Option<&Written>) -> bool {
-        let expected = self.checker.as_ref().zip(written);
-        part.position >= part.end
-            && expected.is_none_or(|(checker, written)| checker.has_all(partition as u32, written))
+        let expected = self.checker.as_ref().filter(|_| written.is_some());
+        let has_all = |checker: &Checker| checker.has_all(partition as u32, written, &self.log);
+        part.position >= part.end && expected.is_none_or(has_all)
     }
 
     /// Records and bytes of their values; without a look at them, bytes of their batches.

@@ -5,7 +5,7 @@ use std::sync::{Mutex, OnceLock};
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, bail, ensure};
-use ringlog_client::client::{ClientRole, Consumer, ConsumerRecord};
+use ringlog_client::client::{Client, ClientRole, Consumer, ConsumerRecord};
 use ringlog_client::io::Reactor;
 use ringlog_client::types::TopicPartition;
 
@@ -13,7 +13,7 @@ use crate::clients::{self, bounds};
 use crate::commands::consume::ReaderPlan;
 use crate::load::lock;
 use crate::load::membership::{Membership, POLL_TIMEOUT, join, new_member};
-use crate::records::checker::{Checker, Faults};
+use crate::records::checker::{Checker, Faults, Retained};
 
 /// The progress of each partition. All members share it, because partitions move between them.
 #[derive(Default)]
@@ -58,6 +58,8 @@ pub(crate) async fn read(
         let ends = parts.values().map(|part| part.end);
         ends.map(partition).map(Mutex::new).collect()
     });
+    let numbers = Vec::from_iter(0..count.unsigned_abs());
+    let log = plan.reading.retained_at_start(&client, &numbers).await;
     let consumer = member.insert(new_member(&client, &plan.properties, group_id)?);
     let all: Vec<_> = (0..count)
         .map(|it| TopicPartition::new(topic, it))
@@ -79,7 +81,7 @@ pub(crate) async fn read(
     while !is_finished() && !plan.state.must_stop() {
         let records = consumer.poll(POLL_TIMEOUT).await?;
         check(plan, partitions, &records)?;
-        note_ends(plan, partitions, consumer, &records).await?;
+        note_ends(plan, partitions, consumer, &records, &log).await?;
         if plan.state.records() != progress.0 {
             progress = (plan.state.records(), reactor.now());
         } else if reactor.now() - progress.1 >= timeout {
@@ -90,7 +92,7 @@ pub(crate) async fn read(
             bail!("no records arrived for {timeout:?}, although {topic}-{index} has more");
         }
     }
-    Ok(faults(reactor, plan, partitions))
+    faults(&client, plan, partitions).await
 }
 
 fn check(
@@ -125,6 +127,7 @@ async fn note_ends(
     partitions: &[Mutex<Partition>],
     consumer: &Consumer,
     records: &[ConsumerRecord],
+    log: &Retained,
 ) -> Result<()> {
     let written = plan.reading.written.as_ref();
     let written = written.filter(|_| !plan.reading.args.no_check);
@@ -150,7 +153,8 @@ async fn note_ends(
         partition.is_at_end = position >= partition.end;
         if partition.is_at_end
             && !partition.is_finished
-            && written.is_none_or(|it| partition.checker.has_all(key.partition as u32, it))
+            && (written.is_none()
+                || (partition.checker).has_all(key.partition as u32, written, log))
         {
             partition.is_finished = true;
             plan.group.finished_count.fetch_add(1, Ordering::AcqRel);
@@ -160,13 +164,17 @@ async fn note_ends(
 }
 
 /// Returns the faults of all partitions for the first member, and none for the others.
-fn faults(reactor: &Reactor, plan: &ReaderPlan, partitions: &[Mutex<Partition>]) -> Faults {
-    let mut faults = Faults::default();
-    if reactor.shard().index() == 0 && !plan.reading.args.no_check {
-        for (index, partition) in (0..).zip(partitions) {
-            let checker = std::mem::take(&mut lock(partition).checker);
-            faults.merge(checker.finish(&[index], plan.reading.written.as_ref()));
-        }
+async fn faults(
+    client: &Client,
+    plan: &ReaderPlan,
+    partitions: &[Mutex<Partition>],
+) -> Result<Faults> {
+    let reading = &plan.reading;
+    if client.reactor().shard().index() > 0 || reading.args.no_check {
+        return Ok(Faults::default());
     }
-    faults
+    let checkers = (0..).zip(partitions);
+    let checkers = checkers.map(|(index, it)| (std::mem::take(&mut lock(it).checker), vec![index]));
+    let checkers = checkers.collect();
+    clients::faults(client, &reading.topic, checkers, reading.written.as_ref()).await
 }

@@ -640,7 +640,7 @@ impl<'a> Run<'a> {
             counts,
             warnings,
             profiled,
-            ..clients.join(self.number, watched, &groups)?
+            ..clients.join(&plan, watched, &groups)?
         };
         if let Some(usage) = usage {
             loaded.add_usage(usage);

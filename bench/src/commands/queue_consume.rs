@@ -43,27 +43,28 @@ pub(crate) async fn run(reactor: &Reactor, plan: &ReaderPlan, group_id: &str) ->
     for worker in workers {
         closed = closed.and(worker.close().await);
     }
-    let partitions = result?;
+    let (client, partitions) = result?;
     closed?;
     if reactor.shard().index() > 0 || plan.reading.args.no_check {
         return Ok(Faults::default());
     }
     let checker = std::mem::take(&mut *lock(&plan.queue.0));
-    Ok(checker.finish(&partitions, plan.reading.written.as_ref()))
+    let (topic, written) = (&plan.reading.topic, plan.reading.written.as_ref());
+    clients::faults(&client, topic, vec![(checker, partitions)], written).await
 }
 
-/// Returns the topic's partitions. The caller closes `workers`.
+/// Returns the client and the topic's partitions. The caller closes `workers`.
 async fn read(
     reactor: &Reactor,
     plan: &ReaderPlan,
     group_id: &str,
     workers: &mut Vec<ShareConsumer>,
-) -> Result<Vec<u32>> {
+) -> Result<(Client, Vec<u32>)> {
     let topic = plan.reading.topic.as_str();
     let client = clients::connect(reactor, &plan.properties, ClientRole::Consumer).await?;
     let count = client.topic(topic).await?.partitions.len() as i32;
     let indexes: Vec<i32> = (0..count).collect();
-    let parts = bounds(&client, topic, &indexes).await?;
+    let parts = committed_bounds(&client, plan, &indexes).await?;
     join(&client, plan, group_id, workers).await?;
     plan.state.wait_for_start(reactor).await;
     let spawn = |worker: ShareConsumer| {
@@ -82,7 +83,28 @@ async fn read(
         workers.push(worker);
         result = worked.and(result);
     }
-    result.map(|()| (0..count.unsigned_abs()).collect())
+    result.map(|()| (client, (0..count.unsigned_abs()).collect()))
+}
+
+/// Returns the bounds once they cover the written records, or after `default.api.timeout.ms`. With
+/// `acks=0` or `acks=1`, the high watermarks can lag.
+async fn committed_bounds(
+    client: &Client,
+    plan: &ReaderPlan,
+    partitions: &[i32],
+) -> Result<BTreeMap<i32, Part>> {
+    let counts = plan.reading.written.iter().flat_map(|it| &it.counts);
+    let written_count: u64 = counts.flatten().sum();
+    let reactor = client.reactor();
+    let deadline = reactor.now() + client.options().api_timeout;
+    loop {
+        let parts = bounds(client, &plan.reading.topic, partitions).await?;
+        let count: u64 = parts.values().map(|it| it.end.unsigned_abs()).sum();
+        if count >= written_count || reactor.now() >= deadline || plan.state.must_stop() {
+            return Ok(parts);
+        }
+        reactor.sleep(WAIT_MAX).await;
+    }
 }
 
 /// Makes the group start at the beginning, and waits until each new worker has partitions.

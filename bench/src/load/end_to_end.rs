@@ -8,7 +8,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use ringlog_client::client::{Client, ClientRole, CommittedOffset, Consumer, ConsumerRecord};
+use ringlog_client::client::{
+    Client, ClientProperties, ClientRole, CommittedOffset, Consumer, ConsumerRecord,
+};
 use ringlog_client::io::Reactor;
 use ringlog_client::types::{Monotonic, TopicPartition};
 
@@ -20,7 +22,7 @@ use crate::load::{ConsumersEnd, lock};
 use crate::measurement::latency_log::{LatencyLog, LatencySummary};
 use crate::measurement::rate::RateReport;
 use crate::measurement::timeline::TimelinePoint;
-use crate::records::checker::{Checker, CheckerPart, Faults, Written};
+use crate::records::checker::{Checker, CheckerPart, Faults, Retained, Written};
 use crate::records::payload;
 
 const POLL_TIMEOUT_MAX: Duration = Duration::from_millis(100);
@@ -237,19 +239,39 @@ impl Group {
 
     fn has_all(&self, ending: &Ending) -> bool {
         let mut checkers = (0..).zip(&self.checkers);
+        let (written, whole) = (Some(&ending.written), Retained::default());
         self.consumed_count() >= ending.record_count
-            && checkers.all(|(index, checker)| lock(checker).has_all(index, &ending.written))
+            && checkers.all(|(index, checker)| lock(checker).has_all(index, written, &whole))
+    }
+
+    /// Looks up what the log retains, if the group lacks any record.
+    fn retained(&self, properties: &ClientProperties) -> Result<Retained> {
+        let written = self.ending.get().map(|it| &it.written);
+        let checkers = (0..).zip(&self.checkers);
+        let lacking = checkers.filter(|(index, it)| lock(it).lacks_records(&[*index], written));
+        let partitions = Vec::from_iter(lacking.map(|it| it.0));
+        if partitions.is_empty() {
+            return Ok(Retained::default());
+        }
+        let shared = (properties.clone(), self.topic.clone(), partitions);
+        clients::run(move |reactor| {
+            let (properties, topic, partitions) = shared.clone();
+            async move {
+                let client = clients::connect(&reactor, &properties, ClientRole::Admin).await?;
+                clients::retained(&client, &topic, &partitions).await
+            }
+        })
     }
 
     /// Returns the result. Call it after all threads have ended.
-    pub(crate) fn finish(&self) -> Consumed {
-        let ending = self.ending.get();
+    pub(crate) fn finish(&self, properties: &ClientProperties) -> Result<Consumed> {
+        let (ending, log) = (self.ending.get(), self.retained(properties)?);
         let mut faults = Faults::default();
         for (index, checker) in (0..).zip(&self.checkers) {
             let checker = std::mem::take(&mut *lock(checker));
-            faults.merge(checker.finish(&[index], ending.map(|it| &it.written)));
+            faults.merge(checker.finish(&[index], ending.map(|it| &it.written), &log));
         }
-        Consumed {
+        Ok(Consumed {
             group: self.id.clone(),
             group_count: 1,
             commits_each_poll: self.commits_each_poll,
@@ -258,7 +280,7 @@ impl Group {
             lag: ending.map_or(0, |it| it.lag),
             tally: lock(&self.tally).clone(),
             faults,
-        }
+        })
     }
 }
 

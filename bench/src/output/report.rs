@@ -516,13 +516,20 @@ impl Display for ConsumeReport {
 impl ConsumeReport {
     fn verdict_text(&self) -> String {
         let count = thousands(self.rate.records);
-        match (self.faults.count(), self.is_checked) {
+        let text = match (self.faults.count(), self.is_checked) {
             (0, true) if self.is_queue => {
                 format!("{count} accepted records: none lost, duplicated or corrupt")
             }
             (0, true) => format!("{count} records: none lost, duplicated, reordered or corrupt"),
             (0, false) => "the record count only".to_owned(),
-            _ => self.faults.to_string(),
+            _ => return self.faults.to_string(),
+        };
+        match self.faults.removed {
+            0 => text,
+            count => format!(
+                "{text}; retention or compaction had removed {}",
+                thousands(count)
+            ),
         }
     }
 

@@ -1,6 +1,7 @@
 //! Finds records that are lost, doubled, reordered, damaged or in the wrong partition.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::records::payload::PayloadHeader;
 
@@ -13,6 +14,32 @@ pub(crate) struct Written {
     pub(crate) run: u32,
     /// `[producer][partition]`
     pub(crate) counts: Vec<Vec<u64>>,
+}
+
+/// What the log of a topic still holds. The default has removed nothing.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Retained {
+    /// By partition, from the log start offset to the high watermark.
+    pub(crate) offsets: BTreeMap<u32, Range<u64>>,
+    pub(crate) is_compacted: bool,
+}
+
+impl Retained {
+    /// Returns the most records that the broker can have removed before they were read.
+    ///
+    /// A removed record leaves an offset that was not read, unlike one that an unclean election
+    /// overwrote. Without compaction, which keeps the last record, that offset is below the start.
+    fn removable_count(&self, partition: u32, read_count: u64) -> u64 {
+        let Some(offsets) = self.offsets.get(&partition) else {
+            return 0;
+        };
+        let unread_count = offsets.end.saturating_sub(read_count);
+        if self.is_compacted && read_count > 0 {
+            unread_count
+        } else {
+            unread_count.min(offsets.start)
+        }
+    }
 }
 
 /// What was wrong with the records that were read.
@@ -28,6 +55,9 @@ pub(crate) struct Faults {
     pub(crate) damaged: u64,
     /// In another partition than it was sent to.
     pub(crate) misplaced: u64,
+    /// Deleted by retention, compaction or DeleteRecords before they were read. It is no fault.
+    #[serde(default)]
+    pub(crate) removed: u64,
     /// The first ones in words.
     pub(crate) described: Vec<String>,
 }
@@ -50,6 +80,7 @@ impl Faults {
         self.reordered += other.reordered;
         self.damaged += other.damaged;
         self.misplaced += other.misplaced;
+        self.removed += other.removed;
         for text in other.described {
             self.describe(|| text);
         }
@@ -229,55 +260,92 @@ impl Checker {
         }
     }
 
-    /// Returns whether every record that was written to `partition` has been seen.
-    pub(crate) fn has_all(&self, partition: u32, written: &Written) -> bool {
-        (0..).zip(&written.counts).all(|(producer, counts)| {
-            let count = counts.get(partition as usize).copied().unwrap_or(0);
+    /// Returns the sequences of a partition.
+    fn sources(&self, partition: u32) -> impl Iterator<Item = (&Source, &Sequence)> {
+        let [first, last] = [0, u32::MAX].map(|it| Source {
+            partition,
+            run: it,
+            producer: it,
+        });
+        self.sequences.range(first..=last)
+    }
+
+    /// Returns the sequence numbers that a partition lacks, with their producers: the gaps, and
+    /// the ends if it is known what was written.
+    fn missing(&self, partition: u32, written: Option<&Written>) -> Vec<(u32, Range<u64>)> {
+        let mut missing = Vec::new();
+        for (source, sequence) in self.sources(partition) {
+            let gaps = sequence.gaps.iter();
+            missing.extend(gaps.map(|(first, end)| (source.producer, *first..*end)));
+        }
+        let Some(written) = written else {
+            return missing;
+        };
+        for (producer, counts) in (0..).zip(&written.counts) {
             let source = Source {
                 partition,
                 run: written.run,
                 producer,
             };
-            let seen = self.sequences.get(&source);
-            seen.map_or(count == 0, |seen| {
-                seen.next >= count && seen.gaps.is_empty()
-            })
-        })
+            let next = self.sequences.get(&source).map_or(0, |it| it.next);
+            let count = counts.get(partition as usize).copied().unwrap_or(0);
+            missing.extend((next < count).then_some((producer, next..count)));
+        }
+        missing
     }
 
-    /// The faults, with what is missing in `partitions`: gaps, and when it is known what was
-    /// written, the rest.
-    pub(crate) fn finish(mut self, partitions: &[u32], written: Option<&Written>) -> Faults {
-        if let Some(written) = written {
-            for (producer, counts) in written.counts.iter().enumerate() {
-                for &partition in partitions {
-                    let source = Source {
-                        partition,
-                        run: written.run,
-                        producer: producer as u32,
-                    };
-                    let count = counts.get(partition as usize).copied().unwrap_or(0);
-                    let sequence = self.sequences.entry(source).or_default();
-                    if sequence.next < count {
-                        sequence.gaps.insert(sequence.next, count);
-                        sequence.next = count;
-                    }
+    /// Returns how many of a partition's missing records are lost, and how many were removed.
+    fn judge(&self, partition: u32, missing: &[(u32, Range<u64>)], log: &Retained) -> [u64; 2] {
+        let count: u64 = missing.iter().map(|(_, it)| it.end - it.start).sum();
+        let read_count = self.sources(partition).map(|it| it.1.seen_count()).sum();
+        let removed = count.min(log.removable_count(partition, read_count));
+        [count - removed, removed]
+    }
+
+    /// Returns whether every record of `partition` has been seen, or was removed from the log.
+    pub(crate) fn has_all(
+        &self,
+        partition: u32,
+        written: Option<&Written>,
+        log: &Retained,
+    ) -> bool {
+        let [lost, _] = self.judge(partition, &self.missing(partition, written), log);
+        lost == 0
+    }
+
+    /// Returns whether `partitions` lack any record. Only then does [`Checker::finish`] need to
+    /// know what the log retains.
+    pub(crate) fn lacks_records(&self, partitions: &[u32], written: Option<&Written>) -> bool {
+        (partitions.iter()).any(|it| !self.missing(*it, written).is_empty())
+    }
+
+    /// Returns the faults, with the records that `partitions` lack. Look up `log` after the reading.
+    pub(crate) fn finish(
+        mut self,
+        partitions: &[u32],
+        written: Option<&Written>,
+        log: &Retained,
+    ) -> Faults {
+        for &partition in partitions {
+            let missing = self.missing(partition, written);
+            let [lost, removed] = self.judge(partition, &missing, log);
+            self.faults.lost += lost;
+            self.faults.removed += removed;
+            if removed == 0 {
+                for (producer, Range { start, end }) in missing {
+                    let last = end - 1;
+                    self.faults.describe(|| {
+                        format!(
+                            "partition {partition}: records {start} to {last} of producer \
+                             {producer} are lost"
+                        )
+                    });
                 }
-            }
-        }
-        for (source, sequence) in &self.sequences {
-            for (first, end) in &sequence.gaps {
-                self.faults.lost += end - first;
-                let Source {
-                    partition,
-                    producer,
-                    ..
-                } = source;
-                let last = end - 1;
+            } else if lost > 0 {
                 self.faults.describe(|| {
                     format!(
-                        "partition {partition}: records {first} to {last} of producer {producer} \
-                         are lost"
+                        "partition {partition}: {lost} records are lost, besides {removed} that \
+                         retention or compaction removed"
                     )
                 });
             }

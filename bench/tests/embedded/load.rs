@@ -147,3 +147,29 @@ fn a_search_sizes_itself_by_an_external_broker_and_reports_its_resources() {
     assert!(report["cpu"]["broker_ms_per_mb"].as_f64() > Some(0.0));
     broker.stop().unwrap();
 }
+
+#[test]
+fn records_that_retention_or_compaction_removed_are_not_lost() {
+    let run = "produce --partitions 1 --shards 1 --keys 5 --rate 400 --seconds 1 --linger-ms 0 \
+               --warmup-seconds 0 --raw-seconds 0 --max-bytes 10M --topic-config segment.ms=50 \
+               -o log.cleaner.backoff.ms=20 -o log.retention.check.interval.ms=20 \
+               --verify";
+    for settings in [
+        "-o log.cleanup.policy=compact",
+        "--topic-config retention.ms=200",
+    ] {
+        let directory = directory();
+        let mut command = bench(directory.path(), &format!("{run} {settings}"));
+        // The broker may not have removed anything yet.
+        let mut reports = std::iter::repeat_with(|| report(&mut command)).take(10);
+        let report = reports.find(|it| it["verified"]["faults"]["removed"] != 0);
+        let report = report.expect(settings);
+        let counts = ["/verified/faults/removed", "/verified/rate/records"];
+        let counts = counts.map(|it| report.pointer(it).unwrap().as_u64().unwrap());
+        assert_eq!(
+            counts[0] + counts[1],
+            report["rate"]["records"],
+            "{settings}"
+        );
+    }
+}

@@ -8,7 +8,7 @@ use crate::agents::{AgentReport, Remote};
 use crate::load::busiest::Busiest;
 use crate::load::client_threads::{ClientThreads, Results};
 use crate::load::end_to_end::{Consumed, Group};
-use crate::load::producer::Produced;
+use crate::load::producer::{ProducePlan, Produced};
 use crate::load::{Watched, retention};
 use crate::measurement::counts::CountReport;
 use crate::measurement::disk_bytes::DiskReport;
@@ -48,7 +48,7 @@ impl Loaded {
         self.nodes = usage.nodes;
     }
 
-    fn new(run: u32, watched: Watched, results: Results, groups: &[Group]) -> Loaded {
+    fn new(run: u32, watched: Watched, results: Results) -> Loaded {
         Loaded {
             watched,
             written: Written {
@@ -62,7 +62,7 @@ impl Loaded {
             measured_from: Duration::ZERO,
             profiled: Profiled::default(),
             nodes: Vec::new(),
-            consumed: groups.iter().map(Group::finish).reduce(Consumed::merge),
+            consumed: None,
             disk: None,
             counts: None,
             retention: retention::Outcome::default(),
@@ -78,23 +78,33 @@ pub(super) enum Clients {
 }
 
 impl Clients {
-    pub(super) fn join(self, run: u32, mut watched: Watched, groups: &[Group]) -> Result<Loaded> {
-        match self {
-            Clients::Local(threads) => Ok(Loaded {
-                busiest: Busiest::of(&watched, threads.producer_thread_count),
-                ..Loaded::new(run, watched, threads.join()?, groups)
-            }),
+    pub(super) fn join(
+        self,
+        plan: &ProducePlan,
+        mut watched: Watched,
+        groups: &[Group],
+    ) -> Result<Loaded> {
+        let (mut loaded, lag) = match self {
+            Clients::Local(threads) => {
+                let busiest = Busiest::of(&watched, threads.producer_thread_count);
+                let loaded = Loaded::new(plan.run, watched, threads.join()?);
+                (Loaded { busiest, ..loaded }, None)
+            }
             Clients::Remote(remote) => {
                 let merged = remote.join(groups, &mut watched)?;
-                let mut loaded = Loaded::new(run, watched, merged.results, groups);
+                let mut loaded = Loaded::new(plan.run, watched, merged.results);
                 let shares = merged.agents.iter().map(|it| it.producer_share);
                 loaded.busiest.producer_share = shares.fold(0.0, f64::max);
                 loaded.agents = merged.agents;
-                if let Some((consumed, lag)) = loaded.consumed.as_mut().zip(merged.lag) {
-                    consumed.lag = lag;
-                }
-                Ok(loaded)
+                (loaded, merged.lag)
             }
+        };
+        let consumed = groups.iter().map(|it| it.finish(&plan.properties));
+        let consumed = consumed.collect::<Result<Vec<_>>>()?;
+        loaded.consumed = consumed.into_iter().reduce(Consumed::merge);
+        if let Some((consumed, lag)) = loaded.consumed.as_mut().zip(lag) {
+            consumed.lag = lag;
         }
+        Ok(loaded)
     }
 }

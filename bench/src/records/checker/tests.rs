@@ -12,7 +12,7 @@ fn check(sequences: &[u64], written: Option<u64>) -> Faults {
         run: 9,
         counts: vec![vec![0, 0, 0, 0, count]],
     });
-    checker.finish(&[4], written.as_ref())
+    checker.finish(&[4], written.as_ref(), &Retained::default())
 }
 
 /// Sequences in the order of their offsets, how many were written if that is known, and what is to
@@ -57,7 +57,7 @@ fn damaged_and_misplaced_records_are_told() {
     let mut value = writer.value(4, 0).to_vec();
     value[40] ^= 0x20;
     checker.record(4, 3, Some(&value));
-    let faults = checker.finish(&[4], None);
+    let faults = checker.finish(&[4], None, &Retained::default());
     assert_eq!((faults.misplaced, faults.damaged), (1, 3));
     assert!(
         faults.described[0].contains("offset 0"),
@@ -81,7 +81,10 @@ fn producers_and_runs_are_told_apart() {
         run: 1,
         counts: vec![vec![3], vec![3]],
     };
-    assert_eq!(checker.finish(&[0], Some(&written)), Faults::default());
+    assert_eq!(
+        checker.finish(&[0], Some(&written), &Retained::default()),
+        Faults::default()
+    );
 }
 
 #[test]
@@ -104,12 +107,16 @@ fn a_partition_is_complete_only_without_gaps_and_with_its_last_record() {
     };
     let mut writer = PayloadWriter::new(9, 0, 64);
     let mut checker = Checker::default();
-    assert!(checker.has_all(0, &written));
+    let log = Retained::default();
+    assert!(checker.has_all(0, Some(&written), &log));
     for (offset, sequence) in (0..).zip([0, 0, 2, 1]) {
-        assert!(!checker.has_all(1, &written), "before offset {offset}");
+        assert!(
+            !checker.has_all(1, Some(&written), &log),
+            "before offset {offset}"
+        );
         checker.record(1, offset, Some(writer.value(1, sequence)));
     }
-    assert!(checker.has_all(1, &written));
+    assert!(checker.has_all(1, Some(&written), &log));
 }
 
 #[test]
@@ -127,9 +134,44 @@ fn merged_parts_find_the_same_faults_as_one_checker() {
         }
         all.sort_unstable();
         assert_eq!(
-            counts(&merged.finish(&[4], None)),
+            counts(&merged.finish(&[4], None, &Retained::default())),
             counts(&check(&all, None)),
             "{all:?}"
         );
+    }
+}
+
+#[test]
+fn only_records_that_the_log_can_have_removed_are_not_lost() {
+    let written = Written {
+        run: 9,
+        counts: vec![vec![6]],
+    };
+    for (sequences, offsets, is_compacted, expected) in [
+        // Retention, before and during the reading.
+        (&[3, 4, 5][..], 3..6, false, (0, 3)),
+        (&[0, 4, 5], 4..6, false, (0, 3)),
+        (&[], 6..6, false, (0, 6)),
+        // A hole above the log start offset.
+        (&[2, 3, 5], 2..6, false, (1, 2)),
+        (&[0, 1, 5], 0..6, false, (3, 0)),
+        (&[1, 5], 0..6, true, (0, 4)),
+        (&[], 0..6, true, (6, 0)),
+        // Records that were truncated have left no offset.
+        (&[2, 3], 2..4, false, (2, 2)),
+        (&[1, 5], 0..5, true, (1, 3)),
+    ] {
+        let (mut writer, mut checker) = (PayloadWriter::new(9, 0, 64), Checker::default());
+        for &sequence in sequences {
+            checker.record(0, 0, Some(writer.value(0, sequence)));
+        }
+        let log = Retained {
+            offsets: [(0, offsets)].into(),
+            is_compacted,
+        };
+        assert_eq!(checker.has_all(0, Some(&written), &log), expected.0 == 0);
+        let faults = checker.finish(&[0], Some(&written), &log);
+        assert_eq!((faults.lost, faults.removed), expected, "{log:?}");
+        assert_eq!(faults.described.is_empty(), faults.count() == 0);
     }
 }
