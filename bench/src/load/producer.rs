@@ -1,9 +1,10 @@
 //! One producer of a writing load.
 
 pub(crate) mod shaped;
+pub(crate) mod topics;
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use ringlog_client::client::{
 use ringlog_client::io::{Notify, Reactor};
 use ringlog_client::types::{Monotonic, Timestamp};
 
+use self::topics::TopicProduced;
 use crate::clients::{self, failed};
 use crate::load::LoadState;
 use crate::load::schedule::Schedule;
@@ -167,6 +169,9 @@ pub(crate) struct Produced {
     /// The records of a replay that were due when it was stopped.
     #[serde(default)]
     pub(crate) unsent_records: u64,
+    /// In a replay, by the topic's index. An agent of release 0.7.0 sends none.
+    #[serde(default)]
+    pub(crate) topics: BTreeMap<usize, TopicProduced>,
     /// `None` without transactions.
     pub(crate) commits: Option<Commits>,
 }
@@ -191,6 +196,8 @@ struct Tally {
     value_size: u64,
     /// In a replay: the value sizes of each partition's records, and how many have each.
     sizes: Option<Vec<VecDeque<(u64, u64)>>>,
+    /// In a replay: the index of the topic.
+    topic: Option<usize>,
     /// In a replay: the groups that read the topic.
     group_count: u64,
     fault: Option<String>,
@@ -235,7 +242,12 @@ impl Tally {
         let measured_from = self.measured_from + self.state.fill_time();
         let is_measured = report.settled >= measured_from;
         let at = report.settled - measured_from;
-        let mut produced = self.thread.produced.borrow_mut();
+        let produced = &mut *self.thread.produced.borrow_mut();
+        let topic = self.topic.filter(|_| is_measured);
+        let mut topic = topic.map(|index| produced.topics.entry(index).or_default());
+        if let Some(topic) = &mut topic {
+            topic.add_batch(count, report.size as u64);
+        }
         if is_measured {
             produced.elapsed = produced.elapsed.max(at);
             produced.batches += 1;
@@ -254,6 +266,9 @@ impl Tally {
                 each_due(due, count, |since, count| {
                     if is_measured {
                         log.record_at(at, report.settled - since, count);
+                    }
+                    if let Some(topic) = &mut topic {
+                        topic.add_latency(report.settled - since, count);
                     }
                 });
             }
@@ -398,6 +413,7 @@ impl Produced {
             elapsed: Duration::ZERO,
             is_full: false,
             unsent_records: 0,
+            topics: BTreeMap::new(),
             commits: None,
         }
     }
@@ -412,6 +428,9 @@ impl Produced {
         self.elapsed = self.elapsed.max(other.elapsed);
         self.is_full |= other.is_full;
         self.unsent_records += other.unsent_records;
+        for (index, topic) in other.topics {
+            self.topics.entry(index).or_default().merge(topic);
+        }
         self.add_commits(other.commits);
     }
 
@@ -436,6 +455,7 @@ fn new_tally(
         due: plan.rate.map(|_| vec![VecDeque::new(); partition_count]),
         value_size: plan.record_size as u64,
         sizes: (plan.replay.as_ref()).map(|_| vec![VecDeque::new(); partition_count]),
+        topic: plan.replay.as_ref().map(|_| topic),
         group_count: groups.filter(|it| **it == topic).count() as u64,
         fault: None,
         state: Arc::clone(&plan.state),

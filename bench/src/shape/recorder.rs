@@ -24,6 +24,10 @@ use super::model::{BatchClass, Flow, Mix, ProducerKind, Shape, Topic};
 const ENTRY_COUNT_MAX: usize = 5_000_000;
 /// A timestamp further outside the period than this is not the time of writing.
 const STRAY_MS: i64 = 60_000;
+/// Lingering, retries and ordinary clocks explain a timestamp that is wrong by this much.
+pub(crate) const CLOCK_TOLERANCE_MS: i64 = 2000;
+/// A smaller share of such timestamps hardly changes a shape.
+pub(crate) const ODD_SHARE_MIN: f64 = 0.05;
 /// The markers of one transaction are written within this time of each other.
 const MARKER_SPREAD_MS: i64 = 20;
 /// A class spans this fraction of a doubling of the number of records, and of their size.
@@ -34,9 +38,12 @@ const FILL_MARGIN: f64 = 2.0;
 /// The two length fields of a header.
 const HEADER_OVERHEAD: usize = 2;
 
-/// Counts the batches that make a shape less exact.
+/// Counts a topic's batches, and those that make its shape less exact.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Oddities {
+    pub(crate) batch_count: u64,
+    /// Their timestamps are clearly before that of an earlier batch of the partition.
+    pub(crate) late_count: u64,
     /// Their timestamps are far outside the period.
     pub(crate) stray_count: u64,
     /// Compaction has removed records from them, or the batches before them.
@@ -49,7 +56,6 @@ pub(crate) struct Recorder {
     topics: Vec<TopicTally>,
     decompressor: Decompressor,
     entry_count: usize,
-    pub(crate) oddities: Oddities,
 }
 
 type FlowKey = (ProducerKind, Codec);
@@ -59,6 +65,7 @@ struct TopicTally {
     partitions: Vec<PartitionTally>,
     flows: BTreeMap<FlowKey, FlowTally>,
     markers: BTreeMap<ProducerId, Vec<Marker>>,
+    oddities: Oddities,
 }
 
 #[derive(Clone, Copy)]
@@ -140,6 +147,7 @@ impl Recorder {
             topic,
             flows: BTreeMap::new(),
             markers: BTreeMap::new(),
+            oddities: Oddities::default(),
         };
         Recorder {
             period,
@@ -147,7 +155,6 @@ impl Recorder {
             topics: topics.into_iter().map(tally).collect(),
             decompressor: Decompressor::new(),
             entry_count: 0,
-            oddities: Oddities::default(),
         }
     }
 
@@ -184,20 +191,27 @@ impl Recorder {
 
     /// Moves a partition past a batch, and returns the batch's time within the period.
     fn advance(&mut self, topic: usize, partition: usize, batch: &BatchView) -> Timestamp {
-        let state = &mut self.topics[topic].partitions[partition];
+        let tally = &mut self.topics[topic];
+        let (state, oddities) = (&mut tally.partitions[partition], &mut tally.oddities);
+        oddities.batch_count += 1;
         let follows_gap = state.next_offset.is_some_and(|it| it < batch.base_offset);
         if follows_gap || batch.record_count <= batch.last_offset_delta {
-            self.oddities.compacted_count += 1;
+            oddities.compacted_count += 1;
         }
         state.next_offset = Some(batch.next_offset());
         let near = self.period.start - STRAY_MS..self.period.end + STRAY_MS;
         if !near.contains(&batch.max_timestamp) {
-            self.oddities.stray_count += 1;
+            oddities.stray_count += 1;
         } else if !batch.is_control() {
+            oddities.late_count += u64::from(batch.max_timestamp < state.time - CLOCK_TOLERANCE_MS);
             // A marker has the broker's time, which may differ from the producers'.
             state.time = batch.max_timestamp.clamp(state.time, self.period.end - 1);
         }
         state.time
+    }
+
+    pub(crate) fn oddities(&self, topic: usize) -> Oddities {
+        self.topics[topic].oddities
     }
 
     /// Returns the shape from its first record to its last, or `None` if there is no record.

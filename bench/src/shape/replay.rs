@@ -142,7 +142,12 @@ impl Replay {
 
     /// Returns the load after the warm-up.
     pub(crate) fn offered(&self) -> Amount {
-        let recorded = self.window.of_shape(&self.shape, self.value_size_min);
+        self.offered_by(self.shape.flows())
+    }
+
+    /// Returns the part of [`Replay::offered`] that some flows have.
+    pub(crate) fn offered_by<'a>(&self, flows: impl Iterator<Item = &'a Flow>) -> Amount {
+        let recorded = self.window.of_flows(flows, self.value_size_min);
         Amount {
             records: recorded.records * self.scale,
             batches: recorded.batches * self.scale,

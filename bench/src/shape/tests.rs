@@ -245,12 +245,23 @@ fn stray_timestamps_and_compaction_are_counted() {
     log.next_offsets[0] += 9;
     log.write(batch(0, 300, 1));
     let expected = Oddities {
+        batch_count: 6,
+        late_count: 0,
         stray_count: 2,
         compacted_count: 1,
     };
-    assert_eq!(log.recorder.oddities, expected);
+    assert_eq!(log.recorder.oddities(0), expected);
     let flow = log.shape().topics.remove(0).flows.remove(0);
     assert_eq!(flow.records_by_interval, [1, 0, 4, 1]);
+}
+
+#[test]
+fn batches_behind_a_producer_with_a_fast_clock_are_counted() {
+    let mut log = Log::new(2);
+    for (partition, at_ms) in [(0, 0), (0, 5000), (0, 100), (1, 100), (0, 4000), (0, 200)] {
+        log.write(batch(partition, at_ms, 1));
+    }
+    assert_eq!(log.recorder.oddities(0).late_count, 2);
 }
 
 fn error_of(text: &str) -> String {

@@ -79,8 +79,16 @@ impl Window {
 
     /// Returns the sum of [`Window::of_flow`] over all flows.
     pub(crate) fn of_shape(&self, shape: &Shape, value_size_min: usize) -> Amount {
+        self.of_flows(shape.flows(), value_size_min)
+    }
+
+    pub(crate) fn of_flows<'a>(
+        &self,
+        flows: impl Iterator<Item = &'a Flow>,
+        value_size_min: usize,
+    ) -> Amount {
         let mut sum = Amount::default();
-        for amount in shape.flows().map(|it| self.of_flow(it, value_size_min)) {
+        for amount in flows.map(|it| self.of_flow(it, value_size_min)) {
             sum.records += amount.records;
             sum.batches += amount.batches;
             sum.value_bytes += amount.value_bytes;

@@ -2,7 +2,12 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use ringlog::client::{Client, ClientOptions, Producer, ProducerOptions, ProducerRecord};
+use ringlog::io::{self, Reactor, ReactorOptions};
 use serde_json::{Value, json};
 
 use super::{bench, directory, report, start_broker};
@@ -71,4 +76,54 @@ fn a_recording_counts_the_load_and_names_topics_only_on_request() {
     // The recording of `missing` has not created it.
     let (shape, _) = record(directory, &format!("-b {address} --all-topics"), "a.json");
     assert_eq!(shape["topics"].as_array().unwrap().len(), 1);
+}
+
+/// Writes to `now` and, with timestamps of three days ago, to `backfill`, until `is_done` is set.
+async fn write_two_topics(reactor: Reactor, address: String, is_done: Arc<AtomicBool>) {
+    let options = ClientOptions {
+        bootstrap_servers: vec![address],
+        allow_auto_create_topics: true,
+        ..ClientOptions::default()
+    };
+    let client = Client::connect(&reactor, options).await.unwrap();
+    let producer = Producer::new(&client, ProducerOptions::default()).unwrap();
+    let deadline = reactor.now() + Duration::from_secs(120);
+    while !is_done.load(Ordering::Relaxed) && reactor.now() < deadline {
+        for (name, age_ms) in [("backfill", 3 * 86_400_000), ("now", 0)] {
+            let topic = producer.topic(name).await.unwrap();
+            let record = ProducerRecord {
+                value: Some(b"v"),
+                timestamp: Some(reactor.wall_clock() - age_ms),
+                ..ProducerRecord::default()
+            };
+            topic.send(&record).await.unwrap();
+        }
+        producer.flush().await;
+    }
+}
+
+#[test]
+fn a_busy_topic_with_old_timestamps_gets_a_warning() {
+    let directory = directory();
+    let broker = start_broker(&directory);
+    let (address, is_done) = (broker.info().address.to_string(), Arc::default());
+    let arguments = format!("record -b {address} --topic backfill,now --output a.json");
+    let shared = Arc::clone(&is_done);
+    let options = ReactorOptions {
+        shard_count: 1,
+        cpus: Vec::new(),
+        ..ReactorOptions::default()
+    };
+    let write = move |reactor| write_two_topics(reactor, address.clone(), Arc::clone(&shared));
+    let writer = io::start(options, write).unwrap();
+    // A recording fails until both topics exist and have records.
+    let run = || bench(directory.path(), &arguments).output().unwrap();
+    let output = (std::iter::repeat_with(run).take(100)).find(|it| it.status.success());
+    is_done.store(true, Ordering::Relaxed);
+    writer.join();
+    let summary = String::from_utf8(output.unwrap().stdout).unwrap();
+    let words = Vec::from_iter(summary.split_whitespace()).join(" ");
+    for expected in ["WARNING backfill grows by", "timestamps 3 days behind"] {
+        assert!(words.contains(expected), "{summary}");
+    }
 }

@@ -118,6 +118,14 @@ fn a_scaled_replay_is_verified_in_every_topic() {
     assert_eq!(scaled["verified"]["rate"]["records"], 1600);
     assert_eq!(scaled["settings"]["producers"], 8);
     assert_eq!(scaled["settings"]["rate"], 3200);
+    let topics = scaled["shape"]["topics"].as_array().unwrap();
+    let elapsed_s = scaled["rate"]["elapsed_s"].as_f64().unwrap();
+    let counts = topics.iter().map(|it| {
+        assert!(it["record_p99_us"].as_f64() > Some(0.0), "{it}");
+        let count = it["replayed"]["records_per_s"].as_f64().unwrap() * elapsed_s;
+        json!([it["index"], count.round() as u64])
+    });
+    assert_eq!(Value::from_iter(counts), json!([[0, 1200], [2, 400]]));
     let warnings = scaled["warnings"].to_string();
     assert!(warnings.contains("overrides batch.size"), "{warnings}");
     let capped = report(&mut bench(

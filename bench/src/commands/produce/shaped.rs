@@ -8,14 +8,15 @@ use ringlog_client::client::ClientProperties;
 use super::{ReadBack, Run};
 use crate::base::console;
 use crate::base::units::{binary_size, plural, thousands};
+use crate::load::producer::topics::TopicProduced;
 use crate::load::producer::{self, Produced, shaped::REPLACED_PROPERTIES};
 use crate::load::sizing::Request;
 use crate::options::topic::TopicArgs;
 use crate::options::{CLIENT_COUNT_MAX, ProduceArgs};
-use crate::output::report::shape::{ShapeFigures, ShapeReport, ShapeSettings};
+use crate::output::report::shape::{ShapeFigures, ShapeReport, ShapeSettings, TopicReport};
 use crate::output::report::{ProduceReport, ProduceSettings};
 use crate::records::{payload, shaped};
-use crate::shape::model::{Flow, ProducerKind};
+use crate::shape::model::{Flow, ProducerKind, Shape};
 use crate::shape::replay::{Replay, ReplayRequest};
 
 /// The default of `max.message.bytes`, rounded down.
@@ -84,6 +85,32 @@ fn is_plain(flow: &Flow) -> bool {
     flow.kind == ProducerKind::Plain
 }
 
+/// Returns a report for each topic with load, or none if an older agent has left out its records.
+/// `named` is the shape with its names.
+fn topic_reports(named: &Shape, replay: &Replay, produced: &Produced) -> Vec<TopicReport> {
+    if produced.topics.values().map(|it| it.records).sum::<u64>() != produced.records {
+        return Vec::new();
+    }
+    let (idle, mut reports) = (TopicProduced::default(), Vec::new());
+    for (index, topic) in named.topics.iter().enumerate() {
+        let offered = replay.offered_by(topic.flows.iter());
+        let own = produced.topics.get(&index).unwrap_or(&idle);
+        let totals = [own.records, own.batches, own.batch_bytes];
+        if offered.records > 0.0 {
+            reports.push(TopicReport {
+                index,
+                name: topic.name.clone(),
+                batches: own.batches,
+                recorded: ShapeFigures::recorded(offered, replay.window.length_s),
+                replayed: ShapeFigures::replayed(totals, produced.elapsed.as_secs_f64()),
+                record_p50_us: own.latency_us(0.5),
+                record_p99_us: own.latency_us(0.99),
+            });
+        }
+    }
+    reports
+}
+
 impl Run<'_> {
     /// Applies the byte cap to the replay, and replaces the settings that the shape decides.
     pub(super) fn adopt_shape(&mut self, properties: &ClientProperties) -> Result<()> {
@@ -129,24 +156,18 @@ impl Run<'_> {
     pub(super) fn shape_report(&self, produced: &Produced) -> Option<ShapeReport> {
         let (replay, file) = self.replay.as_ref().zip(self.args.load.shape.as_ref())?;
         let (offered, length_s) = (replay.offered(), replay.window.length_s);
-        let (records, elapsed_s) = (produced.records as f64, produced.elapsed.as_secs_f64());
+        let elapsed_s = produced.elapsed.as_secs_f64();
+        let totals = [produced.records, produced.batches, produced.batch_bytes];
         let unsent_share = produced.unsent_records as f64
             / (produced.records + produced.unsent_records).max(1) as f64;
         Some(ShapeReport {
             file: file.name(),
             recording_s: replay.shape.length_s(),
-            recorded: ShapeFigures {
-                records_per_s: offered.records / length_s,
-                records_per_batch: offered.records / offered.batches,
-                stored_bytes_per_record: offered.stored_bytes / offered.records,
-            },
-            replayed: ShapeFigures {
-                records_per_s: records / elapsed_s.max(1e-9),
-                records_per_batch: records / produced.batches.max(1) as f64,
-                stored_bytes_per_record: produced.batch_bytes as f64 / records.max(1.0),
-            },
+            recorded: ShapeFigures::recorded(offered, length_s),
+            replayed: ShapeFigures::replayed(totals, elapsed_s),
             achieved_share: (1.0 - unsent_share) * (length_s / elapsed_s).min(1.0),
             assumed: self.assumptions(replay),
+            topics: topic_reports(&file.shape, replay, produced),
         })
     }
 

@@ -10,14 +10,14 @@ use ringlog_launcher::cli::{PropertyArgs, PropertyOption};
 
 use super::destination::Destination;
 use super::summary::Summary;
-use super::{reader, source};
+use super::{growth, reader, source};
 use crate::base::console;
 use crate::base::interrupt::Interrupt;
 use crate::base::units::thousands;
 use crate::clients;
 use crate::options::{quantity, seconds};
 use crate::shape::format;
-use crate::shape::recorder::{Oddities, Recorder};
+use crate::shape::recorder::{ODD_SHARE_MIN, Oddities, Recorder};
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RecordArgs {
@@ -94,40 +94,55 @@ async fn record(
     let mut sources = Vec::new();
     for view in source::topics(&admin, &args.topic).await? {
         ensure!(!interrupt.is_set(), reader::INTERRUPTED);
-        let found = source::Source::find(&admin, &view, &period, args.ago == 0.0).await;
+        let found = source::Source::find(&admin, &reactor, &view, &period, args.ago == 0.0).await;
         sources.push(found.with_context(|| format!("cannot read topic `{}`", view.name))?);
     }
-    warnings.extend(source::retention_warning(&sources));
-    if let Err(error) = source::count_groups(&admin, &mut sources, &interrupt).await {
-        warnings.push(format!("the number of groups is unknown: {error:#}"));
-    }
-    let topics = sources.iter().map(|it| it.topic(args.names));
-    let mut recorder = Recorder::new(period, topics.collect());
     let reading = reader::Reading {
         client: &client,
         properties: &properties,
         bytes_per_s: args.throttle,
         interrupt: &interrupt,
     };
+    let growths = growth::watch(&admin, &reading, &sources).await?;
+    warnings.extend(source::retention_warning(&sources));
+    if let Err(error) = source::count_groups(&admin, &mut sources, &interrupt).await {
+        warnings.push(format!("the number of groups is unknown: {error:#}"));
+    }
+    let topics = sources.iter().map(|it| it.topic(args.names));
+    let mut recorder = Recorder::new(period, topics.collect());
     reading.run(&sources, &mut recorder).await?;
-    warnings.extend(oddity_warnings(recorder.oddities));
-    let empty = "the topics have no records with a timestamp in the period; change --seconds or \
-                 --ago, and check this machine's clock";
+    for (index, (source, growth)) in sources.iter().zip(&growths).enumerate() {
+        warnings.extend(growth.warning(&source.name));
+        warnings.extend(oddity_warnings(&source.name, recorder.oddities(index)));
+    }
+    let shape = recorder.finish().with_context(|| {
+        let empty = "the topics have no records with a timestamp in the period; change --seconds \
+                     or --ago, and check this machine's clock";
+        (warnings.iter()).fold(empty.to_owned(), |text, it| text + "; " + it)
+    })?;
     Ok(Summary {
-        shape: recorder.finish().context(empty)?,
+        shape,
         names: sources.into_iter().map(|it| it.name).collect(),
+        offsets_per_s: growths.iter().map(|it| it.offsets_per_s).collect(),
         file: String::new(),
         warnings,
     })
 }
 
-fn oddity_warnings(oddities: Oddities) -> impl Iterator<Item = String> {
-    let stray = "have timestamps far outside the period, so the rates over time are inexact";
+fn oddity_warnings(topic: &str, oddities: Oddities) -> impl Iterator<Item = String> {
+    let stray = "have timestamps far outside the period, so its rates over time are inexact";
+    let late = "have timestamps seconds before those of earlier ones, so its peak is inexact; \
+                check the producers' clocks";
     let compacted = "show compaction, so the shape has fewer records than were written";
+    let is_often_late = oddities.late_count as f64 >= ODD_SHARE_MIN * oddities.batch_count as f64;
     let counts = [
         (oddities.stray_count, stray),
+        (oddities.late_count * u64::from(is_often_late), late),
         (oddities.compacted_count, compacted),
     ];
     let found = counts.into_iter().filter(|(count, _)| *count > 0);
-    found.map(|(count, text)| format!("{} of the batches {text}", thousands(count)))
+    found.map(move |(count, text)| {
+        let [count, total] = [count, oddities.batch_count].map(thousands);
+        format!("{count} of the {total} batches of {topic} {text}")
+    })
 }

@@ -5,6 +5,7 @@
 //! | `command` | The options, and the steps of a recording |
 //! | `source` | Finds the topics, the offsets of the period, and the groups |
 //! | `reader` | Fetches the batches at a limited rate |
+//! | `growth` | Checks the timestamps against the growth of the offsets |
 //! | `destination` | Replaces the file only with a complete one |
 //! | `summary` | The text that describes a recording |
 //!
@@ -12,6 +13,7 @@
 
 mod command;
 mod destination;
+mod growth;
 mod reader;
 mod source;
 mod summary;

@@ -1,14 +1,16 @@
 //! Fetches the batches of a period at a limited rate, without a group.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use ringlog_client::batch::BatchView;
 use ringlog_client::client::{
     Client, ClientProperties, FetchOptions, FetchedPartition, Fetcher, Isolation, OffsetReset,
     StartOffset,
 };
-use ringlog_client::types::Monotonic;
+use ringlog_client::types::{Monotonic, Offset};
 
 use super::source::Source;
 use crate::base::interrupt::Interrupt;
@@ -32,7 +34,8 @@ impl Reading<'_> {
     pub(super) async fn run(&self, sources: &[Source], recorder: &mut Recorder) -> Result<()> {
         let reactor = self.client.reactor();
         let fetcher = Fetcher::new(self.client, self.options()?);
-        let mut unread = assign(&fetcher, sources).await?;
+        let topics = sources.iter().map(|it| (it.name.as_str(), &it.ranges[..]));
+        let mut unread = assign(&fetcher, topics).await?;
         let ranges = sources.iter().flat_map(|it| &it.ranges);
         let offset_count: i64 = ranges.map(|it| it.end - it.start).sum();
         let (bar, started) = (LoadBar::start("recording"), reactor.now());
@@ -67,6 +70,31 @@ impl Reading<'_> {
         Ok(())
     }
 
+    /// Fetches once from the start of each range, and passes its batches with the topic's index.
+    pub(super) async fn sample(
+        &self,
+        topics: &[(&str, Vec<Range<Offset>>)],
+        mut take: impl FnMut(usize, &BatchView<'_>),
+    ) -> Result<()> {
+        let fetcher = Fetcher::new(self.client, self.options()?);
+        let mut unread = assign(&fetcher, topics.iter().map(|it| (it.0, &it.1[..]))).await?;
+        while !unread.is_empty() {
+            let fetched = self.next(&fetcher).await?;
+            let pause = fetched.records.len() as f64 / self.bytes_per_s as f64;
+            let resume_at = self.client.reactor().now() + Duration::from_secs_f64(pause);
+            let key = (fetched.topic.to_string(), fetched.partition);
+            if let Some(topic) = unread.remove(&key) {
+                fetcher.unassign(&key.0, key.1);
+                let end = topics[topic].1[fetched.partition as usize].end;
+                let batches = fetched.batches().take_while(|it| it.base_offset < end);
+                batches.for_each(|it| take(topic, &it));
+            }
+            self.sleep_until(resume_at).await?;
+        }
+        fetcher.close().await;
+        Ok(())
+    }
+
     fn options(&self) -> Result<FetchOptions> {
         let size = self.bytes_per_s.min(FETCH_SIZE_MAX);
         let options = self.properties.fetch_options(FetchOptions::default())?;
@@ -96,7 +124,7 @@ impl Reading<'_> {
         }
     }
 
-    async fn sleep_until(&self, time: Monotonic) -> Result<()> {
+    pub(super) async fn sleep_until(&self, time: Monotonic) -> Result<()> {
         let reactor = self.client.reactor();
         while reactor.now() < time {
             ensure!(!self.interrupt.is_set(), INTERRUPTED);
@@ -107,15 +135,18 @@ impl Reading<'_> {
     }
 }
 
-/// Assigns the partitions that have records in the period. Returns the index of each one's source.
-async fn assign(fetcher: &Fetcher, sources: &[Source]) -> Result<BTreeMap<(String, i32), usize>> {
+/// Assigns the partitions whose ranges are not empty. Returns the index of each one's topic.
+async fn assign<'a>(
+    fetcher: &Fetcher,
+    topics: impl Iterator<Item = (&'a str, &'a [Range<Offset>])>,
+) -> Result<BTreeMap<(String, i32), usize>> {
     let mut assigned = BTreeMap::new();
-    for (index, source) in sources.iter().enumerate() {
-        for (partition, range) in (0..).zip(&source.ranges) {
+    for (index, (name, ranges)) in topics.enumerate() {
+        for (partition, range) in (0..).zip(ranges) {
             if !range.is_empty() {
                 let start = StartOffset::Offset(range.start);
-                fetcher.assign(&source.name, partition, start).await?;
-                assigned.insert((source.name.clone(), partition), index);
+                fetcher.assign(name, partition, start).await?;
+                assigned.insert((name.to_owned(), partition), index);
             }
         }
     }

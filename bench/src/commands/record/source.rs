@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use anyhow::{Context, Result, ensure};
 use ringlog_client::client::{Admin, OffsetSpec, TopicView};
+use ringlog_client::io::Reactor;
 use ringlog_client::types::{Offset, Timestamp};
 
 use super::reader::INTERRUPTED;
@@ -20,9 +21,35 @@ pub(super) struct Source {
     replication_factor: u16,
     /// The offsets of the period, by partition.
     pub(super) ranges: Vec<Range<Offset>>,
+    pub(super) log_ends: LogEnds,
     /// Whether a partition's log starts within the period, after records were deleted.
     is_truncated: bool,
     group_count: Option<usize>,
+}
+
+/// The high watermarks of a topic at one time.
+pub(super) struct LogEnds {
+    /// By partition.
+    pub(super) offsets: Vec<Offset>,
+    /// From the start of the lookup to its end, on this machine's clock.
+    pub(super) at: Range<Timestamp>,
+}
+
+impl LogEnds {
+    pub(super) async fn find(
+        admin: &Admin,
+        reactor: &Reactor,
+        topic: &str,
+        partition_count: usize,
+    ) -> Result<LogEnds> {
+        let specs = Vec::from_iter((0..partition_count as i32).map(|it| (it, OffsetSpec::Latest)));
+        let began = reactor.wall_clock();
+        let offsets = admin.list_offsets(topic, &specs).await?;
+        Ok(LogEnds {
+            offsets: offsets.into_iter().map(|it| it.unwrap_or(0)).collect(),
+            at: began..reactor.wall_clock(),
+        })
+    }
 }
 
 /// Describes the topics with these names, or all except the internal ones if there is no name.
@@ -63,6 +90,7 @@ impl Source {
     /// their timestamps are.
     pub(super) async fn find(
         admin: &Admin,
+        reactor: &Reactor,
         view: &TopicView,
         period: &Range<Timestamp>,
         ends_now: bool,
@@ -71,16 +99,16 @@ impl Source {
             let specs = Vec::from_iter(view.partitions.iter().map(|it| (it.partition, spec)));
             admin.list_offsets(&view.name, &specs).await
         };
-        let log_ends = offsets(OffsetSpec::Latest).await?;
+        let log_ends = LogEnds::find(admin, reactor, &view.name, view.partitions.len()).await?;
         let starts = offsets(OffsetSpec::Timestamp(period.start)).await?;
         let log_starts = offsets(OffsetSpec::Earliest).await?;
         let ends = if ends_now {
-            log_ends.clone()
+            vec![None; view.partitions.len()]
         } else {
             offsets(OffsetSpec::Timestamp(period.end)).await?
         };
         let range = |index: usize| {
-            let end = ends[index].or(log_ends[index]).unwrap_or(0);
+            let end = ends[index].unwrap_or(log_ends.offsets[index]);
             starts[index].map_or(end, |start| start.min(end))..end
         };
         let mut firsts = starts.iter().zip(&log_starts);
@@ -89,6 +117,7 @@ impl Source {
             replication_factor: view.partitions[0].replicas.len() as u16,
             ranges: (0..view.partitions.len()).map(range).collect(),
             is_truncated: firsts.any(|(start, log_start)| start == log_start && *start > Some(0)),
+            log_ends,
             group_count: None,
         })
     }

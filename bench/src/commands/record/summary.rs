@@ -16,6 +16,8 @@ pub(super) struct Summary {
     pub(super) shape: Shape,
     /// Of the topics, whether or not the file has them.
     pub(super) names: Vec<String>,
+    /// How fast each topic grew during the recording.
+    pub(super) offsets_per_s: Vec<f64>,
     pub(super) file: String,
     pub(super) warnings: Vec<String>,
 }
@@ -31,11 +33,15 @@ impl Display for Summary {
         let peak = number(bytes.into_iter().fold(0.0, f64::max) / shape.interval_s() / 1e6);
         let stored = format!("{mean} MB/s, and {peak} MB/s in the busiest {interval_ms} ms");
         line(f, "stored", stored)?;
-        for (name, topic) in self.names.iter().zip(&shape.topics) {
+        let topics = self.names.iter().zip(&shape.topics);
+        for ((name, topic), growth) in topics.zip(&self.offsets_per_s) {
             writeln!(f)?;
             wrapped_lines(f, "topic", &format!("{name}: {}", topic_text(topic)))?;
             for flow in &topic.flows {
                 flow_lines(f, flow, length_s)?;
+            }
+            if *growth > 0.0 {
+                line(f, "  now", format!("{} new offsets/s", number(*growth)))?;
             }
         }
         writeln!(f)?;
@@ -59,7 +65,7 @@ fn topic_text(topic: &Topic) -> String {
     let groups = groups.unwrap_or_else(|| "unknown groups".to_owned());
     let factor = topic.replication_factor;
     let idle = if topic.flows.is_empty() {
-        ", no records"
+        ", no timestamps in the period"
     } else {
         ""
     };

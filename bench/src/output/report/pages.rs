@@ -69,6 +69,9 @@ impl Report for ProduceReport {
         sections::baseline(&mut page, &self.baseline);
         self.throughput_section(&mut page)?;
         sections::latency(&mut page, &self.latency_rows(), &self.latencies)?;
+        if let Some(shape) = &self.shape {
+            shape.add_topics_to(&mut page);
+        }
         if let Some(counts) = &self.counts {
             counts.add_to(&mut page);
         }

@@ -258,6 +258,9 @@ impl ProduceReport {
             line(f, "consumed", &read.consumed)?;
             line(f, "lag", read.lag_text())?;
         }
+        if let Some(shape) = &self.shape {
+            list_lines(f, "by topic", &shape.topic_texts(self.is_detailed))?;
+        }
         if let Some(backlog) = self.backlog {
             line(f, "backlog", backlog)?;
         }

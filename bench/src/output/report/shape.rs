@@ -1,13 +1,20 @@
 //! The parts of a report that describe a replayed shape.
 
+use ringlog_launcher::cli::escape_control;
+
 use super::ProduceReport;
 use super::sections::Facts;
-use crate::base::units::{number, plural};
+use crate::base::units::{duration, number, plural};
+use crate::html::{Page, Table};
+use crate::shape::window::Amount;
 
 /// A larger difference between the replay and the recording gets a warning.
 const DEVIATION_MAX: f64 = 0.1;
 /// With fewer batches, a difference says little.
 const BATCH_COUNT_MIN: u64 = 100;
+
+/// The text lists this many topics without `--details`, and this many can get a warning.
+const LISTED_TOPIC_COUNT_MAX: usize = 5;
 
 /// What makes two replays the same load.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
@@ -31,6 +38,84 @@ pub(crate) struct ShapeFigures {
     pub(crate) stored_bytes_per_record: f64,
 }
 
+impl ShapeFigures {
+    pub(crate) fn recorded(offered: Amount, length_s: f64) -> ShapeFigures {
+        ShapeFigures {
+            records_per_s: offered.records / length_s,
+            records_per_batch: offered.records / offered.batches,
+            stored_bytes_per_record: offered.stored_bytes / offered.records,
+        }
+    }
+
+    /// Takes the numbers of records, of batches, and of their bytes.
+    pub(crate) fn replayed(totals: [u64; 3], elapsed_s: f64) -> ShapeFigures {
+        let [records, batches, bytes] = totals.map(|it| it as f64);
+        ShapeFigures {
+            records_per_s: records / elapsed_s.max(1e-9),
+            records_per_batch: records / batches.max(1.0),
+            stored_bytes_per_record: bytes / records.max(1.0),
+        }
+    }
+
+    /// Returns the unit of each figure, with its replayed and its recorded value.
+    fn beside(self, recorded: ShapeFigures) -> [(&'static str, f64, f64); 3] {
+        let (a, b) = (self, recorded);
+        let sizes = [a, b].map(|it| it.stored_bytes_per_record);
+        [
+            ("records/s", a.records_per_s, b.records_per_s),
+            (
+                "records per batch",
+                a.records_per_batch,
+                b.records_per_batch,
+            ),
+            ("stored bytes per record", sizes[0], sizes[1]),
+        ]
+    }
+
+    /// Describes each replayed figure that differs from the recorded one.
+    fn deviations(self, recorded: ShapeFigures) -> impl Iterator<Item = String> {
+        let pairs = self.beside(recorded).into_iter();
+        let deviating = pairs.filter(|(_, a, b)| (a / b - 1.0).abs() > DEVIATION_MAX);
+        deviating.map(|(unit, replayed, recorded)| {
+            let [replayed, recorded] = [replayed, recorded].map(number);
+            format!("had {replayed} {unit}, but the shape has {recorded}")
+        })
+    }
+}
+
+/// One topic of a replay.
+#[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
+pub(crate) struct TopicReport {
+    /// Among the topics of the file.
+    pub(crate) index: usize,
+    /// If the file has names.
+    pub(crate) name: Option<String>,
+    pub(crate) batches: u64,
+    pub(crate) recorded: ShapeFigures,
+    pub(crate) replayed: ShapeFigures,
+    /// From when a record was due to its acknowledgement, accurate to 2 %.
+    pub(crate) record_p50_us: Option<f64>,
+    pub(crate) record_p99_us: Option<f64>,
+}
+
+impl TopicReport {
+    fn label(&self) -> String {
+        let name = self.name.as_deref().map(escape_control);
+        name.unwrap_or_else(|| format!("topic {}", self.index + 1))
+    }
+
+    fn latencies(&self) -> [String; 2] {
+        [self.record_p50_us, self.record_p99_us].map(|it| it.map_or("-".to_owned(), duration))
+    }
+
+    fn text(&self) -> String {
+        let rates = [self.replayed, self.recorded].map(|it| number(it.records_per_s));
+        let ([replayed, recorded], [p50, p99]) = (rates, self.latencies());
+        let label = self.label();
+        format!("{label}: {replayed} records/s (shape: {recorded}), p50 {p50}, p99 {p99}")
+    }
+}
+
 /// The `shape` object of a report.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct ShapeReport {
@@ -42,6 +127,8 @@ pub(crate) struct ShapeReport {
     /// 1 if the producers had all their records acknowledged by the end.
     pub(crate) achieved_share: f64,
     pub(crate) assumed: Vec<String>,
+    /// Those with load in the replayed part.
+    pub(crate) topics: Vec<TopicReport>,
 }
 
 impl ShapeSettings {
@@ -52,19 +139,37 @@ impl ShapeSettings {
 }
 
 impl ShapeReport {
-    /// Returns the unit of each figure, with its replayed and its recorded value.
-    fn pairs(&self) -> [(&'static str, f64, f64); 3] {
-        let (a, b) = (self.replayed, self.recorded);
-        let sizes = [a, b].map(|it| it.stored_bytes_per_record);
-        [
-            ("records/s", a.records_per_s, b.records_per_s),
-            (
-                "records per batch",
-                a.records_per_batch,
-                b.records_per_batch,
-            ),
-            ("stored bytes per record", sizes[0], sizes[1]),
-        ]
+    /// Returns the topics by descending p99, or none if the totals describe the only one.
+    fn slowest_topics(&self) -> Vec<&TopicReport> {
+        let mut topics = Vec::from_iter(self.topics.iter().filter(|_| self.topics.len() > 1));
+        let p99 = |it: &TopicReport| it.record_p99_us.unwrap_or(0.0);
+        topics.sort_by(|a, b| p99(b).total_cmp(&p99(a)));
+        topics
+    }
+
+    /// Returns a line for each topic, or for the slowest.
+    pub(super) fn topic_texts(&self, is_detailed: bool) -> Vec<String> {
+        let mut texts = Vec::from_iter(self.slowest_topics().into_iter().map(TopicReport::text));
+        if !is_detailed && texts.len() > LISTED_TOPIC_COUNT_MAX {
+            let count = texts.split_off(LISTED_TOPIC_COUNT_MAX).len();
+            texts.push(format!("{count} more with a lower p99; see --details"));
+        }
+        texts
+    }
+
+    pub(super) fn add_topics_to(&self, page: &mut Page) {
+        let topics = self.slowest_topics();
+        if topics.is_empty() {
+            return;
+        }
+        let mut table = Table::new(["Topic", "Records/s", "In the shape", "p50", "p99"]);
+        for topic in topics {
+            let rates = [topic.replayed, topic.recorded].map(|it| number(it.records_per_s));
+            let cells = [topic.label()].into_iter().chain(rates);
+            table.row(cells.chain(topic.latencies()));
+        }
+        page.heading("Topics");
+        page.table(table);
     }
 }
 
@@ -88,7 +193,8 @@ impl ProduceReport {
             return Facts::new();
         };
         let (part, scale) = (self.shape_part().unwrap_or_default(), settings.scale);
-        let pairs = report.pairs().map(|(unit, replayed, recorded)| {
+        let pairs = report.replayed.beside(report.recorded);
+        let pairs = pairs.map(|(unit, replayed, recorded)| {
             format!("{} {unit} (shape: {})", number(replayed), number(recorded))
         });
         let mut facts = vec![
@@ -99,17 +205,25 @@ impl ProduceReport {
         facts
     }
 
-    /// Returns a warning for each figure in which a whole replay differs from its shape.
+    /// Returns a warning for each figure in which a whole replay differs from its shape. If there
+    /// is none, the totals may hide topics that differ.
     pub(crate) fn shape_deviations(&self) -> Vec<String> {
         let is_judged = self.batch_us.count >= BATCH_COUNT_MIN && self.ended_by.is_none();
-        let pairs = self.shape.iter().filter(|_| is_judged);
-        let pairs = pairs.flat_map(ShapeReport::pairs);
-        let deviating = pairs.filter(|(_, a, b)| (a / b - 1.0).abs() > DEVIATION_MAX);
-        let text = |(unit, replayed, recorded)| {
-            let [replayed, recorded] = [replayed, recorded].map(number);
-            format!("the replay had {replayed} {unit}, but the shape has {recorded}")
+        let Some(report) = self.shape.as_ref().filter(|_| is_judged) else {
+            return Vec::new();
         };
-        deviating.map(text).collect()
+        let whole = report.replayed.deviations(report.recorded);
+        let whole = Vec::from_iter(whole.map(|it| format!("the replay {it}")));
+        if !whole.is_empty() {
+            return whole;
+        }
+        let topics = report.slowest_topics().into_iter();
+        let judged = topics.filter(|it| it.batches >= BATCH_COUNT_MIN);
+        let texts = judged.filter_map(|topic| {
+            let text = topic.replayed.deviations(topic.recorded).next()?;
+            Some(format!("the replay of {} {text}", topic.label()))
+        });
+        texts.take(LISTED_TOPIC_COUNT_MAX).collect()
     }
 
     /// Returns the share of the offered load that the producers achieved, if it was fixed.
@@ -161,5 +275,23 @@ mod tests {
         assert!(!report.to_string().contains('\u{1b}'));
         let page = report.page().unwrap().to_html().unwrap();
         assert!(page.contains(".json") && !page.contains("<b>\u{1b}"));
+
+        let topic = |index, replayed| TopicReport {
+            index,
+            batches: BATCH_COUNT_MIN,
+            recorded,
+            replayed,
+            ..TopicReport::default()
+        };
+        let shape = report.shape.as_mut().unwrap();
+        shape.replayed = recorded;
+        shape.topics = vec![topic(0, recorded), topic(1, replayed)];
+        let expected = "the replay of topic 2 had 12 records per batch, but the shape has 10";
+        assert_eq!(report.shape_deviations(), [expected]);
+        let text = report.to_string();
+        assert!(
+            text.contains("topic 2: 950 records/s (shape: 1,000)"),
+            "{text}"
+        );
     }
 }
