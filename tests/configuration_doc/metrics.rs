@@ -149,3 +149,22 @@ fn the_metrics_are_documented() {
     }
     super::check(DOCUMENT, &format!("{written}{MARKER}{lists}"));
 }
+
+#[test]
+fn the_sums_of_outgoing_bytes_have_every_fetch_path() {
+    let read = |path| std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path));
+    let page = read(DOCUMENT).unwrap();
+    let row = page.lines().find(|it| it.contains("`BytesOutPerSec`"));
+    let dashboard = read("tuning/grafana-dashboard.json").unwrap();
+    let (_, panels) = dashboard.split_once("\"Fetch paths\"").unwrap();
+    let panel = panels.split("\"title\"").next();
+    let text = requests_text();
+    let mut names = Vec::from_iter(families(&text).into_keys());
+    names.retain(|it| it.starts_with("ringlog_fetched_") && it.ends_with("_bytes_total"));
+    assert!(names.len() > 1);
+    for name in names {
+        for sum in [row.unwrap(), panel.unwrap()] {
+            assert!(sum.contains(name), "{name} is not in {sum}");
+        }
+    }
+}
