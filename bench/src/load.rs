@@ -21,7 +21,9 @@ use ringlog_client::types::Monotonic;
 
 use crate::base::interrupt::Interrupt;
 use crate::base::progress::LoadBar;
-use crate::environment::host::{CpuMeter, CpuTimes, StealClock, thread_name};
+use crate::environment::contention::{Contention, ContentionClock};
+use crate::environment::host::{BrokerCpu, CpuMeter, CpuTimes, StealClock, thread_name};
+use crate::environment::target::Target;
 use crate::load::backlog::Backlog;
 use crate::measurement::timeline::{Sampler, TimelinePoint};
 
@@ -375,11 +377,24 @@ pub(crate) struct Watched {
     /// The name and the CPU seconds of each thread of this process.
     pub(crate) threads: Vec<(String, f64)>,
     pub(crate) steal_percent: f64,
+    pub(crate) contention: Option<Contention>,
     /// MB/s of each whole second.
     pub(crate) windows: Vec<f64>,
     pub(crate) timeline: Vec<TimelinePoint>,
     pub(crate) is_interrupted: bool,
     pub(crate) backlog: Option<Backlog>,
+}
+
+impl Watched {
+    /// Returns the contention, unless a local broker's CPU time is unknown and would count as
+    /// another program's.
+    pub(crate) fn contention_with(&self, target: &Target) -> Option<Contention> {
+        if target.cpu() != BrokerCpu::Unknown || !target.is_local() {
+            return self.contention;
+        }
+        let cores = self.cpu.broker? / self.elapsed.as_secs_f64().max(1e-9);
+        Some(self.contention?.without(cores))
+    }
 }
 
 struct Mark {
@@ -389,11 +404,13 @@ struct Mark {
     cpu: CpuTimes,
     threads: BTreeMap<i32, f64>,
     steal: StealClock,
+    contention: ContentionClock,
 }
 
 impl Mark {
     fn now(state: &LoadState, meter: &mut CpuMeter) -> Mark {
         Mark {
+            contention: ContentionClock::now(meter.broker()),
             cpu: meter.sample(),
             threads: meter.thread_times(),
             records: state.records(),
@@ -478,6 +495,7 @@ pub(crate) fn watch(
         watched.cpu = last.cpu.since(warm.cpu);
         watched.threads = last.threads_since(&warm);
         watched.steal_percent = last.steal.percent_since(warm.steal);
+        watched.contention = last.contention.since(&warm.contention);
     }
     state.is_released.store(true, Ordering::Release);
     watched

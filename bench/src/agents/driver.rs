@@ -269,6 +269,8 @@ impl Remote {
         let ended = all_or_errors(self.threads.into_iter().map(JoinHandle::join))?;
         let (mut results, mut agents) = (Results::new(), Vec::new());
         (watched.cpu.client, watched.steal_percent) = (0.0, 0.0);
+        // This machine ran no client.
+        watched.contention = None;
         for (report, outcome) in ended.into_iter().flatten() {
             watched.cpu.client += outcome.cpu_s;
             watched.steal_percent = watched.steal_percent.max(outcome.steal_percent);

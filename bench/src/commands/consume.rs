@@ -159,17 +159,7 @@ pub(crate) fn read_back(
     let state = Arc::new(LoadState::default());
     let before = target.snapshot();
     let mut meter = CpuMeter::new(target.cpu());
-    let mut properties = target.properties().clone();
-    if reading.is_transactional {
-        properties.set("--verify", "isolation.level", "read_committed");
-    }
-    let plan = ReaderPlan {
-        reading: reading.clone(),
-        properties,
-        state: Arc::clone(&state),
-        group: Arc::default(),
-        queue: Arc::default(),
-    };
+    let plan = ReaderPlan::new(target, reading, &state);
     let count = reading.args.consumers;
     let shards = clients::start(count, move |reactor| run_reader(reactor, plan.clone()))?;
     let load = LoadPlan {
@@ -192,6 +182,7 @@ pub(crate) fn read_back(
     }
     let elapsed_s = watched.elapsed.as_secs_f64();
     let (records, bytes) = (watched.records, watched.bytes);
+    let contention = watched.contention_with(target);
     let served = before
         .zip(target.snapshot())
         .map(|(before, after)| after.since(&before));
@@ -212,7 +203,8 @@ pub(crate) fn read_back(
         is_checked: !reading.args.no_check,
         rate: RateReport::new(records, bytes, elapsed_s, &watched.windows),
         cpu: CpuReport::new(watched.cpu, bytes, elapsed_s, watched.steal_percent)
-            .with_polling(&profiled.polling_shares),
+            .with_polling(&profiled.polling_shares)
+            .with_contention(contention),
         faults,
         ..ConsumeReport::default()
     };
@@ -228,6 +220,22 @@ pub(crate) struct ReaderPlan {
     pub(crate) state: Arc<LoadState>,
     pub(crate) group: Arc<GroupProgress>,
     pub(crate) queue: Arc<QueueProgress>,
+}
+
+impl ReaderPlan {
+    fn new(target: &Target, reading: &Reading, state: &Arc<LoadState>) -> ReaderPlan {
+        let mut properties = target.properties().clone();
+        if reading.is_transactional {
+            properties.set("--verify", "isolation.level", "read_committed");
+        }
+        ReaderPlan {
+            reading: reading.clone(),
+            properties,
+            state: Arc::clone(state),
+            group: Arc::default(),
+            queue: Arc::default(),
+        }
+    }
 }
 
 async fn run_reader(reactor: Reactor, plan: ReaderPlan) -> Result<Faults> {

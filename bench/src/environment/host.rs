@@ -251,6 +251,10 @@ impl CpuMeter {
         }
     }
 
+    pub(crate) fn broker(&self) -> &BrokerCpu {
+        &self.broker
+    }
+
     /// Returns the CPU time of each thread at the last sample, in seconds.
     pub(crate) fn thread_times(&self) -> BTreeMap<i32, f64> {
         let threads = self.threads.iter();
@@ -279,7 +283,7 @@ impl CpuMeter {
     }
 }
 
-fn threads_of(process_id: u32) -> impl Iterator<Item = i32> {
+pub(super) fn threads_of(process_id: u32) -> impl Iterator<Item = i32> {
     let entries = fs::read_dir(format!("/proc/{process_id}/task"))
         .into_iter()
         .flatten();
@@ -307,13 +311,21 @@ pub(crate) fn thread_name(thread: i32) -> String {
 
 /// User and system time of a `stat` file, in clock ticks.
 fn ticks_of(path: &str) -> Option<u64> {
+    times_of(path).map(|[user, system]| user + system)
+}
+
+pub(super) fn user_ticks_of(process_id: u32) -> Option<u64> {
+    times_of(&format!("/proc/{process_id}/stat")).map(|[user, _]| user)
+}
+
+fn times_of(path: &str) -> Option<[u64; 2]> {
     let text = fs::read_to_string(path).ok()?;
     // The name, in parentheses, may hold anything.
     let (_, fields) = text.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(11);
     let user: u64 = fields.next()?.parse().ok()?;
     let system: u64 = fields.next()?.parse().ok()?;
-    Some(user + system)
+    Some([user, system])
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! The brokers, directory and cores of a run.
 
+pub(crate) mod contention;
 pub(crate) mod host;
 pub(crate) mod listeners;
 pub(crate) mod local_cluster;

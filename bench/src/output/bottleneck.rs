@@ -39,6 +39,8 @@ pub(crate) struct Bottleneck {
     side: Side,
     /// With [`Side::Responses`], if the brokers were profiled.
     waits_for: Option<&'static str>,
+    /// A cause that `side` and `waits_for` cannot name. It takes precedence over them.
+    cause: Option<&'static str>,
     pub(crate) text: String,
     /// The one thing to try next.
     pub(crate) advice: String,
@@ -52,6 +54,11 @@ impl Bottleneck {
             .or_else(|| of_longest_wait(report))
             .unwrap_or_else(|| unexplained(report))
             .refined(report);
+        if validity::other_programs(&report.cpu, report.rate.elapsed_s).is_some() {
+            found.cause = Some("other_programs");
+            "other programs, which held the CPUs".clone_into(&mut found.text);
+            "stop them, or run on an idle machine".clone_into(&mut found.advice);
+        }
         if let Some(node) = report.nodes.iter().find(|it| it.is_lost) {
             found.advice = format!("check the log of node {}, and repeat the run", node.node_id);
         }
@@ -87,6 +94,7 @@ impl Bottleneck {
         Bottleneck {
             side,
             waits_for: None,
+            cause: None,
             text: text.to_owned(),
             advice: advice.to_owned(),
         }

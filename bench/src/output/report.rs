@@ -17,6 +17,7 @@ use self::trial::Trial;
 use crate::agents::AgentReport;
 use crate::base::console;
 use crate::base::units::{duration, thousands};
+use crate::environment::contention::Contention;
 use crate::environment::host::{CpuTimes, HostFacts};
 use crate::limits::raw::RawReport;
 use crate::load::backlog::Backlog;
@@ -56,6 +57,8 @@ pub(crate) struct CpuReport {
     pub(crate) client_cores: f64,
     /// Share of the machine's time that its host gave to others.
     pub(crate) steal_percent: f64,
+    /// `None` with agents, or if the CPU time of a broker on this machine is unknown.
+    pub(crate) contention: Option<Contention>,
 }
 
 impl CpuReport {
@@ -69,7 +72,12 @@ impl CpuReport {
             client_ms_per_mb: per_mb(cpu.client),
             client_cores: cores(cpu.client),
             steal_percent,
+            contention: None,
         }
+    }
+
+    pub(crate) fn with_contention(self, contention: Option<Contention>) -> CpuReport {
+        CpuReport { contention, ..self }
     }
 
     pub(crate) fn with_polling(mut self, shard_shares: &[f64]) -> CpuReport {

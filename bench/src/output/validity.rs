@@ -3,11 +3,15 @@
 //! A report lists the reasons first, in `invalid`. Its `warnings` repeat them.
 
 use crate::output::bottleneck::{ELAPSED_S_MIN, SATURATED_SHARE};
-use crate::output::report::{ACHIEVED_SHARE_MIN, ConsumeReport, ProduceReport};
+use crate::output::report::{ACHIEVED_SHARE_MIN, ConsumeReport, CpuReport, ProduceReport};
 
 const STEAL_PERCENT_MAX: f64 = 5.0;
 /// Clients starve the broker if they take more than this share of saturated cores.
 const CLIENT_SHARE_MAX: f64 = 0.6;
+/// Other programs starve a run if they take this much of saturated CPUs, and its threads wait for
+/// this much of the time in which they could run.
+const OTHER_PROGRAMS_PERCENT_MIN: f64 = 20.0;
+const WAITING_PERCENT_MIN: f64 = 20.0;
 /// A lag that is consumed within this time was only in flight.
 const CATCH_UP_S_MAX: f64 = 0.25;
 /// Records of the warm-up may add this share to a run's own.
@@ -37,6 +41,7 @@ pub(crate) fn of_produce(report: &ProduceReport) -> Vec<String> {
     let reasons = [
         report.verified.as_ref().and_then(failed_verification),
         steal(report.cpu.steal_percent),
+        other_programs(&report.cpu, report.rate.elapsed_s),
         starved_broker(report),
         report.shortfall_warning(),
         late_warmup(report),
@@ -47,7 +52,11 @@ pub(crate) fn of_produce(report: &ProduceReport) -> Vec<String> {
 }
 
 pub(crate) fn of_consume(report: &ConsumeReport) -> Vec<String> {
-    let reasons = [failed_verification(report), steal(report.cpu.steal_percent)];
+    let reasons = [
+        failed_verification(report),
+        steal(report.cpu.steal_percent),
+        other_programs(&report.cpu, report.rate.elapsed_s),
+    ];
     reasons.into_iter().flatten().collect()
 }
 
@@ -63,6 +72,15 @@ pub(crate) fn steal(percent: f64) -> Option<String> {
             percent.ceil()
         )
     })
+}
+
+pub(crate) fn other_programs(cpu: &CpuReport, elapsed_s: f64) -> Option<String> {
+    let contention = cpu.contention.filter(|_| elapsed_s >= ELAPSED_S_MIN)?;
+    let percent = contention.other_programs_percent;
+    let is_starved = contention.busy_percent >= 100.0 * SATURATED_SHARE
+        && percent >= OTHER_PROGRAMS_PERCENT_MIN
+        && contention.waiting_percent >= WAITING_PERCENT_MIN;
+    is_starved.then(|| format!("other programs took {percent:.0} % of the CPUs; repeat the run"))
 }
 
 pub(crate) fn starved_broker(report: &ProduceReport) -> Option<String> {
@@ -115,6 +133,7 @@ pub(crate) fn slow_consumers(report: &ProduceReport) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::environment::contention::Contention;
     use crate::load::end_to_end::EndToEndReport;
     use crate::measurement::rate::RateReport;
     use crate::output::bottleneck::Bottleneck;
@@ -147,9 +166,23 @@ mod tests {
         report.end_to_end.as_mut().unwrap().lag_records = records;
     }
 
+    fn contend(report: &mut ProduceReport, [busy, others, waiting]: [f64; 3]) {
+        report.cpu.contention = Some(Contention {
+            busy_percent: busy,
+            other_programs_percent: others,
+            waiting_percent: waiting,
+            cpu_count: 2,
+        });
+    }
+
     #[test]
     fn an_invalid_run_says_so_first_in_every_format() {
-        let cases: [(Change, _, _); 5] = [
+        let cases: [(Change, _, _); 6] = [
+            (
+                |it| contend(it, [99.0, 70.0, 60.0]),
+                "took 70 %",
+                "other programs",
+            ),
             (|it| it.settings.rate = Some(800), "125 %", "offered rate"),
             (|it| it.cpu.steal_percent = 9.0, "9 % steal", "offered rate"),
             (|it| it.cpu.client_cores = 1.5, "took 75 %", "the client"),
@@ -183,7 +216,10 @@ mod tests {
 
     #[test]
     fn busy_clients_and_records_in_flight_are_valid() {
-        let changes: [Change; 3] = [
+        let changes: [Change; 6] = [
+            |it| contend(it, [60.0, 40.0, 30.0]),
+            |it| contend(it, [99.0, 5.0, 60.0]),
+            |it| contend(it, [99.0, 70.0, 2.0]),
             |it| lag(it, 100),
             |it| (it.cpu.client_cores, it.shares_cores) = (1.5, false),
             |it| (it.cpu.client_cores, it.cpu.broker_cores) = (1.3, Some(0.1)),

@@ -81,7 +81,8 @@ impl Run<'_> {
             transactions: produced.commits.as_ref().map(Commits::report),
             // The bytes of the same interval as the CPU time.
             cpu: CpuReport::new(watched.cpu, watched.bytes, watched_s, watched.steal_percent)
-                .with_polling(polling),
+                .with_polling(polling)
+                .with_contention(watched.contention_with(target)),
             disk: loaded.disk,
             ended_by,
             broker_stages: loaded.stages,

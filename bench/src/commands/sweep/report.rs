@@ -287,6 +287,7 @@ impl SweepReport {
         let invalid = Vec::from_iter(
             validity::steal(run.cpu.steal_percent)
                 .into_iter()
+                .chain(validity::other_programs(&run.cpu, run.rate.elapsed_s))
                 .chain(starved),
         );
         let cut = run.ended_by.as_ref();
