@@ -6,8 +6,7 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | `base` | The terminal, signals, input files, and numbers as text |
-//! | `html` | Pages and charts |
+//! | `base` | The terminal, signals and input files |
 //! | `shape` | The description of a recorded load, its file, and the schedule of its replay |
 //! | `records` | The contents of records, and their verification |
 //! | `options` | The options of runs, their numbers, and the files that they name |
@@ -30,7 +29,6 @@ mod base;
 mod clients;
 mod commands;
 mod environment;
-mod html;
 mod limits;
 mod load;
 mod measurement;

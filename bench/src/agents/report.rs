@@ -2,8 +2,9 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use crate::base::units::{duration, thousands};
-use crate::html::{Page, Table};
+use ringlog_launcher::cli::html::{Page, Table};
+use ringlog_launcher::cli::units::{duration, thousands};
+
 use crate::measurement::latency_log::LatencySummary;
 
 /// A clock error from this share of the median end-to-end latency gets a warning.

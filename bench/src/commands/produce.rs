@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, bail, ensure};
 use ringlog_client::client::{Acks, ClientProperties};
 use ringlog_client::protocol::ApiKey;
+use ringlog_launcher::cli::units::{binary_size, plural};
 
 use self::loaded::{Clients, Loaded};
 use self::summary::settings;
@@ -21,7 +22,6 @@ use crate::agents::{self, Remote};
 use crate::base::console;
 use crate::base::interrupt::Interrupt;
 use crate::base::progress::Phase;
-use crate::base::units::{binary_size, plural};
 use crate::clients;
 use crate::commands::consume;
 use crate::commands::group_consume;

@@ -3,7 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use crate::base::units::thousands;
+use ringlog_launcher::cli::units::thousands;
+
 use crate::options::ProduceArgs;
 
 /// A backlog of this many records counts as drained, as in the OpenMessaging Benchmark.

@@ -13,8 +13,8 @@ use ringlog_client::client::{
 };
 use ringlog_client::io::Reactor;
 use ringlog_client::types::{Monotonic, TopicPartition};
+use ringlog_launcher::cli::units::{duration, thousands};
 
-use crate::base::units::{duration, thousands};
 use crate::clients;
 use crate::load::membership::{self, Membership, POLL_TIMEOUT};
 use crate::load::producer::ProducePlan;

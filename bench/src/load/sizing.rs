@@ -8,7 +8,8 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use crate::base::units::binary_size;
+use ringlog_launcher::cli::units::binary_size;
+
 use crate::environment::machine::{Machine, cpu_list};
 use crate::measurement::nodes::Capacity;
 use crate::options::{CLIENT_COUNT_MAX, THREAD_COUNT_MAX};

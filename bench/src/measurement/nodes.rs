@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use ringlog_launcher::cli::escape_control;
+use ringlog_launcher::cli::units::{binary_size, plural};
 
-use crate::base::units::{binary_size, plural};
 use crate::environment::target::Target;
 use crate::measurement::counts::scrape;
 

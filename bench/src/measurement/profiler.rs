@@ -9,9 +9,9 @@ use ringlog_broker::profile::{
 };
 use ringlog_broker::server::Broker;
 use ringlog_client::protocol::ApiKey;
+use ringlog_launcher::cli::units::{duration, thousands};
 use ringlog_launcher::cli::{prepare_sampling, wait_for_stacks};
 
-use crate::base::units::{duration, thousands};
 use crate::environment::listeners::failure;
 use crate::environment::target::Target;
 use crate::measurement::stages::MeanRequest;

@@ -5,8 +5,8 @@ use std::fmt::{self, Display, Formatter};
 
 use ringlog_base::metrics::{HistogramSnapshot, Snapshot};
 use ringlog_client::protocol::ApiKey;
+use ringlog_launcher::cli::units::duration;
 
-use crate::base::units::duration;
 use crate::measurement::latency_log::percentile_curve;
 
 /// [`MeanRequest`] omits stages with a smaller share.

@@ -2,9 +2,8 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use ringlog_launcher::cli::units::thousands;
 use serde::Serialize;
-
-use crate::base::units::thousands;
 
 /// The median and the range of some values.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

@@ -3,7 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use crate::base::units::duration;
+use ringlog_launcher::cli::units::duration;
+
 use crate::measurement::latency_log::LatencyLog;
 
 /// A [`Sampler`] halves its resolution when it has this many samples.

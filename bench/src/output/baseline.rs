@@ -6,11 +6,11 @@ use std::fmt::{self, Display, Formatter};
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
+use ringlog_launcher::cli::units::number;
 use serde::Serialize;
 use serde_json::Value;
 
 use crate::base::input_file;
-use crate::base::units::number;
 use crate::environment::local_cluster;
 use crate::measurement::statistics::Spread;
 use crate::options::measuring::BaselineArgs;

@@ -5,8 +5,8 @@
 
 use ringlog_broker::profile::{Cause, Verdict};
 use ringlog_launcher::cli::escape_control;
+use ringlog_launcher::cli::units::duration;
 
-use crate::base::units::duration;
 use crate::measurement::profiler::BrokerProfile;
 use crate::output::report::ProduceReport;
 use crate::output::validity;

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use ringlog_launcher::cli::draw_flame_graph;
+use ringlog_launcher::cli::html::Page;
 
-use crate::html::Page;
 use crate::measurement::latencies::Latencies;
 use crate::options::FormatArgs;
 use crate::options::shape::ShapeFile;

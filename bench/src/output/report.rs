@@ -11,12 +11,12 @@ use std::fmt::{self, Display, Formatter, Write as _};
 
 use anyhow::Result;
 use ringlog_launcher::cli::escape_control;
+use ringlog_launcher::cli::units::{duration, thousands};
 
 use self::shape::{ShapeReport, ShapeSettings};
 use self::trial::Trial;
 use crate::agents::AgentReport;
 use crate::base::console;
-use crate::base::units::{duration, thousands};
 use crate::environment::contention::Contention;
 use crate::environment::host::{CpuTimes, HostFacts};
 use crate::limits::raw::RawReport;

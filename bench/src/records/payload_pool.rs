@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use ringlog_launcher::cli::units::binary_size;
 
 use crate::base::input_file;
-use crate::base::units::binary_size;
 use crate::records::payload::{head_size, next_random};
 
 pub(crate) const POOL_SIZE_MAX: usize = 256 << 20;

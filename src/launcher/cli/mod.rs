@@ -11,6 +11,7 @@ pub mod client;
 pub mod cluster;
 pub mod disk_probe;
 pub mod format;
+pub mod html;
 pub mod image;
 pub mod man;
 mod node;
@@ -22,6 +23,7 @@ pub mod systemd;
 pub mod terminal;
 pub mod time_options;
 pub mod tune;
+pub mod units;
 
 pub use client::properties::{PropertyArgs, PropertyOption};
 pub use cluster::local_files::LocalOptions;

@@ -1,13 +1,13 @@
 //! `--html` and `--svg`: the comparison as charts.
 
 use anyhow::{Context, Result};
+use ringlog_launcher::cli::html::{self, Page, RatioBar, Series};
 use serde_json::Value;
 
 use super::figures::Figure;
 use super::options::Named;
 use super::results::{Comparison, Row, WorkloadResult};
 use super::tables::{self, Table};
-use crate::html::{self, Page, RatioBar, Series};
 use crate::measurement::statistics::rounded;
 
 const METHOD: &str = "The brokers take turns, and each round starts with the next one. Every run \

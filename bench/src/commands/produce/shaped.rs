@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use ringlog_client::client::ClientProperties;
+use ringlog_launcher::cli::units::{binary_size, plural, thousands};
 
 use super::{ReadBack, Run};
 use crate::base::console;
-use crate::base::units::{binary_size, plural, thousands};
 use crate::load::producer::topics::TopicProduced;
 use crate::load::producer::{self, Produced, shaped::REPLACED_PROPERTIES};
 use crate::load::sizing::Request;

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use ringlog_client::client::{Admin, ClientProperties, ClientRole};
 use ringlog_client::io::Reactor;
+use ringlog_launcher::cli::units::thousands;
 use ringlog_launcher::cli::{PropertyArgs, PropertyOption};
 
 use super::destination::Destination;
@@ -13,7 +14,6 @@ use super::summary::Summary;
 use super::{growth, reader, source};
 use crate::base::console;
 use crate::base::interrupt::Interrupt;
-use crate::base::units::thousands;
 use crate::clients;
 use crate::options::{quantity, seconds};
 use crate::shape::format;

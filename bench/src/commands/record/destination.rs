@@ -6,9 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use ringlog_launcher::cli::units::binary_size;
 use tempfile::NamedTempFile;
-
-use crate::base::units::binary_size;
 
 /// A temporary file beside the target. Opening it first finds a bad path before the recording.
 pub(super) struct Destination {

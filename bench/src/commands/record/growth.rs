@@ -10,10 +10,10 @@ use std::time::Duration;
 use anyhow::Result;
 use ringlog_client::client::Admin;
 use ringlog_client::types::{Offset, Timestamp};
+use ringlog_launcher::cli::units::number;
 
 use super::reader::Reading;
 use super::source::{LogEnds, Source};
-use crate::base::units::number;
 use crate::shape::recorder::{CLOCK_TOLERANCE_MS, ODD_SHARE_MIN};
 
 const WATCH_TIME: Duration = Duration::from_secs(1);

@@ -3,8 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 
 use ringlog_client::batch::Codec;
+use ringlog_launcher::cli::units::{number, plural, thousands};
 
-use crate::base::units::{number, plural, thousands};
 use crate::output::report::{line, wrapped_lines};
 use crate::shape::model::{Flow, ProducerKind, Shape, Topic};
 

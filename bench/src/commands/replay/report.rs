@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
+use ringlog_launcher::cli::units::{duration, number, thousands};
 use serde::Serialize;
 
-use crate::base::units::{duration, number, thousands};
 use crate::environment::host::HostFacts;
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::rate::RateReport;

@@ -1,11 +1,13 @@
 //! The HTML page of a sweep.
 
 use anyhow::Result;
+use ringlog_launcher::cli::html::{
+    self, Figure, LineChart, Page, Scale, Series, StackedBar, Table,
+};
+use ringlog_launcher::cli::units::{duration, number, thousands};
 
 use super::report::{COLUMNS, SweepReport, WorkloadResult, run_text};
 use super::search::PRECISION;
-use crate::base::units::{duration, number, thousands};
-use crate::html::{self, Figure, LineChart, Page, Scale, Series, StackedBar, Table};
 use crate::output::outputs::Report;
 use crate::output::report::{ACHIEVED_SHARE_MIN, ProduceReport, mode_text, sections};
 

@@ -2,8 +2,9 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use ringlog_launcher::cli::units::{duration, number, plural, thousands};
+
 use super::search::End;
-use crate::base::units::{duration, number, plural, thousands};
 use crate::environment::host::HostFacts;
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::rate::RateReport;

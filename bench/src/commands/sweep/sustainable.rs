@@ -2,11 +2,11 @@
 
 use anyhow::{Context, Result, ensure};
 use ringlog_client::client::ClientProperties;
+use ringlog_launcher::cli::units::thousands;
 
 use super::search::{GROWTH, Limits, Search};
 use crate::base::console;
 use crate::base::interrupt::Interrupt;
-use crate::base::units::thousands;
 use crate::commands::consume;
 use crate::commands::produce;
 use crate::options::ProduceArgs;

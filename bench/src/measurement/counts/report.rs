@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
+use ringlog_launcher::cli::html::{Page, Table};
+use ringlog_launcher::cli::units::thousands;
 use serde::Serialize;
-
-use crate::base::units::thousands;
-use crate::html::{Page, Table};
 
 /// Counters by their name in the JSON.
 pub(super) type Totals = BTreeMap<&'static str, u64>;

@@ -1,12 +1,12 @@
 //! The HTML pages of `produce`, `e2e`, `consume` and `latency`.
 
 use anyhow::Result;
+use ringlog_launcher::cli::html::{self, Figure, LineChart, Page, Scale, Series};
+use ringlog_launcher::cli::units::{duration, number, thousands};
 
 use super::sections::{self, Facts, LatencyRow, mb_per_s_points};
 use super::{ConsumeReport, CpuReport, LatencyReport, ProduceReport, RateReport, mode_text};
 use crate::agents;
-use crate::base::units::{duration, number, thousands};
-use crate::html::{self, Figure, LineChart, Page, Scale, Series};
 use crate::measurement::latencies::Latencies;
 use crate::measurement::latency_log::LatencySummary;
 use crate::output::outputs::Report;

@@ -2,12 +2,13 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use ringlog_launcher::cli::units::{duration, thousands};
+
 use super::{
     ACHIEVED_SHARE_MIN, ProduceReport, change_lines, explanation_lines, host_line, host_lines,
     latency_head, latency_line, line, list_lines, loopback_line, mode_text, topic_lines,
     warning_lines, wrapped_lines,
 };
-use crate::base::units::{duration, thousands};
 use crate::limits::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::stages;

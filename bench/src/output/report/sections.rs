@@ -5,12 +5,11 @@ use std::time::SystemTime;
 
 use anyhow::Result;
 use ringlog_base::metrics::{ExtraStage, Stage};
-use ringlog_broker::profile::StageTime;
+use ringlog_launcher::cli::html::{self, LineChart, Page, Scale, Series, StackedBar, Table};
+use ringlog_launcher::cli::units::{duration, number, thousands};
 
 use super::{CpuReport, ProduceSettings};
-use crate::base::units::{duration, number, thousands};
 use crate::environment::host::HostFacts;
-use crate::html::{self, LineChart, Page, Scale, Series, StackedBar, Table};
 use crate::measurement::latencies::{Latencies, LatencyPoint};
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::profiler::BrokerProfile;
@@ -174,13 +173,13 @@ pub(crate) fn broker_time(
     let bar = |profile: &BrokerProfile| {
         let stages = profile.mean_stages.iter();
         let label = format!("{}, node {}", profile.api, profile.node_id);
-        stage_bar(label, stages.map(|it| (it.stage.as_str(), it.us)))
+        StackedBar::of_stages(label, stages.map(|it| (it.stage.as_str(), it.us)))
     };
     if !profiles.is_empty() {
         let bars: Vec<StackedBar> = profiles.iter().map(bar).collect();
         page.chart(html::stacked_bars("The mean request", &bars, duration)?);
         let tail = |it: &BrokerProfile| {
-            delay_bar(
+            StackedBar::of_delay(
                 format!("{}, node {}", it.api, it.node_id),
                 &it.arrival_tail.stages,
             )
@@ -219,25 +218,6 @@ fn stage_meaning(name: &str) -> &'static str {
     found.map_or("", |it| it.1)
 }
 
-/// Returns a bar in which the stages below 1 % of the total are combined.
-fn stage_bar<'a>(label: String, stages: impl Iterator<Item = (&'a str, f64)>) -> StackedBar {
-    let stages: Vec<(String, f64)> = stages.map(|(name, us)| (name.to_owned(), us)).collect();
-    let total: f64 = stages.iter().map(|it| it.1).sum();
-    let (mut parts, small): (Vec<_>, Vec<_>) =
-        stages.into_iter().partition(|it| it.1 > total / 100.0);
-    let other: f64 = small.iter().map(|it| it.1).sum();
-    parts.extend((other > 0.0).then(|| ("other".to_owned(), other)));
-    StackedBar { label, parts }
-}
-
-fn delay_bar(label: String, stages: &[StageTime]) -> StackedBar {
-    // A Fetch request that waits for records is not slow.
-    let stages = stages
-        .iter()
-        .filter(|it| it.stage != Stage::WaitRecords.name());
-    stage_bar(label, stages.map(|it| (it.stage.as_str(), it.us as f64)))
-}
-
 fn slowest_requests(page: &mut Page, profile: &BrokerProfile) -> Result<()> {
     page.paragraph(&profile.tail_text());
     let mut bars = Vec::new();
@@ -250,7 +230,10 @@ fn slowest_requests(page: &mut Page, profile: &BrokerProfile) -> Result<()> {
     ]);
     for (rank, request) in (1..=LISTED_COUNT_MAX).zip(&profile.slowest) {
         let stages = [&request.waits[..], &request.stages].concat();
-        bars.push(delay_bar(format!("#{rank}: {}", request.cause), &stages));
+        bars.push(StackedBar::of_delay(
+            format!("#{rank}: {}", request.cause),
+            &stages,
+        ));
         table.row([
             rank.to_string(),
             duration(request.latency_us() as f64),

@@ -1,11 +1,11 @@
 //! The parts of a report that describe a replayed shape.
 
 use ringlog_launcher::cli::escape_control;
+use ringlog_launcher::cli::html::{Page, Table};
+use ringlog_launcher::cli::units::{duration, number, plural};
 
 use super::ProduceReport;
 use super::sections::Facts;
-use crate::base::units::{duration, number, plural};
-use crate::html::{Page, Table};
 use crate::shape::window::Amount;
 
 /// A larger difference between the replay and the recording gets a warning.

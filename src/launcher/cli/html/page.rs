@@ -8,7 +8,7 @@ use super::chart::Chart;
 /// A report page. Each method appends a block.
 #[derive(Template)]
 #[template(path = "page.html")]
-pub(crate) struct Page {
+pub struct Page {
     title: String,
     subtitle: String,
     version: &'static str,
@@ -32,7 +32,7 @@ enum Block {
 }
 
 /// A headline number.
-pub(crate) struct Figure {
+pub struct Figure {
     label: String,
     value: String,
     note: String,
@@ -40,7 +40,7 @@ pub(crate) struct Figure {
 
 impl Figure {
     /// `note` is shown below the value, and may be empty.
-    pub(crate) fn new(label: &str, value: impl Into<String>, note: impl Into<String>) -> Figure {
+    pub fn new(label: &str, value: impl Into<String>, note: impl Into<String>) -> Figure {
         Figure {
             label: label.to_owned(),
             value: value.into(),
@@ -50,20 +50,20 @@ impl Figure {
 }
 
 /// A table. Columns that hold only numbers are aligned to the right.
-pub(crate) struct Table {
+pub struct Table {
     header: Vec<String>,
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
-    pub(crate) fn new<S: Into<String>>(header: impl IntoIterator<Item = S>) -> Table {
+    pub fn new<S: Into<String>>(header: impl IntoIterator<Item = S>) -> Table {
         Table {
             header: header.into_iter().map(Into::into).collect(),
             rows: Vec::new(),
         }
     }
 
-    pub(crate) fn row<S: Into<String>>(&mut self, cells: impl IntoIterator<Item = S>) {
+    pub fn row<S: Into<String>>(&mut self, cells: impl IntoIterator<Item = S>) {
         self.rows.push(cells.into_iter().map(Into::into).collect());
     }
 
@@ -89,7 +89,7 @@ fn is_number(cell: &str) -> bool {
 }
 
 impl Page {
-    pub(crate) fn new(title: &str, subtitle: &str) -> Page {
+    pub fn new(title: &str, subtitle: &str) -> Page {
         Page {
             title: title.to_owned(),
             subtitle: subtitle.to_owned(),
@@ -98,26 +98,26 @@ impl Page {
         }
     }
 
-    pub(crate) fn heading(&mut self, text: &str) {
+    pub fn heading(&mut self, text: &str) {
         self.blocks.push(Block::Heading(text.to_owned()));
     }
 
-    pub(crate) fn subheading(&mut self, text: &str) {
+    pub fn subheading(&mut self, text: &str) {
         self.blocks.push(Block::Subheading(text.to_owned()));
     }
 
-    pub(crate) fn paragraph(&mut self, text: &str) {
+    pub fn paragraph(&mut self, text: &str) {
         self.blocks.push(Block::Paragraph(text.to_owned()));
     }
 
     /// Appends highlighted sentences, if there are any.
-    pub(crate) fn answer(&mut self, lines: Vec<String>) {
+    pub fn answer(&mut self, lines: Vec<String>) {
         self.blocks
             .extend((!lines.is_empty()).then_some(Block::Answer(lines)));
     }
 
     /// Appends blocks that appear when the reader opens `title`.
-    pub(crate) fn collapsed(
+    pub fn collapsed(
         &mut self,
         title: String,
         add: impl FnOnce(&mut Page) -> Result<()>,
@@ -129,42 +129,42 @@ impl Page {
     }
 
     /// Appends why a run is invalid, and then its other warnings.
-    pub(crate) fn verdict(&mut self, invalid: &[String], warnings: &[String]) {
+    pub fn verdict(&mut self, invalid: &[String], warnings: &[String]) {
         self.blocks
             .extend(invalid.iter().cloned().map(Block::Invalid));
         let others = warnings.iter().filter(|it| !invalid.contains(it));
         self.blocks.extend(others.cloned().map(Block::Warning));
     }
 
-    pub(crate) fn warnings(&mut self, warnings: &[String]) {
+    pub fn warnings(&mut self, warnings: &[String]) {
         let blocks = warnings.iter().cloned().map(Block::Warning);
         self.blocks.extend(blocks);
     }
 
     /// Appends preformatted text, such as a command.
-    pub(crate) fn code(&mut self, text: &str) {
+    pub fn code(&mut self, text: &str) {
         self.blocks.push(Block::Code(text.to_owned()));
     }
 
-    pub(crate) fn figures(&mut self, figures: Vec<Figure>) {
+    pub fn figures(&mut self, figures: Vec<Figure>) {
         self.blocks.push(Block::Figures(figures));
     }
 
-    pub(crate) fn chart(&mut self, chart: Chart) {
+    pub fn chart(&mut self, chart: Chart) {
         self.blocks.push(Block::Chart(chart));
     }
 
-    pub(crate) fn table(&mut self, table: Table) {
+    pub fn table(&mut self, table: Table) {
         self.blocks.push(Block::Table(table));
     }
 
     /// Appends a list of names and values, such as settings.
-    pub(crate) fn facts<S: Into<String>>(&mut self, facts: impl IntoIterator<Item = (S, String)>) {
+    pub fn facts<S: Into<String>>(&mut self, facts: impl IntoIterator<Item = (S, String)>) {
         let facts = facts.into_iter().map(|(name, value)| (name.into(), value));
         self.blocks.push(Block::Facts(facts.collect()));
     }
 
-    pub(crate) fn to_html(&self) -> Result<String> {
+    pub fn to_html(&self) -> Result<String> {
         self.render().context("cannot render the HTML report")
     }
 }

@@ -1,6 +1,6 @@
 use super::axis::Axis;
 use super::*;
-use crate::base::units;
+use crate::cli::units;
 
 const MARKUP: &str = "<script>\"&'</script>";
 

@@ -46,7 +46,7 @@ pub(super) fn colour(index: usize) -> RGBColor {
 }
 
 /// A finished chart.
-pub(crate) struct Chart {
+pub struct Chart {
     pub(super) title: String,
     pub(super) wide: String,
     pub(super) narrow: String,
@@ -70,7 +70,7 @@ impl Chart {
     }
 
     /// Returns the chart as an SVG document, with its title and a white background.
-    pub(crate) fn standalone_svg(&self) -> String {
+    pub fn standalone_svg(&self) -> String {
         let top = PADDING + LINE_HEIGHT * 3 / 2;
         let (width, height) = (WIDE + 2 * PADDING, top + self.wide_height + PADDING);
         let Ok(title) = escape(&self.title, Html);

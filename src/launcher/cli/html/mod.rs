@@ -17,10 +17,11 @@ mod lines;
 mod page;
 mod timeline;
 
-pub(crate) use bars::{RatioBar, StackedBar, ratio_bars, stacked_bars};
-pub(crate) use lines::{LineChart, Scale, Series, lines_over_time, percentile_curve};
-pub(crate) use page::{Figure, Page, Table};
-pub(crate) use timeline::timeline;
+pub use bars::{RatioBar, StackedBar, ratio_bars, stacked_bars};
+pub use chart::Chart;
+pub use lines::{LineChart, Scale, Series, lines_over_time, percentile_curve};
+pub use page::{Figure, Page, Table};
+pub use timeline::timeline;
 
 #[cfg(test)]
 mod tests;

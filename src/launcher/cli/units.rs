@@ -1,7 +1,7 @@
 //! Numbers and durations as text.
 
 /// Formats `1234567` as `1,234,567`.
-pub(crate) fn thousands(number: u64) -> String {
+pub fn thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
     for (index, digit) in digits.chars().enumerate() {
@@ -14,7 +14,7 @@ pub(crate) fn thousands(number: u64) -> String {
 }
 
 /// Formats a non-negative number with at least three significant digits: `0.0123`, `45.6`, `7,890`.
-pub(crate) fn number(value: f64) -> String {
+pub fn number(value: f64) -> String {
     if value >= 99.95 || value <= 0.0 {
         return thousands(value.round() as u64);
     }
@@ -24,7 +24,7 @@ pub(crate) fn number(value: f64) -> String {
 }
 
 /// Formats a number for an axis: `250`, `12.5k`, `3M`.
-pub(crate) fn compact(value: f64) -> String {
+pub fn compact(value: f64) -> String {
     match value {
         1e6.. => format!("{}M", number(value / 1e6)),
         1e4.. => format!("{}k", number(value / 1e3)),
@@ -32,12 +32,12 @@ pub(crate) fn compact(value: f64) -> String {
     }
 }
 
-pub(crate) fn plural(is_one: bool) -> &'static str {
+pub fn plural(is_one: bool) -> &'static str {
     if is_one { "" } else { "s" }
 }
 
 /// Formats bytes in powers of 1024: `64 KiB`, `1.5 GiB`.
-pub(crate) fn binary_size(bytes: u64) -> String {
+pub fn binary_size(bytes: u64) -> String {
     let power = (bytes.max(1).ilog2() / 10).min(4);
     let unit = ["bytes", "KiB", "MiB", "GiB", "TiB"][power as usize];
     format!(
@@ -47,7 +47,7 @@ pub(crate) fn binary_size(bytes: u64) -> String {
 }
 
 /// Formats microseconds in the unit that suits them: `850 us`, `12.3 ms`, `1.5 s`.
-pub(crate) fn duration(us: f64) -> String {
+pub fn duration(us: f64) -> String {
     match us {
         999_500.0.. => format!("{} s", number(us / 1e6)),
         999.5.. => format!("{} ms", number(us / 1e3)),

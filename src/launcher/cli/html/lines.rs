@@ -5,7 +5,7 @@ use plotters::style::text_anchor::HPos;
 
 use super::axis::Axis;
 use super::chart::{Canvas, Chart, GRID, INK, MUTED, colour, text_width};
-use crate::base::units;
+use crate::cli::units;
 
 const HEIGHT: i32 = 290;
 /// The plot's distance from the edges, in pixels.
@@ -21,14 +21,14 @@ const NINES_MAX: f64 = 6.0;
 
 /// One line.
 #[derive(Clone, Debug)]
-pub(crate) struct Series {
-    pub(crate) name: String,
+pub struct Series {
+    pub name: String,
     /// `[x, y]`, by ascending x.
-    pub(crate) points: Vec<[f64; 2]>,
+    pub points: Vec<[f64; 2]>,
 }
 
 impl Series {
-    pub(crate) fn new(name: &str, points: impl IntoIterator<Item = [f64; 2]>) -> Series {
+    pub fn new(name: &str, points: impl IntoIterator<Item = [f64; 2]>) -> Series {
         let is_finite = |[x, y]: &[f64; 2]| x.is_finite() && y.is_finite();
         Series {
             name: name.to_owned(),
@@ -39,7 +39,7 @@ impl Series {
 
 /// What an axis measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Scale {
+pub enum Scale {
     /// Numbers from zero.
     Linear,
     Logarithmic,
@@ -74,19 +74,19 @@ impl Scale {
 }
 
 /// A chart of lines.
-pub(crate) struct LineChart<'a> {
+pub struct LineChart<'a> {
     /// Names the quantity and the unit of the y axis.
-    pub(crate) title: &'a str,
-    pub(crate) x_label: &'a str,
-    pub(crate) x: Scale,
-    pub(crate) y: Scale,
-    pub(crate) series: &'a [Series],
+    pub title: &'a str,
+    pub x_label: &'a str,
+    pub x: Scale,
+    pub y: Scale,
+    pub series: &'a [Series],
     /// A named horizontal line, such as a limit.
-    pub(crate) level: Option<(&'a str, f64)>,
+    pub level: Option<(&'a str, f64)>,
 }
 
 impl LineChart<'_> {
-    pub(crate) fn draw(&self) -> Result<Chart> {
+    pub fn draw(&self) -> Result<Chart> {
         let names = self.series.iter().map(|series| series.name.as_str());
         let mut legend: Vec<_> = names.zip((0..).map(colour)).collect();
         legend.extend(self.level.map(|(name, _)| (name, MUTED)));
@@ -136,7 +136,7 @@ impl LineChart<'_> {
 }
 
 /// Draws points of `[seconds, value]`. The title names the value's unit.
-pub(crate) fn lines_over_time(title: &str, series: &[Series]) -> Result<Chart> {
+pub fn lines_over_time(title: &str, series: &[Series]) -> Result<Chart> {
     let chart = LineChart {
         title,
         x_label: "seconds",
@@ -149,7 +149,7 @@ pub(crate) fn lines_over_time(title: &str, series: &[Series]) -> Result<Chart> {
 }
 
 /// Draws points of `[percentile, microseconds]` on axes that stretch the tail.
-pub(crate) fn percentile_curve(title: &str, series: &[Series]) -> Result<Chart> {
+pub fn percentile_curve(title: &str, series: &[Series]) -> Result<Chart> {
     let stretch = |series: &Series| {
         let points = series.points.iter();
         let points = points.map(|[percent, us]| [-(1.0 - percent / 100.0).log10(), *us]);

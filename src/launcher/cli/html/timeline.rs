@@ -7,13 +7,13 @@ use ringlog_broker::profile::Picture;
 use super::axis::Axis;
 use super::bars::part_colour;
 use super::chart::{Chart, GRID, INK, LINE_HEIGHT, MUTED, shorten, text_width};
-use crate::base::units::duration;
+use crate::cli::units::duration;
 
 /// A lane has a line of text and its bars.
 const LANE_HEIGHT: i32 = 34;
 const BAR_HEIGHT: i32 = 10;
 
-pub(crate) fn timeline(title: &str, picture: &Picture) -> Result<Chart> {
+pub fn timeline(title: &str, picture: &Picture) -> Result<Chart> {
     let stages = picture.lanes[0]
         .bars
         .iter()

@@ -3,11 +3,12 @@
 use anyhow::Result;
 use plotters::style::RGBColor;
 use plotters::style::text_anchor::HPos;
-use ringlog_broker::profile::STAGE_COLOURS;
+use ringlog_base::metrics::RequestStage;
+use ringlog_broker::profile::{STAGE_COLOURS, StageTime};
 
 use super::axis::Axis;
 use super::chart::{Canvas, Chart, GRID, INK, LINE_HEIGHT, MUTED, colour, shorten, text_width};
-use crate::base::units;
+use crate::cli::units;
 
 /// A row has a line of text, a bar and a gap.
 const ROW_HEIGHT: i32 = 46;
@@ -16,12 +17,32 @@ const BAR_HEIGHT: i32 = 16;
 const AXIS_INSET: i32 = 20;
 
 /// A total and its parts. Parts with the same name have the same colour in all bars.
-pub(crate) struct StackedBar {
-    pub(crate) label: String,
-    pub(crate) parts: Vec<(String, f64)>,
+pub struct StackedBar {
+    pub label: String,
+    pub parts: Vec<(String, f64)>,
 }
 
 impl StackedBar {
+    /// Returns a bar in which the stages below 1 % of the total are combined.
+    pub fn of_stages<'a>(
+        label: String,
+        stages: impl Iterator<Item = (&'a str, f64)>,
+    ) -> StackedBar {
+        let stages: Vec<(String, f64)> = stages.map(|(name, us)| (name.to_owned(), us)).collect();
+        let total: f64 = stages.iter().map(|it| it.1).sum();
+        let (mut parts, small): (Vec<_>, Vec<_>) =
+            stages.into_iter().partition(|it| it.1 > total / 100.0);
+        let other: f64 = small.iter().map(|it| it.1).sum();
+        parts.extend((other > 0.0).then(|| ("other".to_owned(), other)));
+        StackedBar { label, parts }
+    }
+
+    /// Like [`StackedBar::of_stages`], without a fetch's wait for records, which is no delay.
+    pub fn of_delay(label: String, stages: &[StageTime]) -> StackedBar {
+        let stages = (stages.iter()).filter(|it| it.stage != RequestStage::WaitRecords.name());
+        StackedBar::of_stages(label, stages.map(|it| (it.stage.as_str(), it.us as f64)))
+    }
+
     fn total(&self) -> f64 {
         self.parts.iter().map(|(_, value)| value).sum()
     }
@@ -41,11 +62,7 @@ pub(super) fn part_colour(name: &str, index: usize) -> RGBColor {
 }
 
 /// Draws the bars on one scale. `format` writes each total, for example [`units::duration`].
-pub(crate) fn stacked_bars(
-    title: &str,
-    bars: &[StackedBar],
-    format: fn(f64) -> String,
-) -> Result<Chart> {
+pub fn stacked_bars(title: &str, bars: &[StackedBar], format: fn(f64) -> String) -> Result<Chart> {
     let mut names: Vec<&str> = Vec::new();
     for (name, _) in bars.iter().flat_map(|bar| &bar.parts) {
         if !names.contains(&name.as_str()) {
@@ -87,13 +104,13 @@ pub(crate) fn stacked_bars(
 }
 
 /// A ratio, and the lowest and highest ratio of the rounds that it summarizes.
-pub(crate) struct RatioBar {
-    pub(crate) label: String,
-    pub(crate) ratio: f64,
-    pub(crate) low: f64,
-    pub(crate) high: f64,
+pub struct RatioBar {
+    pub label: String,
+    pub ratio: f64,
+    pub low: f64,
+    pub high: f64,
     /// `true` for throughput, `false` for latency and CPU time.
-    pub(crate) is_higher_better: bool,
+    pub is_higher_better: bool,
 }
 
 impl RatioBar {
@@ -116,7 +133,7 @@ impl RatioBar {
 }
 
 /// Draws bars that start at 1x on a logarithmic scale, with a whisker for the spread.
-pub(crate) fn ratio_bars(title: &str, bars: &[RatioBar]) -> Result<Chart> {
+pub fn ratio_bars(title: &str, bars: &[RatioBar]) -> Result<Chart> {
     let legend = [
         ("better", colour(0)),
         ("worse", colour(1)),
