@@ -173,6 +173,8 @@ pub mod partition {
 ///
 /// See the [overview](ringlog_broker::profile).
 pub mod profile {
+    #[doc(hidden)]
+    pub use ringlog_base::metrics::Work;
     pub use ringlog_broker::profile::{
         Activity, ApiProfile, BrokerListener, Cause, CauseCount, CauseTime, ClientReport, Disk,
         DiskLoad, Event, Finding, FollowerDelay, Followers, Incident, Level, Origin, Percentile,
@@ -180,7 +182,7 @@ pub mod profile {
         Stacks, StageTime, Stall, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
     };
     #[doc(hidden)]
-    pub use {ringlog_base::metrics::Work, ringlog_broker::profile::Picture};
+    pub use ringlog_broker::profile::{CAUSE_COLOURS, Picture};
 }
 
 /// Delayed produce and fetch operations.

@@ -15,6 +15,9 @@ const ROWS_MAX: usize = 20;
 
 const LEGEND_STAGES_MAX: usize = 8;
 
+/// Their labels fit on a phone.
+const AXIS_STEPS_MAX: u64 = 5;
+
 #[derive(Serialize)]
 pub(super) struct SlowRequests {
     /// The slowest first.
@@ -150,14 +153,11 @@ impl Row {
         format::duration(self.request.latency_us() as f64 / 1e6)
     }
 
-    /// Returns the labels of the two ends of the picture's axis.
-    pub(super) fn axis(&self, picture: &Picture) -> [String; 2] {
-        let time = |us: u64| format::duration(us as f64 / 1e6);
-        let after_us = picture.us.saturating_sub(picture.lead_us);
-        [
-            format!("−{}", time(picture.lead_us)),
-            format!("+{}", time(after_us)),
-        ]
+    /// Returns the labels of the picture's axis, each with its position in percent.
+    pub(super) fn axis(&self, picture: &Picture) -> Vec<(String, String)> {
+        let percent = |us: u64| format!("{:.1}%", 100.0 * us as f64 / picture.us as f64);
+        let ticks = picture.ticks(AXIS_STEPS_MAX).into_iter();
+        ticks.map(|it| (percent(it.at_us), it.label)).collect()
     }
 
     pub(super) fn slowest_stage(&self) -> &str {
@@ -168,13 +168,14 @@ impl Row {
 
 #[cfg(test)]
 mod tests {
+    use ringlog::profile::{CAUSE_COLOURS, STAGE_COLOURS};
     use serde_json::json;
 
     use super::*;
 
     #[test]
     fn stages_have_the_colours_of_the_benchmarks_reports() {
-        for (name, colour) in ringlog::profile::STAGE_COLOURS {
+        for (name, colour) in STAGE_COLOURS.iter().chain(CAUSE_COLOURS) {
             let rule = format!(".stage-{name} {{ --series: #{colour:06x}; }}");
             assert!(
                 include_str!("../../static/base.css").contains(&rule),

@@ -70,7 +70,7 @@ mod work;
 pub use cause::Cause;
 pub use client::{ProfileClient, ProfileError};
 pub use clients::ClientReport;
-pub use colours::STAGE_COLOURS;
+pub use colours::{CAUSE_COLOURS, STAGE_COLOURS};
 pub(crate) use delays::KeptDelay;
 pub use discovery::{BrokerListener, find_listeners};
 pub use explanation::format_us;
@@ -78,7 +78,7 @@ pub(crate) use filter::WindowFilter;
 pub use filter::{Filter, parse_api};
 pub use findings::Finding;
 pub use followers::Followers;
-pub use picture::{Bar, Lane, Picture};
+pub use picture::{Bar, Lane, Picture, Tick};
 pub(crate) use recorder::{Client, Recorder, TICK_INTERVAL, kept_client_id};
 pub use report::{
     Activity, ApiProfile, CauseCount, CauseTime, Disk, DiskLoad, Event, FollowerDelay, Origin,

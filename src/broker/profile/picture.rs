@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ringlog_base::metrics::{EventKind, RequestStage};
 
+use super::colours::CAUSE_COLOURS;
 use super::explanation::format_us;
 use super::report::{Event, SlowRequest};
 
@@ -30,11 +31,21 @@ pub struct Lane {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Bar {
     pub text: String,
-    /// The stage whose colour it has.
+    /// The stage or the cause whose colour it has.
     pub stage: String,
     /// From the start of the axis.
     pub start_us: u64,
     pub us: u64,
+}
+
+/// A mark on the axis.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct Tick {
+    /// From the start of the axis.
+    pub at_us: u64,
+    /// The time from the request's arrival.
+    pub label: String,
 }
 
 impl SlowRequest {
@@ -73,6 +84,29 @@ impl Picture {
             us: bars.fold(1, |end, it| it.start_us.saturating_add(it.us).max(end)),
             lanes,
         }
+    }
+
+    /// Returns marks at round times from the request's arrival, for at most `step_count_max` steps.
+    pub fn ticks(&self, step_count_max: u64) -> Vec<Tick> {
+        let steps = (0..19).flat_map(|power| [1, 2, 5].map(|it| it * 10_u64.pow(power)));
+        let mut steps = steps.filter(|it| self.us.div_ceil(*it) <= step_count_max);
+        let step_us = steps.next().unwrap_or(u64::MAX);
+        let (unit_us, unit) = match step_us {
+            1_000_000.. => (1_000_000, "s"),
+            1000.. => (1000, "ms"),
+            _ => (1, "us"),
+        };
+        let first = Some(self.lead_us % step_us);
+        let times = std::iter::successors(first, |it| it.checked_add(step_us));
+        let tick = |at_us: u64| {
+            let sign = if at_us < self.lead_us { "−" } else { "" };
+            let label = match at_us.abs_diff(self.lead_us) / unit_us {
+                0 => "0".to_owned(),
+                count => format!("{sign}{count} {unit}"),
+            };
+            Tick { at_us, label }
+        };
+        times.take_while(|it| *it <= self.us).map(tick).collect()
     }
 }
 
@@ -116,6 +150,11 @@ fn label(event: &Event) -> (u8, String) {
 }
 
 fn colour(event: &Event) -> &'static str {
+    let names = event.work.iter().chain([&event.kind]);
+    let mut causes = names.filter_map(|name| CAUSE_COLOURS.iter().find(|it| it.0 == name));
+    if let Some((cause, _)) = causes.next() {
+        return cause;
+    }
     match EventKind::from_name(&event.kind) {
         Some(EventKind::Read) => RequestStage::ReadDisk.name(),
         Some(EventKind::Write) => RequestStage::Write.name(),

@@ -112,3 +112,27 @@ fn a_picture_orders_the_stages_and_survives_a_newer_brokers_events() {
     ];
     assert_eq!(Vec::from_iter(labels), expected);
 }
+
+#[test]
+fn a_picture_has_round_ticks_and_colours_its_events_by_cause() {
+    let event = |kind: &str, work: Option<&str>| json!({ "kind": kind, "work": work, "at_us": -25_000, "us": 9, "count": 1, "bytes": 0 });
+    let events = json!([
+        event("read", Some("compaction")),
+        event("write", Some("compaction")),
+        event("write", Some("records")),
+        event("off_cpu", None),
+    ]);
+    let events: Vec<Event> = serde_json::from_value(events).unwrap();
+    let mut picture = Picture::new([("flush", 70_000)].into_iter(), &events);
+    let colours = picture.lanes.iter().map(|it| it.bars[0].stage.as_str());
+    let expected = ["flush", "compaction", "compaction", "write", "off_cpu"];
+    assert_eq!(Vec::from_iter(colours), expected);
+    let ticks = picture.ticks(5);
+    let labels = Vec::from_iter(ticks.iter().map(|it| it.label.as_str()));
+    assert_eq!(labels, ["−20 ms", "0", "20 ms", "40 ms", "60 ms"]);
+    assert_eq!(ticks[1].at_us, picture.lead_us);
+    for us in [1, 999, u64::MAX] {
+        picture.us = us;
+        assert!(picture.ticks(5).len() <= 6, "{us}");
+    }
+}

@@ -4,7 +4,7 @@ use anyhow::Result;
 use plotters::style::RGBColor;
 use plotters::style::text_anchor::HPos;
 use ringlog_base::metrics::RequestStage;
-use ringlog_broker::profile::{STAGE_COLOURS, StageTime};
+use ringlog_broker::profile::{CAUSE_COLOURS, STAGE_COLOURS, StageTime};
 
 use super::axis::Axis;
 use super::chart::{Canvas, Chart, GRID, INK, LINE_HEIGHT, MUTED, colour, shorten, text_width};
@@ -48,11 +48,12 @@ impl StackedBar {
     }
 }
 
-/// Returns a stage's own colour, which is the same in all charts, or else the palette's.
+/// Returns the colour of a stage or a cause, which is the same in all charts, or else the palette's.
 pub(super) fn part_colour(name: &str, index: usize) -> RGBColor {
     const GREY: usize = 10;
     match STAGE_COLOURS
         .iter()
+        .chain(CAUSE_COLOURS)
         .find(|it| it.0 == name)
         .map(|it| it.1.to_be_bytes())
     {

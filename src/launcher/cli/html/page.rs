@@ -88,6 +88,18 @@ fn is_number(cell: &str) -> bool {
     !cell.starts_with(char::is_alphabetic) && words.all(|word| word.len() <= 3)
 }
 
+/// Divides a text at its pairs of backticks. Each part comes with whether it is code.
+fn spans(text: &str) -> Vec<(bool, &str)> {
+    if !text.matches('`').count().is_multiple_of(2) {
+        return vec![(false, text)];
+    }
+    [false, true]
+        .into_iter()
+        .cycle()
+        .zip(text.split('`'))
+        .collect()
+}
+
 impl Page {
     pub fn new(title: &str, subtitle: &str) -> Page {
         Page {

@@ -45,6 +45,15 @@ fn text_is_escaped_in_every_block() {
 }
 
 #[test]
+fn pairs_of_backticks_mark_code() {
+    let mut page = Page::new("", "");
+    page.answer(vec!["Run `a <b>`.".to_owned(), "One ` alone.".to_owned()]);
+    let html = page.to_html().unwrap();
+    let expected = "<p>Run <code>a &#60;b&#62;</code>.</p><p>One ` alone.</p>";
+    assert!(html.contains(expected), "{html}");
+}
+
+#[test]
 fn charts_accept_empty_and_degenerate_data() {
     let values = [0.0, 1e-12, 1.0, 1e18, f64::INFINITY, f64::NAN];
     let mut charts = vec![
