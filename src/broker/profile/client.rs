@@ -59,8 +59,16 @@ impl ProfileClient {
 
     /// Returns the slowest requests of the last 15 minutes.
     pub fn slow_requests(&self) -> Result<SlowRequests, ProfileError> {
+        self.slow_requests_within(super::RECENT_TIME)
+    }
+
+    /// Like [`ProfileClient::slow_requests`], for a shorter period. An older broker ignores it, and
+    /// returns no [`SlowRequests::period_ms`].
+    #[doc(hidden)]
+    pub fn slow_requests_within(&self, period: Duration) -> Result<SlowRequests, ProfileError> {
+        let (ms, query) = (period.as_millis(), self.filter.query());
         let mut recent: SlowRequests =
-            self.get(&format!("/slow-requests?{}", self.filter.query()))?;
+            self.get(&format!("/slow-requests?period_ms={ms}{query}"))?;
         // An older broker ignores the parameters.
         recent.requests.retain(|it| self.filter.matches(it));
         self.filter.retain_clients(

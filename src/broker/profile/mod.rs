@@ -84,7 +84,8 @@ pub use report::{
     Activity, ApiProfile, CauseCount, CauseTime, Disk, DiskLoad, Event, FollowerDelay, Origin,
     Percentile, Profile, SlowRequest, SlowRequests, Stacks, StageTime, Stall, Tail,
 };
-pub(crate) use slowest::{RECENT_TIME, Recent, Reporter, list_slowest};
+pub use slowest::RECENT_TIME;
+pub(crate) use slowest::{Recent, Reporter, list_slowest};
 pub use spread::{Level, Spread};
 pub(crate) use timeline::Timelines;
 pub(crate) use verdict::REPLICA_CLIENT_ID;

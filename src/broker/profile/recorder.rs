@@ -672,7 +672,11 @@ impl Recorder {
     pub(crate) fn recent(&self) -> Recent {
         let (minutes, now) = (self.minutes.borrow(), self.reactor.now());
         let all = minutes.iter().flat_map(|it| it.recent(now));
-        let latencies = |kind: usize| minutes[kind].recent(now).map(|it| it.latencies.clone());
+        let latencies = |kind: usize| {
+            minutes[kind]
+                .recent(now)
+                .map(|it| (it.start(), it.latencies.clone()))
+        };
         Recent {
             requests: all.flat_map(|it| it.slowest.requests()).cloned().collect(),
             latencies: std::array::from_fn(|kind| latencies(kind).collect()),

@@ -8,11 +8,13 @@ use serde::{Deserialize, Serialize};
 use super::cause::Cause;
 use super::clients::ClientReport;
 
-/// The slowest requests of the last 15 minutes.
+/// The slowest requests of the last 15 minutes, or of a shorter period.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SlowRequests {
     pub node_id: NodeId,
+    /// How far back they reach. `None` from an older broker, which always lists 15 minutes.
+    pub period_ms: Option<u64>,
     /// At most 500, the slowest first.
     pub requests: Vec<SlowRequest>,
     /// What delayed this broker as a follower, the oldest first. `None` from an older broker.

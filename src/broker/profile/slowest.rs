@@ -26,7 +26,8 @@ use super::report::{
 const REQUESTS_PER_MINUTE: usize = 10;
 pub(super) const MINUTES_MAX: u64 = 15;
 
-pub(crate) const RECENT_TIME: Duration = Duration::from_secs(60 * MINUTES_MAX);
+/// How far back a broker keeps its slowest requests.
+pub const RECENT_TIME: Duration = Duration::from_secs(60 * MINUTES_MAX);
 
 /// `/slow-requests` lists this many requests of all shards.
 const LISTED_MAX: usize = 500;
@@ -218,8 +219,18 @@ pub(super) fn kind(clock: &StageClock) -> usize {
 #[derive(Default)]
 pub(crate) struct Recent {
     pub(super) requests: Vec<Arc<Kept>>,
-    /// For each of [`DATA_APIS`], those of each minute.
-    pub(super) latencies: [Vec<Latencies>; DATA_APIS.len()],
+    /// For each of [`DATA_APIS`], those of each minute, with its start.
+    pub(super) latencies: [Vec<(Monotonic, Latencies)>; DATA_APIS.len()],
+}
+
+impl Recent {
+    /// Removes the requests that ended before `start`, and the minutes that began before it.
+    pub(crate) fn retain_since(&mut self, start: Monotonic) {
+        self.requests.retain(|it| it.clock.last_lap_at() >= start);
+        for minutes in &mut self.latencies {
+            minutes.retain(|it| it.0 >= start);
+        }
+    }
 }
 
 pub(super) fn api_name(api_key: i16) -> String {
@@ -254,6 +265,7 @@ pub(crate) fn list_slowest(
     reporter: &Reporter<'_>,
     shards: &[Recent],
     filter: &Filter,
+    period: Duration,
 ) -> SlowRequests {
     let mut requests = Vec::from_iter(shards.iter().flat_map(|it| &it.requests));
     requests.sort_by_key(|it| Reverse(it.clock.latency_us()));
@@ -267,11 +279,13 @@ pub(crate) fn list_slowest(
     let apis = DATA_APIS.map(Api::name).into_iter().enumerate();
     let apis = apis.filter(|it| !is_narrowed && filter.has_api(it.1));
     let levels = apis.flat_map(|(index, api)| {
-        let parts = Vec::from_iter(shards.iter().flat_map(|it| &it.latencies[index]));
+        let minutes = shards.iter().flat_map(|it| &it.latencies[index]);
+        let parts = Vec::from_iter(minutes.map(|it| &it.1));
         percentiles(api, &parts, reporter)
     });
     SlowRequests {
         node_id: reporter.node_id,
+        period_ms: Some(period.as_millis() as u64),
         requests,
         follower_delays: Some(reporter.follower_delays()),
         stalls: reporter.stalls(),
@@ -334,6 +348,10 @@ pub(super) struct Minute {
 }
 
 impl Minute {
+    pub(super) fn start(&self) -> Monotonic {
+        Monotonic(self.number * MINUTE_NS)
+    }
+
     pub(super) fn end(&self) -> Monotonic {
         Monotonic((self.number + 1) * MINUTE_NS)
     }

@@ -103,9 +103,14 @@ impl Monitor {
     async fn slow_requests_page(&self, query: &str) -> Result<Response, ProfileError> {
         self.check_tracking()?;
         let filter = self.resolve(filter(query)?)?.filter;
-        let requests = self.shard.slow_requests().await.ok_or_else(stopping)?;
-        let start = self.reactor.now().before(RECENT_TIME);
-        let page = self.report(start, move |it| json(&list_slowest(it, &requests, &filter)));
+        let period = parameter(query, "period_ms")?.map_or(RECENT_TIME, Duration::from_millis);
+        let period = period.min(RECENT_TIME);
+        let start = self.reactor.now().before(period);
+        let mut shards = self.shard.slow_requests().await.ok_or_else(stopping)?;
+        let page = self.report(start, move |it| {
+            shards.iter_mut().for_each(|it| it.retain_since(start));
+            json(&list_slowest(it, &shards, &filter, period))
+        });
         page.await
     }
 

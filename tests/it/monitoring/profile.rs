@@ -82,6 +82,39 @@ fn the_command_explains_the_recent_past_and_reports_failures() {
 }
 
 #[test]
+fn since_leaves_out_earlier_requests_and_a_page_shows_the_rest() {
+    let broker = TestBroker::start(&[]);
+    let (pages, mut wire) = (broker.info().metrics_address.unwrap(), broker.connect());
+    works(&mut wire, "t");
+    let file = broker.directory().join("profile.html");
+    let page = |since: &str| {
+        let text = printed(profile(
+            pages,
+            &["--since", since, "--html", file.to_str().unwrap()],
+        ));
+        (text, std::fs::read_to_string(&file).unwrap())
+    };
+    let (text, html) = page("10m");
+    assert!(text.contains("in the last 10 minutes:"), "{text}");
+    for expected in [
+        "class=\"answer\"",
+        "Produce on node 1 took",
+        "topic t,",
+        "<svg",
+    ] {
+        assert!(html.contains(expected), "{html}");
+    }
+    let (text, html) = page("1ms");
+    assert!(text.contains("no requests"), "{text}");
+    assert!(!html.contains("Produce"), "{html}");
+    for since in ["16m", "2001-01-01T00:00:00Z", "2999-01-01T00:00:00Z"] {
+        let output = profile(pages, &["--since", since]);
+        assert!(String::from_utf8_lossy(&output.stderr).contains("last 15 minutes"));
+        assert_eq!(output.status.code(), Some(2));
+    }
+}
+
+#[test]
 fn polling_shows_in_the_metrics_and_the_profile() {
     let broker = TestBroker::start(&["shard.spin.before.park.us=50"]);
     let pages = broker.info().metrics_address.unwrap();

@@ -5,11 +5,13 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use ringlog_broker::profile::{Filter, Followers, Profile, ProfileClient, Stacks};
+use ringlog_broker::profile::{
+    Filter, Followers, Profile, ProfileClient, RECENT_TIME, SlowRequests, Stacks,
+};
 use ringlog_runtime::io::StopSignal;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
-use super::findings::{Failure, Findings};
+use super::findings::{Failure, Findings, now_ms};
 use super::sampling::{POLL_INTERVAL, prepare_sampling, wait_for_stacks};
 use crate::cli::client::nodes::{Node, Nodes, in_parallel};
 use crate::cli::terminal::signals::FirstSignal;
@@ -19,13 +21,20 @@ fn client(node: &Node, filter: &Filter) -> Result<ProfileClient> {
     Ok(ProfileClient::at(url, filter.clone()))
 }
 
-/// Reads the slowest requests of the last 15 minutes. Fails only if no broker responds.
-pub(super) fn recent(nodes: &Nodes, filter: &Filter) -> Result<Findings> {
+/// Reads the slowest requests of the last `period`. Fails only if no broker responds.
+pub(super) fn recent(nodes: &Nodes, filter: &Filter, period: Duration) -> Result<Findings> {
     let mut findings = Findings::new(nodes, filter);
-    let read = |node: &Node| anyhow::Ok(client(node, filter)?.slow_requests()?);
+    findings.period = period;
+    let start_ms = now_ms().saturating_sub_unsigned(period.as_millis() as u64);
+    let read = |node: &Node| anyhow::Ok(client(node, filter)?.slow_requests_within(period)?);
     for (node, result) in nodes.all.iter().zip(in_parallel(&nodes.all, read)) {
         match result {
-            Ok(recent) => findings.recent.push(recent),
+            Ok(mut recent) => {
+                if recent.period_ms.is_none() && period < RECENT_TIME {
+                    retain_since(&mut recent, start_ms);
+                }
+                findings.recent.push(recent);
+            }
             Err(error) => findings.failures.push(Failure::new(node, &error)),
         }
     }
@@ -34,6 +43,14 @@ pub(super) fn recent(nodes: &Nodes, filter: &Filter) -> Result<Findings> {
     let requests = findings.recent.iter_mut().flat_map(|it| &mut it.requests);
     requests.for_each(|it| followers.explain(it));
     Ok(findings)
+}
+
+/// Shortens the list of an older broker. Its percentiles cannot be shortened.
+fn retain_since(recent: &mut SlowRequests, start_ms: i64) {
+    recent.requests.retain(|it| it.finished_at_ms >= start_ms);
+    recent.stalls.retain(|it| it.at_ms >= start_ms);
+    recent.clients.retain(|it| it.received_at_ms >= start_ms);
+    recent.percentiles.clear();
 }
 
 /// Profiles all brokers during the same interval. Fails only if no broker responds.

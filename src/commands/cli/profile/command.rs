@@ -6,15 +6,16 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 use ringlog_base::protocol::Api;
-use ringlog_broker::profile::{CPU_TIME_MAX, Filter, WINDOW_TIME_MAX, parse_api};
+use ringlog_broker::profile::{CPU_TIME_MAX, Filter, RECENT_TIME, WINDOW_TIME_MAX, parse_api};
 
 use super::files::FileArgs;
+use super::findings::now_ms;
 use super::{collect, text};
 use crate::cli::client::nodes::NodeArgs;
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::output::Output;
 use crate::cli::terminal::text::write_json;
-use crate::cli::time_options::parse_seconds;
+use crate::cli::time_options::{PointInTime, parse_seconds};
 
 /// The length of a window that samples stacks.
 const SAMPLING_TIME_DEFAULT: Duration = Duration::from_secs(10);
@@ -26,6 +27,10 @@ pub(in crate::cli) struct ProfileArgs {
     /// Watch for this long, instead of showing the last 15 minutes; Ctrl-C ends it early
     #[arg(long, value_name = "N", value_parser = parse_window)]
     seconds: Option<Duration>,
+    /// Show only what followed this time, within the last 15 minutes: 2m, or an ISO 8601 date
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    #[arg(conflicts_with_all = ["seconds", "stacks"])]
+    since: Option<Duration>,
     /// Only requests of these APIs, such as Produce,Fetch
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = parse_api)]
     api: Vec<Api>,
@@ -55,6 +60,18 @@ fn parse_window(text: &str) -> Result<Duration, String> {
     time.ok_or_else(|| format!("expected more than 0 and at most {seconds_max} seconds"))
 }
 
+/// Returns the time until now. A number counts seconds, as in `--seconds`.
+fn parse_since(text: &str) -> Result<Duration, String> {
+    let seconds = match PointInTime::parse(text) {
+        Some(PointInTime::Date(ms)) => now_ms().saturating_sub(ms) as f64 / 1e3,
+        _ => parse_seconds(text)
+            .map_err(|_| "expected a duration such as 2m, or an ISO 8601 date")?,
+    };
+    let period = Duration::try_from_secs_f64(seconds).ok();
+    let period = period.filter(|it| !it.is_zero() && *it <= RECENT_TIME);
+    period.ok_or_else(|| "expected a time in the last 15 minutes, which brokers keep".to_owned())
+}
+
 pub(in crate::cli) fn run(args: &ProfileArgs) -> Result<()> {
     let frequency = args.files.needs_stacks().then_some(args.frequency);
     let time = args.seconds.or(frequency.map(|_| SAMPLING_TIME_DEFAULT));
@@ -72,7 +89,7 @@ pub(in crate::cli) fn run(args: &ProfileArgs) -> Result<()> {
     let files = args.files.open()?;
     let findings = match time {
         Some(time) => collect::watch(&nodes, &filter, time, frequency)?,
-        None => collect::recent(&nodes, &filter)?,
+        None => collect::recent(&nodes, &filter, args.since.unwrap_or(RECENT_TIME))?,
     };
     let mut out = Output::new();
     let printed = if args.json {

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use clap::{ArgGroup, Args};
 
 use super::findings::Findings;
-use super::{flame_graph, frames, pprof, timeline};
+use super::{flame_graph, frames, page, pprof, timeline};
 
 // Not a doc comment, because clap would use it as the description of the command.
 #[derive(Args)]
@@ -29,6 +29,9 @@ pub(super) struct FileArgs {
     /// Write the slowest requests and their stages as a trace that Perfetto opens
     #[arg(long, value_name = "FILE.json")]
     timeline: Option<PathBuf>,
+    /// Also write the verdict and the slowest requests as one HTML page with timelines
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy)]
@@ -37,6 +40,7 @@ enum Format {
     Pprof,
     Folded,
     Timeline,
+    Html,
 }
 
 impl FileArgs {
@@ -58,6 +62,7 @@ impl FileArgs {
             (Format::Pprof, "--pprof", &self.pprof),
             (Format::Folded, "--folded", &self.folded),
             (Format::Timeline, "--timeline", &self.timeline),
+            (Format::Html, "--html", &self.html),
         ] {
             let Some(path) = path else { continue };
             let file = OutputFile::open(format, flag, path)?;
@@ -108,6 +113,7 @@ impl OutputFile {
             .unwrap_or(0);
         let (name, contents) = match self.format {
             Format::Timeline => ("timeline", Ok(timeline::encode(&findings.slowest()))),
+            Format::Html => ("page", Ok(page::html(findings)?.into())),
             _ if findings.stacks.is_empty() => return Ok(None),
             Format::Flame { is_by_node } => {
                 let merged = || {

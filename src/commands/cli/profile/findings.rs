@@ -1,15 +1,20 @@
 //! The reports of all brokers, and what follows from them together.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime};
 
 use ringlog_base::types::NodeId;
 use ringlog_broker::profile::{
-    ClientReport, Filter, Profile, SlowRequest, SlowRequests, Stacks, Stall, Verdict, Waits,
+    ClientReport, Filter, Profile, RECENT_TIME, SlowRequest, SlowRequests, Stacks, Stall, Verdict,
+    Waits,
 };
+use ringlog_launcher::cli::units::{number, plural};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::cli::client::nodes::{Node, Nodes};
+use crate::cli::terminal::escapes::escape_control;
 
 /// These APIs come first.
 pub(super) const DATA_APIS: [&str; 2] = ["Produce", "Fetch"];
@@ -19,6 +24,8 @@ pub(super) const DATA_APIS: [&str; 2] = ["Produce", "Fetch"];
 pub(super) struct Findings {
     pub(super) is_cluster: bool,
     pub(super) filter: Filter,
+    /// How far back `recent` reaches.
+    pub(super) period: Duration,
     pub(super) recent: Vec<SlowRequests>,
     pub(super) profiles: Vec<Profile>,
     pub(super) stacks: Vec<(NodeId, Stacks)>,
@@ -38,6 +45,11 @@ impl Failure {
             error: format!("{error:#}"),
         }
     }
+}
+
+pub(super) fn now_ms() -> i64 {
+    let now = SystemTime::UNIX_EPOCH.elapsed();
+    now.map_or(0, |it| it.as_millis() as i64)
 }
 
 pub(super) fn is_data(request: &SlowRequest) -> bool {
@@ -67,6 +79,33 @@ impl Findings {
         all
     }
 
+    /// Returns the verdict's sentences, unless there is nothing to judge.
+    pub(super) fn verdict_lines(&self) -> Vec<String> {
+        let verdict = self.verdict();
+        let is_judged = verdict.is_fault || self.slowest().iter().any(|it| is_data(it.1));
+        let lines = verdict.lines().into_iter().filter(|_| is_judged);
+        lines.map(|it| escape_control(&it)).collect()
+    }
+
+    /// Returns the time that the reports cover, such as `in the last 15 minutes`.
+    pub(super) fn period_text(&self) -> String {
+        if let Some(ms) = self.profiles.iter().map(|it| it.duration_ms).max() {
+            return format!("in {:.1} s", ms as f64 / 1e3);
+        }
+        match self.period.as_secs_f64() {
+            seconds @ ..120.0 => format!("in the last {} s", number(seconds)),
+            seconds => format!("in the last {} minutes", number(seconds / 60.0)),
+        }
+    }
+
+    /// Returns the nodes that have responded, such as `nodes 1, 2`.
+    pub(super) fn nodes_text(&self) -> String {
+        let ids = self.recent.iter().map(|it| it.node_id);
+        let ids = ids.chain(self.profiles.iter().map(|it| it.node_id));
+        let ids = Vec::from_iter(ids.map(|it| it.to_string()));
+        format!("node{} {}", plural(ids.len() == 1), ids.join(", "))
+    }
+
     pub(super) fn verdict(&self) -> Verdict {
         if self.profiles.is_empty() {
             Waits::of_recent(&self.recent).verdict()
@@ -75,11 +114,13 @@ impl Findings {
         }
     }
 
-    /// Returns the stalls of all brokers, the longest first.
-    pub(super) fn stalls(&self) -> Vec<&Stall> {
+    /// Returns the longest stall of each origin, the longest first.
+    pub(super) fn stalls(&self, limit: usize) -> Vec<&Stall> {
         let recent = self.recent.iter().flat_map(|it| &it.stalls);
         let mut all = Vec::from_iter(recent.chain(self.profiles.iter().flat_map(|it| &it.stalls)));
         all.sort_by_key(|it| Reverse(it.us));
+        let mut seen = BTreeSet::new();
+        all.retain(|it| seen.len() < limit && seen.insert(&it.origin));
         all
     }
 
@@ -102,6 +143,11 @@ impl Findings {
         {
             let text = "runs an older release, so its totals include all topics and clients";
             warnings.extend(is_filtered.then(|| format!("node {} {text}", profile.node_id)));
+        }
+        let older = self.recent.iter().filter(|it| it.period_ms.is_none());
+        for recent in older.filter(|_| self.period < RECENT_TIME) {
+            let text = "runs an older release, so --since selects among its 500 slowest requests";
+            warnings.push(format!("node {} {text}", recent.node_id));
         }
         for (id, stacks) in &self.stacks {
             warnings.extend(stacks.shortage().map(|it| format!("node {id} has {it}")));

@@ -4,6 +4,7 @@ mod collect;
 mod command;
 mod files;
 mod findings;
+mod page;
 mod pprof;
 mod text;
 mod timeline;

@@ -1,14 +1,12 @@
 //! The text output of `ringlog profile`.
 
-use std::collections::BTreeSet;
 use std::io::{Result, Write};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringlog_base::metrics::RequestStage;
 use ringlog_base::types::NodeId;
 use ringlog_broker::profile::{Activity, ApiProfile, Cause, Profile, SlowRequest, format_us};
 
-use super::findings::{DATA_APIS, Findings, is_data};
+use super::findings::{DATA_APIS, Findings, is_data, now_ms};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::text::write_table;
 
@@ -17,12 +15,9 @@ pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> 
         let line = format!("Cannot profile {}: {}", failure.node, failure.error);
         writeln!(out, "{}\n", escape_control(&line))?;
     }
-    let verdict = findings.verdict();
-    if verdict.is_fault || findings.slowest().iter().any(|it| is_data(it.1)) {
-        for line in verdict.lines() {
-            writeln!(out, "{}", escape_control(&line))?;
-        }
-        writeln!(out)?;
+    let lines = findings.verdict_lines();
+    if !lines.is_empty() {
+        writeln!(out, "{}\n", lines.join("\n"))?;
     }
     write_stalls(out, findings, limit)?;
     write_clients(out, findings, limit)?;
@@ -55,7 +50,7 @@ pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> 
     } else {
         ("s", "have")
     };
-    let (ids, period) = (ids.join(", "), "in the last 15 minutes");
+    let (ids, period) = (ids.join(", "), findings.period_text());
     match (findings.recent.is_empty(), findings.slowest().is_empty()) {
         (false, false) => writeln!(out, "Slowest {requests} of node{s} {ids} {period}:")?,
         (false, true) if is_filtered => {
@@ -72,15 +67,9 @@ pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> 
     write_notes(out, findings)
 }
 
-fn now_ms() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.map_or(0, |it| it.as_millis() as i64)
-}
-
 /// Lists the longest stall of each origin.
 fn write_stalls(out: &mut impl Write, findings: &Findings, limit: usize) -> Result<()> {
-    let (mut stalls, mut seen) = (findings.stalls(), BTreeSet::new());
-    stalls.retain(|it| seen.len() < limit && seen.insert(&it.origin));
+    let stalls = findings.stalls(limit);
     if stalls.is_empty() {
         return Ok(());
     }
@@ -277,6 +266,20 @@ fn write_requests(out: &mut impl Write, findings: &Findings, limit: usize) -> Re
     Ok(())
 }
 
+pub(super) fn cause_text(request: &SlowRequest) -> String {
+    let main = request.causes.first();
+    main.map_or(request.cause.to_string(), |it| it.origin.title())
+}
+
+pub(super) fn client_text(request: &SlowRequest) -> String {
+    let mut text = format!("'{}' at {}", request.client_id, request.client_address);
+    if let Some(topic) = &request.topic {
+        let partitions = counted(request.partition_count.into(), "partition", "partitions");
+        text += &format!(", topic {topic}, {partitions}");
+    }
+    text
+}
+
 fn describe(
     number: usize,
     node_id: Option<NodeId>,
@@ -285,11 +288,6 @@ fn describe(
 ) -> Vec<String> {
     let age_s = now_ms.saturating_sub(request.finished_at_ms).max(0) / 1000;
     let (api, cause, delay) = (&request.api, request.cause, format_us(request.latency_us()));
-    let mut client = format!("'{}' at {}", request.client_id, request.client_address);
-    if let Some(topic) = &request.topic {
-        let partitions = counted(request.partition_count.into(), "partition", "partitions");
-        client += &format!(", topic {topic}, {partitions}");
-    }
     let stages = request.waits.iter().chain(&request.stages);
     // A stage below 1 % of the delay would only hide the others.
     let stages = stages.filter(|it| it.us >= request.latency_us() / 100);
@@ -298,18 +296,14 @@ fn describe(
         .map(|id| format!(" on node {id}"))
         .unwrap_or_default();
     let title = format!("{number}. {api}{node} took {delay}, {age_s} s ago");
-    let named = request
-        .causes
-        .first()
-        .map_or(cause.to_string(), |it| it.origin.title());
     let mut lines = match cause {
         Cause::NotSlow => vec![title],
         _ => vec![
-            format!("{title}: {named}"),
+            format!("{title}: {}", cause_text(request)),
             format!("   {}", request.explanation),
         ],
     };
-    lines.push(format!("   Client: {client}"));
+    lines.push(format!("   Client: {}", client_text(request)));
     lines.push(format!(
         "   Stages: {}",
         stages.collect::<Vec<_>>().join(", ")
