@@ -2,7 +2,7 @@
 //! all use it, and it performs no I/O.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringlog_base::types::{NodeId, Timestamp};
 use serde::Serialize;
@@ -251,8 +251,9 @@ impl Verdict {
             format!("Main cause: {text}.{load}"),
             format!("What to do: {}", main.advice),
         ];
-        let mut advised = vec![main.advice];
-        for (finding, text) in named {
+        let (mut advised, mut seen) = (vec![main.advice], BTreeSet::from([key(&main.origin)]));
+        // One cause often explains the longest waits and several percentiles.
+        for (finding, text) in named.filter(|it| seen.insert(key(&it.0.origin))) {
             if advised.contains(&finding.advice) {
                 lines.push(format!("Also: {text}."));
             } else {

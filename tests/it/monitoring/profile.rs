@@ -67,7 +67,7 @@ fn the_command_explains_the_recent_past_and_reports_failures() {
     let pages = broker.info().metrics_address.unwrap();
     assert!(printed(profile(pages, &[])).contains("no requests"));
     works(&mut broker.connect(), "t");
-    let text = printed(profile(pages, &["--limit", "10"]));
+    let text = printed(profile(pages, &["--limit", "10", "--details"]));
     for expected in ["Produce took", "topic t, 1 partition", "Stages: ", "on CPU"] {
         assert!(text.contains(expected), "{text}");
     }
@@ -119,7 +119,7 @@ fn polling_shows_in_the_metrics_and_the_profile() {
     let broker = TestBroker::start(&["shard.spin.before.park.us=50"]);
     let pages = broker.info().metrics_address.unwrap();
     eventually("a window has polling", || {
-        let text = printed(profile(pages, &["--seconds", "0.2"]));
+        let text = printed(profile(pages, &["--seconds", "0.2", "--details"]));
         text.contains("polling for work").then_some(())
     });
     let page = crate::monitoring::metrics::page(pages);

@@ -250,7 +250,7 @@ def start_lingering_producer(rig):
         "--record-size", 10, "--throughput", 50, "--bootstrap-server", rig.address,
         "--command-property", "client.id=lingering", "linger.ms=1000",
     ), **rig.log("producer"))
-    wait_for("its first request", lambda: "lingering" in rig.command("profile"))
+    wait_for("its first request", lambda: "lingering" in rig.command("profile", "--details"))
 
 
 @scenario(

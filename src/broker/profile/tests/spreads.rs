@@ -47,6 +47,13 @@ fn the_tail_is_explained_by_what_it_adds_to_the_median() {
 }
 
 #[test]
+fn a_cause_is_named_once() {
+    let lines = verdict(&[(4900, 1000, 0), (90, 20_000, 0), (10, 400_000, 0)]).lines();
+    assert!(lines[0].starts_with("Main cause: slow flush"), "{lines:?}");
+    assert_eq!(lines.len(), 2, "{lines:?}");
+}
+
+#[test]
 fn a_calm_broker_gets_an_explanation_but_no_alarm() {
     for groups in [
         [(4900, 300, 0), (100, 300, 3000)],

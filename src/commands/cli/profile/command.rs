@@ -45,9 +45,12 @@ pub(in crate::cli) struct ProfileArgs {
     /// Stack samples per second of a shard's CPU time, at most 1000
     #[arg(long, value_name = "HZ", default_value_t = 199, requires = "stacks")]
     frequency: u64,
-    /// How many of the slowest requests to print
-    #[arg(long, value_name = "N", default_value_t = 5, conflicts_with = "json")]
-    limit: usize,
+    /// How many of the slowest requests to print [default: one example, or 5 with --details]
+    #[arg(long, value_name = "N", conflicts_with = "json")]
+    limit: Option<usize>,
+    /// Also print stalls, clients, each shard's activity, and a window's APIs and stages
+    #[arg(long)]
+    details: bool,
     /// Print the complete report as one JSON object
     #[arg(long)]
     json: bool,
@@ -95,7 +98,11 @@ pub(in crate::cli) fn run(args: &ProfileArgs) -> Result<()> {
     let printed = if args.json {
         write_json(&mut out, &findings.json())
     } else {
-        text::write(&mut out, &findings, args.limit)
+        let style = text::Style {
+            limit: args.limit,
+            is_detailed: args.details,
+        };
+        text::write(&mut out, &findings, style)
     };
     // The files are written even if the reader of the output has gone.
     let printed = printed.and_then(|()| out.flush());

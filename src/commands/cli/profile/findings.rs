@@ -215,7 +215,39 @@ impl Findings {
 mod tests {
     use ringlog_broker::profile::Followers;
 
+    use super::super::text::{Style, write};
     use super::*;
+
+    const BRIEF: Style = Style {
+        limit: None,
+        is_detailed: false,
+    };
+
+    #[test]
+    fn the_brief_text_has_the_verdict_its_remedy_and_an_example_of_its_cause() {
+        let request = |cause: &str, us: u64| {
+            json!({
+                "finished_at_ms": 0, "api": "Produce", "client_id": "", "client_address": "",
+                "shard": 0, "partition_count": 1, "total_us": us, "delay_us": us, "stages": [],
+                "cause": cause, "causes": [{ "cause": cause, "node_id": 1, "us": us }],
+            })
+        };
+        let mut requests = vec![request("request_memory", 200_000); 19];
+        requests.push(request("slow_flush", 210_000));
+        let stalls = [json!({ "at_ms": 0, "us": 70_000, "cause": "cpu_hog", "node_id": 1 })];
+        let nodes = json!([{ "node_id": 1, "requests": requests, "stalls": stalls }]);
+        let findings = Findings {
+            recent: serde_json::from_value(nodes).unwrap(),
+            period: RECENT_TIME,
+            ..Findings::default()
+        };
+        let mut text = Vec::new();
+        write(&mut text, &findings, BRIEF).unwrap();
+        let text = String::from_utf8(text).unwrap();
+        assert!(text.starts_with("Main cause: request memory"), "{text}");
+        assert!(text.contains("\n2. Produce took 200.0 ms"), "{text}");
+        assert_eq!(text.lines().count(), 11, "{text}");
+    }
 
     #[test]
     fn the_main_cause_is_the_followers_disk_if_its_delay_fits_the_request() {
@@ -253,7 +285,7 @@ mod tests {
                 ..Findings::default()
             };
             let mut text = Vec::new();
-            super::super::text::write(&mut text, &findings, 1).unwrap();
+            write(&mut text, &findings, BRIEF).unwrap();
             let text = String::from_utf8(text).unwrap();
             assert!(
                 text.starts_with(&format!("Main cause: {expected}, for 100 %")),

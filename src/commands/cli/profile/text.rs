@@ -10,7 +10,17 @@ use super::findings::{DATA_APIS, Findings, is_data, now_ms};
 use crate::cli::terminal::escapes::escape_control;
 use crate::cli::terminal::text::write_table;
 
-pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> Result<()> {
+/// The requests that `--details` lists by default.
+const DETAILED_COUNT: usize = 5;
+
+#[derive(Clone, Copy)]
+pub(super) struct Style {
+    /// How many of the slowest requests to list.
+    pub(super) limit: Option<usize>,
+    pub(super) is_detailed: bool,
+}
+
+pub(super) fn write(out: &mut impl Write, findings: &Findings, style: Style) -> Result<()> {
     for failure in findings.failures.iter().filter(|_| findings.is_cluster) {
         let line = format!("Cannot profile {}: {}", failure.node, failure.error);
         writeln!(out, "{}\n", escape_control(&line))?;
@@ -19,22 +29,68 @@ pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> 
     if !lines.is_empty() {
         writeln!(out, "{}\n", lines.join("\n"))?;
     }
-    write_stalls(out, findings, limit)?;
-    write_clients(out, findings, limit)?;
     let is_filtered = !findings.filter.query().is_empty();
     let requests = if is_filtered {
         "matching requests"
     } else {
         "requests"
     };
+    let limit = style.limit.or(style.is_detailed.then_some(DETAILED_COUNT));
+    if let Some(limit) = limit.filter(|_| style.is_detailed) {
+        write_details(out, findings, limit, requests)?;
+    }
+    let (nodes, period) = (findings.nodes_text(), findings.period_text());
+    let slowest = findings.slowest();
+    if slowest.is_empty() && is_filtered && findings.profiles.is_empty() {
+        writeln!(
+            out,
+            "None of the slowest requests {period} matches; try --seconds."
+        )?;
+    } else if slowest.is_empty() {
+        writeln!(out, "There were no {requests} on {nodes} {period}.")?;
+    } else if let Some(limit) = limit {
+        if limit > 0 {
+            writeln!(out, "Slowest {requests} of {nodes} {period}:")?;
+        }
+        for listed in slowest.iter().copied().enumerate().take(limit) {
+            write_request(out, findings, listed, style)?;
+        }
+        write_other_apis(out, &slowest, limit)?;
+    } else {
+        let index = example(findings, &slowest);
+        writeln!(out, "One of the slowest {requests} of {nodes} {period}:")?;
+        write_request(out, findings, (index, slowest[index]), style)?;
+        writeln!(out, "\n--details adds more requests, stalls and tables.")?;
+    }
+    write_notes(out, findings)
+}
+
+/// Returns the index of the slowest request that has the main cause, or else 0.
+fn example(findings: &Findings, slowest: &[(NodeId, &SlowRequest)]) -> usize {
+    let Some(main) = findings.verdict().alarm else {
+        return 0;
+    };
+    let has_main_cause = |(_, request): &(NodeId, &SlowRequest)| {
+        let origin = request.causes.first().map(|it| &it.origin);
+        let is_follower = request.follower == Some(main.origin.node_id);
+        is_data(request) && (origin == Some(&main.origin) || is_follower)
+    };
+    slowest.iter().position(has_main_cause).unwrap_or(0)
+}
+
+fn write_details(
+    out: &mut impl Write,
+    findings: &Findings,
+    limit: usize,
+    requests: &str,
+) -> Result<()> {
+    write_stalls(out, findings, limit)?;
+    write_clients(out, findings, limit)?;
     for profile in &findings.profiles {
         write_folding(out, profile)?;
         write_window(out, profile, requests)?;
-        let polling_us = profile
-            .polling_us
-            .iter()
-            .copied()
-            .fold(0, u64::saturating_add);
+        let times_us = profile.polling_us.iter().copied();
+        let polling_us = times_us.fold(0, u64::saturating_add);
         if polling_us > 0 {
             let time = format_us(polling_us);
             writeln!(
@@ -44,27 +100,7 @@ pub(super) fn write(out: &mut impl Write, findings: &Findings, limit: usize) -> 
         }
         writeln!(out)?;
     }
-    let ids = Vec::from_iter(findings.recent.iter().map(|it| it.node_id.to_string()));
-    let (s, has) = if ids.len() == 1 {
-        ("", "has")
-    } else {
-        ("s", "have")
-    };
-    let (ids, period) = (ids.join(", "), findings.period_text());
-    match (findings.recent.is_empty(), findings.slowest().is_empty()) {
-        (false, false) => writeln!(out, "Slowest {requests} of node{s} {ids} {period}:")?,
-        (false, true) if is_filtered => {
-            writeln!(
-                out,
-                "None of the slowest requests {period} matches; try --seconds."
-            )?;
-        }
-        (false, true) => writeln!(out, "Node{s} {ids} {has} served no requests {period}.")?,
-        (true, false) if limit > 0 => writeln!(out, "Slowest {requests}:")?,
-        (true, _) => {}
-    }
-    write_requests(out, findings, limit)?;
-    write_notes(out, findings)
+    Ok(())
 }
 
 /// Lists the longest stall of each origin.
@@ -238,20 +274,26 @@ fn write_stages(out: &mut impl Write, api: &ApiProfile) -> Result<()> {
     )
 }
 
-fn write_requests(out: &mut impl Write, findings: &Findings, limit: usize) -> Result<()> {
-    let now_ms = now_ms();
-    let slowest = findings.slowest();
-    for (number, &(node_id, request)) in (1..=limit).zip(&slowest) {
-        writeln!(out)?;
-        for line in describe(
-            number,
-            findings.is_cluster.then_some(node_id),
-            request,
-            now_ms,
-        ) {
-            writeln!(out, "{}", escape_control(&line))?;
-        }
+/// Takes a request with its index among the slowest.
+fn write_request(
+    out: &mut impl Write,
+    findings: &Findings,
+    (index, (node_id, request)): (usize, (NodeId, &SlowRequest)),
+    style: Style,
+) -> Result<()> {
+    let mut lines = describe(index + 1, findings.is_cluster.then_some(node_id), request);
+    if style.is_detailed {
+        lines.extend(activity_lines(request));
     }
+    writeln!(out)?;
+    (lines.iter()).try_for_each(|it| writeln!(out, "{}", escape_control(it)))
+}
+
+fn write_other_apis(
+    out: &mut impl Write,
+    slowest: &[(NodeId, &SlowRequest)],
+    limit: usize,
+) -> Result<()> {
     let other = slowest.iter().enumerate().find(|(_, it)| !is_data(it.1));
     if let Some((_, (_, request))) = other.filter(|it| (1..=it.0).contains(&limit)) {
         let (api, delay) = (
@@ -280,13 +322,8 @@ pub(super) fn client_text(request: &SlowRequest) -> String {
     text
 }
 
-fn describe(
-    number: usize,
-    node_id: Option<NodeId>,
-    request: &SlowRequest,
-    now_ms: i64,
-) -> Vec<String> {
-    let age_s = now_ms.saturating_sub(request.finished_at_ms).max(0) / 1000;
+fn describe(number: usize, node_id: Option<NodeId>, request: &SlowRequest) -> Vec<String> {
+    let age_s = now_ms().saturating_sub(request.finished_at_ms).max(0) / 1000;
     let (api, cause, delay) = (&request.api, request.cause, format_us(request.latency_us()));
     let stages = request.waits.iter().chain(&request.stages);
     // A stage below 1 % of the delay would only hide the others.
@@ -308,6 +345,11 @@ fn describe(
         "   Stages: {}",
         stages.collect::<Vec<_>>().join(", ")
     ));
+    lines
+}
+
+fn activity_lines(request: &SlowRequest) -> Vec<String> {
+    let mut lines = Vec::new();
     let is_owner = request.owner_shard == Some(request.shard);
     let role = if is_owner {
         "connection and owner"
