@@ -79,6 +79,8 @@ pub(super) struct Evidence<'a> {
     pub(super) earlier: Option<Part>,
     /// The part of the `send` stage that was spent reading records from disk.
     pub(super) deferred_read_us: u64,
+    /// Whether the connection lost packets at about the request's arrival.
+    pub(super) has_lost_packets: bool,
 }
 
 /// Returns at least one part, the longest first.
@@ -143,7 +145,17 @@ fn blame_unread(evidence: &Evidence<'_>) -> Vec<Part> {
         split.take_queue(unread.held_us.into(), evidence.earlier.as_ref());
     }
     split.take_unavailable();
-    split.finish(Cause::Unknown)
+    let mut parts = split.finish(Cause::Unknown);
+    for part in parts.iter_mut().filter(|_| evidence.has_lost_packets) {
+        // An earlier request that was slow to arrive has waited for the same packet.
+        if matches!(
+            part.cause,
+            Cause::EarlierRequest | Cause::SlowClient | Cause::Unknown
+        ) {
+            (part.cause, part.is_inherited) = (Cause::PacketLoss, false);
+        }
+    }
+    parts
 }
 
 fn blame_stage(evidence: &Evidence<'_>, stage: RequestStage, span: Range<Monotonic>) -> Vec<Part> {

@@ -53,6 +53,8 @@ pub enum Cause {
     ClientBuffer = 21,
     /// Records waited in a producer whose connections were mostly idle.
     ClientLinger = 22,
+    /// It waited for an earlier packet, which the network had lost.
+    PacketLoss = 23,
     /// No evidence explains the time, or this version does not know the reported cause.
     #[default]
     #[serde(other)]
@@ -76,7 +78,13 @@ impl Cause {
         use Cause::*;
         matches!(
             self,
-            SlowClient | EarlierRequest | ClientQuota | ClientQueue | ClientBuffer | ClientLinger
+            SlowClient
+                | EarlierRequest
+                | ClientQuota
+                | ClientQueue
+                | ClientBuffer
+                | ClientLinger
+                | PacketLoss
         )
     }
 
@@ -105,6 +113,7 @@ impl Cause {
             Cause::ClientQueue => "client_queue",
             Cause::ClientBuffer => "client_buffer",
             Cause::ClientLinger => "client_linger",
+            Cause::PacketLoss => "packet_loss",
             Cause::Unknown => "unknown",
         }
     }
@@ -142,6 +151,7 @@ impl Cause {
                 "The producer's buffer.memory is full. Lower linger.ms, or add producers."
             }
             ClientLinger => "Lower the producer's linger.ms.",
+            PacketLoss => "Find where the network to the client drops packets; see `ss -ti`.",
             SlowHandler => "Send smaller requests or use a cheaper codec; --flame shows the work.",
             NotSlow => "Nothing needs to change.",
             Unknown => "Profile again with --seconds, which samples the shards more often.",

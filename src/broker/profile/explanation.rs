@@ -90,6 +90,7 @@ fn sentence(request: &Kept, part: &Part, disk: Option<&Disk>) -> String {
         Cause::BlockedFileSystem => {
             format!("{spent} while the file system blocked the {shard}{disk}")
         }
+        Cause::PacketLoss => format!("{waited} in the socket while TCP recovered lost packets"),
         Cause::RequestMemory => format!("{waited} for memory that other requests held"),
         Cause::ClientQuota => format!("{waited} because a quota throttled its client"),
         Cause::SlowClient if stage == RequestStage::Send.name() => {

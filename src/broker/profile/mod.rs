@@ -26,6 +26,7 @@
 //! | `slowest`, `window` | The requests that are kept for each minute and each window |
 //! | `latencies`, `spread` | Percentiles with examples, and what separates them from the median |
 //! | `delays`, `clients` | Stalls, quota pauses and slow links; what clients report |
+//! | `losses` | When a connection has lost packets |
 //! | `blame`, `host` | The rules that divide a request's time among causes |
 //! | `cause`, `work`, `explanation` | The causes, and their sentences |
 //! | `picture` | A request beside its events |
@@ -55,6 +56,7 @@ mod flights;
 mod followers;
 mod host;
 mod latencies;
+mod losses;
 mod picture;
 mod recorder;
 mod report;

@@ -20,6 +20,7 @@ use super::cause::Cause;
 use super::delays::{DelayKind, Delays, KeptDelay};
 use super::filter::WindowFilter;
 use super::flights::Scene;
+use super::losses::Losses;
 use super::slowest::{DATA_APIS, EXAMPLES_PER_MINUTE, KIND_COUNT, Kept, Minutes, Recent, kind};
 use super::timeline::{Meanwhile, STALL_MIN, Sample, Timelines};
 use super::verdict::REPLICA_CLIENT_ID;
@@ -71,6 +72,8 @@ fn has_latencies(clock: &StageClock, client: &Client) -> bool {
 /// What the recorder knows about one connection.
 pub(crate) struct Client {
     peer: SocketAddr,
+    connection: Closer,
+    losses: Losses,
     /// Of the latest request.
     id: RefCell<Arc<str>>,
     /// When the previous response was sent.
@@ -89,9 +92,11 @@ struct Blocker {
 }
 
 impl Client {
-    pub(crate) fn new(peer: SocketAddr) -> Client {
+    pub(crate) fn new(peer: SocketAddr, connection: Closer) -> Client {
         Client {
             peer,
+            connection,
+            losses: Losses::default(),
             id: RefCell::default(),
             responded_at: Cell::default(),
             blocker: RefCell::default(),
@@ -398,6 +403,10 @@ impl Recorder {
         let now = clock.last_lap_at();
         let threshold = self.thresholds[kind(clock)].get();
         let latency_us = clock.latency_us();
+        if self.is_enabled {
+            let read_count = || client.connection.loss_count();
+            client.losses.observe(&clock.unread_span(), now, read_count);
+        }
         if latency_us >= threshold.us || now >= threshold.until {
             self.record(clock, client, now);
         }
@@ -483,6 +492,7 @@ impl Recorder {
             responded_at: client.responded_at.get(),
             earlier: None,
             deferred_read_us: client.deferred_read.get().as_micros() as u64,
+            has_lost_packets: client.losses.are_noticed_after(clock.unread_span().start),
         };
         let (unread, mut span) = (clock.unread_span(), clock.delay_span());
         let blocker = client.blocker.borrow();

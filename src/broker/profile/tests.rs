@@ -42,6 +42,7 @@ fn evidence(clock: &StageClock) -> Evidence<'_> {
         responded_at: ms(0),
         earlier: None,
         deferred_read_us: 0,
+        has_lost_packets: false,
     }
 }
 
@@ -357,6 +358,26 @@ fn a_queued_request_inherits_a_cause_only_if_that_explains_its_wait() {
             responded_at: ms(100),
             earlier: flush_ms.map(|it| Part::new(Cause::SlowFlush, SHARD, ms(0)..ms(it))),
             ..evidence(&queued)
+        });
+        assert_eq!(found, expected);
+    }
+}
+
+#[test]
+fn packet_loss_explains_a_wait_in_the_socket_that_has_no_other_cause() {
+    let mut held = StageClock::start(0, ms(200));
+    (held.unread.socket_us, held.unread.held_us) = (200_000, 200_000);
+    let flush = Part::new(Cause::SlowFlush, SHARD, ms(0)..ms(200));
+    for (has_lost_packets, earlier, expected) in [
+        (false, None, "earlier request 200"),
+        (true, None, "packet loss 200"),
+        (true, Some(flush), "slow flush 200"),
+    ] {
+        let found = shares(&Evidence {
+            responded_at: ms(200),
+            earlier,
+            has_lost_packets,
+            ..evidence(&held)
         });
         assert_eq!(found, expected);
     }

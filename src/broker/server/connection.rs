@@ -169,7 +169,7 @@ impl ConnectionState {
     ) -> ConnectionState {
         ConnectionState {
             peer: session.peer,
-            client: Client::new(session.peer),
+            client: Client::new(session.peer, closer.clone()),
             session,
             traffic: TrafficCounter::default(),
             affinity,

@@ -367,6 +367,16 @@ impl Closer {
         }
     }
 
+    /// Returns a count that changes when packets are lost in either direction, with one system
+    /// call. Returns `None` after the connection has ended, and in a simulation.
+    #[doc(hidden)]
+    pub fn loss_count(&self) -> Option<u32> {
+        match &self.side {
+            CloserSide::Uring(closer) => closer.loss_count(),
+            CloserSide::Sim(_) => None,
+        }
+    }
+
     pub fn close(&self) {
         if let (Some(tls), CloserSide::Uring(closer)) = (&self.tls, &self.side) {
             closer.try_send(&tls.last_records());

@@ -49,11 +49,10 @@ pub(super) fn receive(
     Ok((size, age))
 }
 
-/// Estimates how long the peer's kernel would take to acknowledge a byte that is sent now.
-pub(super) fn delivery_time(socket: &Socket) -> Duration {
+fn tcp_info(socket: &Socket) -> libc::tcp_info {
     // SAFETY: zeros are valid, and they remain where the call fails or the kernel lacks a field.
     // The kernel writes at most `size` bytes.
-    let info = unsafe {
+    unsafe {
         let mut info: libc::tcp_info = std::mem::zeroed();
         let (into, mut size) = (
             (&raw mut info).cast(),
@@ -67,7 +66,18 @@ pub(super) fn delivery_time(socket: &Socket) -> Duration {
             &mut size,
         );
         info
-    };
+    }
+}
+
+/// Counts the packets that the connection has sent again, and those that it received after a gap.
+pub(super) fn loss_count(socket: &Socket) -> u32 {
+    let info = tcp_info(socket);
+    info.tcpi_total_retrans.wrapping_add(info.tcpi_rcv_ooopack)
+}
+
+/// Estimates how long the peer's kernel would take to acknowledge a byte that is sent now.
+pub(super) fn delivery_time(socket: &Socket) -> Duration {
+    let info = tcp_info(socket);
     if info.tcpi_retransmits > 0 {
         return Duration::from_micros(info.tcpi_rto.into());
     }

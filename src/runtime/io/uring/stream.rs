@@ -495,6 +495,10 @@ impl UringCloser {
         socket_options::retransmit_quickly(&connection.socket)
     }
 
+    pub(in crate::io) fn loss_count(&self) -> Option<u32> {
+        Some(socket_times::loss_count(&self.connection.upgrade()?.socket))
+    }
+
     pub(in crate::io) fn delivery_time(&self) -> Option<Duration> {
         Some(socket_times::delivery_time(
             &self.connection.upgrade()?.socket,
