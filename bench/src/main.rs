@@ -42,7 +42,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use ringlog_launcher::cli::terminal::log_output::{self, LogOutput};
-use ringlog_launcher::cli::{LocalCluster, escape_control, parse_arguments};
+use ringlog_launcher::cli::{LocalCluster, escape_control};
 
 use commands::cli::{Cli, Command};
 use output::baseline::Regression;
@@ -71,7 +71,7 @@ fn main() -> ExitCode {
         // A line that cannot be written is lost; the complaint about it would be a panic.
         .log_internal_errors(false)
         .init();
-    let command = parse_arguments::<Cli>().command;
+    let command = commands::cli::parse();
     // The embedded broker logs too.
     let started = log_output::start_thread().context("cannot start the thread for log output");
     let outcome = started.and_then(|()| run(command));

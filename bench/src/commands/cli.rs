@@ -1,10 +1,14 @@
 //! The list of subcommands.
 
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Parser, Subcommand};
-use ringlog_launcher::cli::ManArgs;
+use ringlog_launcher::cli::{ManArgs, parse_arguments};
 
 use super::compare::{ClientArgs, CompareArgs};
 use super::groups::GroupsArgs;
+use super::help;
 use super::record::RecordArgs;
 use super::sweep::SweepArgs;
 use crate::agents::AgentArgs;
@@ -16,6 +20,7 @@ use crate::options::{ConsumeArgs, EndToEndCommand, LatencyArgs, ProduceCommand};
 #[derive(Parser, Debug)]
 #[command(name = "bench", version, max_term_width = 100)]
 #[command(after_help = "Rates, sizes and record counts take suffixes: 10k, 1.5M, 64Ki, 2GiB.")]
+#[command(mut_subcommands = help::arrange)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -50,10 +55,77 @@ pub(crate) enum Command {
     Man(ManArgs),
 }
 
+/// The options that describe an external cluster.
+const EXTERNAL_OPTIONS: [&str; 4] = [
+    "--no-profile",
+    "--metrics-url",
+    "--broker-pid",
+    "--broker-dir",
+];
+
+/// Parses the process's arguments, or exits with a message.
+pub(crate) fn parse() -> Command {
+    let arguments = Vec::from_iter(std::env::args_os());
+    let error = match Cli::try_parse_from(&arguments) {
+        Ok(cli) => return cli.command,
+        Err(error) => error,
+    };
+    match explain(&error, &arguments) {
+        Some(text) => clap::Error::raw(error.kind(), text + "\n").exit(),
+        None => parse_arguments::<Cli>().command,
+    }
+}
+
+/// Says what the user probably meant, where clap's message would mislead.
+fn explain(error: &clap::Error, arguments: &[OsString]) -> Option<String> {
+    let subject = error.get(ContextKind::InvalidArg)?.to_string();
+    let is_given = |name: &&str| {
+        let mut texts = arguments.iter().filter_map(|it| it.to_str());
+        texts.any(|it| it.split('=').next() == Some(*name))
+    };
+    let is_replay = arguments.get(1).is_some_and(|it| it == "replay");
+    match error.kind() {
+        ErrorKind::UnknownArgument if is_replay && ["--shape", "--scale"].contains(&&*subject) => {
+            let text = "`bench replay` sends prepared requests; to replay a recording, use \
+                        `bench produce --shape FILE`";
+            Some(text.to_owned())
+        }
+        ErrorKind::MissingRequiredArgument if subject.contains("--bootstrap-server") => {
+            let option = EXTERNAL_OPTIONS.into_iter().find(is_given)?;
+            Some(format!(
+                "{option} applies to an external cluster; name one with -b HOST:PORT, or omit \
+                 {option} to measure a broker that bench starts"
+            ))
+        }
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use clap::CommandFactory;
+
+    #[test]
+    fn a_common_mistake_gets_the_command_that_was_meant() {
+        for (line, expected) in [
+            ("replay --shape load.json", Some("bench produce --shape")),
+            ("replay --shape=load.json", Some("bench produce --shape")),
+            ("produce --no-profile", Some("omit --no-profile")),
+            ("e2e --broker-pid=3", Some("omit --broker-pid")),
+            ("produce -b h:1 --no-profile --tolerance 5", None),
+            ("latency --shape load.json", None),
+            ("consume", None),
+        ] {
+            let arguments = Vec::from_iter(format!("bench {line}").split(' ').map(OsString::from));
+            let text = explain(&Cli::try_parse_from(&arguments).unwrap_err(), &arguments);
+            assert_eq!(text.is_some(), expected.is_some(), "{line}: {text:?}");
+            assert!(
+                text.zip(expected).is_none_or(|(a, b)| a.contains(b)),
+                "{line}"
+            );
+        }
+    }
 
     #[test]
     fn the_command_line_is_consistent() {

@@ -5,6 +5,7 @@ pub(crate) mod compare;
 pub(crate) mod consume;
 pub(crate) mod group_consume;
 pub(crate) mod groups;
+mod help;
 pub(crate) mod latency;
 pub(crate) mod produce;
 mod queue_consume;
