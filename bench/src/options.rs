@@ -399,7 +399,7 @@ pub(crate) struct ProduceArgs {
     /// Also write the latencies as an HdrHistogram interval log
     #[arg(long, value_name = "FILE")]
     pub(crate) hdr_log: Option<PathBuf>,
-    /// Also print all percentiles, the slowest requests, the disk's baselines and the host's tuning
+    /// Also print the settings, stages, percentiles, slowest requests, disk baselines and tuning
     #[arg(long)]
     pub(crate) details: bool,
     /// Also sample the brokers' CPU time and write a flame graph as SVG. Needs Ringlog

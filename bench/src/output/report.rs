@@ -11,7 +11,7 @@ use std::fmt::{self, Display, Formatter, Write as _};
 
 use anyhow::Result;
 use ringlog_launcher::cli::escape_control;
-use ringlog_launcher::cli::units::{duration, thousands};
+use ringlog_launcher::cli::units::{compact, duration, thousands};
 
 use self::shape::{ShapeReport, ShapeSettings};
 use self::trial::Trial;
@@ -473,6 +473,16 @@ impl RateReport {
             "records",
             format_args!("{per_second}/s ({records} in {:.2} s)", self.elapsed_s),
         )
+    }
+
+    /// Prints both rates on one line.
+    fn brief_line(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let per_second = compact(self.records_per_s);
+        let mut text = format!("{:.1} MB/s, {per_second} records/s", self.mb_per_s);
+        if let Some([least, _, largest]) = self.mb_per_s_of_seconds {
+            write!(text, " (each second: {least:.0} to {largest:.0} MB/s)")?;
+        }
+        line(f, "throughput", text)
     }
 
     fn throughput_line(&self, f: &mut Formatter<'_>) -> fmt::Result {

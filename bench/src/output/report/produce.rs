@@ -2,12 +2,12 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use ringlog_launcher::cli::units::{duration, thousands};
+use ringlog_launcher::cli::units::{duration, plural, thousands};
 
 use super::{
-    ACHIEVED_SHARE_MIN, ProduceReport, change_lines, explanation_lines, host_line, host_lines,
-    latency_head, latency_line, line, list_lines, loopback_line, mode_text, topic_lines,
-    warning_lines, wrapped_lines,
+    ACHIEVED_SHARE_MIN, ProduceReport, change_lines, explanation_lines, host_lines, latency_head,
+    latency_line, line, list_lines, loopback_line, mode_text, topic_lines, warning_lines,
+    wrapped_lines,
 };
 use crate::limits::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
 use crate::measurement::latency_log::LatencySummary;
@@ -17,15 +17,22 @@ use crate::options::AckClass;
 impl Display for ProduceReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         self.result_lines(f)?;
-        writeln!(f)?;
+        if self.is_detailed {
+            writeln!(f)?;
+        }
         self.rate_lines(f)?;
         self.resource_lines(f)?;
-        writeln!(f)?;
         if let Some(counts) = &self.counts {
-            writeln!(f, "{counts}")?;
+            writeln!(f, "\n{counts}")?;
         }
-        self.load_lines(f)?;
+        if let Some(workload) = &self.workload {
+            wrapped_lines(f, "workload", &workload.to_string())?;
+        }
+        for (name, text) in self.shape_facts() {
+            wrapped_lines(f, &name.to_lowercase(), &text)?;
+        }
         if self.is_detailed {
+            self.load_lines(f)?;
             self.detail_lines(f)?;
         } else {
             self.brief_lines(f)?;
@@ -47,7 +54,11 @@ impl ProduceReport {
     /// Prints the result, and whether it can be trusted.
     fn result_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
         warning_lines(f, &self.invalid, &[])?;
-        self.rate.throughput_line(f)?;
+        if self.is_detailed {
+            self.rate.throughput_line(f)?;
+        } else {
+            self.rate.brief_line(f)?;
+        }
         // At full speed, a record's latency is mostly its wait in the producer's full buffer.
         let mut latencies = vec![match self.settings.rate {
             Some(_) => latency_text("record", &self.record_us),
@@ -69,14 +80,16 @@ impl ProduceReport {
     }
 
     fn resource_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if self.mean_request.total_us > 0.0 {
+        if self.is_detailed && self.mean_request.total_us > 0.0 {
             wrapped_lines(f, "stages", &self.mean_request.to_string())?;
         }
-        line(f, "CPU", self.cpu)?;
+        let is_debug = self.host.build_profile.as_deref() == Some("debug");
+        let build = if is_debug { "; a debug build" } else { "" };
+        line(f, "CPU", format_args!("{}{build}", self.cpu))?;
         for node in &self.nodes {
             line(f, &format!("node {}", node.node_id), node)?;
         }
-        if self.is_external && self.nodes.is_empty() {
+        if self.is_detailed && self.is_external && self.nodes.is_empty() {
             line(
                 f,
                 "nodes",
@@ -89,37 +102,40 @@ impl ProduceReport {
         Ok(())
     }
 
-    /// Prints the few details that can change how the result is read.
+    /// Prints the load, and the few details that can change how the result is read.
     fn brief_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        host_line(f, &self.host)?;
-        if self.host.build_profile.as_deref() == Some("debug") {
-            line(f, "bench build", "debug")?;
-        }
         if let Some(read) = self.verified.as_ref().filter(|_| self.end_to_end.is_none()) {
-            let state = if read.is_cold { ", cold" } else { "" };
-            line(f, "read back", format_args!("{}{state}", read.rate))?;
             let mut warnings = read
                 .warnings
                 .iter()
                 .filter(|it| !self.warnings.contains(it));
-            warnings.try_for_each(|text| wrapped_lines(f, "", text))?;
+            warnings.try_for_each(|text| wrapped_lines(f, "read back", text))?;
         }
-        let fault = self
-            .explanation
-            .verdict
-            .as_ref()
-            .filter(|it| it.alarm.is_some());
+        // At full speed, requests queue by design, and `limited by` has the cause.
+        let verdict = self.explanation.verdict.as_ref();
+        let fault = verdict.filter(|it| it.alarm.is_some() && self.settings.rate.is_some());
         if let Some(text) = fault.and_then(|it| it.lines().into_iter().next()) {
             wrapped_lines(f, "slow requests", &text)?;
         }
+        let settings = &self.settings;
+        let (count, acks) = (settings.producers, &settings.acks);
+        let (suffix, partitions) = (plural(count == 1), settings.partitions_text());
+        let (mode, size) = (mode_text(self.mode), settings.record_size);
+        let text = format!(
+            "{count} producer{suffix}, acks={acks}, {partitions}, {mode}, {size}-byte records"
+        );
+        wrapped_lines(f, "load", &text)?;
         let findings = match self.host.tune_findings.len() {
             0 => String::new(),
-            count => format!(", and the findings of `tune check` ({count})"),
+            count => format!(
+                ", and {count} finding{} of `tune check`",
+                plural(count == 1)
+            ),
         };
         line(
             f,
             "--details",
-            format_args!("adds all percentiles and the causes of p99.9{findings}"),
+            format_args!("adds the settings, stages and percentiles{findings}"),
         )
     }
 
@@ -159,12 +175,7 @@ impl ProduceReport {
 
     fn load_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let settings = &self.settings;
-        if let Some(workload) = &self.workload {
-            wrapped_lines(f, "workload", &workload.to_string())?;
-        }
-        for (name, text) in self.shape_facts() {
-            wrapped_lines(f, &name.to_lowercase(), &text)?;
-        }
+        writeln!(f)?;
         line(f, "broker", &self.broker)?;
         let (partitions, size) = (settings.partitions_text(), settings.record_size);
         let mode = mode_text(self.mode);
@@ -245,11 +256,13 @@ impl ProduceReport {
     }
 
     fn rate_lines(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        self.rate.records_line(f)?;
+        if self.is_detailed {
+            self.rate.records_line(f)?;
+        }
         if let Some(text) = self.trials_text() {
             wrapped_lines(f, "trials", &text)?;
         }
-        if let Some(tenth) = self.slowest_tenth {
+        if let Some(tenth) = self.slowest_tenth.filter(|_| self.is_detailed) {
             line(f, "slowest tenth", tenth)?;
         }
         if let Some(fill) = self.steady {
@@ -268,7 +281,13 @@ impl ProduceReport {
         if let Some(transactions) = &self.transactions {
             line(f, "transactions", transactions)?;
         }
-        for text in self.disk_limit_texts() {
+        // Overwrites are the limit only of a run that has beaten appends.
+        let shows_all = self.is_detailed || self.share_of_appends > Some(1.0);
+        for text in self
+            .disk_limit_texts()
+            .iter()
+            .take(1 + usize::from(shows_all))
+        {
             line(f, "disk limit", text)?;
         }
         if let Some(text) = self.compression_text() {

@@ -56,6 +56,24 @@ fn json_holds_the_figures_by_name_and_unit() {
 }
 
 #[test]
+fn the_main_job_takes_at_most_twelve_lines() {
+    let mut report = report();
+    report.verified = Some(ConsumeReport::default());
+    report.warnings = vec!["a warning".to_owned()];
+    report.host.build_profile = Some("debug".to_owned());
+    (report.limited_by.text, report.limited_by.advice) = ("word ".repeat(30), "word ".repeat(30));
+    let text = report.to_string();
+    assert!(text.lines().count() <= 12, "{text}");
+    for part in [
+        "200.0 MB/s, 200k records/s",
+        "250 MB/s of power-safe appends",
+        "a debug build",
+    ] {
+        assert!(text.contains(part), "`{part}` is not in\n{text}");
+    }
+}
+
+#[test]
 fn the_text_says_what_matters() {
     assert!(!report().to_string().contains("latency (us)"));
     let detailed = ProduceReport {
