@@ -37,7 +37,14 @@ fn a_two_socket_server_is_checked_down_to_its_nvme_queues() {
             .field("irq.network", "recommended")
             .ends_with("CPUs 32-63")
     );
-    let text = host.tune("check");
+    let brief = host.tune("check");
+    assert_eq!(brief.lines().filter(|it| it.starts_with('[')).count(), 9);
+    assert!(
+        brief.contains(" not applicable; see --details.\n"),
+        "{brief}"
+    );
+    let text = host.tune("check --details");
+    assert!(text.starts_with(brief.split("\n\n").next().unwrap()));
     assert!(text.contains("[fixable] cpu.governor: CPUs 0-63\n    current:     powersave\n"));
     assert!(text.rfind("[fixable]") < text.find("[ok]"), "{text}");
     assert!(text.lines().all(|line| line.len() <= 80), "{text}");
@@ -234,7 +241,7 @@ fn missing_and_odd_files_are_unknown_and_not_changed() {
     );
     assert!(
         !host
-            .tune("check -o log.dirs=/data/\x1b[2J")
+            .tune("check --details -o log.dirs=/data/\x1b[2J")
             .contains('\x1b')
     );
 }

@@ -74,6 +74,9 @@ struct CheckArgs {
     /// Check the resource limits of this process instead of the current shell's
     #[arg(long, value_name = "PID")]
     pid: Option<u32>,
+    /// Also print the settings that are in order or do not apply
+    #[arg(long)]
+    details: bool,
     /// Print one JSON object
     #[arg(long)]
     json: bool,
@@ -147,7 +150,7 @@ fn check(args: &CheckArgs) -> Result<()> {
         let report = json!({ "profile": args.host.profile, "findings": findings });
         write_json(&mut out, &report)?;
     } else {
-        write_report(&mut out, &findings)?;
+        write_report(&mut out, &findings, args.details)?;
     }
     out.flush()?;
     let differs = |it: &&Finding| matches!(it.status, Status::Fixable | Status::Manual);

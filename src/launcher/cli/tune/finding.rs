@@ -111,9 +111,14 @@ impl Advice {
     }
 }
 
-/// Writes the findings, problems first.
-pub(super) fn write_report(out: &mut impl Write, findings: &[Finding]) -> io::Result<()> {
-    let mut sorted: Vec<&Finding> = findings.iter().collect();
+/// Writes the problems, and with `is_detailed` the other findings after them.
+pub(super) fn write_report(
+    out: &mut impl Write,
+    findings: &[Finding],
+    is_detailed: bool,
+) -> io::Result<()> {
+    let is_in_order = |it: &Finding| matches!(it.status, Status::Ok | Status::NotApplicable);
+    let mut sorted = Vec::from_iter(findings.iter().filter(|it| is_detailed || !is_in_order(it)));
     sorted.sort_by_key(|finding| match finding.status {
         Status::Manual => 0,
         Status::Fixable => 1,
@@ -121,7 +126,7 @@ pub(super) fn write_report(out: &mut impl Write, findings: &[Finding]) -> io::Re
         Status::Ok => 3,
         Status::NotApplicable => 4,
     });
-    for finding in sorted {
+    for finding in &sorted {
         let (status, subject) = (finding.status.label(), escape_control(&finding.subject));
         writeln!(out, "[{status}] {}: {subject}", finding.check)?;
         write_field(out, "current:", &finding.current)?;
@@ -141,7 +146,11 @@ pub(super) fn write_report(out: &mut impl Write, findings: &[Finding]) -> io::Re
         Status::Unknown,
         Status::NotApplicable,
     ];
-    writeln!(out, "\n{}.", statuses.map(count).join(", "))?;
+    if !sorted.is_empty() {
+        writeln!(out)?;
+    }
+    let hint = if is_detailed { "" } else { "; see --details" };
+    writeln!(out, "{}{hint}.", statuses.map(count).join(", "))?;
     if findings.iter().any(|it| it.status == Status::Fixable) {
         writeln!(out, "`ringlog tune apply` changes the fixable settings.")?;
     }
