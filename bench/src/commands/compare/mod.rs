@@ -6,6 +6,7 @@
 //! | `workloads`, `figures` | the named workloads and their figures |
 //! | `shaped` | the workloads of `--shape` |
 //! | `rounds`, `memory` | the warm-up, the alternation, and the steps between runs |
+//! | `forecast` | the estimate of the time that is left |
 //! | `runner`, `scenarios`, `admin` | one run; runs of several steps; their requests |
 //! | `validity` | which runs were too short, or met a cold JVM |
 //! | `brokers`, `nodes`, `kafka`, `process` | starting and stopping brokers and other processes |
@@ -19,6 +20,7 @@ mod brokers;
 mod client;
 mod command;
 mod figures;
+mod forecast;
 mod kafka;
 mod markdown;
 mod memory;

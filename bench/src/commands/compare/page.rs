@@ -8,6 +8,7 @@ use super::figures::Figure;
 use super::options::Named;
 use super::results::{Comparison, Row, WorkloadResult};
 use super::tables::{self, Table};
+use super::warnings;
 use crate::measurement::statistics::rounded;
 
 const METHOD: &str = "The brokers take turns, and each round starts with the next one. Every run \
@@ -62,13 +63,13 @@ const CURVES: [(Figure, &str, &str); 3] = [
 pub(super) fn html(comparison: &Comparison) -> Result<String> {
     let title = Vec::from_iter(comparison.names()).join(" vs. ");
     let host = &comparison.host;
-    let subtitle = format!("Measured on {} cores, {}", host.core_count, host.cpu_model);
+    let names = Vec::from_iter(comparison.workloads.iter().map(|it| it.name.as_str()));
+    let flaws = warnings::by_kind(comparison.included_flaws(), &names);
+    let mut subtitle = format!("Measured on {} cores, {}", host.core_count, host.cpu_model);
+    if !flaws.is_empty() {
+        subtitle += " · includes invalid runs; see the notes below the charts";
+    }
     let mut page = Page::new(&title, &subtitle);
-    let flaws = Vec::from_iter(comparison.included_flaws().cloned());
-    page.verdict(
-        &flaws,
-        &Vec::from_iter(comparison.other_warnings().cloned()),
-    );
     let rows = comparison.rows();
     for (group, figures) in GROUPS {
         let is_in_group = |row: &&Row| row.figure.is_some_and(|it| figures.contains(&it));
@@ -79,6 +80,10 @@ pub(super) fn html(comparison: &Comparison) -> Result<String> {
             page.chart(html::ratio_bars(&title, &bars)?);
         }
     }
+    page.verdict(
+        &flaws,
+        &warnings::by_kind(comparison.other_warnings(), &names),
+    );
     page.heading("All figures");
     page.paragraph(&tables::legend(comparison, "those with *"));
     for (title, figures) in tables::figures(comparison) {
@@ -95,8 +100,8 @@ pub(super) fn html(comparison: &Comparison) -> Result<String> {
     if !comparison.exclusions.is_empty() {
         page.heading("Exclusions");
     }
-    for exclusion in &comparison.exclusions {
-        page.paragraph(exclusion);
+    for exclusion in warnings::by_kind(comparison.exclusions.iter(), &names) {
+        page.paragraph(&exclusion);
     }
     page.to_html()
 }

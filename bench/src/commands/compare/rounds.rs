@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::admin;
 use super::brokers::{self, Broker, Candidate};
+use super::forecast::Forecast;
 use super::memory;
 use super::options::CompareArgs;
 use super::process::{pause, total_cpu_time, wait_for};
@@ -143,6 +144,7 @@ struct Session<'a> {
     invalid: Vec<String>,
     /// The flaws for which a round was repeated.
     repeated: Vec<String>,
+    forecast: Forecast,
 }
 
 impl<'a> Session<'a> {
@@ -160,7 +162,10 @@ impl<'a> Session<'a> {
             shaped::write_copy(file, workspace.path())?;
         }
         let disk_error = disk_bytes::written_bytes(workspace.path()).err();
+        let phases = BTreeSet::from_iter(workloads.iter().map(|it| it.setup.phase()));
+        let names = workloads.iter().map(|it| it.name);
         let mut session = Session {
+            forecast: Forecast::new(names, args.rounds, phases.len()),
             args,
             interrupt,
             candidates,
@@ -208,6 +213,7 @@ impl<'a> Session<'a> {
         deadline: Option<Instant>,
         comparison: &mut Comparison,
     ) -> Result<()> {
+        let began = Instant::now();
         let setups = BTreeSet::from_iter(workloads.iter().map(|it| it.setup));
         for setup in setups.into_iter().filter(|it| !it.is_new_for_each_run()) {
             for column in self.columns(setup) {
@@ -215,18 +221,23 @@ impl<'a> Session<'a> {
             }
         }
         self.warm_up(workloads)?;
+        self.forecast.add_preparation(began.elapsed());
         for round in 0..self.args.rounds {
             let started = Instant::now();
             self.measure_disk(workloads, comparison)?;
             for result in &mut comparison.workloads {
                 if let Some(workload) = workloads.iter().find(|it| it.name == result.name) {
+                    let began = Instant::now();
                     self.alternate(workload, round, result)?;
+                    let left = self.forecast.add_round(workload.name, began.elapsed());
+                    left.into_iter().for_each(note);
                 }
             }
             let (count, next_end) = (round + 1, Instant::now() + started.elapsed());
             if count < self.args.rounds && deadline.is_some_and(|it| next_end > it) {
                 let names = Vec::from_iter(workloads.iter().map(|it| it.name)).join(", ");
                 self.warn(format!("--seconds-max ended {names} after round {count}"));
+                workloads.iter().for_each(|it| self.forecast.end(it.name));
                 break;
             }
         }

@@ -428,7 +428,13 @@ fn invalid_runs_come_first_in_every_output() {
     assert!(tables::text(&comparison).starts_with("INVALID "));
     assert!(markdown::render(&comparison).starts_with("\n**Invalid:** \\<slow"));
     let page = page::html(&comparison).unwrap();
-    assert!(page.contains("<main>\n<p class=\"warning invalid") && !page.contains("<slow>"));
+    let parts = [
+        "includes invalid runs",
+        "<main>\n<figure>",
+        "<p class=\"warning invalid",
+    ];
+    assert!(parts.map(|it| page.find(it).expect(it)).is_sorted());
+    assert!(!page.contains("<slow>"));
     let saved = comparison.to_json().unwrap();
     assert!(saved.starts_with("{\n  \"invalid\""));
     assert_eq!(Comparison::parse(&saved).unwrap(), comparison);
