@@ -7,11 +7,25 @@ function element(tag, className, text = "") {
   return Object.assign(document.createElement(tag), { className, textContent: text });
 }
 
-// In a narrow window, the navigation and the tabs scroll sideways. Centre their current links.
-for (const link of all("nav [aria-current=page]")) {
-  const [own, bar] = [link, link.parentElement].map((part) => part.getBoundingClientRect());
-  link.parentElement.scrollLeft += own.left - bar.left - (bar.width - own.width) / 2;
+// Tables
+
+/** Gives each cell the heading of its column, which a phone shows in place of the header. */
+function labelCells(root) {
+  for (const table of all(".scroll > table:not(.cells, .groups):has(thead)", root)) {
+    const headings = all("thead th", table).flatMap((cell) => Array(cell.colSpan).fill(cell));
+    table.classList.add("cards");
+    for (const row of all(":scope > tbody > tr", table)) {
+      let column = 0;
+      for (const cell of row.cells) {
+        const label = headings[column]?.textContent.trim();
+        if (label && cell.colSpan === 1) cell.dataset.label = label;
+        column += cell.colSpan;
+      }
+    }
+  }
 }
+
+labelCells(document);
 
 // Times
 
@@ -73,6 +87,7 @@ async function refresh() {
     return;
   }
   localise(page);
+  labelCells(page);
   for (const part of all("[data-live][id]")) {
     const fresh = page.getElementById(part.id);
     if (!fresh || fresh.innerHTML === part.innerHTML || isInUse(part)) continue;

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::shared;
 use crate::cluster::{Broker, Group, Snapshot, Topic, Totals};
-use crate::history::{Metric, Node, Signals, charts};
+use crate::history::{Metric, Node, Signals, charts, subject};
 use crate::web::{Chart, Context, Result, Routes, format};
 
 /// Rows in each ranking.
@@ -110,7 +110,16 @@ async fn overview<'a>(cx: &Context, snapshot: &'a Snapshot) -> Overview<'a> {
         line("dashboard.consumed", Metric::CONSUMED),
     ];
     let lag = vec![line("dashboard.all_groups", Metric::LAG)];
-    let plan = [("dashboard.throughput", throughput), ("dashboard.lag", lag)];
+    let mut plan = vec![("dashboard.throughput", throughput), ("dashboard.lag", lag)];
+    // Kafka has no metrics listeners.
+    if (cx.app.history(&cx.cluster).nodes().iter()).any(|it| it.status.is_some()) {
+        let line = |label: &str, metric| (label.to_owned(), metric, subject("", &["Produce"]));
+        let times = vec![
+            line("p50", Metric::LATENCY_P50),
+            line("p99", Metric::LATENCY_P99),
+        ];
+        plan.push(("dashboard.latency", times));
+    }
     let charts = charts(cx, &plan).await;
     let mut problems = problems(cx, snapshot);
     problems.extend(signalled_problems(cx));

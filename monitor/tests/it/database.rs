@@ -51,6 +51,8 @@ async fn snapshots_and_broker_metrics_become_charts() {
     assert!(metadata["p99"].as_f64() >= metadata["p50"].as_f64());
     assert!(metadata["p50"].as_f64() > Some(0.0));
     assert_eq!(page["cores"][0]["broker"], "1");
+    let dashboard = admin.json("/clusters/test").await;
+    assert_eq!(dashboard["charts"][2]["title"], "Produce latency");
     let slowest = &page["slow_requests"]["rows"][0];
     assert_eq!(
         [&slowest["broker"], &slowest["client_id"]],

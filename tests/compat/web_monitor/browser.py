@@ -9,6 +9,10 @@ from driver.records import check, check_equal
 from web_monitor.servers import TIMEOUT_S
 
 CLUSTER = "/clusters/default"
+# How far any part of a page scrolls sideways. The results of a query have any number of columns.
+INNER_OVERFLOW = """Math.max(0, ...[...document.querySelectorAll("body :not(:has(> .cells))")]
+    .filter((it) => getComputedStyle(it).overflowX === "auto")
+    .map((it) => it.scrollWidth - it.clientWidth))"""
 
 
 class User:
@@ -92,6 +96,8 @@ class User:
         for name, path in pages.items():
             self.open(path)
             overflow = self.page.evaluate("document.documentElement.scrollWidth - innerWidth")
+            if state == "narrow":
+                overflow = max(overflow, self.page.evaluate(INNER_OVERFLOW))
             self.shoot(f"{state}-{name}")
             check(overflow <= 0, f"{path} is {overflow} pixels too wide")
 
@@ -101,6 +107,6 @@ class User:
             self.open("/preferences?language=zh&theme=dark")
             self.tour("dark-zh", pages)
             self.open("/preferences?language=en&theme=light")
-            self.page.set_viewport_size({"width": 420, "height": 900})
-            self.tour("narrow", pages)
-            self.page.set_viewport_size({"width": 1440, "height": 900})
+        self.page.set_viewport_size({"width": 390, "height": 900})
+        self.tour("narrow", pages)
+        self.page.set_viewport_size({"width": 1440, "height": 900})

@@ -255,12 +255,12 @@ class Journey:
         user.shoot("latency-fetch")
         user.follow(user(".tabs a:has-text('Slowest requests')"))
         expect(user("#slow-requests .cause small").first).not_to_be_empty()
-        user.follow(user(".tabs a:has-text('Load per core')"))
+        user.follow(user(".tabs a:has-text('Load per shard')"))
         expect(user("#cores progress")).to_have_count(3)
         expect(user(".chart .plot")).to_have_count(4)
         with user.page.expect_navigation():
             user("[name=broker]").select_option("2")
-        expect(user("#cores tbody tr")).to_have_text([re.compile("Broker 2, core 0")])
+        expect(user("#cores tbody tr")).to_have_text([re.compile("Broker 2, shard 0")])
 
     def visit_every_page(self) -> None:
         user, pages = self.admin, CLUSTER_PAGES | TOPIC_PAGES | GROUP_PAGES | MONITOR_PAGES
