@@ -174,10 +174,7 @@ fn an_unreadable_partition_leaves_its_space_in_the_response_to_the_next() {
 
 #[test]
 fn readers_of_a_hung_disk_leave_response_memory_to_the_others() {
-    for (path, held_max) in [
-        ("fetch.path=direct", 2 * MIB),
-        ("fetch.path=sendfile", 4 * MIB),
-    ] {
+    for (path, held_max) in [("fetch.path=direct", 2 * MIB), ("fetch.path=sendfile", 0)] {
         let sim = Rc::new(world(1, &["/second"]));
         let more = [TWO, path, "shard.response.memory.bytes=8388608"];
         start_broker(&sim, 1, &[&DIRECT[..], &more].concat());

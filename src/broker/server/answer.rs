@@ -7,8 +7,8 @@
 //!   and split batches.
 //! - If pages leave the cache before they are sent, the rest of their slice becomes a range. It is
 //!   thus read off the shard, and verified again.
-//! - If records are deleted or truncated after the response has announced their size, the frame
-//!   cannot be completed and the connection is closed.
+//! - If deferred records are truncated, or their files are removed, the frame cannot be completed
+//!   and the connection is closed.
 
 use std::collections::VecDeque;
 

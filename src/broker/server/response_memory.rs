@@ -3,9 +3,9 @@
 //! No response waits for memory, because a client that does not read would stop those that do.
 //!
 //! # Non-obvious
-//! - Memory is reserved before a read, so a hung disk keeps it. A fetch that does not yet know
-//!   whether it needs a disk therefore leaves half of the budget free, and the reads of one of
-//!   several log directories reserve at most a quarter.
+//! - Memory is reserved before a read, so a hung disk keeps it, as does a client that stops reading.
+//!   Only a response's first direct reads may therefore take the last half of the budget, and the
+//!   reads of one of several log directories reserve at most a quarter.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -112,6 +112,11 @@ impl ResponseMemory {
         let window = self.records.spare(WINDOW_FREE_EIGHTHS).min(WINDOW_SIZE_MAX);
         let wanted = WINDOW_SIZE_MAX + size_max.min(EXTRA_SIZE_MAX);
         window.max(self.records.spare(EXTRA_FREE_EIGHTHS).min(wanted))
+    }
+
+    /// Returns the bytes that a response may reserve for direct reads beyond its first ones.
+    pub(super) fn spare_for_reads(&self) -> usize {
+        self.records.spare(WINDOW_FREE_EIGHTHS)
     }
 
     /// Returns the size of the largest batch that is sent in one chunk.

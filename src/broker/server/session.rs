@@ -12,6 +12,7 @@ use ringlog_runtime::io::Notify;
 use ringlog_settings::security::listener::{ANONYMOUS, ListenerSecurity};
 use ringlog_settings::security::sasl::ServerExchange;
 
+use super::fetch_pace::FetchPace;
 use super::handshakes::Handshake;
 use super::produce_window::ProduceWindow;
 use super::quotas::Throttle;
@@ -74,6 +75,7 @@ pub struct Session {
     pub(super) stream: Cell<Option<GrantedStream>>,
     /// The subscription that the last Fetch request left on the shard.
     pub(super) subscription_id: Cell<Option<u64>>,
+    pub(super) fetch_pace: Cell<FetchPace>,
     /// Lookups of leaders and coordinators that failed since the broker became isolated.
     pub(super) failed_lookups: Cell<u8>,
 }
@@ -89,6 +91,7 @@ pub(super) struct DetachedSession {
     software: OnceCell<[String; 2]>,
     paused: Range<Monotonic>,
     produce_window: ProduceWindow,
+    fetch_pace: FetchPace,
     failed_lookups: u8,
 }
 
@@ -115,6 +118,7 @@ impl DetachedSession {
             request_arrived: Notify::new(),
             stream: Cell::new(None),
             subscription_id: Cell::new(None),
+            fetch_pace: Cell::new(self.fetch_pace),
             failed_lookups: Cell::new(self.failed_lookups),
         }
     }
@@ -157,6 +161,7 @@ impl Session {
             request_arrived: Notify::new(),
             stream: Cell::new(None),
             subscription_id: Cell::new(None),
+            fetch_pace: Cell::default(),
             failed_lookups: Cell::new(0),
         }
     }
@@ -181,6 +186,7 @@ impl Session {
             software: self.software.clone(),
             paused: self.throttle.paused(),
             produce_window: self.produce_window.take(),
+            fetch_pace: self.fetch_pace.get(),
             failed_lookups: self.failed_lookups.get(),
         }
     }

@@ -43,8 +43,8 @@ pub use kernel::directories::LogDirState;
 pub use kernel::error::ShardError;
 pub(crate) use kernel::fetch::delivery::DELIVERED_SIZE_MAX;
 pub(crate) use kernel::fetch::query::{
-    Announcing, DeferredRange, DeferredRecords, DirectReads, DiskPath, FetchQuery, FetchReader,
-    PartitionQuery, PartitionRead, RangeChunk, RangeQuery, ResidentRecords,
+    DeferredRange, DeferredRecords, DiskPath, DiskReads, FetchQuery, FetchReader, PartitionQuery,
+    PartitionRead, PendingPath, PendingRead, RangeChunk, RangeQuery, ResidentRecords,
 };
 pub use kernel::fetch::released::{FetchOutcome, FetchWait};
 pub(crate) use kernel::fetch::subscription::{Subscription, SubscriptionTerms};

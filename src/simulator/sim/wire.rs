@@ -20,7 +20,7 @@ pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 const CONNECT_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// No answer to what is sent here is larger, bytes.
+/// The largest response that a connection accepts by default, in bytes.
 const RESPONSE_SIZE_MAX: usize = 16 << 20;
 
 const READ_SIZE_MAX: usize = 64 << 10;
@@ -43,6 +43,7 @@ pub(super) struct Wire {
     /// That of the oldest request that was sent and not answered.
     next_answer: i32,
     pub(super) answer_time_max: Duration,
+    pub(super) response_size_max: usize,
 }
 
 impl Wire {
@@ -59,6 +60,7 @@ impl Wire {
             next_correlation_id: 1,
             next_answer: 1,
             answer_time_max: ANSWER_TIME_MAX,
+            response_size_max: RESPONSE_SIZE_MAX,
         })
     }
 
@@ -134,7 +136,8 @@ impl Wire {
     async fn next_frame(&mut self) -> Result<Bytes, Lost> {
         loop {
             if let Some(prefix) = self.received.first_chunk::<FRAME_PREFIX_SIZE>() {
-                let size = response_frame_size(*prefix, RESPONSE_SIZE_MAX).map_err(|_| Lost)?;
+                let size =
+                    response_frame_size(*prefix, self.response_size_max).map_err(|_| Lost)?;
                 if self.received.len() >= FRAME_PREFIX_SIZE + size {
                     let mut frame = self.received.split_to(FRAME_PREFIX_SIZE + size).freeze();
                     return Ok(frame.split_off(FRAME_PREFIX_SIZE));

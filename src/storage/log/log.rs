@@ -15,7 +15,9 @@ use ringlog_runtime::io::{Notify, Permit, Reactor, Semaphore, WRITE_UNIT};
 use super::aborts::aborted::TransactionState;
 use super::cleaner::CleanerState;
 use super::journal::placement::Placement;
-use super::read::reader::{ReadAhead, Turn};
+use super::read::ahead::ReadAhead;
+use super::read::reader::{self, Turn};
+use super::read::retired::Retired;
 use super::recovery::checkpoint::CheckpointFile;
 use super::recovery::open_error::OpenError;
 use super::recovery::truncated::TruncatedFiles;
@@ -28,8 +30,9 @@ use super::write::write_window::WindowShare;
 use super::write::writer::WriteInFlight;
 use super::write::zero_ahead::Rate;
 use super::{
-    AppendPlan, BatchToAppend, BorrowedBatch, BrokenRule, LogConfig, LogDirectory, LogError,
-    LogProgress, OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset, VerifyPace,
+    AppendPlan, BatchToAppend, BorrowedBatch, BrokenRule, DirectBatches, DirectMode, LogConfig,
+    LogDirectory, LogError, LogProgress, OnProgress, ReadBatches, ReadOutcome, ReadRequest,
+    TimestampOffset, VerifyPace,
 };
 
 /// What a log is opened with.
@@ -112,6 +115,7 @@ pub(super) struct LogInner {
     /// Small writes in succession.
     pub(super) small_writes: Cell<u32>,
     pub(super) read_ahead: RefCell<Vec<ReadAhead>>,
+    pub(super) retired: Retired,
     pub(super) cleaner: CleanerState,
     pub(super) replication: ReplicationState,
     pub(super) transactions: TransactionState,
@@ -318,6 +322,7 @@ impl LogInner {
             mean_write_size: Cell::new(0),
             small_writes: Cell::new(0),
             read_ahead: RefCell::default(),
+            retired: Retired::default(),
             cleaner: CleanerState::default(),
             replication: ReplicationState::default(),
             transactions: TransactionState::default(),
@@ -649,7 +654,7 @@ impl Log {
 
     /// Reads what is in memory, without waiting.
     pub fn read(&self, request: ReadRequest) -> Result<ReadOutcome, LogError> {
-        super::read::reader::read(&self.inner, &request, usize::MAX)
+        self.read_taking(request, usize::MAX)
     }
 
     /// As [`Log::read`], and of what it returns only whole batches up to `taken_size_max` bytes are
@@ -660,13 +665,12 @@ impl Log {
         request: ReadRequest,
         taken_size_max: usize,
     ) -> Result<ReadOutcome, LogError> {
-        super::read::reader::read(&self.inner, &request, taken_size_max)
+        reader::read(&self.inner, &request, taken_size_max)
     }
 
     /// Reads from disk if need be; any read may be given to it.
     pub async fn read_cold(&self, request: ReadRequest) -> Result<ReadBatches, LogError> {
-        let mut turn = Turn::unbounded();
-        super::read::reader::read_cold(&self.inner, request, &mut turn).await
+        reader::read_cold(&self.inner, request).await
     }
 
     /// Waits until so many of the bytes are free that its directory reads for clients as the
@@ -682,10 +686,27 @@ impl Log {
     pub async fn read_cold_in_turn(
         &self,
         request: ReadRequest,
-        mut turn: Turn<'_>,
+        turn: Turn<'_>,
     ) -> Result<(ReadBatches, Option<Permit>), LogError> {
-        let batches = super::read::reader::read_cold(&self.inner, request, &mut turn).await?;
-        Ok((batches, turn.into_permit()))
+        let read = self.read_direct(request, DirectMode::Once, turn).await?;
+        Ok((read.batches, read.permit))
+    }
+
+    /// The general form of [`Log::read_cold_in_turn`], with the same invariant.
+    #[doc(hidden)]
+    pub async fn read_direct(
+        &self,
+        request: ReadRequest,
+        mode: DirectMode,
+        mut turn: Turn<'_>,
+    ) -> Result<DirectBatches, LogError> {
+        let read = reader::read_direct(&self.inner, request, mode, &mut turn);
+        let (batches, generation) = read.await?;
+        Ok(DirectBatches {
+            batches,
+            generation,
+            permit: turn.into_permit(),
+        })
     }
 
     /// Whether something is being read from the disk of its directory, and nothing has come from

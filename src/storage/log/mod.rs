@@ -78,9 +78,10 @@ pub use offset_files::is_rewritten_file;
 pub use plan::{Route, StatedLimits};
 pub use probe::DiskProbe;
 pub use read::read_types::{
-    ReadBatches, ReadOutcome, ReadRequest, ReadSource, Rest, TimestampOffset,
+    DirectBatches, DirectMode, ReadBatches, ReadEstimate, ReadOutcome, ReadRequest, ReadSource,
+    Rest, TimestampOffset,
 };
-pub use read::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Turn};
+pub use read::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, FILL_TIME_MAX, Turn};
 pub use read::time_lookup::{first_of_batch, latest_of_batch};
 pub use read::verification::{VerifyCursor, VerifyPace, VerifyStep, VerifyStop};
 pub use recovery::adoption::{AdoptionError, KafkasLog, adopt, examine};

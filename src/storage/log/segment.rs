@@ -85,8 +85,6 @@ pub(super) struct Segment {
     /// The newest entries, until the segment is sealed.
     pub(super) index: RefCell<Option<Rc<RefCell<SegmentIndex>>>>,
     pub(super) index_facts: Cell<FileFacts>,
-    /// A read has failed, so a response must not announce batches before it has read them.
-    pub(super) has_failed_read: Cell<bool>,
     pub(super) aborted: RefCell<AbortIndex>,
     /// When the segment was made, for rolling by time without timestamps.
     pub(super) created_at: Cell<Timestamp>,
@@ -172,7 +170,6 @@ impl Segment {
             end_offset: Cell::new(end_offset),
             index: RefCell::new(None),
             index_facts: Cell::default(),
-            has_failed_read: Cell::new(false),
             aborted: RefCell::new(AbortIndex::in_memory(base_offset, Vec::new(), false)),
             created_at: Cell::new(0),
             modified_at: Cell::new(now),

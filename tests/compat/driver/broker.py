@@ -47,8 +47,9 @@ def free_port():
 class Ringlog:
     """One broker process on a directory that survives the process."""
 
-    def __init__(self, binary=None, directory=None, overrides=()):
+    def __init__(self, binary=None, directory=None, overrides=(), launcher=()):
         self.overrides = overrides
+        self.launcher = launcher
         self.binary = binary or build()
         self.directory = Path(directory or tempfile.mkdtemp(prefix="ringlog-compat-"))
         self.address = f"127.0.0.1:{free_port()}"
@@ -64,7 +65,7 @@ class Ringlog:
 
     def start(self):
         command = [
-            str(self.binary), "start",
+            *self.launcher, str(self.binary), "start",
             "-o", f"listeners=PLAINTEXT://{self.address}",
             "-o", f"log.dirs={self.directory / 'data'}",
             *(word for each in self.overrides for word in ("-o", each)),

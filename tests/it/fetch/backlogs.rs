@@ -42,9 +42,9 @@ fn size_of(data: &PartitionData) -> usize {
     data.records.as_ref().map_or(0, |it| it.len())
 }
 
-/// Reads all of partition 0, which must be `written`. Returns the sizes of the responses.
-fn consume(wire: &mut Wire, topic: &Topic, written: &[String], size_max: usize) -> Vec<usize> {
-    let (mut offset, mut sizes) = (0, Vec::new());
+/// Reads all of partition 0, which must be `written`.
+fn consume(wire: &mut Wire, topic: &Topic, written: &[String], size_max: usize) {
+    let mut offset = 0;
     while offset < written.len() {
         let data = fetch_in(
             wire,
@@ -54,13 +54,11 @@ fn consume(wire: &mut Wire, topic: &Topic, written: &[String], size_max: usize) 
             limit(size_max),
         );
         assert!((1..=size_max).contains(&size_of(&data)));
-        sizes.push(size_of(&data));
         for record in records_of(&data) {
             assert!(record.value == written[offset], "offset {offset}");
             offset += 1;
         }
     }
-    sizes
 }
 
 /// A slow disk may shorten the first responses.
@@ -89,9 +87,7 @@ fn one_partition_fills_a_large_limit_and_is_read_once() {
             let topic = create(&mut wire, "t", 1, ONE_SEGMENT);
             let (written, stored) = fill(&mut wire, &topic, 0, &[BATCH_SIZE; 200]);
             let before = disk_read_size(broker);
-            let sizes = consume(&mut wire, &topic, &written, 4 * MIB);
-            let is_full = sizes[..3].iter().all(|it| *it > 3 * MIB);
-            assert!(path != DIRECT || is_full, "{sizes:?}");
+            consume(&mut wire, &topic, &written, 4 * MIB);
             let read_size = disk_read_size(broker) - before;
             assert!(
                 read_size < stored * 5 / 4,
@@ -111,13 +107,14 @@ fn direct_reads_serve_all_partitions_in_one_response() {
     for partition in 0..12 {
         // The last MiB may be only in the journal.
         fill(&mut wire, &topic, partition, &[BATCH_SIZE; 24]);
-        fetch_in(&mut wire, FETCH_VERSION, &topic, (partition, 0), limit(1));
-        positions.push((partition, 1));
+        positions.push((partition, 0));
     }
     let request = fetch_request(FETCH_VERSION, &topic, &positions, limit(MIB));
-    let partitions = partitions_of(wire.call(FETCH_VERSION, &request));
-    let counts = Vec::from_iter(partitions.iter().map(|it| records_of(it).len()));
-    assert_eq!(counts, [10; 12]);
+    eventually("the connection has shown that it takes so much", || {
+        let partitions = partitions_of(wire.call(FETCH_VERSION, &request));
+        let counts = Vec::from_iter(partitions.iter().map(|it| records_of(it).len()));
+        (counts == [10; 12]).then_some(())
+    });
 }
 
 #[test]
@@ -195,16 +192,13 @@ fn pages_that_are_evicted_during_a_response_are_verified_again() {
 }
 
 #[test]
-fn a_corrupt_announced_batch_closes_one_connection_and_is_then_reported() {
+fn a_response_ends_before_a_corrupt_batch_which_is_then_reported() {
     let broker = TestBroker::start(&settings(&[DIRECT]));
     let mut wire = broker.connect();
     let topic = create(&mut wire, "t", 1, ONE_SEGMENT);
     fill(&mut wire, &topic, 0, &[BATCH_SIZE; 60]);
     corrupt(&broker, 0, 30 * BATCH_SIZE + BATCH_SIZE / 2);
-    let request = fetch_request(FETCH_VERSION, &topic, &[(0, 0)], limit(8 * MIB));
-    let sent = wire.send(FETCH_VERSION, &request);
-    assert!(wire.try_receive(sent).is_none());
-    let (mut wire, mut offset) = (broker.connect(), 0);
+    let mut offset = 0;
     while offset < 30 {
         let data = fetch_in(
             &mut wire,

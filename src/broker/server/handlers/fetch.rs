@@ -102,6 +102,7 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         }
         let interruption = is_follower.then_some(next_request);
         let reading = read_enough(&call, &mut request, session, interruption).await?;
+        reading.measure(&call);
         let count = session.map_or(reading.reads.len(), |it| it.partition_count());
         call.set_subject(reading.first_partition(), count);
         answer(&call, request, reading, &context)

@@ -9,18 +9,20 @@ use ringlog_base::metrics::{RequestStage, ShardCounter};
 use ringlog_base::protocol::from_uuid;
 use ringlog_base::protocol::messages::FetchRequest;
 use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use ringlog_base::types::{KafkaErrorCode, ShardId, TopicIdPartition};
+use ringlog_base::types::{KafkaErrorCode, Monotonic, ShardId, TopicIdPartition};
 use ringlog_machines::fetch_session::IncrementalFetch;
 use ringlog_machines::partition::Isolation;
 use ringlog_runtime::io::Notified;
+use ringlog_storage::log::{COLD_READ_SIZE, FILL_TIME_MAX};
 
-use super::fetch_direct::DirectPlan;
+use super::fetch_plan::{DiskPlan, held_size_max};
 use crate::server::authorization::{AclOperation, Resource};
 use crate::server::dispatch::{Call, CloseReason};
 use crate::server::response_memory::{Reservation, WINDOW_SIZE_MIN};
 use crate::shard::{
-    Announcing, DELIVERED_SIZE_MAX, DirectReads, DiskPath, FetchQuery, FetchReader, FollowerAccess,
-    PartitionQuery, PartitionRead, Subscription, SubscriptionTerms, TopicView,
+    DELIVERED_SIZE_MAX, DiskPath, DiskReads, FetchQuery, FetchReader, FollowerAccess,
+    PartitionQuery, PartitionRead, PendingPath, PendingRead, Subscription, SubscriptionTerms,
+    TopicView,
 };
 
 /// From this version on topics are named by id.
@@ -42,8 +44,11 @@ const NO_LEADER_EPOCH: i32 = -1;
 /// what it receives, so idle owners must not take a small limit away from a busy one.
 const FOLLOWER_DIVIDED_SIZE_MIN: usize = 8 << 20;
 
-/// While its direct reads return no records, a fetch tries further partitions for this long.
+/// While its reads from disk return no records, a fetch tries further partitions for this long.
 const EMPTY_READS_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Owners that lack space read again if the others have left more than this fraction of it.
+const UNUSED_SIZE_DIVISOR: usize = 4;
 
 /// The longest wait that is granted, whatever a client asks for.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(600);
@@ -63,6 +68,8 @@ pub(super) struct Reading {
     size_max: usize,
     /// Of the records in `reads`.
     size: usize,
+    /// When the last round began.
+    read_at: Monotonic,
     /// The response does not wait for `min_bytes`.
     is_urgent: bool,
     /// For the records that `reads` holds.
@@ -144,6 +151,9 @@ impl Reading {
         let is_follower = subscription.reader().replica.is_some();
         let size_max = usize::try_from(request.max_bytes).unwrap_or(0);
         let size_max = size_max.min(call.quota.fetch_size_max.unwrap_or(usize::MAX).max(1));
+        let now = call.node.reactor.recent();
+        call.session.fetch_pace.update(|it| it.requested(now));
+        let size_max = size_max.min(call.session.fetch_pace.get().size_max());
         let count: usize = request.topics.iter().map(|it| it.partitions.len()).sum();
         let mut reading = Reading {
             subscription,
@@ -152,6 +162,7 @@ impl Reading {
             unread: BTreeMap::new(),
             size_max: size_max.min(call.node.config.fetch_max_bytes),
             size: 0,
+            read_at: now,
             is_urgent: false,
             memory: call.node.response_memory.reserve(0),
         };
@@ -192,7 +203,7 @@ impl Reading {
             log_start_offset: asked.log_start_offset,
             size_max: asked.partition_max_bytes as usize,
             earlier_size: 0,
-            announcing: Announcing::Nothing,
+            planned_size: usize::MAX,
             slot: self.subscription.enter(partition, index),
         };
         let known = self
@@ -242,12 +253,7 @@ impl Reading {
     ) {
         for news in self.subscription.take_news() {
             if let Some(index) = news.index {
-                let read = &mut self.reads[index];
-                let query = self.queries[index].as_mut().expect("it has a slot");
-                query.earlier_size = read.size_in_bytes();
-                self.size -= query.earlier_size;
-                read.leave_out();
-                let query = *query;
+                let query = self.forget(index);
                 if let Some(read) = self.read_now_or_later(call, &query, index) {
                     self.reads[index] = read;
                 }
@@ -259,34 +265,39 @@ impl Reading {
         }
     }
 
+    /// Drops a partition's records, because it is read again.
+    fn forget(&mut self, index: usize) -> PartitionQuery {
+        let read = &mut self.reads[index];
+        let query = self.queries[index].as_mut().expect("it has a slot");
+        query.earlier_size = read.size_in_bytes();
+        self.size -= query.earlier_size;
+        read.leave_out();
+        *query
+    }
+
     /// Runs one round: the owners of the unread partitions share what the response has left.
     async fn read(&mut self, call: &Call) -> Result<(), CloseReason> {
         let unread = std::mem::take(&mut self.unread);
-        let owner_count = unread.len();
-        if owner_count == 0 {
+        if unread.is_empty() {
             return Ok(());
         }
-        let held_size = self.taken_size();
-        let allowed = call.node.response_memory.cached_size_max(self.size_max);
-        self.memory.resize(allowed.max(held_size));
-        let taken_size_max = self.memory.size().max(WINDOW_SIZE_MIN / 2);
-        let queries = unread.into_iter().map(|(owner, indexes)| {
-            let query = FetchQuery {
-                items: indexes.iter().filter_map(|&it| self.queries[it]).collect(),
-                size_max: self.share_of_owner(owner_count),
-                taken_size_max: taken_size_max.saturating_sub(held_size) / owner_count,
-                cold_size_max: 0,
-                reader: self.subscription.reader().clone(),
-                disk_path: call.node.zero_copy.disk_path(owner_count),
-                direct_reads: DirectReads::Estimate,
-            };
-            (owner, (indexes, query))
-        });
-        let queries = Vec::from_iter(queries);
-        let estimated = self.ask(call, queries).await?;
-        if !estimated.is_empty() {
-            self.memory.resize(self.taken_size());
-            self.read_directly(call, estimated, owner_count).await?;
+        self.read_at = call.node.reactor.recent();
+        let owner_count = unread.len();
+        self.read_shares(call, unread, owner_count, true).await?;
+        let unused_size = self.size_max.saturating_sub(self.size);
+        // A response that lacks space is urgent.
+        if self.is_urgent && owner_count > 1 && unused_size > self.size_max / UNUSED_SIZE_DIVISOR {
+            let mut crowded: BTreeMap<ShardId, Vec<usize>> = BTreeMap::new();
+            for index in 0..self.reads.len() {
+                if self.reads[index].lacks_space {
+                    let owner = call.node.shard.route(self.forget(index).partition);
+                    crowded.entry(owner).or_default().push(index);
+                }
+            }
+            if !crowded.is_empty() {
+                let must_admit = self.size == 0;
+                Box::pin(self.read_shares(call, crowded, owner_count, must_admit)).await?;
+            }
         }
         if self.size > self.size_max {
             self.keep_limit();
@@ -295,8 +306,42 @@ impl Reading {
         Ok(())
     }
 
+    /// Lets each owner in `unread` take an equal share from memory, and then reads from disk.
+    /// With `must_admit`, one such read starts even if the response has no space for it.
+    async fn read_shares(
+        &mut self,
+        call: &Call,
+        unread: BTreeMap<ShardId, Vec<usize>>,
+        owner_count: usize,
+        must_admit: bool,
+    ) -> Result<(), CloseReason> {
+        let (held_size, share_count) = (self.taken_size(), unread.len());
+        let allowed = call.node.response_memory.cached_size_max(self.size_max);
+        self.memory.resize(allowed.max(held_size));
+        let taken_size_max = self.memory.size().max(WINDOW_SIZE_MIN / 2);
+        let queries = unread.into_iter().map(|(owner, indexes)| {
+            let query = FetchQuery {
+                items: indexes.iter().filter_map(|&it| self.queries[it]).collect(),
+                size_max: self.share_of_owner(share_count),
+                taken_size_max: taken_size_max.saturating_sub(held_size) / share_count,
+                cold_size_max: 0,
+                reader: self.subscription.reader().clone(),
+                disk_path: call.node.zero_copy.disk_path(owner_count),
+                disk_reads: DiskReads::Estimate,
+            };
+            (owner, (indexes, query))
+        });
+        let queries = Vec::from_iter(queries);
+        let pending = self.ask(call, queries).await?;
+        if !pending.is_empty() {
+            self.read_from_disk(call, pending, owner_count, must_admit)
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Sends each owner its query, and stores the results at the query's indexes. Returns the
-    /// indexes of the partitions that need a direct read.
+    /// indexes of the partitions that still need a read from disk.
     async fn ask(
         &mut self,
         call: &Call,
@@ -309,14 +354,14 @@ impl Reading {
                 shard.read_partitions(owner, query, &self.subscription),
             )
         }));
-        let mut estimated = Vec::new();
+        let mut pending = Vec::new();
         for (indexes, reads) in asked {
             let reads = reads.await.ok_or(CloseReason::Stopping)?;
             for (index, read) in indexes.into_iter().zip(reads) {
                 let query = self.queries[index].as_ref().expect("it was read");
                 self.subscription.record(query, &read);
-                if read.direct_size > 0 {
-                    estimated.push(index);
+                if read.pending.is_some() {
+                    pending.push(index);
                 } else {
                     self.is_urgent |= read.ends_the_wait() || read.is_cut_short;
                 }
@@ -324,69 +369,117 @@ impl Reading {
                 self.reads[index] = read;
             }
         }
-        Ok(estimated)
+        Ok(pending)
     }
 
-    /// Runs the direct reads that the response has space and memory for.
-    async fn read_directly(
+    /// Runs the reads from disk that the response has space, memory and time for. What one pass
+    /// leaves unused goes to further partitions in the next.
+    async fn read_from_disk(
         &mut self,
         call: &Call,
-        mut unread: Vec<usize>,
+        mut pending: Vec<usize>,
         owner_count: usize,
+        mut must_admit: bool,
     ) -> Result<(), CloseReason> {
-        unread.sort_unstable();
-        let deadline = call.node.reactor.now() + EMPTY_READS_TIME_MAX;
-        while !unread.is_empty() {
-            let size_before = self.size;
-            let size_left = self.size_max.saturating_sub(self.size);
-            let is_follower = self.subscription.reader().replica.is_some();
-            let mut plan = DirectPlan::new(&call.node, is_follower, size_left, owner_count);
-            let grants = Vec::from_iter(unread.iter().map(|&index| {
-                let partition = self.queries[index].expect("it was read").partition;
-                plan.admit(partition, self.reads[index].direct_size as usize)
-            }));
-            let mut grants = grants.into_iter();
-            let mut queries: BTreeMap<ShardId, (Vec<usize>, FetchQuery)> = BTreeMap::new();
-            unread.retain(|&index| {
-                let mut item = self.queries[index].expect("it was read");
-                let granted = grants.next().expect("one for each index");
-                let wanted = self.reads[index].backlog_size as usize;
-                let announced = plan.announce(wanted.saturating_sub(granted.unwrap_or(0)));
-                item.announcing = match (granted, announced) {
-                    (None, 0) => return true,
-                    (Some(_), 0) => Announcing::Nothing,
-                    (Some(held), _) => Announcing::UpTo(held + announced),
-                    (None, _) => Announcing::Only(announced),
-                };
-                let entry = queries.entry(call.node.shard.route(item.partition));
-                let (indexes, query) = entry.or_insert_with(|| (Vec::new(), self.direct_query()));
-                if let Some(granted) = granted {
-                    item.size_max = item.size_max.min(granted).min(size_left);
-                    query.cold_size_max += granted;
-                }
-                indexes.push(index);
-                query.items.push(item);
-                granted.is_none()
-            });
-            self.ask(call, queries).await?;
+        let (node, size_before) = (&*call.node, self.size);
+        let (began, taken_before) = (node.reactor.now(), self.taken_size());
+        self.memory.resize(taken_before);
+        let proven_size = call.session.fetch_pace.get().proven_size;
+        let taken_size_max = taken_before + held_size_max(node, owner_count, proven_size);
+        loop {
+            pending.sort_unstable();
+            let mut plan = DiskPlan {
+                node,
+                is_follower: self.subscription.reader().replica.is_some(),
+                size_left: self.size_max.saturating_sub(self.size),
+                held_left: taken_size_max.saturating_sub(self.taken_size()),
+                must_admit,
+                reservations: Vec::new(),
+            };
+            let queries = self.plan_queries(&mut plan, &mut pending);
+            if queries.is_empty() {
+                break;
+            }
+            let queries = queries.into_iter().map(|((owner, _), it)| (owner, it));
+            let unread = self.ask(call, queries).await?;
+            // The page cache cannot serve some records, which would otherwise never be read.
+            must_admit =
+                (unread.iter()).any(|&it| self.pending_read(it).path == PendingPath::Declined);
+            pending.extend(unread);
+            drop(plan);
+            self.memory.resize(self.taken_size());
+            let time = node.reactor.now().since(began);
             // Partitions without records stay at a session's front, and must not starve the rest.
-            if self.size > size_before || call.node.reactor.now() >= deadline {
+            must_admit |= self.size == size_before && time < EMPTY_READS_TIME_MAX;
+            let has_space = self.size + COLD_READ_SIZE <= self.size_max;
+            if pending.is_empty() || !(must_admit || (has_space && time < FILL_TIME_MAX)) {
                 break;
             }
         }
-        self.is_urgent |= !unread.is_empty();
+        self.is_urgent |= !pending.is_empty();
         Ok(())
     }
 
-    fn direct_query(&self) -> FetchQuery {
+    /// Removes the partitions that `plan` admits from `pending`, and returns their indexes and
+    /// queries by owner and by whether they are read directly.
+    fn plan_queries(
+        &self,
+        plan: &mut DiskPlan<'_>,
+        pending: &mut Vec<usize>,
+    ) -> BTreeMap<(ShardId, bool), (Vec<usize>, FetchQuery)> {
+        let item = |index: usize| self.queries[index].expect("it was read");
+        let reads = pending
+            .iter()
+            .map(|&it| (item(it).partition, self.pending_read(it)));
+        let reads = Vec::from_iter(reads);
+        let size_left = plan.size_left;
+        let mut grants = plan.divide(&reads).into_iter().zip(&reads);
+        let mut queries = BTreeMap::new();
+        pending.retain(|&index| {
+            let Some((Some(granted), &(partition, read))) = grants.next() else {
+                return true;
+            };
+            let entry = queries.entry((plan.node.shard.route(partition), read.is_direct()));
+            let (indexes, query) =
+                entry.or_insert_with(|| (Vec::new(), self.planned_query(read.is_direct())));
+            indexes.push(index);
+            query.cold_size_max += if read.is_direct() { granted } else { 0 };
+            query.items.push(PartitionQuery {
+                size_max: item(index).size_max.min(size_left),
+                planned_size: granted,
+                ..item(index)
+            });
+            false
+        });
+        queries
+    }
+
+    fn pending_read(&self, index: usize) -> PendingRead {
+        *self.reads[index].pending.as_deref().expect("it is pending")
+    }
+
+    fn planned_query(&self, is_direct: bool) -> FetchQuery {
+        let backlog_size_max = None;
         FetchQuery {
             items: Vec::new(),
             size_max: usize::MAX,
             taken_size_max: 0,
             cold_size_max: 0,
             reader: self.subscription.reader().clone(),
-            disk_path: DiskPath::Direct,
-            direct_reads: DirectReads::Reserved,
+            disk_path: if is_direct {
+                DiskPath::Direct
+            } else {
+                DiskPath::PageCache { backlog_size_max }
+            },
+            disk_reads: DiskReads::Planned,
+        }
+    }
+
+    /// Starts to measure the response if its client has more to read.
+    pub(super) fn measure(&self, call: &Call) {
+        if self.is_urgent && self.reads.iter().any(|it| it.is_cut_short) {
+            let pace = &call.session.fetch_pace;
+            pace.update(|it| it.responding(self.read_at, self.size));
         }
     }
 

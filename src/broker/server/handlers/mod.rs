@@ -47,7 +47,7 @@ mod elect_leaders;
 mod end_txn;
 mod expire_delegation_token;
 mod fetch;
-mod fetch_direct;
+mod fetch_plan;
 mod fetch_reading;
 mod find_coordinator;
 mod get_telemetry_subscriptions;

@@ -11,13 +11,13 @@ use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_runtime::io::Permit;
 use ringlog_storage::log::{
-    COLD_READ_SIZE, COLD_READ_SIZE_MIN, Log, LogError, ReadBatches, ReadOutcome, ReadRequest,
+    COLD_READ_SIZE, COLD_READ_SIZE_MIN, Log, LogError, ReadOutcome, ReadRequest,
 };
 
 use super::registry::{Hosted, Shares};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::features::Feature;
-use crate::shard::kernel::fetch::partition_reads::{Source, read_in_turn};
+use crate::shard::kernel::fetch::partition_reads::Source;
 use crate::shard::kernel::fetch::ranges::copied;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 
@@ -342,7 +342,7 @@ async fn read_local(
 ) -> Result<Option<Found>, LogError> {
     let generation = log.generation();
     let turn = log.cold_turn(&request).await;
-    let batches: ReadBatches = read_in_turn(&log, request, turn, |it| it).await?;
+    let (batches, _) = log.read_cold_in_turn(request, turn).await?;
     let offsets = request.offset..batches.next_offset;
     let aborted = match is_read_committed {
         true => Some(log.aborts(&offsets).await?.into()),

@@ -21,7 +21,6 @@ use super::session::{Failure, Leadership};
 use super::state::{Tiering, pace};
 use super::transfer::Transfer;
 use crate::shard::kernel::features::Feature;
-use crate::shard::kernel::fetch::partition_reads::read_in_turn;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 
 /// One manifest confirms up to this many segments, and of a backlog at least this many bytes.
@@ -286,7 +285,8 @@ impl Leadership {
         let source = log.clone();
         let reading = async move {
             let turn = source.cold_turn(&request).await;
-            read_in_turn(&source, request, turn, |it| it).await
+            let read = source.read_cold_in_turn(request, turn).await;
+            read.map(|(batches, _)| batches)
         };
         let reading = self.core.working(Work::Uploads, reading);
         if !self.core.has_several_directories() {

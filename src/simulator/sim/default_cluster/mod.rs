@@ -10,6 +10,7 @@ mod interrupted_changes;
 mod isr_log;
 mod journal_disk;
 mod large_changes;
+mod large_responses;
 mod move_limits;
 mod rig;
 mod slow_links;

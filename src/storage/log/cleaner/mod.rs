@@ -31,7 +31,6 @@ mod markers;
 mod output;
 mod pass;
 mod plan;
-mod replaced;
 mod resources;
 mod state;
 mod swap;

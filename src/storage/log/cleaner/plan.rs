@@ -8,7 +8,7 @@ use ringlog_base::types::{Offset, Timestamp};
 use super::filter::has_passed;
 use super::job::Job;
 use crate::log::log::LogInner;
-use crate::log::read::reader::{self, Turn};
+use crate::log::read::reader;
 use crate::log::read::time_lookup;
 use crate::log::segment::Segment;
 use crate::log::write::roll;
@@ -115,11 +115,11 @@ async fn count_old_enough(
         return Ok(0);
     };
     for (index, segment) in dirty.iter().enumerate() {
-        let found = time_lookup::segment_max_timestamp(job.log, segment).await;
+        let found = time_lookup::sure_max_timestamp(job.log, segment).await;
         if segment.is_dropped() {
             return Err(LogError::Closed);
         }
-        let latest = match found?.0 {
+        let latest = match found? {
             ..0 => segment.modified_at.get(),
             latest => latest,
         };
@@ -149,7 +149,7 @@ async fn is_overdue(
                 size_max: 1,
                 end_bound: job.request.stable_end,
             };
-            let read = reader::read_cold(log, request, &mut Turn::unbounded()).await?;
+            let read = reader::read_cold(log, request).await?;
             let header = BatchHeader::parse(&read.pieces.concat());
             header.map_or(-1, |header| header.max_timestamp)
         }

@@ -2,17 +2,13 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::ops::Range;
-use std::rc::{Rc, Weak};
+use std::ops::{Range, RangeInclusive};
 
 use ringlog_base::types::{Offset, Timestamp};
 use ringlog_runtime::io::{Permit, Semaphore};
 
-use super::replaced::Replaced;
 use crate::log::Log;
-use crate::log::detach::SegmentTable;
 use crate::log::log::LogInner;
-use crate::log::segment::Segment;
 
 /// Swaps whose offset ranges are remembered. A response older than these counts as changed.
 const SWAP_COUNT_MAX: usize = 256;
@@ -27,45 +23,29 @@ pub(in crate::log) struct CleanerState {
 }
 
 /// A recent swap.
-struct Swap<S = Weak<Segment>> {
+struct Swap {
     /// The generation that it ended.
     generation: u64,
     offsets: Range<Offset>,
-    inputs: Vec<Replaced<S>>,
-}
-
-impl<S> Swap<S> {
-    fn map<T>(self, mut convert: impl FnMut(S) -> Option<T>) -> Swap<T> {
-        let inputs = self.inputs.into_iter();
-        Swap {
-            generation: self.generation,
-            offsets: self.offsets,
-            inputs: inputs.filter_map(|it| it.map(&mut convert)).collect(),
-        }
-    }
 }
 
 /// A [`CleanerState`] between two shards.
 pub(in crate::log) struct DetachedCleaner {
     wanted_end: Offset,
-    swaps: Vec<Swap<usize>>,
+    swaps: VecDeque<Swap>,
 }
 
 impl DetachedCleaner {
-    pub(in crate::log) fn take(state: &CleanerState, segments: &mut SegmentTable) -> Self {
-        let detach = |swap: Swap| swap.map(|it| Some(segments.add(&it.upgrade()?)));
+    pub(in crate::log) fn take(state: &CleanerState) -> Self {
         DetachedCleaner {
             wanted_end: state.wanted_end.get(),
-            swaps: state.swaps.take().into_iter().map(detach).collect(),
+            swaps: state.swaps.take(),
         }
     }
 
-    pub(in crate::log) fn attach(self, state: &CleanerState, segments: &[Rc<Segment>]) {
-        let attach = |swap: Swap<usize>| swap.map(|it| Some(Rc::downgrade(&segments[it])));
+    pub(in crate::log) fn attach(self, state: &CleanerState) {
         state.wanted_end.set(self.wanted_end);
-        state
-            .swaps
-            .replace(self.swaps.into_iter().map(attach).collect());
+        state.swaps.replace(self.swaps);
     }
 }
 
@@ -95,31 +75,50 @@ impl CleanerState {
 }
 
 /// Starts a new generation in which only the batches in `offsets` differ.
-pub(super) fn next_generation(log: &LogInner, offsets: Range<Offset>, inputs: Vec<Replaced>) {
+pub(super) fn next_generation(log: &LogInner, offsets: Range<Offset>) {
     let mut swaps = log.cleaner.swaps.borrow_mut();
     if swaps.len() == SWAP_COUNT_MAX {
         swaps.pop_front();
     }
-    for swap in swaps.iter_mut() {
-        swap.inputs.retain(|input| !input.is_removed());
-    }
     swaps.push_back(Swap {
         generation: log.generation.get(),
         offsets,
-        inputs,
     });
     log.generation.update(|generation| generation + 1);
 }
 
-/// Returns the replaced segment that held `offset` in `generation`, unless the log was truncated.
-pub(super) fn replaced_since(log: &LogInner, generation: u64, offset: Offset) -> Option<Replaced> {
-    let swaps = log.cleaner.swaps.borrow();
-    let mut later = swaps.iter().filter(|swap| swap.generation >= generation);
-    if log.generation.get().checked_sub(generation)? != later.clone().count() as u64 {
-        return None;
+impl LogInner {
+    /// Returns the generations from `generation` on that have its batches in `offsets`, or `None` if
+    /// the log was truncated since.
+    pub(in crate::log) fn generations_with(
+        &self,
+        generation: u64,
+        offsets: Range<Offset>,
+    ) -> Option<RangeInclusive<u64>> {
+        let (first, current) = (
+            self.retired.own_generation(generation),
+            self.generation.get(),
+        );
+        let swaps = self.cleaner.swaps.borrow();
+        let later = swaps.range(swaps.partition_point(|it| it.generation < first)..);
+        // Truncations also raise the generation.
+        if current.checked_sub(first)? != later.len() as u64 {
+            return None;
+        }
+        let mut changes =
+            later.filter(|it| it.offsets.start < offsets.end && offsets.start < it.offsets.end);
+        Some(first..=changes.next().map_or(current, |it| it.generation))
     }
-    let first = later.find(|swap| swap.offsets.contains(&offset))?;
-    first.inputs.iter().find(|it| it.contains(offset)).cloned()
+
+    /// See [`Log::is_unchanged_since`].
+    pub(in crate::log) fn is_unchanged_since(
+        &self,
+        generation: u64,
+        offsets: Range<Offset>,
+    ) -> bool {
+        let generations = self.generations_with(generation, offsets);
+        generations.is_some_and(|it| it.contains(&self.generation.get()))
+    }
 }
 
 impl Log {
@@ -131,15 +130,6 @@ impl Log {
     /// has deleted them.
     #[doc(hidden)]
     pub fn is_unchanged_since(&self, generation: u64, offsets: Range<Offset>) -> bool {
-        let swaps = self.inner.cleaner.swaps.borrow();
-        let later = swaps
-            .iter()
-            .rev()
-            .take_while(|swap| swap.generation >= generation)
-            .map(|swap| &swap.offsets);
-        let harmless =
-            later.filter(|range| range.end <= offsets.start || offsets.end <= range.start);
-        // Truncations also raise the generation, and are never harmless.
-        self.generation().checked_sub(generation) == Some(harmless.count() as u64)
+        self.inner.is_unchanged_since(generation, offsets)
     }
 }

@@ -19,10 +19,10 @@ use ringlog_base::types::Offset;
 use super::input::check_in_use;
 use super::job::Job;
 use super::output::{self, Cleaned};
-use super::replaced::Replaced;
 use super::state;
 use crate::log::aborts::aborted::AbortIndex;
 use crate::log::log::LogInner;
+use crate::log::read::retired::Retired;
 use crate::log::retention::log_start;
 use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, extension, segment_path};
@@ -46,8 +46,8 @@ pub(super) async fn swap(job: &Job<'_>, cleaned: Cleaned) -> Result<(), LogError
     }
     let bases: Vec<_> = cleaned.inputs.iter().map(|it| it.base_offset).collect();
     let completed = complete(&log.directory, &log.path, &bases).await;
-    let retired = completed.inspect_err(|error| log.directory.fail(error))?;
-    let inputs = install(log, cleaned, &retired);
+    let (retired, suffix) = completed.inspect_err(|error| log.directory.fail(error))?;
+    let inputs = install(log, cleaned, &suffix);
     // The removal waits for reads and revokes zero-copy slices. It does not shrink these files,
     // because their size is given as 0.
     let files = Target::Files(retired.into_iter().map(|path| (path, 0)).collect());
@@ -85,12 +85,12 @@ pub(super) async fn rename_manifest(job: &Job<'_>, from: &Path, to: &Path) -> Re
 }
 
 /// Completes a committed swap of the segments at `bases`, from whichever step it has reached.
-/// Returns the new names of the old files.
+/// Returns the new names of the old files, and the suffix that these have got.
 pub(super) async fn complete(
     directory: &LogDirectory,
     log_path: &Path,
     bases: &[Offset],
-) -> Result<Vec<PathBuf>, LogError> {
+) -> Result<(Vec<PathBuf>, String), LogError> {
     sync(directory, log_path).await?;
     let entries = directory.disk().list_dir(log_path).await;
     let entries = entries.map_err(|error| LogError::io(log_path, error))?;
@@ -130,7 +130,7 @@ pub(super) async fn complete(
         .map(|extension| segment_path(log_path, bases[0], extension));
     rename_all(directory, &[(from, to)]).await?;
     sync(directory, log_path).await?;
-    Ok(retired)
+    Ok((retired, suffix))
 }
 
 async fn rename_all(
@@ -156,7 +156,7 @@ pub(super) async fn sync(directory: &LogDirectory, log_path: &Path) -> Result<()
 }
 
 /// Puts the cleaned segment in place of its inputs in memory, and returns them.
-fn install(log: &Rc<LogInner>, cleaned: Cleaned, retired: &[PathBuf]) -> Vec<Rc<Segment>> {
+fn install(log: &Rc<LogInner>, cleaned: Cleaned, suffix: &str) -> Vec<Rc<Segment>> {
     let (inputs, manifest) = (cleaned.inputs, cleaned.manifest);
     let (base_offset, end_offset) = (manifest.base_offset, manifest.end_offset);
     let modified_at = inputs.iter().map(|input| input.modified_at.get()).max();
@@ -183,10 +183,8 @@ fn install(log: &Rc<LogInner>, cleaned: Cleaned, retired: &[PathBuf]) -> Vec<Rc<
     core.tail.forget_before(end_offset);
     drop(core);
     log.checkpoint.cleaned_to(end_offset);
-    let replaced = inputs
-        .iter()
-        .filter_map(|it| Replaced::of(log, it, retired));
-    state::next_generation(log, base_offset..end_offset, replaced.collect());
+    Retired::add(log, &inputs, suffix);
+    state::next_generation(log, base_offset..end_offset);
     log.directory.want_checkpoint(log);
     inputs
 }

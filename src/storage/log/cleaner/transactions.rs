@@ -12,7 +12,7 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{Offset, ProducerId};
 
 use super::job::Job;
-use crate::log::read::reader::{self, Turn};
+use crate::log::read::reader;
 use crate::log::segment::{extension, segment_path};
 use crate::log::{COLD_READ_SIZE_MIN, LogError, ReadRequest};
 
@@ -44,7 +44,7 @@ impl Transactions {
                 size_max: COLD_READ_SIZE_MIN,
                 end_bound,
             };
-            let read = reader::read_cold(job.log, request, &mut Turn::unbounded()).await?;
+            let read = reader::read_cold(job.log, request).await?;
             if read.size == 0 {
                 break;
             }

@@ -15,6 +15,7 @@ use crate::log::cleaner::DetachedCleaner;
 use crate::log::index::entries::SegmentIndex;
 use crate::log::journal::placement::Placement;
 use crate::log::log::{Core, LogInner};
+use crate::log::read::retired::Retired;
 use crate::log::recovery::checkpoint::DetachedCheckpoint;
 use crate::log::recovery::truncated::TruncatedFiles;
 use crate::log::replica::replication::ReplicationState;
@@ -50,6 +51,7 @@ pub struct DetachedLog {
     checkpoint: DetachedCheckpoint,
     removals: DetachedRemovals,
     cleaner: DetachedCleaner,
+    retired: Retired<usize>,
     segments: Vec<DetachedSegment>,
     replication: ReplicationCells,
     generation: u64,
@@ -143,6 +145,7 @@ impl Log {
             core,
             checkpoint,
             cleaner,
+            retired,
             replication,
             generation,
             transactions,
@@ -178,7 +181,8 @@ impl Log {
             core: DetachedCore::take(&mut core.borrow_mut(), &mut segments),
             checkpoint: checkpoint.detach(),
             removals: DetachedRemovals::take(log, &mut segments),
-            cleaner: DetachedCleaner::take(cleaner, &mut segments),
+            cleaner: DetachedCleaner::take(cleaner),
+            retired: retired.detach(&mut segments),
             segments: segments.detach(),
             replication: ReplicationCells::of(replication),
             generation: generation.get(),
@@ -210,7 +214,8 @@ impl DetachedLog {
         log.rate.set(self.rate);
         log.truncated.replace(self.truncated);
         self.removals.attach(&log, &segments);
-        self.cleaner.attach(&log.cleaner, &segments);
+        self.cleaner.attach(&log.cleaner);
+        self.retired.attach(&log, &segments);
         directory.insert(&log);
         directory.want_checkpoint(&log);
         // That checkpoint also gets the new link, so the logs of a group share one flush for it.

@@ -25,7 +25,6 @@ copied_cells! {
         modified_at: Timestamp,
         max_timestamp: Option<(Timestamp, Offset)>,
         is_max_timestamp_sure: bool,
-        has_failed_read: bool,
         state: SegmentState,
         manifest: Option<SegmentManifest>,
         covered: Covered,

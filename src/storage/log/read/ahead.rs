@@ -1,43 +1,158 @@
-//! Measures a sequential reader's next batches by the index, so that a response can announce them
-//! and read them only while it is sent.
+//! Remembers where sequential readers continue, and reads their next bytes ahead, so that the disk
+//! works while a client receives its response.
 
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use bytes::Bytes;
 use ringlog_base::batch::HEADER_SIZE;
 use ringlog_base::types::Offset;
+use ringlog_runtime::io::{IoClass, Semaphore, Task};
 
-use super::read_types::ReadRequest;
-use super::{index_search, reader};
-use crate::log::Log;
-use crate::log::index::entries::IndexStart;
+use super::read_size;
+use super::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Source};
+use crate::log::segment::align_down;
 
-impl Log {
-    /// Returns the size of batches from the request's offset on, and the offset after them. They
-    /// are those of the current generation, and have not been verified. Returns `None` unless a
-    /// direct read has ended at that offset.
-    ///
-    /// **Invariant:** the caller awaits this to its end.
-    #[doc(hidden)]
-    pub async fn measure_ahead(&self, request: &ReadRequest) -> Option<(usize, Offset)> {
-        let log = &self.inner;
-        let segment = log.core.borrow().segment_of(request.offset)?;
-        let position = reader::known_position(log, &segment, request.offset)?;
-        // The response could only close its connection, instead of returning the error.
-        if segment.has_failed_read.get() {
+/// Sequential readers of one log whose position is remembered.
+const READER_COUNT_MAX: usize = 64;
+
+/// Chunks of one reader that are given to the disk at a time, so that other readers get between.
+const IN_FLIGHT_COUNT_MAX: usize = 2;
+
+/// A read that runs or has ended. It is empty once the memory has gone to another reader.
+pub(in crate::log) type AheadData = RefCell<Option<Task<std::io::Result<Bytes>>>>;
+
+/// Where a sequential reader continues.
+pub(in crate::log) struct ReadAhead {
+    pub(super) next_offset: Offset,
+    pub(super) segment_base_offset: Offset,
+    pub(super) position: u64,
+    pub(super) chunks: Chunks,
+}
+
+impl ReadAhead {
+    pub(in crate::log) fn is_of(&self, segment_base_offset: Offset) -> bool {
+        self.segment_base_offset == segment_base_offset
+    }
+
+    /// Removes and returns the reader that continues at the request's offset.
+    pub(super) fn take(source: &Source<'_>) -> Option<ReadAhead> {
+        // The positions would be those of its replacement, which has the same base offset.
+        if source.segment.is_dropped() {
             return None;
         }
-        let (_read, _lease) = (log.directory.cold_reads().begin(), segment.lease());
-        let last_header = (segment.written_position.get()).checked_sub(HEADER_SIZE as u64)?;
-        let limit = last_header.min(position.saturating_add(request.size_max as u64));
-        let fits = index_search::up_to_position(limit);
-        let is_readable = index_search::up_to_offset(&segment, request.end_bound - 1);
-        let holds = |entry: &_| fits(entry) && is_readable(entry);
-        let found = index_search::search(log, &segment, &holds).await.ok()?;
-        let end = IndexStart::of(segment.base_offset, found.before);
-        if end.position <= position {
+        let mut readers = source.log.read_ahead.borrow_mut();
+        let index = readers.iter().position(|it| {
+            it.next_offset == source.request.offset && it.is_of(source.segment.base_offset)
+        })?;
+        Some(readers.remove(index))
+    }
+
+    pub(super) fn remember(self, source: &Source<'_>) {
+        if source.segment.is_dropped() {
+            return;
+        }
+        let mut readers = source.log.read_ahead.borrow_mut();
+        if readers.len() == READER_COUNT_MAX {
+            readers.remove(0);
+        }
+        readers.push(self);
+    }
+}
+
+struct Chunk {
+    position: u64,
+    /// Where the next chunk begins, if the index says so.
+    end: Option<u64>,
+    data: Rc<AheadData>,
+}
+
+/// The consecutive parts of a segment that are read ahead for one reader.
+pub(super) struct Chunks {
+    queue: VecDeque<Chunk>,
+    in_flight: Semaphore,
+}
+
+impl Chunks {
+    pub(super) fn new() -> Chunks {
+        Chunks {
+            queue: VecDeque::new(),
+            in_flight: Semaphore::new(IN_FLIGHT_COUNT_MAX),
+        }
+    }
+
+    /// Returns the bytes at `position`, if they are read ahead.
+    pub(super) async fn take(&mut self, position: u64) -> Option<std::io::Result<Bytes>> {
+        let chunk = self.queue.pop_front_if(|it| it.position == position)?;
+        let reading = chunk.data.take()?;
+        Some(reading.await)
+    }
+
+    /// Moves on to `position`, and starts further reads. `unused` are the bytes from there on that
+    /// the last read has brought.
+    pub(super) fn advance(&mut self, source: &Source<'_>, position: u64, unused: Bytes) {
+        self.queue.retain(|it| it.position >= position);
+        let end = self.queue.front().map(|it| it.position);
+        if end != Some(position) {
+            let is_useful = match end {
+                Some(end) => end <= position + unused.len() as u64,
+                None => source.fills && unused.len() >= COLD_READ_SIZE_MIN,
+            };
+            let reads = source.log.directory.cold_reads();
+            if is_useful && let Some(data) = reads.reserve_ahead(true) {
+                let ready = std::future::ready(Ok(unused));
+                data.replace(Some(source.log.reactor.spawn(ready)));
+                self.queue.push_front(Chunk {
+                    position,
+                    end,
+                    data,
+                });
+            } else {
+                self.queue.clear();
+            }
+        }
+        while let Some(chunk) = self.start_next(source, position) {
+            self.queue.push_back(chunk);
+        }
+    }
+
+    /// Starts to read one more chunk, unless the queue covers another request like this one.
+    fn start_next(&self, source: &Source<'_>, reader_position: u64) -> Option<Chunk> {
+        let (log, segment, request) = (source.log, source.segment, source.request);
+        let goal = reader_position.saturating_add(source.size_max() as u64);
+        let position = match self.queue.back() {
+            Some(last) => last.end.filter(|&end| end < goal)?,
+            None => reader_position,
+        };
+        let is_large = source.size_max() > COLD_READ_SIZE;
+        let end = is_large.then(|| read_size::chunk_end(log, segment, position));
+        let end = end.flatten();
+        let size = match end {
+            // A batch of a cleaned segment is checked against the next header.
+            Some(end) => end - position + HEADER_SIZE as u64,
+            None if self.queue.is_empty() => read_size::at_batch(log, segment, position, request),
+            None => return None,
+        };
+        // The next write changes the last unit.
+        if position + size > align_down(segment.written_position.get()) {
             return None;
         }
-        let file = reader::open(log, &segment).await.ok()?;
-        let next_offset = reader::header_at(&file, end).await?.base_offset;
-        let is_valid = next_offset > request.offset && !segment.is_dropped();
-        is_valid.then_some(((end.position - position) as usize, next_offset))
+        let reads = log.directory.cold_reads();
+        let data = reads.reserve_ahead(self.queue.is_empty())?;
+        let (file, in_flight) = (source.file.clone(), self.in_flight.clone());
+        let wanted = Rc::downgrade(&data);
+        data.replace(Some(log.reactor.spawn(async move {
+            let _permit = in_flight.acquire(1).await;
+            if wanted.strong_count() == 0 {
+                return Ok(Bytes::new());
+            }
+            (file.read_at(position, size as usize, IoClass::Background)).await
+        })));
+        Some(Chunk {
+            position,
+            end,
+            data,
+        })
     }
 }

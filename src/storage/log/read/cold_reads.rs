@@ -8,8 +8,9 @@ use std::time::Duration;
 use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::{Disk, Reactor, Semaphore};
 
+use super::ahead::AheadData;
 use super::open_files::DirectFiles;
-use super::reader::AheadData;
+use super::reader::COLD_READ_SIZE;
 
 /// Bytes being read from disk for clients at a time, per directory and shard. The device is given
 /// less at a time (`ReactorOptions`).
@@ -17,6 +18,9 @@ const COLD_READS_SIZE_MAX: usize = 8 << 20;
 
 /// Reads ahead of sequential readers that are kept, of at most 1 MiB each, per directory and shard.
 const READS_AHEAD_MAX: usize = 32;
+
+/// A reader gets more than one of them only while less than this is read ahead for all readers.
+pub(super) const AHEAD_SIZE_MAX: usize = 24 << 20;
 
 /// After this time, a read-ahead that its reader has not taken may be dropped for another one.
 const READ_AHEAD_KEPT_TIME: Duration = Duration::from_secs(30);
@@ -69,10 +73,12 @@ impl ColdReads {
     }
 
     /// Reserves an empty slot for a read-ahead, unless other readers still need all of them.
-    pub(super) fn reserve_ahead(&self) -> Option<Rc<AheadData>> {
+    pub(super) fn reserve_ahead(&self, is_first: bool) -> Option<Rc<AheadData>> {
         let (mut ahead, now) = (self.ahead.borrow_mut(), self.reactor.now());
         ahead.retain(|(data, _)| data.strong_count() > 0);
-        if ahead.len() == READS_AHEAD_MAX {
+        if ahead.len() == READS_AHEAD_MAX
+            || (!is_first && ahead.len() * COLD_READ_SIZE >= AHEAD_SIZE_MAX)
+        {
             let (oldest, _) =
                 ahead.pop_front_if(|(_, at)| now.since(*at) > READ_AHEAD_KEPT_TIME)?;
             oldest.upgrade().expect("it was retained").take();

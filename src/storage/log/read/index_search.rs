@@ -13,6 +13,7 @@ use std::rc::Rc;
 
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
+use ringlog_runtime::io::File;
 
 use super::{reader, sealed_index};
 use crate::log::LogError;
@@ -26,6 +27,7 @@ use crate::log::segment::{Segment, segment_path};
 
 const MISSING: &str = "the index file is missing";
 const NOT_INCREASING: &str = "index entries are not increasing";
+const WRONG_POSITION: &str = "an offset index entry does not match its batch";
 
 /// The last entry for which a condition holds, and the next one.
 #[derive(Clone, Copy)]
@@ -76,13 +78,14 @@ pub(in crate::log) async fn start_of(
     Ok(IndexStart::of(segment.base_offset, found.before))
 }
 
-/// Returns the last start before `position`, which is not 0.
+/// Returns the last start before `position`, or else that of the segment.
 pub(super) async fn start_before(
     log: &LogInner,
     segment: &Rc<Segment>,
     position: u64,
 ) -> Result<IndexStart, LogError> {
-    let found = search(log, segment, &up_to_position(position - 1)).await?;
+    let is_before = |entry: &OffsetIndexEntry| u64::from(entry.position) < position;
+    let found = search(log, segment, &is_before).await?;
     Ok(IndexStart::of(segment.base_offset, found.before))
 }
 
@@ -119,7 +122,7 @@ pub(super) fn search_cached(
 }
 
 /// `holds` must be true for the entries up to some point, and false for the others.
-pub(super) async fn search<E: Entry>(
+async fn search<E: Entry>(
     log: &LogInner,
     segment: &Rc<Segment>,
     holds: &dyn Fn(&E) -> bool,
@@ -224,6 +227,27 @@ fn may_rebuild(segment: &Segment) -> bool {
     segment.is_sealed() && !segment.index_facts.get().is_beyond_repair
 }
 
+/// Rebuilds the indexes because an entry in the file of `E` disagrees with valid batches, or only
+/// logs that if they cannot be rebuilt. The caller does not need them, so it gets no error.
+pub(super) async fn repair<E: Entry>(log: &LogInner, segment: &Rc<Segment>, fault: &str) {
+    if segment.is_dropped() {
+        return;
+    }
+    if !may_rebuild(segment) {
+        let path = segment_path(&log.path, segment.base_offset, E::EXTENSION);
+        log.note_corruption(&LogError::corrupt(&path, 0, fault));
+    } else if let Err(error) = rebuild::<E>(log, segment, fault).await
+        && !segment.is_dropped()
+    {
+        logging::warn!(%error, "failed to rebuild an index; the next lookup will retry");
+    }
+}
+
+/// Calls [`repair`] for an entry of the offset index.
+pub(super) async fn repair_offsets(log: &LogInner, segment: &Rc<Segment>) {
+    repair::<OffsetIndexEntry>(log, segment, WRONG_POSITION).await;
+}
+
 /// Returns `None` if the segment is corrupt too. Its sound entries then still lead to the batches
 /// that are whole.
 async fn rebuild<E: Entry>(
@@ -305,13 +329,27 @@ async fn read<E: Entry>(
     Ok(read)
 }
 
-/// Reads both files of a sealed segment to their ends, and rebuilds them if one is corrupt.
-pub(super) async fn verify(log: &LogInner, segment: &Rc<Segment>) -> Result<(), LogError> {
+/// Reads both files of a sealed segment to their ends, and rebuilds them if one is corrupt. The
+/// batches in `file` must be valid.
+pub(super) async fn verify(
+    log: &LogInner,
+    segment: &Rc<Segment>,
+    file: &File,
+) -> Result<(), LogError> {
     verify_file::<OffsetIndexEntry>(log, segment).await?;
+    // The index of another version of the segment is in order, but its last entry is wrong.
+    let last = start_of(log, segment, Offset::MAX).await?;
+    if last.last_offset.is_some() && reader::header_at(file, last).await.is_none() {
+        repair_offsets(log, segment).await;
+    }
     verify_file::<TimeIndexEntry>(log, segment).await
 }
 
-async fn verify_file<E: Entry>(log: &LogInner, segment: &Rc<Segment>) -> Result<(), LogError> {
+/// Reads one file of a sealed segment to its end, and rebuilds both if it is corrupt.
+pub(super) async fn verify_file<E: Entry>(
+    log: &LogInner,
+    segment: &Rc<Segment>,
+) -> Result<(), LogError> {
     let fault = read::<E>(log, segment, &|count| 0..count).await?.fault;
     if let Some(fault) = fault.filter(|_| may_rebuild(segment)) {
         rebuild::<E>(log, segment, fault).await?;

@@ -1,6 +1,6 @@
 //! Reads of batches, from the tail or from segments, and their verification.
 
-mod ahead;
+pub(super) mod ahead;
 pub(super) mod cold_reads;
 pub(super) mod continuity;
 pub(super) mod corruption;
@@ -9,6 +9,7 @@ pub(super) mod open_files;
 mod read_size;
 pub(super) mod read_types;
 pub(super) mod reader;
+pub(super) mod retired;
 pub(super) mod sealed_index;
 pub(super) mod time_lookup;
 pub(super) mod verification;

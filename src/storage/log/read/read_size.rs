@@ -9,8 +9,9 @@ use std::rc::Rc;
 use ringlog_base::batch::HEADER_SIZE;
 use ringlog_formats::log_state::OffsetIndexEntry;
 
+use super::cold_reads::AHEAD_SIZE_MAX;
 use super::index_search::{self, search_cached, up_to_offset, up_to_position};
-use super::read_types::ReadRequest;
+use super::read_types::{ReadEstimate, ReadRequest};
 use super::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN};
 use crate::log::Log;
 use crate::log::index::entries::IndexStart;
@@ -45,11 +46,11 @@ impl Boundaries<'_> {
     }
 }
 
-fn with_boundaries(
+fn with_boundaries<T>(
     log: &LogInner,
     segment: &Segment,
-    measure: impl FnOnce(Boundaries<'_>) -> Option<u64>,
-) -> Option<u64> {
+    measure: impl FnOnce(Boundaries<'_>) -> Option<T>,
+) -> Option<T> {
     let interval = log.config.borrow().index_interval_bytes;
     let boundaries = Boundaries {
         log,
@@ -60,9 +61,10 @@ fn with_boundaries(
     (interval <= INTERVAL_MAX).then(|| measure(boundaries))?
 }
 
-/// Caches the entries for a sequential read at `position`, and for the one that is read ahead.
-pub(super) async fn prepare(log: &LogInner, segment: &Rc<Segment>, position: u64) {
-    for position in [position, position + 2 * SIZE_MAX] {
+/// Caches the entries for a sequential read of `size` bytes at `position`, and for the next one.
+pub(super) async fn prepare(log: &LogInner, segment: &Rc<Segment>, position: u64, size: usize) {
+    let ahead = (size as u64).min(AHEAD_SIZE_MAX as u64);
+    for position in [position, position + 2 * SIZE_MAX, position + ahead] {
         // A sequential reader also works without them.
         let _ = index_search::start_after(log, segment, position).await;
     }
@@ -97,6 +99,12 @@ pub(super) fn at_batch(
     size.map_or(usual(request), |it| (it + HEADER_SIZE as u64).min(SIZE_MAX))
 }
 
+/// Returns the last known start of a batch whose header a full read at `position` includes.
+pub(super) fn chunk_end(log: &LogInner, segment: &Segment, position: u64) -> Option<u64> {
+    let limit = position + SIZE_MAX - HEADER_SIZE as u64;
+    with_boundaries(log, segment, |it| it.last(&up_to_position(limit))).filter(|&it| it > position)
+}
+
 /// Returns the size of a read that searches for the requested batch from an index entry.
 pub(super) fn at_entry(
     log: &LogInner,
@@ -115,22 +123,24 @@ pub(super) fn at_entry(
 }
 
 impl Log {
-    /// Estimates the most bytes that [`Log::read_cold`] returns; never 0. The first batch can be
-    /// larger if that part of the segment's index is not cached.
+    /// Estimates what a read from disk returns, without waiting.
     #[doc(hidden)]
-    pub fn cold_read_size(&self, request: &ReadRequest) -> usize {
-        let wanted = (request.size_max as u64).min(SIZE_MAX);
+    pub fn estimate_read(&self, request: &ReadRequest) -> ReadEstimate {
         let segment = self.inner.core.borrow().segment_of(request.offset);
-        let size = segment.map_or(wanted, |segment| {
+        let (span, left) = segment.map_or((0, u64::MAX), |segment| {
             let indexed = with_boundaries(&self.inner, &segment, |it| {
                 // The first batch is in one of the two spans after this entry.
                 let position = it.last(&up_to_offset(&segment, request.offset))?;
                 let span = it.span(position)?;
-                let size = wanted.max(span).max(it.span(position + span)?);
-                Some(size.min(it.end.saturating_sub(position)))
+                let span = span.max(it.span(position + span)?);
+                Some((span, it.end.checked_sub(position)?))
             });
-            indexed.unwrap_or(wanted.min(segment.size.get()))
+            indexed.unwrap_or((0, segment.size.get()))
         });
-        size.max(1) as usize
+        let up_to = |size_max: usize| (size_max as u64).max(span).min(left).max(1) as usize;
+        ReadEstimate {
+            first_size: up_to(request.size_max.min(COLD_READ_SIZE)),
+            size: up_to(request.size_max),
+        }
     }
 }

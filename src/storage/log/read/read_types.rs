@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
+use ringlog_runtime::io::Permit;
 
 /// A read of whole batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,6 +34,37 @@ impl ReadRequest {
             ..self
         }
     }
+}
+
+/// How much [`Log::read_direct`](crate::log::Log::read_direct) reads, and from which batches.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DirectMode {
+    /// At most [`COLD_READ_SIZE`](crate::log::COLD_READ_SIZE), or one batch.
+    Once,
+    /// Up to the request's size, the end of the segment, or
+    /// [`FILL_TIME_MAX`](crate::log::FILL_TIME_MAX).
+    Fill,
+    /// Like `Once`, from the batches that the log had in this generation, as long as their files
+    /// exist. One of them must contain the request's offset or follow it.
+    AsOf(u64),
+}
+
+/// The result of [`Log::read_direct`](crate::log::Log::read_direct).
+pub struct DirectBatches {
+    pub batches: ReadBatches,
+    /// The generation in which [`DirectMode::AsOf`] finds the same batches.
+    pub generation: u64,
+    /// The read's turn, which should be held until another budget accounts for the batches.
+    pub permit: Option<Permit>,
+}
+
+/// Upper estimates of what a read from disk returns, in bytes; never 0.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ReadEstimate {
+    /// Of the first chunk. Its first batch can be larger if that part of the index is not cached.
+    pub first_size: usize,
+    /// Of all chunks, up to the request's size or the end of the segment.
+    pub size: usize,
 }
 
 /// Where batches were read from; which path served how many bytes is a metric.

@@ -5,23 +5,24 @@
 //! - Every batch that is returned from disk has a good CRC and continues the one before it: a
 //!   client cannot see that the bytes before the CRC (offset, length) have changed, nor that
 //!   records are missing ([`Continuity`]). Kafka leaves it all to clients.
-//! - An entry of the index that does not lead to the batch it names is no damage of the log: the
-//!   entries before it lead there, too.
+//! - An index entry that does not lead to its batch is no corruption of the log. If an earlier
+//!   entry leads there, the index is at fault and is rebuilt.
 
-use std::cell::RefCell;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
 use ringlog_base::types::Offset;
-use ringlog_runtime::io::{File, IoClass, OpenOptions, Permit, Semaphore, Task};
+use ringlog_runtime::io::{File, IoClass, OpenOptions, Permit, Semaphore};
 
+use super::ahead::{Chunks, ReadAhead};
 use super::continuity::Continuity;
-use super::read_types::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
-use super::{index_search, read_size};
+use super::read_types::{DirectMode, ReadBatches, ReadOutcome, ReadRequest, ReadSource};
+use super::{index_search, read_size, retired};
 use crate::log::index::entries::IndexStart;
 use crate::log::log::LogInner;
-use crate::log::segment::{Segment, align_down, extension, segment_path};
+use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::{Landmark, LogError};
 
 /// Bytes that [`Log::read_cold`](crate::log::Log::read_cold) returns at most, but for a first
@@ -34,28 +35,11 @@ pub const COLD_READ_SIZE_MIN: usize = 128 << 10;
 /// One read of the disk, at most.
 const READ_SIZE: u64 = COLD_READ_SIZE as u64;
 
-/// Entries of an index in a row that may lead nowhere: a read goes back to the one before them.
+/// After this time, a response takes what has been read, so that a busy disk causes no timeouts.
+pub const FILL_TIME_MAX: Duration = Duration::from_millis(250);
+
+/// Wrong index entries in a row that a read passes one by one. Further steps double in length.
 const MISLEADING_ENTRIES_MAX: usize = 8;
-
-/// Sequential readers of one log whose place is remembered.
-const READ_AHEAD_MAX: usize = 64;
-
-/// Where a sequential reader of cold data goes on, with the bytes that it will want.
-pub(in crate::log) struct ReadAhead {
-    next_offset: Offset,
-    segment_base_offset: Offset,
-    position: u64,
-    data: Option<Rc<AheadData>>,
-}
-
-/// What is being read ahead, or is there; taken by its reader, or when others are newer.
-pub(in crate::log) type AheadData = RefCell<Option<Task<std::io::Result<Bytes>>>>;
-
-impl ReadAhead {
-    pub(in crate::log) fn is_of(&self, segment_base_offset: Offset) -> bool {
-        self.segment_base_offset == segment_base_offset
-    }
-}
 
 /// See [`Log::read`](crate::log::Log::read).
 pub(in crate::log) fn read(
@@ -69,25 +53,32 @@ pub(in crate::log) fn read(
         (state.log_start_offset, state.log_end_offset)
     };
     if request.offset < log_start_offset || request.offset > log_end_offset {
-        return Err(LogError::OffsetOutOfRange {
-            offset: request.offset,
-            log_start_offset,
-            end: log_end_offset,
-        });
+        return Err(out_of_range(log, request));
     }
     let empty = ReadOutcome::Batches(ReadBatches::empty(request.offset));
     if request.offset >= request.end_bound.min(log_end_offset) {
         return Ok(empty);
     }
+    Ok(read_tail(log, request, taken_size_max))
+}
+
+fn read_tail(log: &LogInner, request: &ReadRequest, taken_size_max: usize) -> ReadOutcome {
     let core = log.core.borrow();
     // The offset may be in a gap before the first batch of the tail.
     if core.tail.contains(request.offset) || request.offset >= core.written_end {
-        return Ok(ReadOutcome::Batches(
-            core.tail.read(request, taken_size_max),
-        ));
+        return ReadOutcome::Batches(core.tail.read(request, taken_size_max));
     }
     log.directory.tail_budget().missed();
-    Ok(ReadOutcome::Cold)
+    ReadOutcome::Cold
+}
+
+fn out_of_range(log: &LogInner, request: &ReadRequest) -> LogError {
+    let state = log.state.borrow();
+    LogError::OffsetOutOfRange {
+        offset: request.offset,
+        log_start_offset: state.log_start_offset,
+        end: state.log_end_offset,
+    }
 }
 
 /// What a read holds of the bytes that several reads may hold together.
@@ -139,63 +130,72 @@ impl<'a> Turn<'a> {
 pub(in crate::log) async fn read_cold(
     log: &Rc<LogInner>,
     request: ReadRequest,
-    turn: &mut Turn<'_>,
 ) -> Result<ReadBatches, LogError> {
-    Ok(measure_cold(log, request, turn).await?.0)
+    let mut turn = Turn::unbounded();
+    let read = read_direct(log, request, DirectMode::Once, &mut turn);
+    Ok(read.await?.0)
 }
 
-/// Also returns the generation in which the log had the batches. A swap can come between the call
-/// and the choice of a segment.
-pub(in crate::log) async fn measure_cold(
+/// See [`Log::read_direct`](crate::log::Log::read_direct). Also returns the generation in which the
+/// log had the batches: a swap can come between the call and the choice of a segment.
+pub(in crate::log) async fn read_direct(
     log: &Rc<LogInner>,
     request: ReadRequest,
+    mode: DirectMode,
     turn: &mut Turn<'_>,
 ) -> Result<(ReadBatches, u64), LogError> {
     log.directory.reached(Landmark::ColdRead);
     let _read = log.directory.cold_reads().begin();
     let mut search_from = request.offset;
     loop {
-        let generation = log.generation.get();
-        if let ReadOutcome::Batches(batches) = read(log, &request, usize::MAX)? {
-            return Ok((batches, generation));
-        }
-        let segment = log.core.borrow().segment_of(search_from);
-        let Some(segment) = segment else {
-            return Err(LogError::OffsetOutOfRange {
-                offset: request.offset,
-                log_start_offset: log.state.borrow().log_start_offset,
-                end: request.end_bound,
-            });
+        log.check_readable()?;
+        let (generation, outcome) = match mode {
+            DirectMode::AsOf(earlier) => {
+                let is_current = log.is_unchanged_since(earlier, search_from..search_from + 1);
+                let outcome = is_current.then(|| read_tail(log, &request, usize::MAX));
+                (earlier, outcome)
+            }
+            _ => (log.generation.get(), Some(read(log, &request, usize::MAX)?)),
         };
-        let lease = segment.lease();
-        let found = read_segment(log, &segment, &request, turn).await;
+        let current = match outcome {
+            Some(ReadOutcome::Batches(batches)) => return Ok((batches, generation)),
+            Some(ReadOutcome::Cold) => log.core.borrow().segment_of(search_from),
+            None => None,
+        };
+        let (segment, lease) = match &current {
+            Some(segment) => (Rc::clone(segment), segment.lease()),
+            None => Box::pin(retired::open(log, generation, search_from))
+                .await
+                .ok_or_else(|| out_of_range(log, &request))?,
+        };
+        let found = read_segment(log, &segment, &request, mode, turn).await;
         drop(lease);
+        let is_gone = current.is_some() && segment.is_dropped();
         match found {
+            // A truncation may have changed the file during the read.
+            Ok(Some(_)) if is_gone && mode == DirectMode::AsOf(generation) => continue,
             Ok(Some(batches)) => return Ok((batches, generation)),
             // The segment was deleted or replaced since it was found: look again.
-            Ok(None) | Err(LogError::Io { .. } | LogError::Corrupt { .. })
-                if segment.is_dropped() =>
-            {
+            Ok(None) | Err(LogError::Io { .. } | LogError::Corrupt { .. }) if is_gone => {
                 search_from = request.offset;
                 continue;
             }
+            Ok(None) if current.is_none() => {
+                search_from = segment.end_offset.get();
+                continue;
+            }
             Ok(None) => {}
+            // The removal of its files has begun.
+            Err(_) if current.is_none() => return Err(out_of_range(log, &request)),
             Err(error) => {
-                segment.has_failed_read.set(true);
                 log.note_corruption(&error);
                 return Err(error);
             }
         }
-        // Nothing at or behind the offset is left in this segment (compaction leaves such gaps).
-        let next = log
-            .core
-            .borrow()
-            .segments
-            .range(segment.base_offset + 1..)
-            .next()
-            .map(|(&b, _)| b);
-        let next_offset = match next {
-            Some(base_offset) if base_offset < request.end_bound => {
+        // Nothing at or after the offset is left in this segment (compaction leaves such gaps).
+        let core = log.core.borrow();
+        let next_offset = match core.segments.range(segment.base_offset + 1..).next() {
+            Some((&base_offset, _)) if base_offset < request.end_bound => {
                 search_from = base_offset;
                 continue;
             }
@@ -206,22 +206,37 @@ pub(in crate::log) async fn measure_cold(
     }
 }
 
-/// What is read, for whom.
-struct Source<'a> {
-    log: &'a Rc<LogInner>,
-    segment: &'a Rc<Segment>,
-    file: File,
-    request: &'a ReadRequest,
+/// A read of one segment.
+pub(super) struct Source<'a> {
+    pub(super) log: &'a Rc<LogInner>,
+    pub(super) segment: &'a Rc<Segment>,
+    pub(super) file: File,
+    pub(super) request: &'a ReadRequest,
+    /// See [`DirectMode::Fill`].
+    pub(super) fills: bool,
+}
+
+impl Source<'_> {
+    /// Returns the most bytes that the read returns, unless its first batch is larger.
+    pub(super) fn size_max(&self) -> usize {
+        if self.fills {
+            self.request.size_max
+        } else {
+            self.request.size_max.min(COLD_READ_SIZE)
+        }
+    }
 }
 
 /// Where a read is in its segment.
-#[derive(Clone, Copy)]
 struct Place {
     position: u64,
     read_size: u64,
     /// The reader goes on where a read before ended.
     is_sequential: bool,
+    /// A header has shown that the next batch exceeds the request's size.
+    is_full: bool,
     continuity: Continuity,
+    ahead: Chunks,
 }
 
 /// Reads in one segment; `None` when all its batches end before the offset.
@@ -229,6 +244,7 @@ pub(in crate::log) async fn read_segment(
     log: &Rc<LogInner>,
     segment: &Rc<Segment>,
     request: &ReadRequest,
+    mode: DirectMode,
     turn: &mut Turn<'_>,
 ) -> Result<Option<ReadBatches>, LogError> {
     let source = Source {
@@ -236,66 +252,118 @@ pub(in crate::log) async fn read_segment(
         segment,
         file: open(log, segment).await?,
         request,
+        fills: mode == DirectMode::Fill,
     };
-    if let Some(ahead) = take_read_ahead(log, segment, request.offset) {
-        read_size::prepare(log, segment, ahead.position).await;
+    if let Some(ahead) = ReadAhead::take(&source) {
+        read_size::prepare(log, segment, ahead.position, source.size_max()).await;
         let place = Place {
             position: ahead.position,
             read_size: read_size::at_batch(log, segment, ahead.position, request),
             is_sequential: true,
+            is_full: false,
             continuity: Continuity::at(log, segment, ahead.next_offset),
+            ahead: ahead.chunks,
         };
-        let data = ahead.data.and_then(|data| data.take());
-        return read_from(&source, turn, place, data).await;
+        return read_from(&source, turn, place).await;
     }
     let place_at = |start: IndexStart| Place {
         position: start.position,
         read_size: read_size::at_entry(log, segment, start, request),
         is_sequential: false,
+        is_full: false,
         continuity: Continuity::at_index(log, segment, start),
+        ahead: Chunks::new(),
     };
     let first = index_search::start_of(log, segment, request.offset).await?;
-    let mut start = first;
-    let mut found = read_from(&source, turn, place_at(start), None).await;
-    for _ in 0..MISLEADING_ENTRIES_MAX {
-        // Where no batch is that fits its entry, the index may be what is damaged.
+    let index_id = segment.index_facts.get().id;
+    let (mut start, mut misled_count) = (first, 0);
+    let found = loop {
+        let found = read_from(&source, turn, place_at(start)).await;
         if !is_misled(&found, start) {
-            break;
+            break found;
         }
-        start = index_search::start_before(log, segment, start.position).await?;
-        found = read_from(&source, turn, place_at(start), None).await;
-    }
-    if start != first && found.is_ok() {
-        let path = segment_path(&log.path, segment.base_offset, extension::INDEX);
-        let fault = format!(
-            "no batch at byte {} matches its index entry",
-            first.position
-        );
-        log.note_corruption(&LogError::corrupt(&path, first.position, fault));
+        misled_count += 1;
+        let mut position = start.position;
+        if misled_count > MISLEADING_ENTRIES_MAX {
+            position = position.saturating_sub(first.position - position);
+        }
+        start = index_search::start_before(log, segment, position).await?;
+    };
+    // Another reader may have rebuilt the index meanwhile.
+    if start != first && found.is_ok() && segment.index_facts.get().id == index_id {
+        Box::pin(index_search::repair_offsets(log, segment)).await;
     }
     found
 }
 
-/// Whether there is nothing sound where the index leads, while an entry before it may be right.
+/// Returns whether no valid batch is where an index entry leads. An earlier one may be right.
 fn is_misled(found: &Result<Option<ReadBatches>, LogError>, start: IndexStart) -> bool {
     match found {
         Err(LogError::Corrupt { position, .. }) => {
-            start.position > 0 && *position <= start.position
+            start.last_offset.is_some() && *position <= start.position
         }
         _ => false,
     }
 }
 
-/// Reads from a place on, the first of it from what was read ahead.
+/// Reads one chunk, or fills the request with several, and remembers where the reader continues.
 async fn read_from(
     source: &Source<'_>,
     turn: &mut Turn<'_>,
     mut place: Place,
-    mut data: Option<Task<std::io::Result<Bytes>>>,
 ) -> Result<Option<ReadBatches>, LogError> {
-    let (log, segment, request) = (source.log, source.segment, source.request);
-    let file = &source.file;
+    let (log, segment) = (source.log, source.segment);
+    let deadline = log.reactor.now() + FILL_TIME_MAX;
+    let mut batches = match read_chunk(source, turn, &mut place, source.request).await? {
+        Some(batches) if batches.size > 0 => batches,
+        none => return Ok(none),
+    };
+    loop {
+        let rest = source.request.after(batches.size, batches.next_offset);
+        let has_more = rest.offset < rest.end_bound
+            && place.position < segment.written_position.get()
+            && !segment.is_dropped();
+        let has_space = source.fills && !place.is_full && rest.size_max >= COLD_READ_SIZE_MIN;
+        if !has_more || !has_space || log.reactor.now() >= deadline {
+            break;
+        }
+        // Chunks that were read ahead would be verified without a pause.
+        log.reactor.yield_now().await;
+        read_size::prepare(log, segment, place.position, source.size_max()).await;
+        place.read_size = read_size::at_batch(log, segment, place.position, &rest);
+        place.is_sequential = true;
+        match read_chunk(source, turn, &mut place, &rest).await {
+            Ok(Some(more)) if more.size > 0 && !segment.is_dropped() => {
+                batches.pieces.extend(more.pieces);
+                batches.size += more.size;
+                batches.next_offset = more.next_offset;
+            }
+            Ok(_) => break,
+            // The next read begins with this batch, and reports the error.
+            Err(_) => return Ok(Some(batches)),
+        }
+    }
+    let ahead = ReadAhead {
+        next_offset: batches.next_offset,
+        segment_base_offset: segment.base_offset,
+        position: place.position,
+        chunks: place.ahead,
+    };
+    ahead.remember(source);
+    Ok(Some(batches))
+}
+
+/// Returns the batches that one read of the disk has for `request`, which is all or the rest of the
+/// source's request.
+async fn read_chunk(
+    source: &Source<'_>,
+    turn: &mut Turn<'_>,
+    place: &mut Place,
+    request: &ReadRequest,
+) -> Result<Option<ReadBatches>, LogError> {
+    let (log, segment, file) = (source.log, source.segment, &source.file);
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);
+    let is_start = request == source.request;
     loop {
         // Only what is written: whole batches if the segment takes no more, or up to the end of
         // what is written of the log.
@@ -311,49 +379,46 @@ async fn read_from(
         }
         let size = place.read_size.min(end - position) as usize;
         turn.grow_to(size).await;
-        let ahead = data.take();
-        // What was read ahead may be less than what is wanted now.
-        let size_min = if ahead.is_some() { 0 } else { size };
-        let read = ahead.unwrap_or_else(|| file.read_at(position, size, IoClass::Background));
-        let chunk = read.await.map_err(|error| LogError::io(&path, error))?;
-        let found = select(&chunk, source, &mut place.continuity)
+        let ahead = place.ahead.take(position).await;
+        let is_ahead = ahead.is_some();
+        let read = match ahead {
+            Some(read) => read,
+            None => file.read_at(position, size, IoClass::Background).await,
+        };
+        let chunk = read.map_err(|error| LogError::io(&path, error))?;
+        let found = select(&chunk, request, is_start, place)
             .map_err(|(at, fault)| LogError::corrupt(&path, position + at as u64, fault))?;
-        match found {
-            Selection::Batches {
-                start,
-                end,
-                next_offset,
-            } => {
-                place.position += end as u64;
-                remember(source, next_offset, &place, chunk.slice(end..));
-                return Ok(Some(from_disk(chunk.slice(start..end), next_offset)));
+        let (at, needed) = match found {
+            Selection::Batches { bytes, next_offset } => {
+                place.position += bytes.end as u64;
+                if place.is_sequential && place.read_size <= READ_SIZE && !segment.is_dropped() {
+                    (place.ahead).advance(source, place.position, chunk.slice(bytes.end..));
+                }
+                return Ok(Some(from_disk(chunk.slice(bytes), next_offset)));
             }
             Selection::BeyondBound { next_offset } => {
                 return Ok(Some(ReadBatches::empty(next_offset)));
             }
-            Selection::More { at, needed } => {
-                place.position += at as u64;
-                let rest = end - position;
-                // A file that ends before the segment does has been cut off, too.
-                let is_all =
-                    chunk.len() < size_min || chunk.len() as u64 >= rest.min(needed as u64);
-                let is_cut_off = at == 0 && is_all;
-                if is_cut_off && !is_whole {
-                    return Ok(None);
-                }
-                // In a cleaned segment, `needed` may include the next batch's header.
-                let lookahead_size = segment.manifest.get().map_or(0, |_| HEADER_SIZE);
-                let size = (needed - lookahead_size) as u64;
-                if is_cut_off
-                    || (is_whole && is_too_long(log, (segment, file), place.position, size).await?)
-                {
-                    let fault = "truncated batch";
-                    return Err(LogError::corrupt(&path, place.position, fault));
-                }
-                let planned = read_size::at_batch(log, segment, place.position, request);
-                place.read_size = planned.max(needed as u64);
-            }
+            Selection::More { at, needed } => (at, needed),
+        };
+        place.position += at as u64;
+        // A file that ends before the segment does has been truncated, too. What was read ahead may
+        // be less than what is wanted now.
+        let is_all = (chunk.len() < size && !is_ahead)
+            || chunk.len() as u64 >= (end - position).min(needed as u64);
+        let is_cut_off = at == 0 && is_all;
+        if is_cut_off && !is_whole {
+            return Ok(None);
         }
+        // In a cleaned segment, `needed` may include the next batch's header.
+        let size = (needed - segment.manifest.get().map_or(0, |_| HEADER_SIZE)) as u64;
+        if is_cut_off
+            || (is_whole && is_too_long(log, (segment, file), place.position, size).await?)
+        {
+            return Err(LogError::corrupt(&path, place.position, "truncated batch"));
+        }
+        let planned = read_size::at_batch(log, segment, place.position, request);
+        place.read_size = planned.max(needed as u64);
     }
 }
 
@@ -400,10 +465,9 @@ pub(super) async fn header_at(file: &File, entry: IndexStart) -> Option<BatchHea
 
 /// What a piece of a segment has for a request.
 enum Selection {
-    /// Whole batches from byte `start` to `end`.
+    /// Whole batches; none if the first one exceeds what is left of a request.
     Batches {
-        start: usize,
-        end: usize,
+        bytes: std::ops::Range<usize>,
         next_offset: Offset,
     },
     /// The first batch for the request ends behind its bound.
@@ -414,19 +478,20 @@ enum Selection {
 
 /// Looks for the request's batches in `chunk`, which begins with a batch. Ends before the first
 /// that is not sound; when that is the first of all, the error is its byte and what is wrong.
+/// Only at the start of a read may the first batch exceed the request's size.
 fn select(
     chunk: &[u8],
-    source: &Source<'_>,
-    continuity: &mut Continuity,
+    request: &ReadRequest,
+    is_start: bool,
+    place: &mut Place,
 ) -> Result<Selection, (usize, String)> {
-    let request = source.request;
-    let note_fault = |_: &String| source.segment.has_failed_read.set(true);
+    let continuity = &mut place.continuity;
     let mut at = 0;
     let mut found: Option<(usize, Offset)> = None;
     while let Some(rest) = chunk.get(at..).filter(|rest| rest.len() >= HEADER_SIZE) {
         // It counts once the batch is passed: one that is not all there is looked at again.
         let mut behind = *continuity;
-        let header = match follow(rest, &mut behind).inspect_err(note_fault) {
+        let header = match follow(rest, &mut behind) {
             Ok(header) => header,
             Err(_) if found.is_some() => break,
             Err(fault) => return Err((at, fault)),
@@ -451,6 +516,11 @@ fn select(
             break;
         }
         let is_first = found.is_none();
+        if !(is_first && is_start) && at + size - start > request.size_max {
+            place.is_full = true;
+            found.get_or_insert((at, request.offset));
+            break;
+        }
         let needed = size + behind.lookahead_size();
         let Some(bytes) = rest.get(..needed) else {
             if is_first {
@@ -458,10 +528,7 @@ fn select(
             }
             break;
         };
-        if !is_first && at + size - start > request.size_max {
-            break;
-        }
-        match continuity.check_bytes(bytes).inspect_err(note_fault) {
+        match continuity.check_bytes(bytes) {
             Ok(()) => {}
             Err(_) if !is_first => break,
             Err(fault) => return Err((at, fault)),
@@ -472,8 +539,7 @@ fn select(
     }
     match found {
         Some((start, next_offset)) => Ok(Selection::Batches {
-            start,
-            end: at,
+            bytes: start..at,
             next_offset,
         }),
         None => Ok(Selection::More {
@@ -488,61 +554,6 @@ fn follow(bytes: &[u8], continuity: &mut Continuity) -> Result<BatchHeader, Stri
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
     continuity.follow(&header)?;
     Ok(header)
-}
-
-/// Returns the position at which a sequential reader continues with `offset`.
-pub(super) fn known_position(log: &LogInner, segment: &Segment, offset: Offset) -> Option<u64> {
-    let places = log.read_ahead.borrow();
-    let is_it = |it: &&ReadAhead| it.next_offset == offset && it.is_of(segment.base_offset);
-    places.iter().find(is_it).map(|it| it.position)
-}
-
-fn take_read_ahead(log: &LogInner, segment: &Segment, offset: Offset) -> Option<ReadAhead> {
-    // The positions would be those of its replacement, which has the same base offset.
-    if segment.is_dropped() {
-        return None;
-    }
-    let mut places = log.read_ahead.borrow_mut();
-    let at = places.iter().position(|place| {
-        place.next_offset == offset && place.segment_base_offset == segment.base_offset
-    })?;
-    Some(places.remove(at))
-}
-
-/// Remembers where a reader will go on; one that has come back to its place before also gets its
-/// next bytes read ahead, if so many are written: the disk works while the client takes the last.
-fn remember(source: &Source<'_>, next_offset: Offset, place: &Place, unused: Bytes) {
-    let (log, segment) = (source.log, source.segment);
-    if segment.is_dropped() {
-        return;
-    }
-    // The reader's next request continues after the bound of an announced range.
-    let is_kept = next_offset == source.request.end_bound && unused.len() >= COLD_READ_SIZE_MIN;
-    let position = place.position;
-    let size = read_size::at_batch(log, segment, position, source.request);
-    // Not the unit that the next write begins with.
-    let is_written = position + size <= align_down(segment.written_position.get());
-    let is_worth_it =
-        place.is_sequential && (is_written || is_kept) && place.read_size <= READ_SIZE;
-    let reads = log.directory.cold_reads();
-    let data = is_worth_it.then(|| reads.reserve_ahead()).flatten();
-    if let Some(data) = &data {
-        let reading = match is_kept {
-            true => log.reactor.spawn(std::future::ready(Ok(unused))),
-            false => (source.file).read_at(position, size as usize, IoClass::Background),
-        };
-        data.replace(Some(reading));
-    }
-    let mut places = log.read_ahead.borrow_mut();
-    if places.len() == READ_AHEAD_MAX {
-        places.remove(0);
-    }
-    places.push(ReadAhead {
-        next_offset,
-        segment_base_offset: segment.base_offset,
-        position,
-        data,
-    });
 }
 
 /// The segment's file; sealed ones are opened when they are read.

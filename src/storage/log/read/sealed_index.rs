@@ -6,9 +6,10 @@
 use std::rc::Rc;
 
 use ringlog_base::batch::BatchHeader;
+use ringlog_base::types::Offset;
 use ringlog_formats::log_state::LogState;
 
-use super::read_types::ReadRequest;
+use super::read_types::{DirectMode, ReadRequest};
 use super::reader::{self, Turn};
 use crate::log::LogError;
 use crate::log::index::entries::{IndexedTime, SegmentIndex};
@@ -31,23 +32,47 @@ pub(in crate::log) async fn is_true(
         // The batch is not in the file yet, so the entry was not read from disk either.
         return Ok(true);
     }
-    let request = ReadRequest {
-        offset: indexed.offset,
-        size_max: 1,
-        end_bound: segment.end_offset.get(),
-    };
-    let _lease = segment.lease();
-    let read = reader::read_segment(log, segment, &request, &mut Turn::unbounded()).await;
-    let batches = match read {
+    let header = match header_of(log, segment, indexed.offset).await {
         Err(LogError::Corrupt { .. }) => return Ok(true),
-        read => read?,
+        header => header?,
     };
-    let first = batches.as_ref().and_then(|batches| batches.pieces.first());
-    let header = first.and_then(|bytes| BatchHeader::parse(bytes).ok());
     Ok(header.is_some_and(|header| {
         (header.base_offset..=header.last_offset()).contains(&indexed.offset)
             && header.max_timestamp == indexed.timestamp
     }))
+}
+
+/// Returns whether the last batch of a sealed segment is later than the last entry of its time
+/// index. That shows lost entries with one read, unless the timestamps are out of order.
+pub(super) async fn ends_later(
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
+    latest: IndexedTime,
+) -> Result<bool, LogError> {
+    let last_offset = segment.end_offset.get() - 1;
+    if latest.offset == last_offset {
+        return Ok(false);
+    }
+    match header_of(log, segment, last_offset).await {
+        Err(LogError::Corrupt { .. }) => Ok(false),
+        header => Ok(header?.is_some_and(|it| it.max_timestamp > latest.timestamp)),
+    }
+}
+
+/// Returns the header of the segment's first batch that ends at or after `offset`.
+async fn header_of(
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
+    offset: Offset,
+) -> Result<Option<BatchHeader>, LogError> {
+    let request = ReadRequest {
+        offset,
+        size_max: 1,
+        end_bound: segment.end_offset.get(),
+    };
+    let (_lease, mut turn) = (segment.lease(), Turn::unbounded());
+    let read = reader::read_segment(log, segment, &request, DirectMode::Once, &mut turn).await?;
+    Ok(read.and_then(|batches| BatchHeader::parse(batches.pieces.first()?).ok()))
 }
 
 /// Makes both indexes anew from the segment, since the file with `extension` is damaged, and writes
@@ -76,6 +101,7 @@ pub(in crate::log) async fn make_anew(
     // Without files, it is rebuilt again when a block has left the cache.
     let block_count_max = if is_written { 1 } else { usize::MAX };
     (log.directory.index_cache()).adopt(segment, &index, block_count_max);
+    segment.remember_max_timestamp(&index);
     Ok(index)
 }
 

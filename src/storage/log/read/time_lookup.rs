@@ -8,9 +8,10 @@ use ringlog_base::batch::{
     RecordIter,
 };
 use ringlog_base::types::{Offset, Timestamp};
+use ringlog_formats::log_state::TimeIndexEntry;
 
 use super::read_types::{ReadRequest, TimestampOffset};
-use super::reader::{Turn, read_cold};
+use super::reader::read_cold;
 use super::{index_search, sealed_index};
 use crate::log::LogError;
 use crate::log::index::entries::{IndexedTime, NO_TIMESTAMP};
@@ -80,9 +81,7 @@ async fn search_start(
     if sealed_index::is_true(log, segment, chosen).await? {
         return Ok(chosen.offset);
     }
-    if segment.is_sealed() {
-        sealed_index::make_anew(log, segment, extension::TIME_INDEX, WRONG_TIME).await?;
-    }
+    index_search::repair::<TimeIndexEntry>(log, segment, WRONG_TIME).await;
     Ok(segment.base_offset)
 }
 
@@ -202,6 +201,11 @@ pub(in crate::log) async fn segment_max_timestamp(
     if !is_true {
         return make_times_anew(log, segment, WRONG_TIME).await;
     }
+    if let Some(latest) = latest
+        && sealed_index::ends_later(log, segment, latest).await?
+    {
+        return make_times_anew(log, segment, MISSING_TIMES).await;
+    }
     let known = latest.map_or((NO_TIMESTAMP, -1), |it| (it.timestamp, it.offset));
     // A rebuild meanwhile knows better.
     Ok(segment.max_timestamp.get().unwrap_or_else(|| {
@@ -216,18 +220,18 @@ async fn make_times_anew(
     fault: &str,
 ) -> Result<(Timestamp, Offset), LogError> {
     let index = sealed_index::make_anew(log, segment, extension::TIME_INDEX, fault).await?;
-    if segment.is_sealed() {
-        segment.remember_max_timestamp(&index);
-    }
     Ok((index.max_timestamp, index.max_timestamp_offset))
 }
 
-/// [`segment_max_timestamp`] of a segment that may go for it. A time index that has lost its last
-/// entries looks sound: the batches behind its latest time are asked, too.
+/// Returns the largest timestamp for a decision to delete records. A time index that has lost its
+/// last entries looks valid, so this reads all of it, and the batches after its last entry.
 pub(in crate::log) async fn sure_max_timestamp(
     log: &Rc<LogInner>,
     segment: &Rc<Segment>,
 ) -> Result<Timestamp, LogError> {
+    if segment.is_sealed() && !segment.is_max_timestamp_sure.get() {
+        index_search::verify_file::<TimeIndexEntry>(log, segment).await?;
+    }
     let (latest, offset) = segment_max_timestamp(log, segment).await?;
     if latest == NO_TIMESTAMP || !segment.is_sealed() || segment.is_max_timestamp_sure.get() {
         return Ok(latest);
@@ -242,11 +246,13 @@ pub(in crate::log) async fn sure_max_timestamp(
         })
     })
     .await?;
-    check_times(log, segment, found).await
+    let latest = check_times(log, segment, found).await?;
+    segment.is_max_timestamp_sure.set(true);
+    Ok(latest)
 }
 
-/// Compares the time index of a sealed segment with the largest timestamp that was found in its
-/// batches, and makes it anew if it ends before; the largest timestamp.
+/// Rebuilds the indexes of a sealed segment if the time index ends before `found`, the timestamp of
+/// one of its batches. Returns the largest timestamp that is known then.
 pub(in crate::log) async fn check_times(
     log: &Rc<LogInner>,
     segment: &Rc<Segment>,
@@ -256,7 +262,6 @@ pub(in crate::log) async fn check_times(
     if found > latest {
         return Ok(make_times_anew(log, segment, MISSING_TIMES).await?.0);
     }
-    segment.is_max_timestamp_sure.set(true);
     Ok(latest)
 }
 
@@ -314,7 +319,7 @@ async fn scan(
             size_max: LOOKUP_READ_SIZE,
             end_bound: end,
         };
-        let read = match read_cold(log, request, &mut Turn::unbounded()).await {
+        let read = match read_cold(log, request).await {
             Err(LogError::OffsetOutOfRange {
                 log_start_offset, ..
             }) if log_start_offset > offset => {

@@ -231,10 +231,15 @@ impl Reading<'_> {
             && walk.position == end
         {
             log.note_corruption(&self.corrupt(end, fault));
+            walk.has_damage = true;
         }
         if !walk.has_damage {
-            index_search::verify(log, segment).await?;
+            index_search::verify(log, segment, &file).await?;
             time_lookup::check_times(log, segment, walk.max_timestamp).await?;
+            // A walk that has resumed inside the segment has not seen the earlier timestamps.
+            if walk.digest.is_some() {
+                segment.is_max_timestamp_sure.set(true);
+            }
         }
         Ok(VerifyStop::EndOfSegment)
     }

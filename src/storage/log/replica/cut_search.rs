@@ -20,9 +20,10 @@ use ringlog_runtime::io::{File, IoClass, OpenOptions};
 use super::truncation::Cut;
 use crate::log::LogError;
 use crate::log::aborts::aborted::{self, AbortIndex};
-use crate::log::index::entries::{IndexStart, SegmentIndex};
+use crate::log::index::entries::{IndexStart, NO_TIMESTAMP, SegmentIndex};
 use crate::log::log::LogInner;
 use crate::log::read::index_search::{self, Neighbours};
+use crate::log::read::sealed_index;
 use crate::log::replay::batches::SegmentScan;
 use crate::log::segment::{Segment, align_down, extension, segment_path};
 use ringlog_formats::log_state::OffsetIndexEntry;
@@ -122,8 +123,8 @@ async fn aborts_before(
 /// Replays stretches of the active segment before the cut. Returns `None` if none of them tells
 /// enough about the producers `ids`, of which `kept` has the remaining batches.
 async fn replay_stretches(
-    log: &LogInner,
-    segment: &Segment,
+    log: &Rc<LogInner>,
+    segment: &Rc<Segment>,
     offset: Offset,
     (ids, kept): (&[ProducerId], &ProducerState),
 ) -> Result<Option<Replayed>, LogError> {
@@ -152,6 +153,11 @@ async fn replay_stretches(
             break;
         };
         let (mut state, mut index) = (LogState::default(), whole.up_to(start.position));
+        // Retention will rely on this timestamp, which may come from the file.
+        let latest = index.latest();
+        if latest.timestamp != NO_TIMESTAMP && !sealed_index::is_true(log, segment, latest).await? {
+            break;
+        }
         let scan = SegmentScan::of(log, segment, (&file, &path), offset);
         let stop = scan.replay(&mut state, &mut index, start.position, 0, first.base_offset);
         let stop = stop.await?;

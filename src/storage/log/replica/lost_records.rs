@@ -9,7 +9,7 @@ use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::{LeaderEpoch, Offset, TopicId};
 
 use super::quarantine::identified_name;
-use crate::log::read::reader::{Turn, read_cold};
+use crate::log::read::reader::read_cold;
 use crate::log::segment::{extension, segment_path};
 use crate::log::{Log, LogError, ReadRequest};
 
@@ -56,7 +56,7 @@ impl Log {
             end_bound: self.written_end(),
         };
         while request.offset < request.end_bound {
-            let read = match read_cold(&self.inner, request, &mut Turn::unbounded()).await {
+            let read = match read_cold(&self.inner, request).await {
                 Err(error @ LogError::Corrupt { .. }) => {
                     logging::error!(%error, "cannot save the records after a corrupt batch");
                     break;

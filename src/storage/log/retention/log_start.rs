@@ -19,7 +19,8 @@ use ringlog_base::types::{ClockReading, Offset, Timestamp};
 
 use super::removal::Target;
 use crate::log::log::LogInner;
-use crate::log::read::reader::{Turn, read_cold};
+use crate::log::read::reader::read_cold;
+use crate::log::read::retired::Retired;
 use crate::log::read::time_lookup::{segment_max_timestamp, sure_max_timestamp};
 use crate::log::recovery::{checkpoint, truncated};
 use crate::log::segment::{Segment, extension, segment_path};
@@ -229,7 +230,7 @@ async fn check_end(log: &Rc<LogInner>, (segment, end): &Bounded) -> Result<(), L
         size_max: 1,
         end_bound: *end,
     };
-    let read = match read_cold(log, request, &mut Turn::unbounded()).await {
+    let read = match read_cold(log, request).await {
         Err(LogError::OffsetOutOfRange { .. }) => return Ok(()),
         read => read?,
     };
@@ -295,6 +296,7 @@ pub(in crate::log) async fn drop_old_segments(
     }
     truncated::remove_expired(log);
     let dropped = take_out(log, below);
+    Retired::add(log, &dropped, extension::DELETED);
     let delay = log.config.borrow().file_delete_delay;
     let renamed = rename_files(&log.directory, &log.path, &dropped).await;
     let renamed = renamed.inspect_err(|error| log.directory.fail(error))?;

@@ -6,7 +6,7 @@ use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::{ProducerState, SNAPSHOT_SIZE_MAX};
 
 use super::log_start;
-use crate::log::read::time_lookup::segment_max_timestamp;
+use crate::log::read::time_lookup::sure_max_timestamp;
 use crate::log::segment::{extension, segment_path};
 use crate::log::write::roll;
 use crate::log::{Expiry, Log, LogError};
@@ -42,13 +42,13 @@ impl Log {
                 _ => return Ok(None),
             }
         };
-        let found = segment_max_timestamp(log, &segment).await;
+        let found = sure_max_timestamp(log, &segment).await;
         if segment.is_dropped() {
             return Ok(None);
         }
         Ok(Some(SealedSegment {
             end_offset,
-            latest_time: log_start::latest_time(&segment, found.map(|(latest, _)| latest))?,
+            latest_time: log_start::latest_time(&segment, found)?,
             newer_size: self.size_from(end_offset),
         }))
     }

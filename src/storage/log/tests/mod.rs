@@ -18,6 +18,7 @@ mod quarantine;
 mod reading;
 mod recycled;
 mod removal;
+mod responses;
 mod retention;
 mod sealing;
 mod space;
@@ -26,6 +27,7 @@ mod torn_sectors;
 mod truncated;
 mod truncation;
 mod write_window;
+mod wrong_indexes;
 mod zero_ahead;
 mod zero_copy;
 
@@ -213,4 +215,15 @@ async fn read(log: &Log, offset: Offset) -> Result<ReadBatches, LogError> {
         end_bound: log.state().log_end_offset,
     };
     log.read_cold(request).await
+}
+
+async fn read_in(
+    log: &Log,
+    mode: DirectMode,
+    request: ReadRequest,
+) -> Result<DirectBatches, LogError> {
+    let turn = log.cold_turn(&request).await;
+    let mut read = log.read_direct(request, mode, turn).await?;
+    read.permit = None;
+    Ok(read)
 }

@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 use std::rc::Rc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use ringlog_base::batch::HEADER_SIZE;
@@ -16,13 +15,12 @@ use crate::log::log::LogInner;
 use crate::log::read::continuity::Continuity;
 use crate::log::read::{index_search, reader};
 use crate::log::segment::Segment;
-use crate::log::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, Landmark, Log, ReadOutcome, ReadRequest};
+use crate::log::{
+    COLD_READ_SIZE, COLD_READ_SIZE_MIN, FILL_TIME_MAX, Landmark, Log, ReadOutcome, ReadRequest,
+};
 
 /// Bytes of one partition in a response, and that are loaded ahead for the next one.
 const RESPONSE_SIZE_MAX: usize = 48 << 20;
-
-/// After this time, a response takes what has been loaded, so that a busy disk causes no timeouts.
-const FILL_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// Loads that may pass before one reaches the requested batch.
 const LOAD_COUNT_MAX: usize = 4;
@@ -139,7 +137,7 @@ struct Found {
 impl Source {
     fn hit(&self, request: &ReadRequest) -> Option<FileRecords> {
         let run = self.cached.current_runs(&self.segment).find(request)?;
-        if self.is_load_better(&run, request) {
+        if self.is_load_better(&run, request) || run.is_only_empty(request) {
             return None;
         }
         let slice = self.slice_or_forget(&run)?;
@@ -264,7 +262,7 @@ impl Source {
     }
 
     fn serve(&self, found: Found, request: &ReadRequest) -> Option<FileRecords> {
-        if self.segment.is_dropped() {
+        if self.segment.is_dropped() || found.run.is_only_empty(request) {
             return None;
         }
         let (run, tail) = (found.run, found.tail);

@@ -24,6 +24,7 @@ pub(super) struct Run {
     pub(super) position: u64,
     pub(super) size: u64,
     pub(super) is_one_batch: bool,
+    pub(super) has_records: bool,
 }
 
 impl Run {
@@ -31,11 +32,18 @@ impl Run {
         self.position + self.size
     }
 
+    /// Returns whether it has only batches that compaction has emptied, although others follow. A
+    /// direct read must then add those, which may be in the next segment.
+    pub(super) fn is_only_empty(&self, request: &ReadRequest) -> bool {
+        !self.has_records && self.next_offset < request.end_bound
+    }
+
     pub(super) fn followed_by(self, next: &Run) -> Run {
         Run {
             next_offset: next.next_offset,
             size: self.size + next.size,
             is_one_batch: false,
+            has_records: self.has_records || next.has_records,
             ..self
         }
     }
@@ -136,6 +144,7 @@ mod tests {
                 position: position - size,
                 size,
                 is_one_batch: true,
+                has_records: true,
             }
         };
         (0..).zip(sizes).map(batch).collect()

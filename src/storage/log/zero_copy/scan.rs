@@ -55,6 +55,7 @@ pub(super) fn scan(bytes: &[u8], mut start: ScanStart, offset: Offset) -> Scan {
                 position: start.position,
                 size: size as u64,
                 is_one_batch: true,
+                has_records: header.record_count > 0,
             });
         }
         start.position += size as u64;

@@ -3,6 +3,7 @@
 mod aborted;
 mod access;
 pub(in crate::shard) mod delivery;
+mod direct_reads;
 pub(in crate::shard) mod partition_reads;
 pub(in crate::shard) mod query;
 pub(in crate::shard) mod ranges;

@@ -6,33 +6,35 @@
 
 use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
-use ringlog_base::batch::BatchHeader;
 use ringlog_base::metrics::{ShardCounter, TrafficCounter};
 use ringlog_base::types::{KafkaErrorCode, Monotonic, Offset, TopicIdPartition};
 use ringlog_machines::partition::Isolation;
 use ringlog_runtime::io::{Notify, Task};
 use ringlog_storage::log::{
-    COLD_READ_SIZE, COLD_READ_SIZE_MIN, FileRecords, Log, LogError, ReadBatches, ReadOutcome,
-    ReadRequest, ReadSource, Rest, Turn,
+    COLD_READ_SIZE, COLD_READ_SIZE_MIN, FileRecords, Log, ReadBatches, ReadOutcome, ReadRequest,
+    ReadSource,
 };
 
 use super::aborted::AbortLookup;
 use super::access::{Access, access};
+use super::direct_reads::DirectRead;
 use super::query::{
-    Announcing, DeferredRange, DirectReads, DiskPath, FetchQuery, PartitionQuery, PartitionRead,
-    ResidentRecords,
+    DeferredRange, DiskPath, DiskReads, FetchQuery, PartitionQuery, PartitionRead, PendingPath,
+    PendingRead, ResidentRecords,
 };
-use super::ranges::{COPIED_SIZE_MAX, copied};
-use super::split_batches::{self, BatchKey};
 use super::watch::WatcherHandle;
 use crate::shard::kernel::broken_promise::{self, BrokenPromise};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::hanging_disk::{HANGS_AFTER, unless_it_hangs};
 use crate::shard::kernel::replicas::replica::Replica;
+
+/// A planned read that has no turn after this time is left out, unless it is its query's first.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The state of one partition after everything that needs no waiting.
 enum Started {
@@ -46,26 +48,22 @@ enum Started {
 struct ColdFetch {
     target: Target,
     log: Log,
-    /// Yields `None` if the page cache cannot serve the records.
-    reading: Task<Result<Option<Records>, KafkaErrorCode>>,
-    /// The request for a direct read in that case.
+    reading: Task<Result<Cold, KafkaErrorCode>>,
+    /// The request for a later query.
     request: ReadRequest,
+}
+
+/// The result of a read from disk.
+enum Cold {
+    Read(Records),
+    /// The disk was busy, or the page cache cannot serve the records.
+    Pending(PendingPath),
 }
 
 enum Records {
     /// With the generation in which the log had them.
     Batches(ReadBatches, u64),
-    /// The same, but its rest has not been read.
-    Announced(ReadBatches, u64),
     File(FileRecords, u64),
-}
-
-/// How a partition is read from disk.
-enum ColdPath {
-    PageCache,
-    Direct(Holding, Announcing),
-    /// Only measures batches.
-    Announced,
 }
 
 /// A partition's result before it has records.
@@ -82,7 +80,7 @@ struct Target {
     /// The fetch offset of a `read_committed` consumer.
     committed_from: Option<Offset>,
     traffic: Rc<TrafficCounter>,
-    /// Bytes that an earlier read of the same fetch has added to `traffic`.
+    /// Bytes that an earlier read of the same fetch has counted.
     counted_size: usize,
     /// Records that leave the local log are still in the object store.
     has_history: bool,
@@ -96,7 +94,7 @@ pub(in crate::shard) fn start(
     query: FetchQuery,
     watcher: Option<WatcherHandle>,
 ) {
-    if query.direct_reads != DirectReads::Reserved {
+    if query.disk_reads != DiskReads::Planned {
         core.metrics
             .count(ShardCounter::FetchPartitionReads, query.items.len() as u64);
     }
@@ -131,8 +129,8 @@ pub(in crate::shard) fn start(
 
 async fn finish_cold(core: &Core, began: Monotonic, cold: ColdFetch) -> PartitionRead {
     match unless_it_hangs(&core.reactor, &cold.log, (began, cold.reading)).await {
-        Some(Ok(None)) => cold.target.estimated(&cold.log, &cold.request),
-        Some(Ok(Some(records))) => {
+        Some(Ok(Cold::Pending(path))) => cold.target.pending(&cold.log, &cold.request, path),
+        Some(Ok(Cold::Read(records))) => {
             let lookup = cold.target.abort_lookup(&cold.log, &records);
             let mut read = cold.target.filled(core, records);
             if let Some(lookup) = lookup {
@@ -158,8 +156,10 @@ struct Fetch<'a> {
     size_left: Option<usize>,
     /// Bytes of records from the tail cache that the response may hold.
     taken_left: usize,
-    /// Bytes that direct reads may be started for.
+    /// Bytes that immediate reads may be started for.
     direct_left: Option<usize>,
+    /// An earlier partition needs the disk.
+    has_cold: bool,
     /// Bytes from direct reads that the response may hold.
     held_left: Rc<Cell<usize>>,
     /// Present once a partition is read from disk. Cancels the reads that still wait for their turn
@@ -182,6 +182,7 @@ impl<'a> Fetch<'a> {
             size_left: Some(query.size_max),
             taken_left: query.taken_size_max,
             direct_left: Some(query.cold_size_max),
+            has_cold: false,
             held_left: Rc::new(Cell::new(query.cold_size_max)),
             answered: None,
             fits_page_cache: OnceCell::new(),
@@ -209,7 +210,7 @@ impl<'a> Fetch<'a> {
         }
         let log = replica.log();
         let is_committed = self.query.reader.isolation == Isolation::ReadCommitted;
-        let target = Target {
+        let mut target = Target {
             partition: item.partition,
             bounds,
             fetch_offset: item.fetch_offset,
@@ -223,18 +224,16 @@ impl<'a> Fetch<'a> {
             has_history: replica.has_history(),
         };
         let Some(size_left) = self.size_left else {
+            target.bounds.lacks_space = true;
             return Started::Done(target.skipped());
-        };
-        let size_max = match item.announcing {
-            Announcing::Only(size) => size,
-            _ => item.size_max,
         };
         let whole = ReadRequest {
             offset: item.fetch_offset,
-            size_max: size_max.min(throttled_size_max.unwrap_or(usize::MAX)),
+            size_max: item.size_max.min(throttled_size_max.unwrap_or(usize::MAX)),
             end_bound,
         };
-        let request = whole.at_most(size_left);
+        let request = whole.at_most(size_left.min(item.planned_size));
+        target.bounds.lacks_space = size_left < whole.size_max;
         if target.bounds.is_remote {
             return Started::Done(self.read_remote(target, &replica, request));
         }
@@ -249,7 +248,7 @@ impl<'a> Fetch<'a> {
                 );
                 self.done(target, log, Records::Batches(batches, log.generation()))
             }
-            Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, whole, item.announcing),
+            Ok(ReadOutcome::Cold) => self.read_from_disk(target, log, whole, request),
             Err(error) => Started::Done(target.failed(error.kafka_code())),
         }
     }
@@ -300,11 +299,7 @@ impl<'a> Fetch<'a> {
         let beyond_taken = size.saturating_sub(self.taken_left);
         self.held_left.update(|it| it.saturating_sub(beyond_taken));
         self.taken_left = self.taken_left.saturating_sub(size);
-        count_bytes(
-            self.core,
-            Source::Remote,
-            std::slice::from_ref(&batches.records),
-        );
+        target.count(self.core, Source::Remote, size);
         (target.traffic).add_out(size.saturating_sub(target.counted_size));
         PartitionRead {
             records: vec![batches.records],
@@ -334,14 +329,14 @@ impl<'a> Fetch<'a> {
         self.size_left = self.size_left.and_then(|left| spend(left, size));
     }
 
+    /// `whole` has the partition's own limit, and `request` what the response has for it.
     fn read_from_disk(
         &mut self,
         target: Target,
         log: &Log,
         whole: ReadRequest,
-        announcing: Announcing,
+        mut request: ReadRequest,
     ) -> Started {
-        let mut request = whole.at_most(self.size_left.unwrap_or(0));
         // Sockets keep the pages that they are given, so only records that no truncation removes
         // are sent without a copy.
         let high_watermark = target.bounds.high_watermark;
@@ -350,56 +345,53 @@ impl<'a> Fetch<'a> {
         if is_zero_copy && let Some(records) = log.read_resident(&below(request, high_watermark)) {
             return self.done(target, log, Records::File(records, log.generation()));
         }
-        if self.query.direct_reads != DirectReads::Reserved && !log.may_read_cold(HANGS_AFTER) {
+        if self.query.disk_reads != DiskReads::Planned && !log.may_read_cold(HANGS_AFTER) {
             return Started::Done(target.bounds);
         }
-        let reading = if is_zero_copy && self.fits_page_cache() {
-            // A short backlog leaves the rest of its limit to the other partitions.
-            let backlog_size = log.backlog_size(request.offset, request.size_max as u64);
-            request = request.at_most(backlog_size as usize + COLD_READ_SIZE);
-            self.spawn_read(
-                log.clone(),
-                below(request, high_watermark),
-                ColdPath::PageCache,
-            )
-        } else if matches!(announcing, Announcing::Only(_)) {
-            self.spawn_read(log.clone(), request, ColdPath::Announced)
-        } else if self.query.direct_reads == DirectReads::Estimate {
-            // The fetch divides its limit among direct reads, so this owner's share does not apply.
-            let read = target.estimated(log, &whole);
-            // Cached records leave space for one of them.
-            if self.direct_left.take().is_some() {
-                self.spend(read.direct_size as usize);
+        let is_first = !std::mem::replace(&mut self.has_cold, true);
+        let direct = match self.query.disk_reads {
+            DiskReads::Estimate => {
+                // The fetch divides its limit among these reads, not this owner's share of it.
+                let path = if is_zero_copy && self.fits_page_cache() {
+                    PendingPath::PageCache
+                } else {
+                    PendingPath::Direct
+                };
+                let read = target.pending(log, &whole, path);
+                if is_first {
+                    // Cached records leave space for one of them.
+                    self.spend(read.pending.as_ref().map_or(0, |it| it.estimate.first_size));
+                }
+                return Started::Done(read);
             }
-            return Started::Done(read);
-        } else {
-            let Some(direct_left) = self.direct_left else {
-                return Started::Done(target.skipped());
-            };
-            request = request.at_most(direct_left.clamp(COLD_READ_SIZE_MIN, COLD_READ_SIZE));
-            self.direct_left = spend(direct_left, request.size_max);
-            let holding = self.reserve(&target, &request);
-            self.spawn_read(log.clone(), request, ColdPath::Direct(holding, announcing))
+            DiskReads::Planned if is_zero_copy => {
+                request = below(request, high_watermark);
+                None
+            }
+            DiskReads::Planned if is_allowed => {
+                return Started::Done(target.pending(log, &whole, PendingPath::Declined));
+            }
+            DiskReads::Planned => Some(whole),
+            DiskReads::Immediate => {
+                let Some(direct_left) = self.direct_left else {
+                    return Started::Done(target.skipped());
+                };
+                request = request.at_most(direct_left.clamp(COLD_READ_SIZE_MIN, COLD_READ_SIZE));
+                self.direct_left = spend(direct_left, request.size_max);
+                self.spend(request.size_max);
+                Some(request)
+            }
         };
-        self.spend(request.size_max);
+        let direct = direct.map(|limit| {
+            DirectRead::reserve(target.partition, request, limit.size_max, &self.held_left)
+        });
+        let may_wait = is_first || self.query.disk_reads == DiskReads::Immediate;
         Started::Cold(ColdFetch {
             target,
             log: log.clone(),
-            reading,
+            reading: self.spawn_read(log.clone(), request, direct, may_wait),
             request: whole,
         })
-    }
-
-    /// Sets memory aside for a direct read, so that another read's large batch cannot take it.
-    fn reserve(&self, target: &Target, request: &ReadRequest) -> Holding {
-        let reserved = request.size_max.min(self.held_left.get());
-        self.held_left.update(|left| left - reserved);
-        Holding {
-            partition: target.partition,
-            request: *request,
-            reserved,
-            unreserved: Rc::clone(&self.held_left),
-        }
     }
 
     /// Returns whether the unread records of the query's partitions fit into the page cache. Pages
@@ -422,102 +414,45 @@ impl<'a> Fetch<'a> {
         })
     }
 
-    /// Only a direct read always finds the records. A load does not, for example, if compaction has
-    /// left a follower's next batch above the high watermark.
+    /// Loads the records into the page cache, unless `direct` is given. Only a direct read always
+    /// finds them. A load does not, for example, if compaction has left a follower's next batch
+    /// above the high watermark.
     fn spawn_read(
         &mut self,
         log: Log,
         request: ReadRequest,
-        path: ColdPath,
-    ) -> Task<Result<Option<Records>, KafkaErrorCode>> {
+        direct: Option<DirectRead>,
+        may_wait: bool,
+    ) -> Task<Result<Cold, KafkaErrorCode>> {
         let core = Rc::clone(self.core);
         let answered = self.answered.get_or_insert_default().notified();
         self.core.reactor.spawn(async move {
             if core.breaks(BrokenPromise::NeverReadsCold) {
                 std::future::pending::<()>().await;
             }
-            if matches!(path, ColdPath::Announced) {
-                let none = ReadBatches {
-                    pieces: Vec::new(),
-                    size: 0,
-                    rest: None,
-                    source: ReadSource::Disk,
-                    next_offset: request.offset,
-                };
-                return Ok(announce(&log, none, request).await.ok());
-            }
             let turn = async { Some(log.cold_turn(&request).await) };
             let unwanted = async {
-                answered.await;
+                if may_wait {
+                    answered.await;
+                } else {
+                    core.reactor.timeout(TURN_WAIT_MAX, answered).await;
+                }
                 None
             };
-            // After a cancellation no client sees the error.
-            let turn = future::or(turn, unwanted).await;
-            let turn = turn.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
-            let ColdPath::Direct(holding, announcing) = path else {
-                let records = log.read_through_cache(&request).await;
-                return Ok(records.map(|it| Records::File(it, log.generation())));
+            let Some(turn) = future::or(turn, unwanted).await else {
+                let path = direct.map_or(PendingPath::PageCache, |_| PendingPath::Direct);
+                return Ok(Cold::Pending(path));
             };
-            let read = read_directly(&core, &log, turn, holding, announcing).await;
-            read.map(Some).map_err(|error| {
-                // Corruption is logged once, where it is found.
-                if !matches!(
-                    error,
-                    LogError::Corrupt { .. } | LogError::OffsetOutOfRange { .. }
-                ) {
-                    let partition = log.partition();
-                    logging::warn!(%partition, %error, "failed to read from the log");
-                }
-                core.report_unreadable(&error);
-                error.kafka_code()
+            if let Some(direct) = direct {
+                let (batches, generation) = direct.run(&core, &log, turn).await?;
+                return Ok(Cold::Read(Records::Batches(batches, generation)));
+            }
+            Ok(match log.read_through_cache(&request).await {
+                Some(records) => Cold::Read(Records::File(records, log.generation())),
+                None => Cold::Pending(PendingPath::Declined),
             })
         })
     }
-}
-
-/// Reads the batches that `holding` is for, and perhaps announces further ones.
-async fn read_directly(
-    core: &Rc<Core>,
-    log: &Log,
-    turn: Turn<'_>,
-    holding: Holding,
-    announcing: Announcing,
-) -> Result<Records, LogError> {
-    let request = holding.request;
-    let (batches, generation, permit) = log.measure_cold(request, turn).await?;
-    let batches = holding.held_or_deferred(core, batches, generation);
-    drop(permit);
-    let records = match announcing {
-        Announcing::UpTo(size_max) if batches.size > 0 && batches.rest.is_none() => {
-            announce(
-                log,
-                batches,
-                ReadRequest {
-                    size_max,
-                    ..request
-                },
-            )
-            .await
-        }
-        _ => Err(batches),
-    };
-    Ok(records.unwrap_or_else(|batches| Records::Batches(batches, generation)))
-}
-
-/// Adds the batches that fit `request` after those that were read, or returns the latter unchanged.
-async fn announce(
-    log: &Log,
-    mut batches: ReadBatches,
-    request: ReadRequest,
-) -> Result<Records, ReadBatches> {
-    let next = request.after(batches.size, batches.next_offset);
-    let Some((size, next_offset)) = log.measure_ahead(&next).await else {
-        return Err(batches);
-    };
-    let offset = std::mem::replace(&mut batches.next_offset, next_offset);
-    batches.rest = Some(Rest { offset, size });
-    batches.size += size;
-    Ok(Records::Announced(batches, log.generation()))
 }
 
 fn below(request: ReadRequest, end: Offset) -> ReadRequest {
@@ -532,7 +467,7 @@ impl Target {
         let start = self.committed_from?;
         let end = match records {
             Records::Batches(batches, _) if batches.size == 0 => return None,
-            Records::Batches(batches, _) | Records::Announced(batches, _) => batches.next_offset,
+            Records::Batches(batches, _) => batches.next_offset,
             Records::File(records, _) => records.next_offset,
         };
         Some(AbortLookup {
@@ -549,15 +484,23 @@ impl Target {
         }
     }
 
-    /// Returns a result that leaves the records to a direct read.
-    fn estimated(self, log: &Log, request: &ReadRequest) -> PartitionRead {
-        let size_max = request.size_max as u64;
-        let backlog_size = log.backlog_size(request.offset, size_max).min(size_max);
+    /// Returns a result that leaves the records to a later query.
+    fn pending(self, log: &Log, request: &ReadRequest, path: PendingPath) -> PartitionRead {
+        let pending = PendingRead {
+            estimate: log.estimate_read(request),
+            path,
+        };
         PartitionRead {
-            direct_size: u32::try_from(log.cold_read_size(request)).unwrap_or(u32::MAX),
-            backlog_size: u32::try_from(backlog_size).unwrap_or(u32::MAX),
+            pending: Some(Box::new(pending)),
+            lacks_space: false,
             ..self.skipped()
         }
+    }
+
+    /// Counts bytes that the response holds, except those of an earlier read of the same fetch.
+    fn count(&self, core: &Core, source: Source, size: usize) {
+        let size = size.saturating_sub(self.counted_size);
+        core.metrics.count(source.counter(), size as u64);
     }
 
     fn failed(self, error: KafkaErrorCode) -> PartitionRead {
@@ -568,13 +511,16 @@ impl Target {
     }
 
     fn filled(self, core: &Core, records: Records) -> PartitionRead {
+        let (source, held) = match &records {
+            Records::File(records, _) => (Source::Disk, std::slice::from_ref(&records.tail)),
+            Records::Batches(batches, _) => (batches.source.into(), &batches.pieces[..]),
+        };
+        self.count(core, source, held.iter().map(Bytes::len).sum());
         let mut read = self.bounds;
         read.generation = self.generation;
-        let is_announced = matches!(records, Records::Announced(..));
+        read.is_from_disk = source == Source::Disk;
         match records {
             Records::File(records, generation) => {
-                count_bytes(core, Source::Disk, std::slice::from_ref(&records.tail));
-                read.is_from_disk = true;
                 read.is_cut_short = records.next_offset < self.end_bound;
                 let range = DeferredRange {
                     partition: self.partition,
@@ -587,10 +533,7 @@ impl Target {
                 };
                 read.file = Some(Box::new(ResidentRecords { records, range }));
             }
-            Records::Batches(batches, generation) | Records::Announced(batches, generation) => {
-                count_bytes(core, batches.source.into(), &batches.pieces);
-                let is_from_disk = batches.source == ReadSource::Disk;
-                read.is_from_disk = is_from_disk;
+            Records::Batches(batches, generation) => {
                 read.is_cut_short = batches.size > 0 && batches.next_offset < self.end_bound;
                 read.records = batches.pieces;
                 let rest = batches.rest.map(|rest| DeferredRange {
@@ -599,17 +542,14 @@ impl Target {
                     skipped_size: 0,
                     end_offset: batches.next_offset,
                     size: rest.size,
-                    // A direct read exceeds its usual size only for a single large batch.
-                    preferred_size: if is_from_disk && !is_announced {
-                        rest.size
-                    } else {
-                        0
-                    },
+                    // A direct read is deferred only for a large batch.
+                    preferred_size: if source == Source::Disk { rest.size } else { 0 },
                     generation: Some(generation),
                 });
                 read.rest = rest.map(Box::new);
             }
         }
+        read.lacks_space &= read.is_cut_short;
         if core.broken.promise.is_some() {
             broken_promise::at_fetch(core, &mut read);
         }
@@ -620,70 +560,9 @@ impl Target {
             self.traffic.add_out(new_size);
         }
         if self.is_throttled {
-            core.replication
-                .throttles
-                .leader
-                .charge(read.size_in_bytes());
+            core.replication.throttles.leader.charge(new_size);
         }
         read
-    }
-}
-
-/// Reads directly from disk within a turn. `keep` takes the part that another budget accounts for;
-/// the rest is freed before the next read starts.
-pub(in crate::shard) async fn read_in_turn<T>(
-    log: &Log,
-    request: ReadRequest,
-    turn: Turn<'_>,
-    keep: impl FnOnce(ReadBatches) -> T,
-) -> Result<T, LogError> {
-    let (batches, _permit) = log.read_cold_in_turn(request, turn).await?;
-    Ok(keep(batches))
-}
-
-/// The memory that a response has for one direct read.
-struct Holding {
-    partition: TopicIdPartition,
-    /// Only a single batch exceeds its limit.
-    request: ReadRequest,
-    reserved: usize,
-    /// Shared by the reads of the query.
-    unreserved: Rc<Cell<usize>>,
-}
-
-impl Holding {
-    /// Defers the batches if the response may not hold them.
-    fn held_or_deferred(
-        self,
-        core: &Rc<Core>,
-        mut batches: ReadBatches,
-        generation: u64,
-    ) -> ReadBatches {
-        let size = batches.size;
-        if let Some(left) = (self.unreserved.get() + self.reserved).checked_sub(size) {
-            self.unreserved.set(left);
-            if (1..=COPIED_SIZE_MAX).contains(&size) {
-                batches.pieces = vec![copied(&batches.pieces, 0, size)];
-            }
-            return batches;
-        }
-        // The fetch offset may lie in a gap at the end of an earlier segment.
-        let first = batches.pieces.first().map(|it| BatchHeader::parse(it));
-        let base_offset = first.and_then(Result::ok).map_or(0, |it| it.base_offset);
-        let offset = self.request.offset.max(base_offset);
-        if size > self.request.size_max {
-            let key = BatchKey {
-                partition: self.partition,
-                generation,
-                offset,
-            };
-            split_batches::keep(core, key, &batches);
-        }
-        ReadBatches {
-            pieces: Vec::new(),
-            rest: Some(Rest { offset, size }),
-            ..batches
-        }
     }
 }
 
@@ -704,12 +583,18 @@ impl From<ReadSource> for Source {
     }
 }
 
+impl Source {
+    fn counter(self) -> ShardCounter {
+        match self {
+            Source::Memory => ShardCounter::FetchedBytesMemory,
+            Source::Disk => ShardCounter::FetchedBytesDirect,
+            Source::Remote => ShardCounter::FetchedBytesRemote,
+        }
+    }
+}
+
 /// Counts bytes that are sent from memory by the path that read them.
 pub(in crate::shard) fn count_bytes(core: &Core, source: Source, pieces: &[Bytes]) {
-    let size = pieces.iter().map(Bytes::len).sum::<usize>() as u64;
-    match source {
-        Source::Memory => core.metrics.count(ShardCounter::FetchedBytesMemory, size),
-        Source::Disk => core.metrics.count(ShardCounter::FetchedBytesDirect, size),
-        Source::Remote => (core.metrics).count(ShardCounter::FetchedBytesRemote, size),
-    }
+    let size: usize = pieces.iter().map(Bytes::len).sum();
+    core.metrics.count(source.counter(), size as u64);
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use ringlog_formats::log_state::AbortedTransaction;
 use ringlog_machines::partition::Isolation;
-use ringlog_storage::log::FileRecords;
+use ringlog_storage::log::{FileRecords, ReadEstimate};
 
 use super::watch::Slot;
 use crate::shard::kernel::items::DivergingEpoch;
@@ -26,18 +26,40 @@ pub(crate) struct FetchQuery {
     pub(crate) cold_size_max: usize,
     pub(crate) reader: FetchReader,
     pub(crate) disk_path: DiskPath,
-    pub(crate) direct_reads: DirectReads,
+    pub(crate) disk_reads: DiskReads,
 }
 
-/// How an owner treats the partitions that need a direct read.
+/// How an owner treats the partitions that need a read from disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum DirectReads {
-    /// Returns only [`PartitionRead::direct_size`], so that the fetch can reserve memory first.
+pub(crate) enum DiskReads {
+    /// Returns only [`PartitionRead::pending`], so that the fetch can divide space and memory first.
     Estimate,
-    /// Reads them. An earlier query has estimated them and checked that their disks respond.
-    Reserved,
-    /// Reads them without an earlier query.
+    /// Reads them on the query's path. An earlier query has checked that their disks respond.
+    Planned,
+    /// Reads one chunk of each directly, without an earlier query.
     Immediate,
+}
+
+/// A read from disk that has not been started.
+#[derive(Clone, Copy)]
+pub(crate) struct PendingRead {
+    pub(crate) estimate: ReadEstimate,
+    pub(crate) path: PendingPath,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PendingPath {
+    PageCache,
+    Direct,
+    /// Direct, after a planned load has found that the page cache cannot serve the records.
+    Declined,
+}
+
+impl PendingRead {
+    /// Returns whether it needs memory, unlike a load into the page cache.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.path != PendingPath::PageCache
+    }
 }
 
 /// A read of one partition.
@@ -53,21 +75,12 @@ pub(crate) struct PartitionQuery {
     pub(crate) log_start_offset: Offset,
     /// Bytes of records. A larger first batch is still returned.
     pub(crate) size_max: usize,
-    /// Bytes that a waiting fetch has already read of this partition.
+    /// Bytes that the same fetch has already read of this partition.
     pub(crate) earlier_size: usize,
     /// What the partition's watch marks.
     pub(crate) slot: Slot,
-    pub(crate) announcing: Announcing,
-}
-
-/// Whether a direct read measures further batches, which are read when the response is sent.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Announcing {
-    Nothing,
-    /// After the batches that it reads, up to this many bytes in all.
-    UpTo(usize),
-    /// Up to this many bytes, and it reads none.
-    Only(usize),
+    /// Its part of the response in a [`DiskReads::Planned`] query; else `usize::MAX`.
+    pub(crate) planned_size: usize,
 }
 
 /// The client of a fetch, which decides how far it may read.
@@ -107,10 +120,10 @@ pub(crate) struct PartitionRead {
     /// Whole batches after `records`.
     pub(in crate::shard) rest: Option<Box<DeferredRange>>,
     pub(crate) is_from_disk: bool,
-    /// The estimated bytes of a direct read that has not been started; else 0.
-    pub(crate) direct_size: u32,
-    /// In that case, the estimated bytes on disk within the partition's limit.
-    pub(crate) backlog_size: u32,
+    /// Present instead of records that are left to a later query.
+    pub(crate) pending: Option<Box<PendingRead>>,
+    /// The owner's share of the response has limited the records, and not the partition's limit.
+    pub(crate) lacks_space: bool,
     /// The records are from the object store, or the partition has none because it waits for that.
     pub(crate) is_remote: bool,
     /// The read ended at a limit, not at the end of the log, so waiting would add nothing.
@@ -127,7 +140,7 @@ pub(crate) struct PartitionRead {
     pub(in crate::shard) quiet_from: Option<Offset>,
 }
 
-/// Records that a response has announced and reads or sends later.
+/// Records that count in a response's size, but that it does not hold in memory.
 pub(crate) enum DeferredRecords {
     Range(DeferredRange),
     File(Box<ResidentRecords>),
@@ -140,7 +153,7 @@ pub(crate) struct ResidentRecords {
     pub(crate) range: DeferredRange,
 }
 
-/// Batches by offset. They can be read until truncation or compaction changes them.
+/// Batches by offset. They can be read until the log is truncated or their files are removed.
 #[derive(Clone, Copy)]
 pub(crate) struct DeferredRange {
     pub(crate) partition: TopicIdPartition,
@@ -159,6 +172,7 @@ pub(crate) struct DeferredRange {
 }
 
 /// A read of the beginning of a range.
+#[derive(Clone, Copy)]
 pub(crate) struct RangeQuery {
     pub(crate) range: DeferredRange,
     /// Bytes. A larger first batch is split.
@@ -184,8 +198,8 @@ impl PartitionRead {
             records: Vec::new(),
             rest: None,
             is_from_disk: false,
-            direct_size: 0,
-            backlog_size: 0,
+            pending: None,
+            lacks_space: false,
             is_remote: false,
             is_cut_short: false,
             generation: 0,

@@ -1,5 +1,5 @@
-//! Reading what an answer has promised, when it comes to it: an answer that a client reads slowly
-//! pins only what is being sent.
+//! Reads the deferred records of a response when it comes to them, so that a response that a client
+//! reads slowly holds only what is being sent.
 //!
 //! # Non-obvious
 //! - A batch that is larger than what may be sent at once goes in chunks, which are copies. Between
@@ -10,14 +10,13 @@ use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
 use ringlog_base::types::KafkaErrorCode;
-use ringlog_storage::log::{ReadBatches, ReadOutcome, ReadRequest, ReadSource};
+use ringlog_storage::log::{DirectMode, ReadBatches, ReadOutcome, ReadRequest, ReadSource};
 
-use super::partition_reads::{Source, count_bytes, read_in_turn};
+use super::partition_reads::{Source, count_bytes};
 use super::query::{DeferredRange, RangeChunk, RangeQuery};
 use super::split_batches::{self, BatchKey};
 use crate::shard::kernel::calls::ReplyTo;
 use crate::shard::kernel::core::{Core, Shard};
-use crate::shard::kernel::replicas::replica::Replica;
 
 /// Up to this size, bytes, what is returned is a copy: a slice keeps all that was read with it.
 pub(in crate::shard) const COPIED_SIZE_MAX: usize = 64 << 10;
@@ -44,10 +43,7 @@ fn start(
     let waiting = Rc::clone(core);
     let reads: Vec<_> = queries
         .into_iter()
-        .map(|query| {
-            let replica = core.serving(&query.range.partition);
-            core.reactor.spawn(read(Rc::clone(core), replica, query))
-        })
+        .map(|query| core.reactor.spawn(read_or_retry(Rc::clone(core), query)))
         .collect();
     let finish = async move {
         let mut outcomes = Vec::with_capacity(reads.len());
@@ -59,27 +55,30 @@ fn start(
     core.reactor.spawn(finish).detach();
 }
 
-async fn read(
-    core: Rc<Core>,
-    replica: Result<Rc<Replica>, KafkaErrorCode>,
-    query: RangeQuery,
-) -> Result<RangeChunk, KafkaErrorCode> {
-    let replica = replica?;
-    let log = replica.log();
+/// A move between log directories closes the replica briefly.
+async fn read_or_retry(core: Rc<Core>, query: RangeQuery) -> Result<RangeChunk, KafkaErrorCode> {
+    match read(&core, query).await {
+        Err(_) if core.await_switch(query.range.partition).await => {
+            Box::pin(read(&core, query)).await
+        }
+        read => read,
+    }
+}
+
+async fn read(core: &Rc<Core>, query: RangeQuery) -> Result<RangeChunk, KafkaErrorCode> {
     let RangeQuery { range, size_max } = query;
+    // A node that has become isolated still completes the responses that it has begun.
+    let replica = core.serving_followers(&range.partition)?;
+    let log = replica.log();
     let request = ReadRequest {
         offset: range.offset,
         size_max: range.skipped_size + size_max.min(range.size),
         end_bound: range.end_offset,
     };
-    let failed = |error: ringlog_storage::log::LogError| error.kafka_code();
-    let changed_since = || {
-        let offsets = range.offset..range.end_offset;
-        let generation = range.generation;
-        generation.filter(|&generation| !log.is_unchanged_since(generation, offsets))
-    };
-    if replica.is_remote(range.offset) && changed_since().is_none() {
-        let batches = replica.history().read(&core, &replica, request).await?;
+    let offsets = range.offset..range.end_offset;
+    let is_unchanged = (range.generation).is_none_or(|it| log.is_unchanged_since(it, offsets));
+    if is_unchanged && replica.is_remote(range.offset) {
+        let batches = replica.history().read(core, &replica, request).await?;
         let batches = batches.ok_or(KafkaErrorCode::REQUEST_TIMED_OUT)?;
         let batches = ReadBatches {
             size: batches.records.len(),
@@ -88,39 +87,27 @@ async fn read(
             source: ReadSource::Disk,
             next_offset: batches.next_offset,
         };
-        return taken(&core, Source::Remote, batches, &range, size_max);
+        return taken(core, Source::Remote, batches, &range, size_max);
+    }
+    if is_unchanged && let Ok(ReadOutcome::Batches(batches)) = log.read(request) {
+        return taken(core, Source::Memory, batches, &range, size_max);
     }
     let key = BatchKey::first_of(&range);
-    let take = |batches: ReadBatches| {
-        if let Some(generation) = changed_since() {
-            return Err(generation);
+    let (batches, _permit) = match key.and_then(|it| core.fetches.split_batches.take(it)) {
+        Some(batch) => (batch, None),
+        None => {
+            let mode = range.generation.map_or(DirectMode::Once, DirectMode::AsOf);
+            let turn = log.cold_turn(&request).await;
+            let read = log.read_direct(request, mode, turn).await;
+            let read = read.map_err(|error| error.kafka_code())?;
+            (read.batches, read.permit)
         }
-        // Only a single batch exceeds the request's limit.
-        if let Some(key) = key.filter(|_| batches.size > request.size_max) {
-            split_batches::keep(&core, key, &batches);
-        }
-        let source = batches.source.into();
-        Ok(taken(&core, source, batches, &range, size_max))
     };
-    let current = match (changed_since(), log.read(request).map_err(failed)?) {
-        (Some(generation), _) => Err(generation),
-        (None, ReadOutcome::Batches(batches)) => take(batches),
-        (None, ReadOutcome::Cold) => match key.and_then(|it| core.fetches.split_batches.take(it)) {
-            Some(batch) => take(batch),
-            None => {
-                let turn = log.cold_turn(&request).await;
-                let read = read_in_turn(log, request, turn, take).await;
-                read.map_err(failed)?
-            }
-        },
-    };
-    let generation = match current {
-        Ok(read) => return read,
-        Err(generation) => generation,
-    };
-    let earlier = log.read_as_of(generation, request).await.map_err(failed)?;
-    let (batches, _permit) = earlier.ok_or(KafkaErrorCode::OFFSET_OUT_OF_RANGE)?;
-    taken(&core, batches.source.into(), batches, &range, size_max)
+    // Only a single batch exceeds the request's limit.
+    if let Some(key) = key.filter(|_| batches.size > request.size_max) {
+        split_batches::keep(core, key, &batches);
+    }
+    taken(core, batches.source.into(), batches, &range, size_max)
 }
 
 /// What is given of batches that were read from the beginning of a range on.

@@ -14,8 +14,8 @@ use ringlog_machines::fetch_session::{FetchContext, PartitionAnswer};
 use ringlog_machines::partition::Isolation;
 
 use super::query::{
-    Announcing, DeferredRange, DirectReads, DiskPath, FetchQuery, FetchReader, PartitionQuery,
-    PartitionRead, RangeChunk, RangeQuery,
+    DeferredRange, DiskPath, DiskReads, FetchQuery, FetchReader, PartitionQuery, PartitionRead,
+    RangeChunk, RangeQuery,
 };
 use super::watch::{Slot, Watcher};
 use crate::shard::kernel::core::{Core, Shard};
@@ -165,7 +165,7 @@ impl Shard {
             },
             // A `FetchOutcome` cannot hold a range of a file.
             disk_path: DiskPath::Direct,
-            direct_reads: DirectReads::Immediate,
+            disk_reads: DiskReads::Immediate,
         };
         let reads = self
             .core
@@ -198,7 +198,7 @@ fn partition_query(item: &FetchItem, owner: ShardId) -> PartitionQuery {
         log_start_offset: -1,
         size_max: item.size_max,
         earlier_size: 0,
-        announcing: Announcing::Nothing,
+        planned_size: usize::MAX,
         slot: owner.0.into(),
     }
 }

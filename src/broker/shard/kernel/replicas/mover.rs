@@ -194,6 +194,9 @@ async fn switch(
     let is_wanted = core.topic_config(partition.topic_id).is_some();
     if is_wanted && core.serves(&core.image(), partition) {
         core.reopen_replica(partition).await;
+        if let Some(replica) = core.replica(&partition).filter(|_| outcome.is_ok()) {
+            replica.log().succeed(source);
+        }
         return outcome;
     }
     let epoch = source.state().epochs.latest_epoch();

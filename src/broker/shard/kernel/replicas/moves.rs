@@ -33,6 +33,25 @@ pub(crate) struct MoveRequest {
     is_cancellation: bool,
 }
 
+impl Core {
+    /// Waits while a move has closed the partition's replica, and returns whether one had.
+    pub(in crate::shard) async fn await_switch(&self, partition: TopicIdPartition) -> bool {
+        let job = self
+            .replicas
+            .moves
+            .running
+            .borrow()
+            .get(&partition)
+            .cloned();
+        let Some(job) = job.filter(|_| self.replica(&partition).is_none()) else {
+            return false;
+        };
+        let ended = job.wait_until(|it| it.has_ended.get());
+        self.reactor.timeout(REQUEST_WAIT_MAX, ended).await;
+        true
+    }
+}
+
 /// The moves of one shard.
 pub(super) struct Moves {
     pub(super) running: RefCell<BTreeMap<TopicIdPartition, Rc<Move>>>,

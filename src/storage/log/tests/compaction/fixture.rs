@@ -13,14 +13,14 @@ pub(super) use super::super::*;
 pub(super) const LOG_PATH: &str = "/data/t-0";
 
 /// Cleans whenever anything is dirty, and keeps tombstones for a second.
-pub(super) const EAGER: CompactionConfig = CompactionConfig {
+pub(in crate::log::tests) const EAGER: CompactionConfig = CompactionConfig {
     delete_retention_ms: 1000,
     min_dirty_ratio: 0.0,
     min_lag_ms: 0,
     max_lag_ms: i64::MAX,
 };
 
-pub(super) const CLEANER: CleanerConfig = CleanerConfig {
+pub(in crate::log::tests) const CLEANER: CleanerConfig = CleanerConfig {
     is_enabled: true,
     backoff: Duration::ZERO,
     key_map_size: 1 << 20,
@@ -96,7 +96,7 @@ pub(super) fn put(log: &Log, pairs: &[Pair]) {
 }
 
 /// Rolls the active segment, unless it is empty, and waits until it is sealed.
-pub(super) async fn seal(log: &Log) {
+pub(in crate::log::tests) async fn seal(log: &Log) {
     let active = Rc::clone(log.inner.core.borrow().active());
     if active.size.get() > 0 {
         roll::roll(&log.inner, &active, log.inner.reactor.wall_clock());
@@ -121,7 +121,7 @@ pub(super) async fn put_segments(log: &Log, count: u32) {
     }
 }
 
-pub(super) async fn clean_with(
+pub(in crate::log::tests) async fn clean_with(
     log: &Log,
     config: CompactionConfig,
     cleaner: CleanerConfig,

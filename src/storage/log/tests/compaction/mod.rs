@@ -4,7 +4,7 @@ mod committed;
 mod crashes;
 mod economy;
 mod faults;
-mod fixture;
+pub(super) mod fixture;
 mod moves;
 mod policy;
 mod readers;

@@ -226,12 +226,13 @@ fn batches_measured_before_a_swap_stay_readable_until_their_files_are_removed() 
                 size_max: 400,
                 end_bound: 40,
             };
-            let read = log.read_as_of(generation, request).await.unwrap();
-            read.map(|(batches, _)| batches)
+            read_in(&log, DirectMode::AsOf(generation), request)
+                .await
+                .ok()
         };
         let (mut offset, mut bytes) = (0, Vec::new());
         while offset < 40 {
-            let batches = read(offset).await.unwrap();
+            let batches = read(offset).await.unwrap().batches;
             bytes.extend(batches.pieces.concat());
             offset = batches.next_offset;
         }
@@ -264,12 +265,12 @@ fn batches_measured_during_a_swap_are_found_again_in_their_generation() {
             size_max: 1,
             end_bound: 40,
         };
-        let turn = log.cold_turn(&request).await;
-        let (measured, generation, _) = log.measure_cold(request, turn).await.unwrap();
+        let read = read_in(&log, DirectMode::Once, request).await.unwrap();
+        let (measured, generation) = (read.batches, read.generation);
         cleaning.await;
         let read = async |generation| {
-            let read = log.read_as_of(generation, request).await.unwrap();
-            read.unwrap().0.pieces.concat()
+            let read = read_in(&log, DirectMode::AsOf(generation), request).await;
+            read.unwrap().batches.pieces.concat()
         };
         assert_eq!(read(generation).await, measured.pieces.concat());
         assert_ne!(read(before).await, measured.pieces.concat());

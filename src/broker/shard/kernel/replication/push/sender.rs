@@ -20,7 +20,7 @@ use self::moves::FormerLane;
 use super::access::FollowerAccess;
 use super::socket::Socket;
 use crate::shard::kernel::core::Core;
-use crate::shard::kernel::fetch::query::{Announcing, PartitionQuery};
+use crate::shard::kernel::fetch::query::PartitionQuery;
 use crate::shard::kernel::replicas::replica::Replica;
 use crate::shard::kernel::replication::brokers::Broker;
 
@@ -97,7 +97,7 @@ impl Source {
             log_start_offset: -1,
             size_max: 0,
             earlier_size: 0,
-            announcing: Announcing::Nothing,
+            planned_size: 0,
             slot: 0,
         };
         !self.replica.fetch_bounds(&position).ends_the_wait()
