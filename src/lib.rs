@@ -27,6 +27,8 @@
 //! The promise covers what this crate exports by name. It does not cover other items of the crates
 //! behind it, or fields and methods that are hidden from this documentation.
 
+#![forbid(unsafe_code)]
+
 #[doc(inline)]
 pub use ringlog_client::{batch, client, config, for_request_type, io, protocol, security, types};
 

@@ -52,6 +52,7 @@ fn the_house_is_tidy() {
         findings.extend(floors::check(&source));
         sources.push(source);
     }
+    findings.extend(rules::check_unsafe(&sources));
     findings.extend(shard::check(&sources));
     findings.extend(bench::check(&sources));
     findings.extend(map::check(&modules(&sources)));

@@ -3,6 +3,8 @@
 //! The modules are those of the crate `ringlog`, with the same promise of compatibility. A program
 //! can change between the two by renaming its dependency.
 
+#![forbid(unsafe_code)]
+
 pub use ringlog_base::for_request_type;
 
 /// Record batch v2: parsing, validation, iteration, building and compression.

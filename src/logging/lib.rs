@@ -3,6 +3,8 @@
 //! Operators name targets such as `ringlog::log::cleaner` in `RINGLOG_LOG` and in broker loggers,
 //! so a target stays the same when its module moves.
 
+#![forbid(unsafe_code)]
+
 mod macros;
 #[doc(hidden)]
 pub mod target;

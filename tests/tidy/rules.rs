@@ -40,6 +40,25 @@ pub(super) fn check(source: &Source) -> Vec<Finding> {
     findings
 }
 
+/// A library without unsafe code must forbid it, so that adding some is a visible decision.
+pub(super) fn check_unsafe(sources: &[Source]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for root in sources.iter().filter(|it| !it.path.starts_with("tests/")) {
+        let Some(directory) = root.path.strip_suffix("lib.rs") else {
+            continue;
+        };
+        // The folders of `src/` are crates of their own.
+        let is_own = |it: &&Source| directory != "src/" && it.path.starts_with(directory);
+        let has_unsafe = |it: &Source| it.tokens().iter().any(|token| token.text == "unsafe");
+        let is_forbidden = root.code.contains("#![forbid(unsafe_code)]");
+        if !is_forbidden && !sources.iter().filter(is_own).any(has_unsafe) {
+            let text = "the crate has no unsafe code; add #![forbid(unsafe_code)]".to_owned();
+            report(root, 1, text, &mut findings);
+        }
+    }
+    findings
+}
+
 fn is_product(source: &Source) -> bool {
     source.path.starts_with("src/") && !source.is_test_file()
 }
