@@ -1,5 +1,6 @@
 """Installs, upgrades and deletes releases of the Helm chart."""
 
+import base64
 import re
 import subprocess
 from pathlib import Path
@@ -11,6 +12,7 @@ from engine import (
     ROOT,
     TOOLS,
     attempt,
+    background,
     build_earlier,
     logs,
     output,
@@ -31,6 +33,21 @@ JAAS = """KafkaServer {
     org.apache.kafka.common.security.plain.PlainLoginModule required
     username="node" password="one" user_node="one" user_app="two";
 };"""
+KERBEROS_JAAS = """KafkaServer {
+    com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true
+    keyTab="/etc/kafka/secrets/sasl/kafka.keytab" principal="kafka/${pod.host}@CHART.TEST";
+};"""
+# The pods reach the KDC at their network's gateway.
+KRB5 = """
+[libdefaults]
+    default_realm = CHART.TEST
+[realms]
+    CHART.TEST = {
+        kdc = 10.90.0.1
+        database_name = database
+        key_stash_file = stash
+    }
+"""
 LOGIN = ["-Xsecurity.protocol=SASL_SSL", "-Xsasl.mechanism=PLAIN", "-Xsasl.username=app"]
 
 
@@ -140,6 +157,35 @@ def secure_updates() -> None:
         wait_until_ready()
         assert_stopped(kubelet, {f"kafka-{it}": "It is safe" for it in range(3)})
         assert read(server, *login) == ["first", "second"]
+
+
+def kerberos() -> None:
+    """Pods with a read-only file system log in to each other, also from their hooks."""
+    Path("krb5.conf").write_text(KRB5)
+    tool = ["env", "KRB5_CONFIG=krb5.conf", "KRB5_KDC_PROFILE=krb5.conf"]
+    output(*tool, "kdb5_util", "create", "-s", "-P", "master-secret")
+    for principal in (f"kafka/kafka-{it}.{DOMAIN}" for it in range(3)):
+        output(*tool, "kadmin.local", "addprinc", "-randkey", principal)
+        output(*tool, "kadmin.local", "ktadd", "-k", "kafka.keytab", principal)
+    secret = resource(
+        "Secret", "sasl", stringData={"jaas.conf": KERBEROS_JAAS, "krb5.conf": KRB5},
+        data={"kafka.keytab": base64.b64encode(Path("kafka.keytab").read_bytes()).decode()},
+    )
+    kdc = background("kdc.log", *tool, "krb5kdc", "-n")
+    with kdc, control_plane(), running_kubelet() as kubelet:
+        accepted("POST", f"{CORE}/secrets", secret)
+        install(*SMALL, "--set=sasl.secretName=sasl,sasl.kerberos=true")
+        wait_until_ready()
+        login = [
+            f"-bkafka-1.{DOMAIN}:9092", "-Xsecurity.protocol=SASL_PLAINTEXT",
+            "-Xsasl.kerberos.keytab=/etc/kafka/secrets/sasl/kafka.keytab",
+            f"-Xsasl.kerberos.principal=kafka/kafka-0.{DOMAIN}",
+        ]
+        for line in ["topic create records -r 3", "produce -t records"]:
+            podman("exec", "-i", "kafka-0-ringlog", "ringlog", *line.split(), *login, stdin="first")
+        delete_pod("kafka-2")
+        assert_stopped(kubelet, {"kafka-2": "It is safe"})
+        rejected("Kerberos turned on or off", "--set=sasl.kerberos=false")
 
 
 def deleted_pods() -> None:
@@ -280,4 +326,4 @@ def earlier_release() -> None:
         assert read(address("kafka-2")) == [*records, "new"]
 
 
-CHECKS = [impossible_changes, secure_updates, deleted_pods, scaling, earlier_release]
+CHECKS = [impossible_changes, secure_updates, kerberos, deleted_pods, scaling, earlier_release]

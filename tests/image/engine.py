@@ -152,8 +152,10 @@ def import_base(programs: Path) -> None:
     for name in BASE_PROGRAMS.split():
         shutil.copy(shutil.which(name) or name, base / "usr/bin")
     shutil.copy("/bin/true", base / "usr/bin/apt-get")
-    needed = output("ldd", programs / "ringlog", *(base / "usr/bin").iterdir())
-    libraries = set(re.findall(r"(/\S+) \(0x", needed))
+    # The image installs this library, which `ringlog` loads on demand.
+    kerberos = next(Path("/usr/lib").glob("*/libgssapi_krb5.so.2"))
+    needed = output("ldd", programs / "ringlog", kerberos, *(base / "usr/bin").iterdir())
+    libraries = {kerberos, *re.findall(r"(/\S+) \(0x", needed)}
     output("cp", "-L", "--parents", "-t", base, "/etc/login.defs", *libraries)
     (base / "etc/passwd").write_text("root:x:0:0::/:/bin/sh\n")
     (base / "etc/group").write_text("root:x:0:\n")

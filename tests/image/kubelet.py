@@ -55,16 +55,16 @@ def project(directory: Path, volume: Any) -> None:
     """Writes a secret or ConfigMap behind the link `..data`, and swaps that after a change."""
     if "secret" in volume:
         found = find(f"{CORE}/secrets/{volume['secret']['secretName']}")
-        files = found and {key: base64.b64decode(it).decode() for key, it in found["data"].items()}
+        files = found and {key: base64.b64decode(it) for key, it in found["data"].items()}
     else:
         found = find(f"{CORE}/configmaps/{volume['configMap']['name']}")
-        files = found and found["data"]
+        files = found and {key: it.encode() for key, it in found["data"].items()}
     version = found and directory / f"..{found['metadata']['resourceVersion']}"
     if not version or version.exists():
         return
     version.mkdir(parents=True)
-    for name, text in files.items():
-        (version / name).write_text(text)
+    for name, content in files.items():
+        (version / name).write_bytes(content)
         if not (directory / name).is_symlink():
             (directory / name).symlink_to(f"..data/{name}")
     (directory / "..new").symlink_to(version.name)
@@ -134,6 +134,9 @@ class Kubelet:
         # Podman would publish the ports on the host, and run the probe itself.
         for key in ["ports", "livenessProbe"]:
             container.pop(key, None)
+        for variable in container["env"]:
+            if "value" in variable:
+                variable["value"] = variable["value"].replace("$(POD_NAME)", name)
         paths = self.project_volumes(pod)
         for file in ["hosts", "nsswitch.conf"]:
             paths[file] = self.directory / file

@@ -1,5 +1,5 @@
 apiVersion: v2
 name: ringlog
 description: A cluster of Ringlog, a Kafka-compatible broker
-version: 0.2.0
+version: 0.3.0
 kubeVersion: ">=1.25.0-0"

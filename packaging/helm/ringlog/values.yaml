@@ -40,6 +40,8 @@ sasl:
   # A secret with jaas.conf, whose KafkaServer section has the nodes' login and the PLAIN users.
   # It enables SASL on both listeners.
   secretName: ""
+  # Kerberos instead of PLAIN. The secret then also has krb5.conf and the keytab of all pods.
+  kerberos: false
 
 podSecurityContext:
   runAsNonRoot: true

@@ -196,14 +196,19 @@ pub(super) async fn step(
         stepped = exchange.step_with_tokens(&token, now_ms, &users, &tokens);
     }
     let accepted = stepped.and_then(|step| accept(node, session, exchange, step));
-    Ok(accepted.map_err(|rejection| {
-        if is_reported {
-            session.phase.set(Phase::Rejected);
-        } else {
-            reject(node, session, rejection.user.as_deref(), &rejection.reason);
-        }
-        rejection.message
-    }))
+    let rejection = match accepted {
+        Ok(accepted) => return Ok(Ok(accepted)),
+        Err(rejection) => rejection,
+    };
+    if is_reported {
+        session.phase.set(Phase::Rejected);
+    } else {
+        reject(node, session, rejection.user.as_deref(), &rejection.reason);
+    }
+    if rejection.is_broker_fault {
+        return Err(CloseReason::Unauthenticated);
+    }
+    Ok(Err(rejection.message))
 }
 
 /// Runs a step that blocks. Its time counts for the handshakes' CPU share, like that of any other.
@@ -275,6 +280,7 @@ fn accept(
             reason: message.clone(),
             message,
             user: Some(user),
+            is_broker_fault: false,
         });
     }
     count(node, counter);

@@ -36,6 +36,7 @@ mod admin_replicas;
 mod admin_security;
 mod admin_topics;
 mod backoff;
+mod canonical_names;
 mod cluster_view;
 mod configs;
 mod connection;

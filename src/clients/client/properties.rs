@@ -140,7 +140,7 @@ impl ClientProperties {
             is_from_file: form == Form::File,
             reference: Reference::of(key, value).filter(|_| form != Form::Literal),
         };
-        if ClientSecurity::is_property(key) {
+        if ClientSecurity::is_property(key) || key == super::canonical_names::KEY {
             self.security = Arc::default();
         }
         self.entries.insert(key.to_owned(), entry);

@@ -15,6 +15,7 @@ use ringlog_base::types::{KafkaErrorCode, Monotonic, NodeId, PartitionIndex};
 use ringlog_runtime::io::{Notify, Permit, Reactor, Semaphore};
 
 use super::backoff::Backoff;
+use super::canonical_names;
 use super::cluster_view::{BrokerAddress, ClusterView};
 use super::connection::Connection;
 use super::error::CallError;
@@ -83,13 +84,16 @@ impl Client {
         security: ClientSecurity,
     ) -> Result<Client, ClientError> {
         let servers = options.bootstrap_servers.iter();
-        let bootstrap = servers
+        let mut bootstrap = servers
             .map(|server| BrokerAddress::parse(server))
             .collect::<Result<Vec<_>, _>>()?;
         if bootstrap.is_empty() {
             return Err(ClientError::Invalid(
                 "bootstrap.servers is empty; specify at least one HOST:PORT".into(),
             ));
+        }
+        if security.uses_canonical_names {
+            bootstrap = canonical_names::resolve(reactor, &bootstrap).await;
         }
         let client = Client::new(reactor, options, security, bootstrap);
         client.refresh().await?;

@@ -9,6 +9,7 @@ use ringlog_settings::security::files;
 use ringlog_settings::security::sasl::SaslClient;
 use ringlog_settings::security::tls::ClientTls;
 
+use super::canonical_names;
 use super::properties::values::boolean;
 use super::released::ClientError;
 
@@ -57,6 +58,8 @@ const PEM_ALIASES: [(&str, &str, &str); 4] = [
 pub struct ClientSecurity {
     pub(super) tls: Option<ClientTls>,
     pub(super) sasl: Option<SaslClient>,
+    /// `client.dns.lookup`, which decides the names that TLS and Kerberos verify.
+    pub(super) uses_canonical_names: bool,
 }
 
 impl fmt::Debug for ClientSecurity {
@@ -71,11 +74,15 @@ impl fmt::Debug for ClientSecurity {
 impl ClientSecurity {
     #[doc(hidden)]
     pub fn new(tls: Option<ClientTls>, sasl: Option<SaslClient>) -> ClientSecurity {
-        ClientSecurity { tls, sasl }
+        ClientSecurity {
+            tls,
+            sasl,
+            uses_canonical_names: false,
+        }
     }
 
-    /// Reads `security.protocol` and the `ssl.` and `sasl.` properties of the Java client or of
-    /// librdkafka, and ignores other keys. Blocks while it reads the key stores.
+    /// Reads `security.protocol`, `client.dns.lookup` and the `ssl.` and `sasl.` properties of the
+    /// Java client or of librdkafka, and ignores other keys. Blocks while it reads the key stores.
     ///
     /// # Errors
     /// [`ClientError::Invalid`] if a setting is missing or invalid, or a file cannot be loaded.
@@ -109,7 +116,12 @@ impl ClientSecurity {
         let properties = SecurityProperties::from_pairs(values);
         let tls = protocol.has_tls().then(|| load_tls(&properties, &notes));
         let sasl = protocol.has_sasl().then(|| load_sasl(&properties));
-        Ok(ClientSecurity::new(tls.transpose()?, sasl.transpose()?))
+        let lookup = properties.get(canonical_names::KEY);
+        Ok(ClientSecurity {
+            tls: tls.transpose()?,
+            sasl: sasl.transpose()?,
+            uses_canonical_names: lookup.map(canonical_names::is_selected) == Some(Ok(true)),
+        })
     }
 
     /// Returns the value of `security.protocol`, such as `SASL_SSL`.

@@ -173,9 +173,10 @@ pub(super) async fn authenticate(
                 return Ok(format!("User:{user}"));
             }
             Err(rejection) => {
-                writer
-                    .send(&reply(REJECTED, rejection.message.as_bytes()))
-                    .await?;
+                if !rejection.is_broker_fault {
+                    let message = rejection.message.as_bytes();
+                    writer.send(&reply(REJECTED, message)).await?;
+                }
                 return Err(AuthenticationError::Rejected(rejection).into());
             }
         }

@@ -376,4 +376,13 @@ impl Reactor {
     pub async fn resolve(&self, host: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
         on_side!(self, handle => handle.resolve(host, port).await)
     }
+
+    /// Returns the host name of an address. The simulation has none.
+    #[doc(hidden)]
+    pub async fn name_of(&self, address: SocketAddr) -> Option<String> {
+        match &self.side {
+            Side::Uring(handle) => handle.name_of(address).await,
+            Side::Sim(_) => None,
+        }
+    }
 }

@@ -19,6 +19,7 @@ pub(super) const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
 pub(super) const MECHANISMS: &str = "sasl.enabled.mechanisms";
+pub(crate) const KERBEROS_RULES_KEY: &str = "sasl.kerberos.principal.to.local.rules";
 
 /// The only key for which an empty value differs from no value.
 const ENDPOINT_IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";

@@ -9,12 +9,14 @@ from pathlib import Path
 from driver import kafka, process, wire
 from driver.broker import free_port
 from driver.records import check
-from kerberised.kdc import REALM, Kdc
+from kerberised.kdc import REALM, Realm
 from secure import settings
 from secure.certificates import Authority
 from secure.settings import Properties, of_listener, store
 
-HOST = "localhost"
+# The suite sets the variable where it has a hosts file of its own.
+HOST = os.environ.get("RINGLOG_KERBEROS_HOST", "localhost")
+USER_REALM_SUFFIX = ".USERS"
 SERVICE = f"kafka/{HOST}"
 MODULE = "com.sun.security.auth.module.Krb5LoginModule"
 ADMIN = "admin"
@@ -25,6 +27,7 @@ RULES = (
     f"RULE:[2:$1@$0](kafka@{REALM})s/.*/node/",
     "RULE:[2:$1-$2](job-.*)s/[.]/_/g/U",
     "RULE:[1:$1@$0](unmapped@.*)",
+    f"RULE:[1:$1@$0](.*{USER_REALM_SUFFIX})s/@.*//",
     "DEFAULT",
 )
 # Kafka's default is longer than the tickets last.
@@ -58,7 +61,7 @@ class Cluster:
     file. Brokers connect to each other with SASL_SSL and `sasl.jaas.config`."""
 
     def __init__(
-        self, binary: Path | None, directory: Path, kdc: Kdc, authority: Authority, count: int
+        self, binary: Path | None, directory: Path, kdc: Realm, authority: Authority, count: int
     ) -> None:
         directory.mkdir()
         self.binary = binary
@@ -77,6 +80,7 @@ class Cluster:
         ]
         self.stores = store("keystore", authority.issue(directory.name, [HOST]).both)
         self.stores |= store("truststore", authority.certificate)
+        self.overrides: Properties = {}
 
     def properties(self, node: Node) -> Properties:
         voters = (f"{each.id}@{each.at('CONTROLLER')}" for each in self.nodes)
@@ -111,6 +115,7 @@ class Cluster:
             **JAVA_RELOGIN,
             **settings.authorizer(ADMIN, "node"),
             **self.stores,
+            **self.overrides,
         }
 
     def launch(self, node: Node) -> None:

@@ -3,6 +3,7 @@
 import signal
 import time
 from collections.abc import Callable
+from contextlib import ExitStack, suppress
 
 from driver import process
 from driver.broker import free_port
@@ -14,6 +15,8 @@ from kerberised.kdc import CLOCK_SKEW_S, REALM
 from kerberised.site import ALICE, Site, expect_failure
 
 SHORT_LIFETIME_S = 6
+# The start of the options of an AP-REQ that asks for mutual authentication.
+MUTUAL_OPTIONS = bytes.fromhex("a207 0305 0020")
 
 
 def expect_rejection(site: Site, attempt: Callable[[gss.Connection], object], what: str) -> None:
@@ -26,9 +29,9 @@ def expect_rejection(site: Site, attempt: Callable[[gss.Connection], object], wh
     raise Mismatch(f"the broker accepted {what}")
 
 
-def expect_token_rejection(site: Site, token: bytes, what: str) -> None:
+def expect_token_rejection(site: Site, token: bytes, what: str, at: str | None = None) -> None:
     """The broker must reject the first token, before the client proves that it has the key."""
-    with gss.Connection(site.address) as connection:
+    with gss.Connection(at or site.address) as connection:
         try:
             connection.send(token)
         except gss.Rejected:
@@ -43,7 +46,7 @@ def bad_tickets(site: Site) -> None:
     with gss.Connection(site.address) as connection:
         connection.log_in(context)
     expect_token_rejection(site, context.first, "a replay")
-    site.expect_audit("Request is a replay")
+    site.expect_audit("is a replay")
 
     # The other service's key is in the broker's keytab too.
     other = f"web/{HOST}"
@@ -74,6 +77,22 @@ def bad_tickets(site: Site) -> None:
         connection.log_in(gss.Context(cache, service))
     eventually(lambda: expect_token_rejection(site, gss.Context(cache, service).first, "expiry"))
     site.expect_audit("Ticket expired")
+
+
+def replays(site: Site) -> None:
+    """A replay fails on every shard and listener, also if its unencrypted options differ."""
+    token = site.context(ALICE).first
+    changed = token.replace(MUTUAL_OPTIONS, MUTUAL_OPTIONS[:-1] + b"\0", 1)
+    check(changed != token, "the token has no options")
+    with ExitStack() as stack:
+        # Connections that are open together are on different shards.
+        first, *others = (stack.enter_context(gss.Connection(site.address)) for _ in range(5))
+        first.send(token)
+        for connection, replay in zip(others, (token, token, changed, changed), strict=True):
+            with suppress(gss.Rejected):
+                connection.send(replay)
+                raise Mismatch("the broker accepted a replay")
+    expect_token_rejection(site, token, "a replay", site.cluster.nodes[0].at("CONTROLLER"))
 
 
 def client_mistakes(site: Site) -> None:
@@ -127,4 +146,4 @@ def hung_kdc(site: Site) -> None:
         site.kdc.process.send_signal(signal.SIGCONT)
 
 
-ALL = (bad_tickets, client_mistakes, hung_kdc)
+ALL = (bad_tickets, replays, client_mistakes, hung_kdc)

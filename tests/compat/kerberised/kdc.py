@@ -3,16 +3,20 @@
 import os
 import socket
 import subprocess
+from abc import ABC, abstractmethod
 from pathlib import Path
 
 from driver import process
 from driver.broker import free_port
 from driver.cluster import eventually
+from driver.records import check
 
 REALM = "RINGLOG.TEST"
 # Short enough that every client and node outlives several tickets.
 TICKET_LIFETIME_S = 40
 CLOCK_SKEW_S = 5
+# The wrong keys after which an account with a lockout policy is locked.
+LOCKOUT_COUNT = 3
 
 CLIENT_CONFIGURATION = """
 [libdefaults]
@@ -45,7 +49,7 @@ KDC_CONFIGURATION = """
 """
 
 
-class Kdc:
+class Realm(ABC):
     """Sets this process's environment, so that all programs find the realm."""
 
     def __init__(self, directory: Path) -> None:
@@ -54,31 +58,52 @@ class Kdc:
         self.port = free_port()
         self.log = directory / "kdc.log"
         self.configuration = self.client_configuration("krb5.conf", self.port)
+        os.environ.update({
+            "KRB5_CONFIG": str(self.configuration), "KRB5CCNAME": str(directory / "absent.cache"),
+            # No node may need a file for its replay cache.
+            "KRB5RCACHEDIR": str(directory / "absent"), "PATH": f"{os.environ['PATH']}:/usr/sbin",
+        })
+
+    def connect(self) -> None:
+        socket.create_connection(("127.0.0.1", self.port)).close()
+
+    def client_configuration(self, name: str, port: int, canonicalizes: str = "false") -> Path:
+        path = self.directory / name
+        path.write_text(CLIENT_CONFIGURATION.format(
+            realm=REALM, port=port, skew=CLOCK_SKEW_S, canonicalizes=canonicalizes
+        ))
+        return path
+
+    def keytab(self, principal: str) -> Path:
+        return self.directory / f"{principal.replace('/', '_')}.keytab"
+
+    def kinit(self, principal: str, name: str, *options: str) -> Path:
+        """Returns a new ticket cache."""
+        cache = self.directory / f"{name}.cache"
+        process.run(["kinit", "-kt", self.keytab(principal), "-c", cache, *options, principal])
+        return cache
+
+    @abstractmethod
+    def wrong_key_count(self, principal: str) -> int: ...
+
+    def wait_for_wrong_key(self, principal: str) -> None:
+        eventually(lambda: check(self.wrong_key_count(principal) > 0, "no login has failed"))
+
+
+class Kdc(Realm):
+    def __init__(self, directory: Path) -> None:
+        super().__init__(directory)
         profile = directory / "kdc.conf"
         profile.write_text(KDC_CONFIGURATION.format(
             realm=REALM, port=self.port, directory=directory, lifetime=TICKET_LIFETIME_S
         ))
-        os.environ.update({
-            "KRB5_CONFIG": str(self.configuration), "KRB5_KDC_PROFILE": str(profile),
-            "KRB5CCNAME": str(directory / "absent.cache"), "KRB5RCACHEDIR": str(directory),
-            "PATH": f"{os.environ['PATH']}:/usr/sbin",
-        })
+        os.environ["KRB5_KDC_PROFILE"] = str(profile)
         process.run(["kdb5_util", "create", "-s", "-r", REALM, "-P", "master-secret"])
         self.process = subprocess.Popen(["krb5kdc", "-n"], stderr=subprocess.DEVNULL)
-        eventually(lambda: socket.create_connection(("127.0.0.1", self.port)).close())
-
-    def client_configuration(self, name: str, port: int, canonicalizes: bool = False) -> Path:
-        path = self.directory / name
-        path.write_text(CLIENT_CONFIGURATION.format(
-            realm=REALM, port=port, skew=CLOCK_SKEW_S, canonicalizes=str(canonicalizes).lower()
-        ))
-        return path
+        eventually(self.connect)
 
     def admin(self, *words: object) -> None:
         process.run(["kadmin.local", *words])
-
-    def keytab(self, principal: str) -> Path:
-        return self.directory / f"{principal.replace('/', '_')}.keytab"
 
     def add(self, principal: str) -> Path:
         """Creates a principal and returns its keytab."""
@@ -90,11 +115,12 @@ class Kdc:
         """Gives a principal new keys, and adds them to its keytab or to another one."""
         self.admin("ktadd", "-k", keytab or self.keytab(principal), principal)
 
-    def kinit(self, principal: str, name: str, *options: str) -> Path:
-        """Returns a new ticket cache."""
-        cache = self.directory / f"{name}.cache"
-        process.run(["kinit", "-kt", self.keytab(principal), "-c", cache, *options, principal])
-        return cache
+    def enable_lockout(self, principal: str) -> None:
+        self.admin("addpol", "-maxfailure", LOCKOUT_COUNT, principal)
+        self.admin("modprinc", "-policy", principal, principal)
+
+    def wrong_key_count(self, principal: str) -> int:
+        return self.log.read_text().count(f"PREAUTH_FAILED: {principal}@{REALM}")
 
     def issued_count(self, request: str, client: str, service: str) -> int:
         """Counts the tickets in the log. `request` is AS_REQ or TGS_REQ."""

@@ -3,6 +3,8 @@
 import json
 import subprocess
 import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from driver import process
 from driver.broker import free_port
@@ -63,12 +65,18 @@ def tools(site: Site) -> None:
         *environment, site.programs / "bench", "produce", *connection, "--records", 1000,
         "--warmup-seconds", 0, "--raw-seconds", 0, "--no-profile", "--verify",
     ])
-    check_monitor(site, [*environment, site.programs / "ringlog-monitor", *connection], topic)
+    command = [*environment, site.programs / "ringlog-monitor", *connection]
+    with running_monitor(site, command, "monitor") as wait_for_topic:
+        wait_for_topic(topic)
 
 
-def check_monitor(site: Site, command: list[object], topic: str) -> None:
+@contextmanager
+def running_monitor(
+    site: Site, command: list[object], name: str
+) -> Iterator[Callable[[str], None]]:
+    """Gives a function that waits until the monitor shows a topic."""
     address = f"127.0.0.1:{free_port()}"
-    database = f"sqlite:{site.directory}/monitor.db"
+    database = f"sqlite:{site.directory}/{name}.db"
     password = "a-long-enough-password"
     command = [
         "env", f"RINGLOG_MONITOR_ADMIN_PASSWORD={password}", *command, "--listen", address,
@@ -80,7 +88,7 @@ def check_monitor(site: Site, command: list[object], topic: str) -> None:
         with urllib.request.urlopen(request, timeout=process.TIMEOUT_S) as page:
             return json.load(page)
 
-    def shows_topic() -> None:
+    def shows_topic(topic: str) -> None:
         try:
             token = get("login", f"name=admin&password={password}".encode())["token"]
             topics = json.dumps(get("clusters/default/topics", Authorization=f"Bearer {token}"))
@@ -88,10 +96,10 @@ def check_monitor(site: Site, command: list[object], topic: str) -> None:
             raise ConnectionError(failure) from failure
         check(f'"{topic}"' in topics, f"the monitor shows {topics}")
 
-    with (site.directory / "monitor.log").open("wb") as log:
+    with (site.directory / f"{name}.log").open("wb") as log:
         monitor = subprocess.Popen([str(word) for word in command], stdout=log, stderr=log)
     try:
-        eventually(shows_topic)
+        yield lambda topic: eventually(lambda: shows_topic(topic))
     finally:
         monitor.kill()
         monitor.wait()
@@ -130,12 +138,22 @@ def exchanges(site: Site) -> None:
 
 def canonical_host(site: Site) -> None:
     """Ringlog's client asks for the canonical name of an address that the KDC does not know."""
-    configuration = site.kdc.client_configuration("dns.conf", site.kdc.port, canonicalizes=True)
     address = site.address.replace("localhost", "127.0.0.1")
-    before = site.kdc.issued_count("TGS_REQ", ALICE, SERVICE)
-    command = site.ringlog("topic list", site.keytab_login(ALICE), address)
-    process.run(["env", f"KRB5_CONFIG={configuration}", *command])
-    check(site.kdc.issued_count("TGS_REQ", ALICE, SERVICE) > before, "no ticket was issued")
+    for value in ("true", "fallback"):
+        configuration = site.kdc.client_configuration(f"{value}.conf", site.kdc.port, value)
+        before = site.kdc.issued_count("TGS_REQ", ALICE, SERVICE)
+        command = site.ringlog("topic list", site.keytab_login(ALICE), address)
+        process.run(["env", f"KRB5_CONFIG={configuration}", *command])
+        check(site.kdc.issued_count("TGS_REQ", ALICE, SERVICE) > before, "no ticket was issued")
 
 
-ALL = (clients, tools, principals, exchanges, canonical_host)
+def canonical_bootstrap(site: Site) -> None:
+    """With `client.dns.lookup`, Kerberos and TLS verify the name of a bootstrap address."""
+    address = site.cluster.nodes[0].at("SECURE").replace("localhost", "127.0.0.1")
+    login = site.keytab_login(ALICE) | site.java_tls()
+    login["client.dns.lookup"] = "resolve_canonical_bootstrap_servers_only"
+    process.run(site.java("TopicCommand", "--list", login, address))
+    process.run(site.ringlog("topic list", login, address))
+
+
+ALL = (clients, tools, principals, exchanges, canonical_host, canonical_bootstrap)

@@ -11,7 +11,7 @@ from driver.cluster import eventually
 from driver.records import Mismatch, check
 from kerberised import gss
 from kerberised.cluster import ADMIN, JAVA_RELOGIN, MODULE, SERVICE, Cluster, keytab_entry
-from kerberised.kdc import REALM, Kdc
+from kerberised.kdc import REALM, Realm
 from replication.tools import ToolRunner
 from secure import settings
 from secure.certificates import Authority
@@ -36,20 +36,25 @@ class AdminTools(ToolRunner):
 class Site:
     """`programs` has Ringlog's programs, whose client also runs against Kafka."""
 
-    def __init__(self, programs: Path, is_kafka: bool, directory: Path, stack: ExitStack) -> None:
+    def __init__(
+        self, programs: Path, is_kafka: bool, kdc: Realm, node_count: int, stack: ExitStack
+    ) -> None:
         self.programs, self.is_kafka = programs, is_kafka
-        self.directory, self.stack = directory, stack
+        self.kdc, self.directory, self.stack = kdc, kdc.directory.parent, stack
         self.numbers = itertools.count()
-        self.kdc = stack.enter_context(closing(Kdc(directory / "kdc")))
         for principal in (SERVICE, ADMIN, ALICE):
             self.kdc.add(principal)
-        self.authority = Authority(directory / "authority")
-        self.cluster = self.start_cluster("cluster", None if is_kafka else programs / "ringlog", 3)
+        self.authority = Authority(self.directory / "authority")
+        binary = None if is_kafka else programs / "ringlog"
+        self.cluster = self.start_cluster("cluster", binary, node_count)
         self.address = self.cluster.nodes[0].address
         self.tools = stack.enter_context(closing(AdminTools(self)))
 
-    def start_cluster(self, name: str, binary: Path | None, count: int) -> Cluster:
+    def start_cluster(
+        self, name: str, binary: Path | None, count: int, overrides: Properties | None = None
+    ) -> Cluster:
         cluster = Cluster(binary, self.directory / name, self.kdc, self.authority, count)
+        cluster.overrides = overrides or {}
         self.stack.enter_context(closing(cluster)).start()
         return cluster
 
@@ -90,9 +95,12 @@ class Site:
         options = ["-b", servers or self.cluster.servers, "-F", self.file(login)]
         return ["env", cache, "kcat", "-E", *options, *line.split()]
 
-    def java(self, tool: str, line: str, login: Properties, servers: str) -> list[object]:
+    def java(
+        self, tool: str, line: str, login: Properties, servers: str, krb5: Path | None = None
+    ) -> list[object]:
         return kafka.java(
-            f"-Djava.security.krb5.conf={self.kdc.configuration}", f"org.apache.kafka.tools.{tool}",
+            f"-Djava.security.krb5.conf={krb5 or self.kdc.configuration}",
+            f"org.apache.kafka.tools.{tool}",
             "--bootstrap-server", servers, "--command-config", self.file(login), *line.split(),
         )
 

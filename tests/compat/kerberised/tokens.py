@@ -2,13 +2,14 @@
 
 import base64
 import re
+from contextlib import closing
 from hmac import digest
 from typing import Any
 
 from driver import process
 from driver.cluster import eventually
 from driver.records import check, check_equal
-from kerberised.cluster import ADMIN, TOKEN_KEY
+from kerberised.cluster import ADMIN, SERVICE, TOKEN_KEY
 from kerberised.site import ALICE, Site, expect_failure
 from secure import settings
 from secure.settings import SCRAM_256, Properties
@@ -125,4 +126,52 @@ def token_rules(site: Site) -> None:
     expect_failure(site.ringlog("topic list", login), "SASL_AUTHENTICATION_FAILED")
 
 
-ALL = (token_tool, token_rules)
+def open_cluster(site: Site) -> None:
+    """If resources without ACLs are open, so are all users' tokens, until the manual's ACLs."""
+    overrides = {"allow.everyone.if.no.acl.found": "true"}
+    cluster = site.start_cluster("open", site.cluster.binary, 1, overrides)
+    (node,) = cluster.nodes
+
+    def as_alice(verb: str, body: Body) -> Body:
+        with site.connect(ALICE, node.address) as connection:
+            return connection.call(f"{verb}DelegationToken", 3, body)
+
+    def check_access(code: int, is_visible: bool) -> None:
+        owners = {"Owners": [user("node")]}
+        listed = [it["TokenId"] for it in as_alice("Describe", owners)["Tokens"]]
+        check_equal(of_node["TokenId"] in listed, is_visible, "seeing a super user's token")
+        creation = {"OwnerPrincipalType": "User", "OwnerPrincipalName": ADMIN, "Renewers": []}
+        check_equal(as_alice("Create", creation)["ErrorCode"], code, "a super user's token")
+
+    with closing(cluster):
+        with site.connect(SERVICE, node.address) as connection:
+            of_node = connection.call("CreateDelegationToken", 2, {"Renewers": []})
+        eventually(lambda: check_access(0, is_visible=True))
+        line = "acl add --allow User:admin --operation all --cluster"
+        line += " --user-principal * --delegation-token *"
+        process.run(site.ringlog(line, site.keytab_login(ADMIN), node.address))
+        eventually(lambda: check_access(DENIED, is_visible=False))
+    check(site.is_kafka or "any user can create" in node.log.read_text(), "there is no warning")
+
+
+def deleted_owner(site: Site) -> None:
+    """A token outlives its owner, until a SCRAM user of that name expires it."""
+    site.kdc.add("leaver")
+    token = call(site, "leaver", "Create", {"Renewers": []})
+    token_id, hmac = token["TokenId"], base64.b64encode(token["Hmac"]).decode()
+    site.kdc.admin("delprinc", "-force", "leaver")
+    wait_until_listed(site, token_id)
+    worker = site.ringlog("topic list", token_login(token_id, hmac))
+    process.run(worker)
+    setting = site.ringlog(f"user set leaver --mechanism {SCRAM_256}", site.keytab_login(ADMIN))
+    process.run(setting, f"{settings.password('leaver')}\n".encode())
+    entry = settings.jaas(SCRAM_256, settings.login_options(SCRAM_256, "leaver"))
+    login = site.file(token_login("", "") | {"sasl.jaas.config": entry})
+    tool = f"kafka-delegation-tokens --bootstrap-server {site.address} --command-config {login}"
+    eventually(lambda: site.tools.expect(f"{tool} --describe", hmac))
+    site.tools.run(f"{tool} --expire --expiry-time-period -1 --hmac {hmac}")
+    wait_until_listed(site, token_id, False)
+    expect_failure(worker, "SASL_AUTHENTICATION_FAILED")
+
+
+ALL = (token_tool, token_rules, open_cluster, deleted_owner)

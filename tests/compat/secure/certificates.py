@@ -61,7 +61,7 @@ class Authority:
         stem = self.directory / (f"{name}-expired" if expired else name)
         identity = Identity(*(stem.with_suffix(each) for each in (".crt", ".key", ".pem")))
         request = stem.with_suffix(".csr")
-        hosts = (f"DNS:{each}" if each.isalpha() else f"IP:{each}" for each in addresses)
+        hosts = (f"DNS:{each}" if each[0].isalpha() else f"IP:{each}" for each in addresses)
         names = ",".join([f"DNS:{name}.invalid", *hosts])
         process.run([
             "openssl", "req", "-newkey", *KEYS[key], "-nodes", "-subj", f"/O=Ringlog/CN={name}",

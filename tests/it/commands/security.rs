@@ -206,6 +206,20 @@ fn shortcuts_add_the_acls_of_kafka_acls() {
 }
 
 #[test]
+fn acls_cover_users_and_delegation_tokens() {
+    let broker = with_authorizer();
+    for options in [
+        "--operation all --user-principal * --delegation-token *",
+        "--operation create-tokens --user-principal User:b",
+    ] {
+        run_against(&broker, &format!("acl add --allow User:a {options}")).done();
+    }
+    let on_user = ["* User:a ALL", "User:b User:a CREATE_TOKENS"];
+    assert_eq!(acls(&broker, "--user-principal User:b"), on_user);
+    assert_eq!(acls(&broker, "--delegation-token t"), ["* User:a ALL"]);
+}
+
+#[test]
 fn deletion_shows_the_matches_and_spares_wider_acls() {
     let broker = with_authorizer();
     let line = "acl add --allow User:a --allow User:b --topic t --topic * --operation read";
@@ -246,6 +260,8 @@ fn acls_that_could_never_match_are_rejected() {
         ("--allow User:a --topic t,u --producer", "repeat --topic"),
         ("--allow User:a -g g --operation write", "choose from all"),
         ("--allow User:a -t t -g g --producer", "nothing on --group"),
+        ("--allow User:a --user-principal User:*", "only * for"),
+        ("--allow User:a --user-principal b", "write User:NAME"),
         ("--allow User:a --deny-host ::1", "needs --deny-principal"),
         ("--allow User:a --allow-host localhost", "not a host name"),
         ("--allow User:a --allow-host 192.0.2.0/33", "0 and 32"),

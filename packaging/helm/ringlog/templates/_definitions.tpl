@@ -3,9 +3,22 @@ app.kubernetes.io/name: ringlog
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{- define "ringlog.domain" -}}
+{{- printf "%s-nodes.%s.svc.%s" .Release.Name .Release.Namespace .Values.clusterDomain }}
+{{- end }}
+
+{{- /* The SASL mechanism between the nodes. */}}
+{{- define "ringlog.mechanism" -}}
+{{- if and .Values.sasl.kerberos (not .Values.sasl.secretName) }}
+{{- fail "sasl.kerberos needs sasl.secretName: a secret with jaas.conf, krb5.conf and a keytab" }}
+{{- end }}
+{{- empty .Values.sasl.kerberos | ternary "PLAIN" "GSSAPI" }}
+{{- end }}
+
 {{- define "ringlog.defaults" -}}
 {{- $name := .Release.Name }}
-{{- $domain := printf "%s-nodes.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain }}
+{{- $domain := include "ringlog.domain" . }}
+{{- $mechanism := include "ringlog.mechanism" . }}
 {{- $derivedId := printf "%s/%s" .Release.Namespace $name | sha256sum | trunc 21 | printf "%sA" }}
 {{- $protocol := empty .Values.tls.secretName | ternary "PLAINTEXT" "SSL" }}
 {{- if .Values.sasl.secretName }}
@@ -35,9 +48,9 @@ ssl.truststore.type: PEM
 ssl.truststore.location: /etc/kafka/secrets/tls/ca.crt
 {{- end }}
 {{- if .Values.sasl.secretName }}
-sasl.enabled.mechanisms: PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
-sasl.mechanism.inter.broker.protocol: PLAIN
-sasl.mechanism.controller.protocol: PLAIN
+sasl.enabled.mechanisms: {{ $mechanism }},SCRAM-SHA-256,SCRAM-SHA-512
+sasl.mechanism.inter.broker.protocol: {{ $mechanism }}
+sasl.mechanism.controller.protocol: {{ $mechanism }}
 {{- end }}
 {{- end }}
 

@@ -36,6 +36,10 @@ volumes:
 {{- if .Values.sasl.secretName -}}
 - name: KAFKA_OPTS
   value: -Djava.security.auth.login.config=/etc/kafka/secrets/sasl/jaas.conf
+  {{- if .Values.sasl.kerberos }}
+    -Djava.security.krb5.conf=/etc/kafka/secrets/sasl/krb5.conf
+    -Dpod.host=$(POD_NAME).{{ include "ringlog.domain" . }}
+  {{- end }}
 {{- end }}
 {{- end }}
 

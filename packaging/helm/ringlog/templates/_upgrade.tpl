@@ -13,6 +13,8 @@ anything. `lookup` finds nothing under `helm template`, so nothing is checked th
 {{- if and .Release.IsUpgrade $configMap }}
 {{- $_ := set $context "old" (dig "data" "server.properties" "" $configMap) }}
 {{- $_ := set $context "new" (include "ringlog.properties" .) }}
+{{- $mechanism := dig "metadata" "annotations" "ringlog/mechanism" "PLAIN" $configMap }}
+{{- $_ := set $context "changesMechanism" (ne $mechanism (include "ringlog.mechanism" .)) }}
 {{- include "ringlog.checkIdentity" $context }}
 {{- if or $statefulSet (lookup "v1" "Pod" .Release.Namespace (print .Release.Name "-0")) }}
 {{- include "ringlog.checkProtocols" $context }}
@@ -82,9 +84,10 @@ anything. `lookup` finds nothing under `helm template`, so nothing is checked th
 {{- end }}
 
 {{- define "ringlog.checkProtocols" -}}
-{{- if and .old (ne (include "ringlog.protocols" .old) (include "ringlog.protocols" .new)) }}
+{{- $changesProtocol := ne (include "ringlog.protocols" .old) (include "ringlog.protocols" .new) }}
+{{- if and .old (or $changesProtocol .changesMechanism) }}
 {{- fail (join "\n" (list
-  "Nothing was changed: a pod with TLS or SASL turned on or off could not reach the others."
+  "Nothing was changed: a pod with TLS, SASL or Kerberos turned on or off could not reach the others."
   "Stop all pods, which keeps their volumes:"
   (printf "  %s delete statefulset %s --cascade=foreground" .kubectl .name)
   "and run this upgrade again.")) }}

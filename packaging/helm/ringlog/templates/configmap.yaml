@@ -4,8 +4,9 @@ metadata:
   name: {{ .Release.Name | quote }}
   labels: {{- include "ringlog.labels" . | nindent 4 }}
   annotations:
-    # The next upgrade reads it, also if the StatefulSet has been deleted meanwhile.
+    # The next upgrade reads these, also if the StatefulSet has been deleted meanwhile.
     ringlog/replicas: {{ include "ringlog.replicas" . | quote }}
+    ringlog/mechanism: {{ include "ringlog.mechanism" . }}
 data:
   server.properties: |
     {{- include "ringlog.properties" . | trim | nindent 4 }}

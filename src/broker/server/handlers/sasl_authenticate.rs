@@ -5,7 +5,8 @@
 //! any request other than SaslHandshake closes the connection.
 //!
 //! A failure gets SASL_AUTHENTICATION_FAILED after `connection.failed.authentication.delay.ms`, and
-//! the connection closes. On an authenticated connection the response is ILLEGAL_SASL_STATE.
+//! the connection closes. If the broker itself is at fault, it only closes, so that the client
+//! retries. On an authenticated connection the response is ILLEGAL_SASL_STATE.
 
 use ringlog_base::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ringlog_base::protocol::{CheckedBody, StrBytes};

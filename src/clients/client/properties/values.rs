@@ -11,7 +11,7 @@ use crate::client::cluster_view::BrokerAddress;
 use crate::client::fetcher::{FetchOptions, Isolation, OffsetReset, StartOffset};
 use crate::client::options::ClientOptions;
 use crate::client::producer::{Acks, ProducerOptions};
-use crate::client::security;
+use crate::client::{canonical_names, security};
 
 /// Longer times are shortened to this, ten years. Files use `Long.MAX_VALUE` to mean "no limit".
 const TIME_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
@@ -61,7 +61,7 @@ fn apply_to_client(
     match key {
         "bootstrap.servers" => client.bootstrap_servers = servers(value)?,
         "security.protocol" => _ = security::protocol(value)?,
-        "client.dns.lookup" => check_dns_lookup(value)?,
+        canonical_names::KEY => _ = canonical_names::is_selected(value)?,
         "client.id" if !value.is_empty() => value.clone_into(&mut client.client_id),
         "request.timeout.ms" => client.request_timeout = time(value)?,
         "socket.connection.setup.timeout.ms" => client.connect_timeout = time(value)?,
@@ -179,16 +179,6 @@ pub(super) fn start_offset(value: &str, now: Timestamp) -> Option<StartOffset> {
             let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
             Some(StartOffset::Timestamp(now.saturating_sub(age_ms).max(0)))
         }
-    }
-}
-
-/// Both modes try every address of a host name. Kafka's client can also replace a bootstrap name
-/// with its canonical name, for Kerberos. This client does that if the KDC does not know the name,
-/// and its TLS always verifies the name as given.
-fn check_dns_lookup(value: &str) -> Parsed<()> {
-    match value.to_ascii_lowercase().as_str() {
-        "use_all_dns_ips" | "resolve_canonical_bootstrap_servers_only" => Ok(()),
-        _ => Err("expected use_all_dns_ips or resolve_canonical_bootstrap_servers_only".into()),
     }
 }
 

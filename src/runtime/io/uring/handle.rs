@@ -308,6 +308,11 @@ impl Handle {
             .await
     }
 
+    pub(in crate::io) async fn name_of(&self, address: SocketAddr) -> Option<String> {
+        self.blocking_each(move || super::reverse_lookup::name_of(address))
+            .await
+    }
+
     pub(in crate::io) fn host_name(&self) -> String {
         let name = uname().map(|name| name.nodename().to_string_lossy().into_owned());
         name.unwrap_or_else(|_| "localhost".to_owned())

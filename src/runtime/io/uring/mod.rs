@@ -80,6 +80,7 @@ mod polling;
 mod preflight;
 mod primer;
 mod receive_pool;
+mod reverse_lookup;
 mod ring;
 mod sandbox;
 mod scheduler_clock;

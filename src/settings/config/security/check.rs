@@ -6,8 +6,8 @@
 use super::logins::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM};
 use super::per_listener::PREFIX;
 use super::{
-    AUTHORIZER, CLIENT_AUTH, PROTOCOL_MAP, SecurityProtocol, properties_of, protocol_of,
-    super_users, used_listeners,
+    AUTHORIZER, CLIENT_AUTH, KERBEROS_RULES_KEY, PROTOCOL_MAP, SecurityProtocol,
+    enabled_mechanisms, properties_of, protocol_of, super_users, used_listeners,
 };
 use crate::config::broker::{connection_rate, listener};
 use crate::config::cluster::{ClusterConfig, INTER_BROKER_NAME, OwnListeners};
@@ -36,6 +36,12 @@ pub(in crate::config) fn check_on_load(settings: &mut Settings) -> Checked {
     }
     let note = "ignored, because no listener uses TLS or SASL and ACLs are disabled";
     let mut warnings = without_effect(settings, &used);
+    warnings.extend(
+        used.names
+            .iter()
+            .filter_map(|it| kerberos_rules_warning(settings, it)),
+    );
+    warnings.extend(token_warning(settings, &used));
     warnings.extend(errors.iter().map(|error| format!("{error} ({note})")));
     for warning in warnings {
         settings.warn(warning);
@@ -232,6 +238,46 @@ fn without_effect(settings: &Settings, used: &Used) -> Vec<String> {
         }
     }
     warnings
+}
+
+/// Reports rules that admit principals which Kafka rejects. Release 0.7.0 applies them, so they
+/// cannot be errors.
+fn kerberos_rules_warning(settings: &Settings, listener: &str) -> Option<String> {
+    let is_kerberos = |name: &String| name.trim().eq_ignore_ascii_case("GSSAPI");
+    if !protocol_of(settings, listener)?.has_sasl()
+        || !enabled_mechanisms(settings, listener)
+            .iter()
+            .any(is_kerberos)
+    {
+        return None;
+    }
+    let properties = properties_of(settings, listener);
+    let prefixed = format!("gssapi.{KERBEROS_RULES_KEY}");
+    if properties.get(&prefixed).is_some() {
+        let name = properties.full_name(&prefixed);
+        return Some(format!(
+            "`{name}` applies, but Kafka ignores it and may reject principals that this node \
+             admits; remove `gssapi.` from the key if its rules are intended"
+        ));
+    }
+    let name = properties.full_name(KERBEROS_RULES_KEY);
+    properties.get(KERBEROS_RULES_KEY).is_none().then(|| {
+        format!(
+            "`{name}` is empty, so listener {listener} admits every principal of the default \
+             realm, while Kafka admits none; set it to DEFAULT, or to the intended rules"
+        )
+    })
+}
+
+fn token_warning(settings: &Settings, used: &Used) -> Option<String> {
+    let is_open = used.has_authorizer && settings.boolean("allow.everyone.if.no.acl.found");
+    (is_open && settings.is_set("delegation.token.secret.key")).then(|| {
+        "with `allow.everyone.if.no.acl.found=true`, any user can create and read the delegation \
+         tokens of any other, including super users, unless ACLs cover them; set it to false, or \
+         run `ringlog acl add --allow User:ADMIN --operation all --cluster --user-principal '*' \
+         --delegation-token '*'`"
+            .to_owned()
+    })
 }
 
 /// Validates the security of the connections between the nodes of a cluster.

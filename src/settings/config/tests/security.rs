@@ -157,6 +157,36 @@ fn keys_without_effect_are_warnings_on_a_secured_node() {
 }
 
 #[test]
+fn settings_that_admit_more_than_expected_are_warnings() {
+    let rules = "sasl.kerberos.principal.to.local.rules";
+    let open = format!("{AUTHORIZER}allow.everyone.if.no.acl.found=true\n");
+    let tokens = "delegation.token.secret.key=k\n";
+    let warnings = |lines: &str| secured(lines).unwrap().settings.warnings().join("\n");
+    for (lines, expected) in [
+        (format!("{rules}="), format!("`{rules}` is empty")),
+        (
+            format!("listener.name.out.side.{rules}="),
+            format!("side.{rules}` is empty"),
+        ),
+        (
+            format!("listener.name.out.side.gssapi.{rules}=DEFAULT"),
+            format!("gssapi.{rules}` applies"),
+        ),
+        (format!("{open}{tokens}"), "--user-principal".to_owned()),
+    ] {
+        assert!(warnings(&lines).contains(&expected), "{lines}");
+    }
+    for lines in [
+        format!("{rules}=\nsasl.enabled.mechanisms=PLAIN"),
+        format!("{rules}=\nlistener.name.out.side.{rules}=DEFAULT"),
+        format!("{AUTHORIZER}{tokens}"),
+        open,
+    ] {
+        assert_eq!(warnings(&lines), "", "{lines}");
+    }
+}
+
+#[test]
 fn no_listener_falls_back_to_plaintext() {
     let map = "listener.security.protocol.map";
     let config = load(CLUSTER).unwrap();

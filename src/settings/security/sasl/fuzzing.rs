@@ -27,6 +27,7 @@ pub(crate) fn fuzz(data: &[u8]) {
     fuzz_variables(&text);
     fuzz_scram(data);
     drop(KeySet::parse(data));
+    _ = super::kerberos::authenticator_of(data);
     if let Some((rules, principal)) = text.split_once('\n') {
         drop(super::kerberos::Rules::parse(rules, "A").map(|rules| rules.apply(principal)));
     }

@@ -33,6 +33,9 @@ pub struct Rejection {
     pub reason: String,
     /// The user that the client claimed to be.
     pub user: Option<String>,
+    /// The credentials may be valid. Clients do not retry after an error response, so the
+    /// connection must close without one.
+    pub is_broker_fault: bool,
 }
 
 impl Rejection {
@@ -41,6 +44,15 @@ impl Rejection {
             message: message.into(),
             reason: reason.into(),
             user: None,
+            is_broker_fault: false,
+        }
+    }
+
+    pub(super) fn broker_fault(reason: &str) -> Rejection {
+        let reason = format!("the broker cannot verify the login: {reason}");
+        Rejection {
+            is_broker_fault: true,
+            ..Rejection::new("", reason)
         }
     }
 

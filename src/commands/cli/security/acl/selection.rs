@@ -26,6 +26,12 @@ pub(super) struct Selection {
     /// A transactional ID, or * for all of them (repeatable)
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
+    /// The owner of delegation tokens, such as User:alice, or * for all users (repeatable)
+    #[arg(long, value_name = "PRINCIPAL")]
+    user_principal: Vec<String>,
+    /// A delegation token, or * for all tokens (repeatable)
+    #[arg(long, value_name = "ID")]
+    delegation_token: Vec<String>,
     /// The cluster
     #[arg(long)]
     cluster: bool,
@@ -128,6 +134,8 @@ impl Selection {
             (AclResourceType::Topic, &self.topic),
             (AclResourceType::Group, &self.group),
             (AclResourceType::TransactionalId, &self.transactional_id),
+            (AclResourceType::User, &self.user_principal),
+            (AclResourceType::DelegationToken, &self.delegation_token),
         ] {
             resources.extend(names.iter().map(|name| (resource_type, name.clone())));
         }
@@ -232,7 +240,8 @@ impl Selection {
         let (resources, subjects) = (self.resources(), self.subjects()?);
         ensure!(
             !resources.is_empty(),
-            "specify a resource with --topic, --group, --transactional-id or --cluster"
+            "specify a resource with --topic, --group, --transactional-id, --user-principal, \
+             --delegation-token or --cluster"
         );
         let mut acls = BTreeSet::new();
         for (resource_type, name) in resources {
@@ -300,6 +309,10 @@ impl Selection {
                 "--topic `{name}` would match no topic, because names have only letters, digits, \
                  `.`, `_` and `-`; repeat --topic for several topics"
             ),
+            AclResourceType::User if name == "User:*" || !name.starts_with("User:") => bail!(
+                "--user-principal `{name}` would match no user; write User:NAME, or only * for \
+                 all users"
+            ),
             _ if name.contains('*') => logging::warn!("`{}`: {advice}", escape_control(&name)),
             _ => {}
         }
@@ -308,7 +321,10 @@ impl Selection {
 
     fn checked_operations(&self, resource_type: AclResourceType) -> Result<Vec<AclOperation>> {
         let (operations, valid) = (self.operations(resource_type), resource_type.operations());
-        let flag = resource_type.name().to_lowercase().replace('_', "-");
+        let flag = match resource_type {
+            AclResourceType::User => "user-principal".to_owned(),
+            _ => resource_type.name().to_lowercase().replace('_', "-"),
+        };
         let names = operation_names(valid);
         ensure!(
             self.producer || self.consumer || !operations.is_empty(),

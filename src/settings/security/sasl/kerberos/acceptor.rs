@@ -1,16 +1,19 @@
 //! The broker's side of an exchange (RFC 4752, section 3.2).
 
 use super::configuration;
+use super::error::KerberosError;
 use super::gss::{Context, Credential};
+use super::keytab::Keys;
+use super::krb5::Krb5;
 use super::library::Library;
 use super::options::{KerberosOptions, Location, check_keytab};
+use super::replays::{self, NotStored, Verified};
 use super::rules::Rules;
-use crate::security::SecurityError;
+use crate::config::KERBEROS_RULES_KEY as RULES_KEY;
 use crate::security::sasl::jaas::{self, LoginModule};
 use crate::security::sasl::mechanism::{Mechanism, Settings};
 use crate::security::sasl::outcome::{Rejection, Step, printable};
-
-const RULES_KEY: &str = "sasl.kerberos.principal.to.local.rules";
+use crate::security::{SecurityError, files};
 
 /// The bit for "no security layer", and the size limit of 0 that goes with it.
 pub(super) const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
@@ -41,7 +44,14 @@ impl Acceptor {
         let (library, krb5) = configuration::open().map_err(SecurityError::new)?;
         options.complete_principal(&krb5).map_err(invalid)?;
         let principal = options.principal.expect("a keytab has a principal");
-        check_keytab(library, &principal, &keytab).map_err(invalid)?;
+        let keys = check_keytab(&krb5, &principal, &keytab).map_err(invalid)?;
+        for weak in keys.weak_types().map_err(|it| invalid(it.to_string()))? {
+            logging::warn!(
+                "{principal} accepts tickets encrypted with {weak}, which Kafka rejects by \
+                 default; remove that key from the keytab, or limit permitted_enctypes in \
+                 krb5.conf to AES"
+            );
+        }
         // As in Kafka, DEFAULT matches nothing if there is no default realm.
         let default_realm = krb5.default_realm().unwrap_or_default();
         let rules = Rules::parse(settings.get(RULES_KEY).unwrap_or("DEFAULT"), &default_realm);
@@ -51,6 +61,14 @@ impl Acceptor {
             keytab,
             rules: rules.map_err(|error| settings.error(RULES_KEY, &error.to_string()))?,
         })
+    }
+
+    /// Reads the keytab and krb5.conf. Returns the keys, and the allowed clock skew in seconds.
+    fn read_files(&self) -> Result<(Credential, i64), KerberosError> {
+        let krb5 = Krb5::new(self.library)?;
+        let keytab = Keys::read(&krb5, &self.principal, self.keytab.name())?.copy_to_memory()?;
+        let keys = Credential::of_keytab(self.library, &keytab.name)?;
+        Ok((keys, krb5.clock_skew_seconds()?))
     }
 }
 
@@ -67,24 +85,41 @@ fn reject(reason: &str) -> Rejection {
     Rejection::invalid_credentials(Mechanism::Gssapi, &printable(reason))
 }
 
+/// Rejects a login whose ticket may be valid.
+fn fail(reason: &str) -> Rejection {
+    Rejection::broker_fault(&printable(reason))
+}
+
 impl Accepting {
     /// Handles the client's first token, and returns the challenge.
     pub(in crate::security::sasl) fn new(
         acceptor: &Acceptor,
         token: &[u8],
     ) -> Result<(Accepting, Vec<u8>), Rejection> {
-        let (library, service) = (acceptor.library, &acceptor.principal);
-        if token.is_empty() {
+        let service = &acceptor.principal;
+        let Some(authenticator) = replays::authenticator_of(token) else {
             return Err(reject("the client sent no Kerberos ticket"));
-        }
-        let keys = Credential::of_keytab(library, service, acceptor.keytab.name());
-        let keys = keys.map_err(|it| reject(&format!("cannot read the broker's keytab: {it}")))?;
-        let mut context = Context::new(library);
-        let accepted = context.accept(&keys, token);
-        let (principal, proof) =
-            accepted.map_err(|it| reject(&format!("{service} cannot accept the ticket: {it}")))?;
+        };
+        let read = acceptor.read_files();
+        let (keys, skew_seconds) =
+            read.map_err(|it| fail(&format!("cannot read its keytab or krb5.conf: {it}")))?;
+        let mut context = Context::new(acceptor.library);
+        let (principal, proof) = context.accept(&keys, token).map_err(|error| {
+            let rejection = if error.is_exhaustion() { fail } else { reject };
+            rejection(&format!("{service} cannot accept the ticket: {error}"))
+        })?;
         let user = acceptor.rules.apply(&principal);
         let user = user.map_err(|it| reject(&format!("{RULES_KEY}: {it}")).of(&principal))?;
+        let stored = replays::store(Verified {
+            client: &principal,
+            authenticator,
+            now_seconds: files::now_seconds(),
+            skew_seconds,
+        });
+        stored.map_err(|error| match error {
+            NotStored::Replay => reject(&error.to_string()).of(&principal),
+            NotStored::Full => fail(&error.to_string()).of(&principal),
+        })?;
         let mut accepting = Accepting {
             context,
             principal,
@@ -107,7 +142,7 @@ impl Accepting {
     fn offer(&mut self) -> Result<Vec<u8>, Rejection> {
         self.has_offered = true;
         let offer = self.context.wrap(&NO_SECURITY_LAYER);
-        offer.map_err(|error| self.reject(&error.to_string()))
+        offer.map_err(|error| fail(&error.to_string()).of(&self.principal))
     }
 
     /// Handles a later message. As in Kafka, an authorization ID is ignored.

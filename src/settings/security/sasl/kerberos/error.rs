@@ -8,7 +8,7 @@ const PROTOCOL: i32 = -1_765_328_384;
 
 const CLIENT_UNKNOWN: i32 = PROTOCOL + 6;
 const SERVICE_UNKNOWN: i32 = PROTOCOL + 7;
-const PREAUTHENTICATION_FAILED: i32 = PROTOCOL + 24;
+pub(super) const PREAUTHENTICATION_FAILED: i32 = PROTOCOL + 24;
 const KDC_UNAVAILABLE: i32 = PROTOCOL + 29;
 const BAD_INTEGRITY: i32 = PROTOCOL + 31;
 const TICKET_EXPIRED: i32 = PROTOCOL + 32;
@@ -23,10 +23,14 @@ const WRONG_REALM: i32 = PROTOCOL + 68;
 const KDC_REPLY_SKEW: i32 = -1_765_328_236;
 const REALM_UNKNOWN: i32 = -1_765_328_230;
 const KDC_UNREACHABLE: i32 = -1_765_328_228;
-const KEYTAB_ENTRY_MISSING: i32 = -1_765_328_203;
+pub(super) const KEYTAB_ENTRY_MISSING: i32 = -1_765_328_203;
+pub(super) const KEYTAB_END: i32 = -1_765_328_202;
+const NO_PREAUTHENTICATION_WORKED: i32 = -1_765_328_174;
 const KDC_UNRESOLVED: i32 = -1_765_328_164;
 const NO_DEFAULT_REALM: i32 = -1_765_328_160;
-const KEYTAB_MISMATCH: i32 = 39_756_033;
+
+/// The values of `errno` for a lack of memory or file descriptors: ENOMEM, ENFILE and EMFILE.
+const EXHAUSTED: [i32; 3] = [12, 23, 24];
 
 /// A failed call. Its text names principals and files, but never a key.
 #[derive(Clone, Debug)]
@@ -54,6 +58,19 @@ impl KerberosError {
         self.code == SERVICE_UNKNOWN
     }
 
+    /// Returns whether a failed login may count towards locking the account.
+    pub(super) fn is_wrong_key(&self) -> bool {
+        matches!(
+            self.code,
+            PREAUTHENTICATION_FAILED | BAD_INTEGRITY | NO_PREAUTHENTICATION_WORKED
+        )
+    }
+
+    /// Returns whether this process lacks a resource.
+    pub(super) fn is_exhaustion(&self) -> bool {
+        EXHAUSTED.contains(&self.code)
+    }
+
     fn remedy(&self) -> Option<&'static str> {
         Some(match self.code {
             CLIENT_UNKNOWN => "check the principal and its realm",
@@ -64,7 +81,7 @@ impl KerberosError {
             PREAUTHENTICATION_FAILED | BAD_INTEGRITY | BAD_KEY_VERSION => {
                 "the keytab's key differs from the KDC's; compare `klist -k` with `kvno`"
             }
-            KEYTAB_ENTRY_MISSING | KEYTAB_MISMATCH | NO_KEY | NOT_US => {
+            KEYTAB_ENTRY_MISSING | NO_KEY | NOT_US => {
                 "compare the principal with those that `klist -k` lists for the keytab"
             }
             TICKET_EXPIRED => "get a new ticket with kinit, or check the clocks",

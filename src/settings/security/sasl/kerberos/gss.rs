@@ -140,16 +140,15 @@ pub(super) struct Credential {
 }
 
 impl Credential {
-    /// Finds the keys of `principal` in a keytab, or else in the default one.
+    /// Accepts tickets for every key in a keytab. The caller must detect replays.
     pub(super) fn of_keytab(
         library: &'static Library,
-        principal: &str,
-        keytab: Option<&str>,
+        keytab: &str,
     ) -> Result<Credential, KerberosError> {
-        let name = Name::of(library, principal)?;
-        let keytab = keytab.map(c_string).transpose()?;
-        let store = keytab.as_deref().map(|name| [c"keytab", name]);
-        Credential::acquire(library, Some(&name), ACCEPT, store.as_slice())
+        // The library's replay cache is a file, without which it accepts nothing.
+        let keytab = c_string(keytab)?;
+        let store = [[c"keytab", &keytab], [c"rcache", c"none:"]];
+        Credential::acquire(library, ACCEPT, &store)
     }
 
     pub(super) fn of_cache(
@@ -163,20 +162,19 @@ impl Credential {
             [c"ccache", &cache],
             [c"client_keytab", c"MEMORY:ringlog-empty"],
         ];
-        Credential::acquire(library, None, INITIATE, &store)
+        Credential::acquire(library, INITIATE, &store)
     }
 
     fn acquire(
         library: &'static Library,
-        name: Option<&Name>,
         usage: c_int,
         locations: &[[&CStr; 2]],
     ) -> Result<Credential, KerberosError> {
         let elements: Vec<_> = locations.iter().map(|it| it.map(CStr::as_ptr)).collect();
-        let store = (!elements.is_empty()).then_some(Store {
+        let store = Store {
             count: elements.len() as u32,
             elements: elements.as_ptr(),
-        });
+        };
         let mechanism = oid(MECHANISM);
         let mechanisms = OidSet {
             count: 1,
@@ -191,11 +189,11 @@ impl Credential {
         checked(library, |minor| unsafe {
             (library.gss_acquire_cred_from)(
                 minor,
-                name.map_or(null_mut(), |it| it.1),
+                null_mut(),
                 u32::MAX,
                 &mechanisms,
                 usage,
-                store.as_ref().map_or(null(), std::ptr::from_ref),
+                &store,
                 &mut credential.handle,
                 null_mut(),
                 &mut credential.lifetime_seconds,

@@ -5,10 +5,28 @@ use std::ptr::{null, null_mut};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::error::{KerberosError, c_string};
-use super::library::{Creds, Handle, Library};
+use super::library::{Creds, Handle, Library, Principal};
 
 /// With this name type the library takes a host name as it is.
 const NAME_TYPE_UNKNOWN: i32 = 0;
+/// Likewise, and a KDC refers a client to the realm of the host.
+const NAME_TYPE_INSTANCE: i32 = 2;
+/// With this one the library also looks for the host's canonical name.
+const NAME_TYPE_HOST: i32 = 3;
+
+/// The library's default for `clockskew`.
+const CLOCK_SKEW_DEFAULT_SECONDS: i32 = 300;
+
+/// How a broker's principal is derived from its host.
+#[derive(Clone, Copy)]
+pub(super) enum Naming {
+    /// The host as it is given, in the realm that krb5.conf or a referral names.
+    AsGiven,
+    /// As librdkafka does: the canonical name, with the DNS lookups that krb5.conf allows.
+    Canonical,
+    /// As Java does if krb5.conf names no realm for the host.
+    InDefaultRealm,
+}
 
 /// A ticket cache in this process's memory.
 pub(super) struct MemoryCache {
@@ -27,9 +45,9 @@ impl Drop for MemoryCache {
 }
 
 /// An object of the library, and the call that frees it.
-struct Owned<'a> {
+pub(super) struct Owned<'a> {
     krb5: &'a Krb5,
-    handle: Handle,
+    pub(super) handle: Handle,
     kind: Kind,
 }
 
@@ -37,6 +55,7 @@ enum Kind {
     Principal,
     Keytab,
     Cache,
+    Profile,
 }
 
 impl Drop for Owned<'_> {
@@ -48,6 +67,7 @@ impl Drop for Owned<'_> {
                 Kind::Principal => (library.krb5_free_principal)(context, self.handle),
                 Kind::Keytab => _ = (library.krb5_kt_close)(context, self.handle),
                 Kind::Cache => _ = (library.krb5_cc_close)(context, self.handle),
+                Kind::Profile => (library.profile_release)(self.handle),
             }
         }
     }
@@ -55,8 +75,8 @@ impl Drop for Owned<'_> {
 
 /// A `krb5_context`, which has read krb5.conf. It stays on the thread that has created it.
 pub(super) struct Krb5 {
-    library: &'static Library,
-    context: Handle,
+    pub(super) library: &'static Library,
+    pub(super) context: Handle,
 }
 
 impl Drop for Krb5 {
@@ -76,7 +96,7 @@ impl Krb5 {
         Ok(krb5)
     }
 
-    fn check(&self, code: i32) -> Result<(), KerberosError> {
+    pub(super) fn check(&self, code: i32) -> Result<(), KerberosError> {
         if code == 0 {
             return Ok(());
         }
@@ -125,7 +145,7 @@ impl Krb5 {
         })
     }
 
-    fn parse(&self, name: &str) -> Result<Owned<'_>, KerberosError> {
+    pub(super) fn parse(&self, name: &str) -> Result<Owned<'_>, KerberosError> {
         let name = c_string(name)?;
         // SAFETY: the context is live, and the pointers are valid.
         self.create(Kind::Principal, |principal| unsafe {
@@ -133,40 +153,97 @@ impl Krb5 {
         })
     }
 
-    fn unparse(&self, principal: &Owned<'_>) -> Result<String, KerberosError> {
+    /// Returns the name of a live principal.
+    fn unparse(&self, principal: Handle) -> Result<String, KerberosError> {
         // SAFETY: the context and the principal are live.
         self.text(self.library.krb5_free_unparsed_name, |name| unsafe {
-            (self.library.krb5_unparse_name)(self.context, principal.handle, name)
+            (self.library.krb5_unparse_name)(self.context, principal, name)
         })
     }
 
     /// Adds the default realm to a principal that has none.
     pub(super) fn full_name(&self, principal: &str) -> Result<String, KerberosError> {
-        self.unparse(&self.parse(principal)?)
+        self.unparse(self.parse(principal)?.handle)
     }
 
-    /// Returns `service/host@REALM`. The realm is empty unless krb5.conf has one for the host.
-    pub(super) fn service_name(&self, service: &str, host: &str) -> Result<String, KerberosError> {
+    /// Returns how far an authenticator's date may differ from this machine's clock.
+    pub(super) fn clock_skew_seconds(&self) -> Result<i64, KerberosError> {
+        // SAFETY: the context is live, and the pointer is valid.
+        let profile = self.create(Kind::Profile, |profile| unsafe {
+            (self.library.krb5_get_profile)(self.context, profile)
+        })?;
+        let (section, name) = (c"libdefaults".as_ptr(), c"clockskew".as_ptr());
+        let get = self.library.profile_get_integer;
+        let mut seconds = CLOCK_SKEW_DEFAULT_SECONDS;
+        // SAFETY: the profile is live. For an invalid value the library too uses the default.
+        unsafe { get(profile.handle, section, name, null(), seconds, &mut seconds) };
+        Ok(i64::from(seconds).max(0))
+    }
+
+    fn service_principal(
+        &self,
+        service: &str,
+        host: &str,
+        naming: Naming,
+    ) -> Result<Owned<'_>, KerberosError> {
         let (service, host) = (c_string(service)?, c_string(host)?);
         // SAFETY: the context is live, and the pointers are valid.
-        let principal = self.create(Kind::Principal, |principal| unsafe {
-            (self.library.krb5_sname_to_principal)(
-                self.context,
-                host.as_ptr(),
-                service.as_ptr(),
-                NAME_TYPE_UNKNOWN,
-                principal,
-            )
-        })?;
-        self.unparse(&principal)
+        let derive = |name_type| {
+            self.create(Kind::Principal, |principal| unsafe {
+                let derive = self.library.krb5_sname_to_principal;
+                let (host, service) = (host.as_ptr(), service.as_ptr());
+                derive(self.context, host, service, name_type, principal)
+            })
+        };
+        let principal = match naming {
+            Naming::Canonical => return derive(NAME_TYPE_HOST),
+            Naming::AsGiven => derive(NAME_TYPE_UNKNOWN)?,
+            Naming::InDefaultRealm => {
+                // The name ends with `@` if it has no realm, and parsing adds the default one.
+                let name = self.unparse(derive(NAME_TYPE_UNKNOWN)?.handle)?;
+                self.parse(name.strip_suffix('@').unwrap_or(&name))?
+            }
+        };
+        // SAFETY: the principal is live, and this field of it is public.
+        unsafe { (*principal.handle.cast::<Principal>()).name_type = NAME_TYPE_INSTANCE };
+        Ok(principal)
     }
 
-    /// Returns the host's canonical name, with the DNS lookups that krb5.conf allows.
-    pub(super) fn canonical_host(&self, host: &str) -> Result<String, KerberosError> {
-        let host = c_string(host)?;
+    /// Gets a ticket for `service` on `host` into `cache`, unless that has one. Returns the
+    /// principal under which the cache has it, whose realm is empty after a referral.
+    pub(super) fn request_service_ticket(
+        &self,
+        cache: &MemoryCache,
+        service: &str,
+        host: &str,
+        naming: Naming,
+    ) -> Result<String, KerberosError> {
+        let (library, context) = (self.library, self.context);
+        let cache = self.open(Some(&cache.name))?;
+        let client = self.owner(&cache)?;
+        let server = self.service_principal(service, host, naming)?;
+        let mut wanted = Creds::EMPTY;
+        (wanted.client, wanted.server) = (client.handle, server.handle);
+        let (request, mut ticket) = (library.krb5_get_credentials, null_mut());
+        // SAFETY: the objects are live, and the call copies them.
+        self.check(unsafe { request(context, 0, cache.handle, &mut wanted, &mut ticket) })?;
+        // SAFETY: the call has allocated `ticket`, whose name is copied before it is freed.
+        unsafe {
+            let name = self.unparse((*ticket).server);
+            (library.krb5_free_creds)(context, ticket);
+            name
+        }
+    }
+
+    /// Opens the keytab with this name, or else the default one.
+    pub(super) fn keytab(&self, name: Option<&str>) -> Result<Owned<'_>, KerberosError> {
+        let name = name.map(c_string).transpose()?;
         // SAFETY: the context is live, and the pointers are valid.
-        self.text(self.library.krb5_free_string, |name| unsafe {
-            (self.library.krb5_expand_hostname)(self.context, host.as_ptr(), name)
+        self.create(Kind::Keytab, |keytab| unsafe {
+            match &name {
+                Some(name) => (self.library.krb5_kt_resolve)(self.context, name.as_ptr(), keytab),
+                None => (self.library.krb5_kt_default)(self.context, keytab),
+            }
         })
     }
 
@@ -197,7 +274,7 @@ impl Krb5 {
 
     /// Returns the principal whose tickets are in a cache.
     pub(super) fn principal_of(&self, cache: &MemoryCache) -> Result<String, KerberosError> {
-        self.unparse(&self.owner(&self.open(Some(&cache.name))?)?)
+        self.unparse(self.owner(&self.open(Some(&cache.name))?)?.handle)
     }
 
     /// Creates a cache for the live principal `owner`, and passes its handle to `fill`.
@@ -230,11 +307,7 @@ impl Krb5 {
 
     /// Returns a cache with the ticket that `request` gets.
     fn store(&self, request: impl FnOnce(&mut Creds) -> i32) -> Result<MemoryCache, KerberosError> {
-        let mut ticket = Creds {
-            magic: 0,
-            client: null_mut(),
-            others: [0; 32],
-        };
+        let mut ticket = Creds::EMPTY;
         self.check(request(&mut ticket))?;
         // SAFETY: the request has filled `ticket`, which the cache copies before it is freed.
         unsafe {
@@ -253,14 +326,7 @@ impl Krb5 {
         keytab: Option<&str>,
     ) -> Result<MemoryCache, KerberosError> {
         let (library, context) = (self.library, self.context);
-        let (principal, name) = (self.parse(principal)?, keytab.map(c_string).transpose()?);
-        // SAFETY: the context is live, and the pointers are valid.
-        let keytab = self.create(Kind::Keytab, |keytab| unsafe {
-            match &name {
-                Some(name) => (library.krb5_kt_resolve)(context, name.as_ptr(), keytab),
-                None => (library.krb5_kt_default)(context, keytab),
-            }
-        })?;
+        let (principal, keytab) = (self.parse(principal)?, self.keytab(keytab)?);
         let (client, keys) = (principal.handle, keytab.handle);
         let request = library.krb5_get_init_creds_keytab;
         // SAFETY: the objects are live. The service and the options are optional.

@@ -1,6 +1,7 @@
-//! The functions of MIT's `libgssapi_krb5` and `libkrb5`, as `gssapi.h` and `krb5.h` declare them.
+//! The functions of MIT's `libgssapi_krb5` and `libkrb5`, as their headers declare them.
 
-use std::ffi::{c_char, c_int, c_void};
+use std::ffi::{c_char, c_int, c_long, c_void};
+use std::ptr::null_mut;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 /// It depends on `libkrb5`, whose symbols are found through it.
@@ -40,10 +41,72 @@ pub(super) struct Store {
 /// `krb5_creds`
 #[repr(C)]
 pub(super) struct Creds {
-    pub(super) magic: i32,
+    magic: i32,
     pub(super) client: Handle,
-    /// Space for the other fields, which take 104 bytes on 64-bit targets.
-    pub(super) others: [u64; 32],
+    pub(super) server: Handle,
+    /// Space for the other fields, which take 96 bytes on 64-bit targets.
+    others: [u64; 32],
+}
+
+impl Creds {
+    pub(super) const EMPTY: Creds = Creds {
+        magic: 0,
+        client: null_mut(),
+        server: null_mut(),
+        others: [0; 32],
+    };
+}
+
+/// `krb5_data`
+#[repr(C)]
+struct Data {
+    magic: i32,
+    length: u32,
+    data: *mut c_char,
+}
+
+/// `krb5_principal_data`
+#[repr(C)]
+pub(super) struct Principal {
+    magic: i32,
+    realm: Data,
+    components: *mut Data,
+    component_count: i32,
+    pub(super) name_type: i32,
+}
+
+/// `krb5_keyblock`
+#[repr(C)]
+pub(super) struct Key {
+    magic: i32,
+    pub(super) encryption_type: i32,
+    pub(super) length: u32,
+    pub(super) contents: *mut u8,
+}
+
+/// `krb5_keytab_entry`
+#[repr(C)]
+pub(super) struct KeytabEntry {
+    magic: i32,
+    pub(super) principal: Handle,
+    timestamp: i32,
+    pub(super) version: u32,
+    pub(super) key: Key,
+}
+
+impl KeytabEntry {
+    pub(super) const EMPTY: KeytabEntry = KeytabEntry {
+        magic: 0,
+        principal: null_mut(),
+        timestamp: 0,
+        version: 0,
+        key: Key {
+            magic: 0,
+            encryption_type: 0,
+            length: 0,
+            contents: null_mut(),
+        },
+    };
 }
 
 macro_rules! functions {
@@ -97,27 +160,41 @@ functions! {
     krb5_cc_initialize(Handle, Handle, Handle) -> i32;
     krb5_cc_resolve(Handle, *const c_char, *mut Handle) -> i32;
     krb5_cc_store_cred(Handle, Handle, *mut Creds) -> i32;
-    krb5_expand_hostname(Handle, *const c_char, *mut *mut c_char) -> i32;
     krb5_free_context(Handle);
     krb5_free_cred_contents(Handle, *mut Creds);
+    krb5_free_creds(Handle, *mut Creds);
     krb5_free_default_realm(Handle, *mut c_char);
+    krb5_free_enctypes(Handle, *mut i32);
     krb5_free_error_message(Handle, *const c_char);
+    krb5_free_keytab_entry_contents(Handle, *mut KeytabEntry) -> i32;
     krb5_free_principal(Handle, Handle);
-    krb5_free_string(Handle, *mut c_char);
     krb5_free_unparsed_name(Handle, *mut c_char);
+    krb5_get_credentials(Handle, i32, Handle, *mut Creds, *mut *mut Creds) -> i32;
     krb5_get_default_realm(Handle, *mut *mut c_char) -> i32;
     krb5_get_error_message(Handle, i32) -> *const c_char;
     krb5_get_init_creds_keytab(
         Handle, *mut Creds, Handle, Handle, i32, *const c_char, Handle
     ) -> i32;
+    krb5_get_permitted_enctypes(Handle, *mut *mut i32) -> i32;
+    krb5_get_profile(Handle, *mut Handle) -> i32;
     krb5_get_renewed_creds(Handle, *mut Creds, Handle, Handle, *const c_char) -> i32;
     krb5_init_context(*mut Handle) -> i32;
+    krb5_kt_add_entry(Handle, Handle, *const KeytabEntry) -> i32;
     krb5_kt_close(Handle, Handle) -> i32;
     krb5_kt_default(Handle, *mut Handle) -> i32;
+    krb5_kt_end_seq_get(Handle, Handle, *mut Handle) -> i32;
+    krb5_kt_next_entry(Handle, Handle, *mut KeytabEntry, *mut Handle) -> i32;
     krb5_kt_resolve(Handle, *const c_char, *mut Handle) -> i32;
+    krb5_kt_start_seq_get(Handle, Handle, *mut Handle) -> i32;
     krb5_parse_name(Handle, *const c_char, *mut Handle) -> i32;
+    krb5_principal_compare(Handle, Handle, Handle) -> u32;
     krb5_sname_to_principal(Handle, *const c_char, *const c_char, i32, *mut Handle) -> i32;
     krb5_unparse_name(Handle, Handle, *mut *mut c_char) -> i32;
+
+    profile_get_integer(
+        Handle, *const c_char, *const c_char, *const c_char, c_int, *mut c_int
+    ) -> c_long;
+    profile_release(Handle);
 }
 
 type Release = Box<dyn FnOnce(&'static Library) + Send>;

@@ -10,9 +10,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use super::configuration;
 use super::error::KerberosError;
 use super::gss::{Context, Credential};
-use super::krb5::{Krb5, MemoryCache};
+use super::keytab::Keys;
+use super::krb5::{Krb5, MemoryCache, Naming};
 use super::library::Library;
 use super::options::{KerberosOptions, Location, check_keytab};
+use super::retries::{BACKOFF_MIN_MS, Failures, RejectedKeys};
 use crate::security::SecurityError;
 use crate::security::sasl::jaas;
 use crate::security::sasl::mechanism::Settings;
@@ -24,13 +26,14 @@ const TICKET_COUNT_MAX: usize = 4096;
 /// A ticket is not used for this long before it expires. Lifetimes are in whole seconds.
 const EXPIRY_MARGIN_MS: i64 = 2000;
 
-/// The least time between two attempts to get a ticket.
-const RETRY_TIME_MIN_MS: i64 = 1000;
-/// The most time between two attempts to renew one.
+/// The most time between two attempts to renew a ticket.
 const RETRY_TIME_MAX_MS: i64 = 60_000;
 
 /// The logins of this process. Clients with equal options share their tickets.
 static LOGINS: Mutex<Vec<Weak<Login>>> = Mutex::new(Vec::new());
+
+/// They outlive the logins, because some callers load their settings again for each attempt.
+static REJECTED_KEYS: Mutex<RejectedKeys> = Mutex::new(RejectedKeys::new());
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -66,13 +69,12 @@ impl Drop for RenewalClaim {
 #[derive(Default)]
 struct KdcState {
     granting: Option<GrantingTicket>,
-    failure: Option<Failure>,
+    failures: Failures,
 }
 
 struct Failure {
     /// `None` if it concerns all hosts.
     host: Option<String>,
-    at_ms: i64,
     error: LoginError,
 }
 
@@ -119,7 +121,7 @@ impl Login {
         if let (Some(principal), Some(keytab), None) =
             (&options.principal, &options.keytab, &options.cache)
         {
-            check_keytab(library, principal, keytab).map_err(SecurityError::new)?;
+            check_keytab(&krb5, principal, keytab).map_err(SecurityError::new)?;
         }
         let mut logins = locked(&LOGINS);
         logins.retain(|login| login.strong_count() > 0);
@@ -173,21 +175,18 @@ impl Login {
         if self.renewal_time(host, now_ms) > Some(now_ms) {
             return Ok(());
         }
-        let has_just_failed = self.failure_count.load(Ordering::Relaxed) != count_before_waiting;
-        let recent = kdc.failure.as_ref().filter(|failure| {
-            let is_recent = has_just_failed || (now_ms - failure.at_ms).abs() < RETRY_TIME_MIN_MS;
-            is_recent && failure.host.as_ref().is_none_or(|it| it == host)
-        });
-        let error = match recent {
-            Some(failure) => failure.error.clone(),
+        let error = match kdc.failures.pending(host, now_ms, count_before_waiting) {
+            Some(error) => error.clone(),
             None => match self.request(&mut kdc, host, now_ms) {
                 Ok(ticket) => {
+                    kdc.failures.clear(host);
                     self.keep(host, ticket, now_ms);
                     return Ok(());
                 }
-                Err(failure) => {
-                    self.failure_count.fetch_add(1, Ordering::Relaxed);
-                    kdc.failure.insert(failure).error.clone()
+                Err(Failure { host, error }) => {
+                    let number = self.failure_count.fetch_add(1, Ordering::Relaxed) + 1;
+                    (kdc.failures).record(host.as_deref(), error.clone(), now_ms, number);
+                    error
                 }
             },
         };
@@ -195,7 +194,7 @@ impl Login {
             return Err(error);
         };
         let remaining_ms = previous.expires_at_ms - now_ms;
-        let retry_at_ms = now_ms + (remaining_ms / 4).clamp(RETRY_TIME_MIN_MS, RETRY_TIME_MAX_MS);
+        let retry_at_ms = now_ms + (remaining_ms / 4).clamp(BACKOFF_MIN_MS, RETRY_TIME_MAX_MS);
         previous.renew_at_ms.store(retry_at_ms, Ordering::Relaxed);
         logging::warn!("using the Kerberos ticket for {host} until it expires: {error}");
         Ok(())
@@ -218,7 +217,6 @@ impl Login {
     ) -> Result<ServiceTicket, Failure> {
         let failure = |host: Option<&str>, action: String, error: KerberosError| Failure {
             host: host.filter(|_| !error.is_retriable()).map(str::to_owned),
-            at_ms: now_ms,
             error: LoginError {
                 message: printable(&format!("cannot {action}: {error}")),
                 is_retriable: error.is_retriable(),
@@ -272,10 +270,7 @@ impl Login {
         };
         let cache = match (cached, &self.options.keytab, previous) {
             (Some(Ok(ticket)), ..) if is_newer(&ticket) => return Ok(ticket),
-            (_, Some(keytab), _) => {
-                let principal = self.options.principal.as_ref();
-                krb5.log_in(principal.expect("a keytab has a principal"), keytab.name())?
-            }
+            (_, Some(keytab), _) => self.log_in_with_keytab(krb5, keytab, now_ms)?,
             (_, None, Some(previous)) => krb5.renew(&previous.cache).map_err(|mut error| {
                 error.text = format!("cannot renew the cache's ticket ({})", error.text);
                 error
@@ -283,6 +278,20 @@ impl Login {
             (cached, None, None) => return cached.expect("a login has a keytab or a cache"),
         };
         self.granting_ticket(cache, now_ms)
+    }
+
+    fn log_in_with_keytab(
+        &self,
+        krb5: &Krb5,
+        keytab: &Location,
+        now_ms: i64,
+    ) -> Result<MemoryCache, KerberosError> {
+        let principal = self.options.principal.as_ref();
+        let principal = principal.expect("a keytab has a principal");
+        let keys = Keys::read(krb5, principal, keytab.name())?.fingerprint();
+        locked(&REJECTED_KEYS).check(&keys, now_ms)?;
+        let cache = krb5.log_in(principal, keytab.name());
+        cache.map_err(|error| locked(&REJECTED_KEYS).record(keys, error, now_ms))
     }
 
     fn read_cache(
@@ -322,7 +331,25 @@ impl Login {
         })
     }
 
-    /// Asks for the host's name as it is given, as Java does, and then for its canonical name.
+    /// Tries each name under which Java or librdkafka would find the broker, and returns the one
+    /// that has got a ticket. The error is that of the first, unless a KDC is unavailable.
+    fn find_service(
+        &self,
+        krb5: &Krb5,
+        cache: &MemoryCache,
+        host: &str,
+    ) -> Result<String, KerberosError> {
+        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        let mut first_error = None;
+        for naming in [Naming::AsGiven, Naming::Canonical, Naming::InDefaultRealm] {
+            match krb5.request_service_ticket(cache, &self.options.service, &host, naming) {
+                Err(error) if !error.is_retriable() => _ = first_error.get_or_insert(error),
+                result => return result,
+            }
+        }
+        Err(first_error.expect("each name has failed"))
+    }
+
     fn service_ticket(
         &self,
         krb5: &Krb5,
@@ -331,25 +358,14 @@ impl Login {
         now_ms: i64,
     ) -> Result<ServiceTicket, KerberosError> {
         let cache = krb5.copy(Some(&granting.name))?;
+        let service = self.find_service(krb5, &cache, host)?;
         let tickets = Credential::of_cache(self.library, &cache.name)?;
-        let request = |host: &str| -> Result<(String, u32), KerberosError> {
-            let service = krb5.service_name(&self.options.service, host)?;
-            let first = Context::new(self.library).initiate(Some(&tickets), &service, &[])?;
-            Ok((service, first.lifetime_seconds))
-        };
-        let host = host.trim_end_matches('.').to_ascii_lowercase();
-        let (service, seconds) = match request(&host) {
-            Err(error) if error.is_unknown_service() => match krb5.canonical_host(&host)? {
-                canonical if canonical == host => return Err(error),
-                canonical => request(&canonical)?,
-            },
-            requested => requested?,
-        };
-        let lifetime_ms = i64::from(seconds) * 1000;
+        let first = Context::new(self.library).initiate(Some(&tickets), &service, &[])?;
+        let lifetime_ms = i64::from(first.lifetime_seconds) * 1000;
         Ok(ServiceTicket {
             cache,
             service,
-            renew_at_ms: AtomicI64::new(now_ms + (lifetime_ms / 5 * 4).max(RETRY_TIME_MIN_MS)),
+            renew_at_ms: AtomicI64::new(now_ms + (lifetime_ms / 5 * 4).max(BACKOFF_MIN_MS)),
             expires_at_ms: now_ms + lifetime_ms,
             was_accepted: AtomicBool::new(false),
             is_rejected: AtomicBool::new(false),

@@ -8,16 +8,21 @@
 //! # Non-obvious
 //! - Only [`Login::fetch_ticket`] contacts the KDC. An acceptor needs nothing but its keytab.
 //! - Each exchange reads the keytab again, so a rotated one needs no reload.
+//! - Given a principal, the library tries only the key with the ticket's version number. Java tries
+//!   all, so an acceptor passes no principal, and a keytab in memory with only its own keys.
 
 mod acceptor;
 mod configuration;
 mod error;
 mod gss;
 mod initiator;
+mod keytab;
 mod krb5;
 mod library;
 mod login;
 mod options;
+mod replays;
+mod retries;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -27,4 +32,5 @@ pub use configuration::export_krb5_config;
 pub(super) use initiator::Initiating;
 pub(super) use login::Login;
 pub use login::RenewalClaim;
+pub(super) use replays::authenticator_of;
 pub(super) use rules::Rules;

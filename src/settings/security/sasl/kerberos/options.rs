@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use super::gss::Credential;
+use super::keytab::Keys;
 use super::krb5::Krb5;
-use super::library::Library;
 use crate::config::jaas::file_url_path;
 use crate::security::sasl::jaas;
 use crate::security::sasl::mechanism::Settings;
@@ -103,13 +102,13 @@ impl KerberosOptions {
 }
 
 /// Checks that a keytab has a key of `principal`. It does not contact the KDC.
-pub(super) fn check_keytab(
-    library: &'static Library,
+pub(super) fn check_keytab<'a>(
+    krb5: &'a Krb5,
     principal: &str,
     keytab: &Location,
-) -> Result<(), String> {
+) -> Result<Keys<'a>, String> {
     let name = keytab.name().unwrap_or("the default keytab");
-    // The library reports a file that it may not read as an empty one.
+    // The library would wait for a pipe, and its messages name no remedy.
     if let Some(path) = name.strip_prefix("FILE:").map(Path::new) {
         if files::is_special(path) {
             return Err(format!("the keytab {} is not a file", path.display()));
@@ -122,8 +121,7 @@ pub(super) fn check_keytab(
             ));
         }
     }
-    let keys = Credential::of_keytab(library, principal, keytab.name());
+    let keys = Keys::read(krb5, principal, keytab.name());
     let name = name.trim_start_matches("FILE:");
-    keys.map(drop)
-        .map_err(|error| format!("cannot use {name} for {principal}: {error}"))
+    keys.map_err(|error| format!("cannot use {name} for {principal}: {error}"))
 }

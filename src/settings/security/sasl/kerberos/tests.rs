@@ -1,5 +1,7 @@
 //! What needs no KDC. `tests/compat/kerberos` covers the rest.
 
+mod realm;
+
 use super::configuration::{check_names, check_text};
 use super::library::Library;
 use super::options::{KerberosOptions, Location};
@@ -180,10 +182,23 @@ fn keytabs_are_checked_without_a_kdc() {
     drop(client);
     assert!(SaslClient::of_claim(&claim).is_none());
     let spnego = b"\x60\x08\x06\x06\x2b\x06\x01\x05\x05\x02";
-    for token in [&b""[..], b"\x60", b"NTLMSSP\0", spnego, &[0xff; 1000]] {
+    let forged = super::replays::tests::token(1, 0, &[]);
+    let rejection = |token: &[u8]| {
         let mut exchange = server.start("GSSAPI").unwrap();
-        let rejection = exchange.step(token, 0, &|_, _| None).unwrap_err();
-        assert!(rejection.message.ends_with("mechanism GSSAPI"));
+        exchange.step(token, 0, &|_, _| None).unwrap_err()
+    };
+    for token in [
+        &b""[..],
+        b"\x60",
+        b"NTLMSSP\0",
+        spnego,
+        &[0xff; 1000],
+        &forged,
+    ] {
+        let rejection = rejection(token);
+        assert!(rejection.message.ends_with("mechanism GSSAPI") && !rejection.is_broker_fault);
         assert!(rejection.reason.contains("ticket"), "{}", rejection.reason);
     }
+    std::fs::remove_file(&path).unwrap();
+    assert!(rejection(&forged).is_broker_fault);
 }
