@@ -54,22 +54,24 @@ impl IsrChanges {
                         topic_id,
                         partition,
                     },
-                    &it.isr,
+                    it,
                 );
             }
         }
-        let removal = if is_by_leader {
-            Change::Lagged
-        } else {
-            Change::Removed
-        };
-        for (of, isr) in latest {
+        for (of, after) in latest {
             let Some((topic, before)) = image.topic(of.topic_id).zip(image.partition(of)) else {
                 continue;
             };
-            let left = before.isr.iter().filter(|id| !isr.contains(id));
-            let joined = isr.iter().filter(|id| !before.isr.contains(id));
-            let left = left.map(|&id| (id, removal));
+            let left = before.isr.iter().filter(|id| !after.isr.contains(id));
+            let joined = after.isr.iter().filter(|id| !before.isr.contains(id));
+            // A leader's proposal can also complete a reassignment.
+            let left = left.map(|&id| {
+                if is_by_leader && after.replicas.contains(&id) {
+                    (id, Change::Lagged)
+                } else {
+                    (id, Change::Removed)
+                }
+            });
             for key in left.chain(joined.map(|&id| (id, Change::Joined))) {
                 changes.add(key, 1, [format!("{}-{}", topic.name, of.partition)]);
             }
