@@ -260,7 +260,8 @@ fn a_shortened_ring_is_rejected_until_it_is_restored() {
 
 #[test]
 fn a_broker_whose_journal_is_removed_or_replaced_stores_its_records_and_exits() {
-    let changes: [(bool, fn(&Path)); 3] = [
+    type Change = fn(&Path);
+    let changes: [(bool, Change); 3] = [
         (true, |folder| std::fs::remove_dir_all(folder).unwrap()),
         (true, |folder| {
             std::fs::rename(folder, folder.with_extension("old")).unwrap();

@@ -1,6 +1,5 @@
 //! The manual's procedures that move, copy or restore a single node's data, and mistakes in them.
 
-use std::cell::Cell;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -33,9 +32,11 @@ const METADATA: &str = "a/__cluster_metadata-0";
 /// batch bypasses the journal whenever the ring grows too slowly.
 const JOURNAL_SIZE: &str = "shard.journal.bytes=2097152";
 
-thread_local! {
-    /// Whether this test's brokers have `journals` as their `shard.journal.dir`.
-    static HAS_JOURNAL_DIR: Cell<bool> = const { Cell::new(false) };
+/// Returns whether this test's brokers have `journals` as their `shard.journal.dir`.
+fn has_journal_dir() -> bool {
+    let test = std::thread::current();
+    let name = test.name().expect("a test's thread has its name");
+    name.ends_with("with_a_journal_folder")
 }
 
 /// A stopped broker with the log directories `a` and `b`.
@@ -100,7 +101,7 @@ impl Node {
     }
 
     fn journal_setting(&self) -> String {
-        if !HAS_JOURNAL_DIR.get() {
+        if !has_journal_dir() {
             return "shard.journal.dir=".to_owned();
         }
         fs::create_dir_all(self.path("journals")).unwrap();
@@ -171,7 +172,7 @@ impl Node {
 
 #[test]
 fn the_remedies_for_partitions_work_with_a_journal_folder() {
-    HAS_JOURNAL_DIR.set(true);
+    assert!(has_journal_dir());
     a_directory_is_added_and_another_emptied_and_removed();
     a_partition_that_was_absent_gets_its_own_records_back();
     an_offline_partition_is_restored_from_a_backup_or_truncated();
@@ -179,7 +180,7 @@ fn the_remedies_for_partitions_work_with_a_journal_folder() {
 
 #[test]
 fn the_remedies_for_journals_and_metadata_work_with_a_journal_folder() {
-    HAS_JOURNAL_DIR.set(true);
+    assert!(has_journal_dir());
     the_loss_of_a_journal_must_be_accepted();
     older_metadata_is_restored_and_a_topic_recreated_around_its_records();
     the_metadata_is_recovered_without_its_checkpoint();
