@@ -276,7 +276,9 @@ fn a_thousand_logs_fill_a_cloud_volume_with_the_journal_on_another() {
     journals.parent = Some(FOLDER_PARENT.into());
     let percent = on_disk(GP3, journals, async |rig| {
         rig.produce(WIDE).await;
-        rig.percent(GP3, GROWN_SPAN).await
+        // The rate dips at the checkpoints, so a whole interval of them is measured.
+        let start = GROWN_SPAN.start;
+        rig.percent(GP3, start..start + 5000).await
     });
     assert!(percent >= 85, "{percent} %");
 }
