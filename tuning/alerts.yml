@@ -115,6 +115,24 @@ groups:
         annotations:
           summary: "{{ $value }} brokers of {{ $labels.job }} are fenced."
 
+      - alert: RinglogBrokerDegraded
+        expr: ringlog_node_degraded > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is slow, and is kept out of its ISRs."
+
+      - alert: RinglogDegradedBrokerFallsBehind
+        expr: >-
+          sum by (job, follower) (delta(ringlog_follower_lag[5m])) > 0
+          and on (job) max by (job) (ringlog_cluster_degraded_brokers) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            Broker {{ $labels.follower }} falls behind. If another fails, writes wait until it has
+            caught up.
+
       - alert: RinglogActiveControllerCount
         expr: sum by (job) (ringlog_active_controller) != 1
         for: 1m

@@ -210,6 +210,32 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'ringlog_node_degraded{job="ringlog", instance="c"}'
+        values: 1x15
+      - series: 'ringlog_cluster_degraded_brokers{job="ringlog", instance="a"}'
+        values: 1x15
+      - series: 'ringlog_follower_lag{job="ringlog", instance="a", follower="2"}'
+        values: 5x15
+      - series: 'ringlog_follower_lag{job="ringlog", instance="a", follower="3"}'
+        values: 0+1000x15
+    alert_rule_test:
+      - {alertname: RinglogBrokerDegraded, eval_time: 1m}
+      - alertname: RinglogBrokerDegraded
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringlog, instance: c}
+            exp_annotations:
+              summary: c is slow, and is kept out of its ISRs.
+      - {alertname: RinglogDegradedBrokerFallsBehind, eval_time: 9m}
+      - alertname: RinglogDegradedBrokerFallsBehind
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringlog, follower: "3"}
+            exp_annotations:
+              summary: Broker 3 falls behind. If another fails, writes wait until it has caught up.
+
+  - interval: 1m
+    input_series:
       - series: 'ringlog_cluster_fenced_brokers{job="ringlog", instance="a"}'
         values: 2x15
       - series: 'ringlog_cluster_fenced_brokers{job="ringlog", instance="b"}'

@@ -177,6 +177,7 @@ async fn from_controller(
         (broker.id, broker.rack) = (view.node_id, view.rack);
         broker.address = view.address.to_string();
         broker.is_up = !view.is_fenced;
+        broker.is_degraded = view.is_degraded;
     }
     snapshot.quorum = quorum.and_then(Result::ok).map(|view| quorum_of(&view));
     reassignments.and_then(Result::ok).unwrap_or_default()

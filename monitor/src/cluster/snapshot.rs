@@ -60,6 +60,8 @@ pub struct Broker {
     pub rack: Option<String>,
     /// False if the broker is fenced or does not respond to the monitor.
     pub is_up: bool,
+    /// It is kept out of ISRs because it is slow.
+    pub is_degraded: bool,
     pub leaders: usize,
     /// Partitions whose first replica is this broker.
     pub preferred_leaders: usize,

@@ -179,6 +179,9 @@ fn problems(cx: &Context, snapshot: &Snapshot) -> Vec<Problem> {
     if let Some(message) = brokers("dashboard.broker_down", &|broker| !broker.is_up) {
         add(Health::Degraded, message, "/brokers");
     }
+    if let Some(message) = brokers("dashboard.broker_degraded", &|broker| broker.is_degraded) {
+        add(Health::Degraded, message, "/brokers");
+    }
     if totals.under_replicated > 0 {
         let count = format::count(totals.under_replicated);
         let message = cx.t1("dashboard.under_replicated", count);

@@ -33,9 +33,11 @@ gauges! {
     active_controller, "1 on the node that is the active controller, otherwise 0.";
     node_impaired, "1 while a disk of this node is full or has stalled, or a shard has stalled.";
     node_isolated, "1 while this broker is cut off and sends clients elsewhere, otherwise 0.";
+    node_degraded, "1 while this broker is kept out of ISRs because it is slow, otherwise 0.";
     cluster_offline_partitions, "Partitions of the whole cluster that have no leader.";
     cluster_active_brokers, "Registered brokers that are not fenced.";
     cluster_fenced_brokers, "Registered brokers that are fenced.";
+    cluster_degraded_brokers, "Registered brokers that are degraded.";
     balancer_moves, "On the active controller: running and planned moves.";
     balancer_stalled_moves, "On the active controller: moves that are stuck or impossible.";
     balancer_remaining_bytes, "On the active controller: bytes that all moves have yet to copy.";

@@ -6,6 +6,7 @@
 //! | AlterPartitionReassignments | A [`WithdrawalChange`] | `null` |
 //! | AlterPartitionReassignments | A [`BalanceChange::Unpin`] | The number of partitions |
 //! | AlterPartitionReassignments | A [`BalanceChange::LiftCopyHold`] | `null` |
+//! | AlterPartitionReassignments | A [`BalanceChange::Degrade`] | `null` |
 //!
 //! Kafka and older releases skip the field, so their responses lack it.
 
@@ -23,6 +24,8 @@ pub enum BalanceChange {
     Unpin { topic: Option<String> },
     /// Ends tiered storage's copy hold. The broker that receives it does so itself.
     LiftCopyHold,
+    /// Marks a broker as degraded, or ends any degradation. A repetition changes nothing.
+    Degrade { node_id: NodeId, is_cancelled: bool },
     #[serde(untagged)]
     Withdrawal(WithdrawalChange),
 }

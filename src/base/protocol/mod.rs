@@ -49,6 +49,7 @@ mod released;
 mod remote_log;
 pub mod replication_stream;
 mod share_fetch_response;
+pub mod speed_test;
 #[cfg(test)]
 mod tests;
 mod topic_id;

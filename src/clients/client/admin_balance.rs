@@ -40,6 +40,17 @@ impl Admin {
         Ok(result.await?.is_some())
     }
 
+    /// Starts or ends a broker's degradation. Returns false if the cluster has no balancer.
+    #[doc(hidden)]
+    pub async fn degrade(&self, node_id: NodeId, is_cancelled: bool) -> Result<bool, ClientError> {
+        let subject = format!("broker {node_id}");
+        let change = BalanceChange::Degrade {
+            node_id,
+            is_cancelled,
+        };
+        Ok(self.change_balance::<()>(change, &subject).await?.is_some())
+    }
+
     /// Unpins some partitions and returns their number; `None` if the broker has no balancer.
     #[doc(hidden)]
     pub async fn unpin(&self, topic: Option<String>) -> Result<Option<usize>, ClientError> {

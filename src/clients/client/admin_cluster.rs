@@ -27,6 +27,9 @@ pub const IMPAIRED_TAG: i32 = 10_000;
 /// Marks the DescribeCluster response of a broker whose tiered storage is on a copy hold.
 pub const COPY_HOLD_TAG: i32 = 10_001;
 
+/// Marks the entry of a degraded broker in a DescribeCluster response.
+pub const DEGRADED_TAG: i32 = 10_000;
+
 /// What a broker says about itself in those tags.
 #[derive(Clone, Copy)]
 pub struct BrokerFlags {
@@ -51,6 +54,8 @@ pub struct BrokerView {
     pub rack: Option<String>,
     /// A fenced broker is stopped, unreachable or starting. It leads no partitions.
     pub is_fenced: bool,
+    /// A degraded broker is kept out of the ISRs that can do without it, because it is slow.
+    pub is_degraded: bool,
 }
 
 /// The metadata quorum, as its leader sees it.
@@ -103,6 +108,7 @@ impl Admin {
                 address: BrokerAddress { host, port },
                 rack: broker.rack.map(|rack| rack.to_string()),
                 is_fenced: broker.is_fenced,
+                is_degraded: broker.unknown_tagged_fields.contains_key(&DEGRADED_TAG),
             })
         });
         let mut brokers: Vec<BrokerView> = brokers.collect();

@@ -63,7 +63,7 @@ mod transaction_admin;
 
 pub use admin::OffsetLookup;
 pub use admin::{Admin, NewTopic, OffsetSpec, TopicResult};
-pub use admin_cluster::{BrokerFlags, COPY_HOLD_TAG, IMPAIRED_TAG, OWNER_SHARD_TAG};
+pub use admin_cluster::{BrokerFlags, COPY_HOLD_TAG, DEGRADED_TAG, IMPAIRED_TAG, OWNER_SHARD_TAG};
 pub use admin_cluster::{BrokerView, QuorumMember, QuorumView};
 pub use admin_features::FeatureView;
 pub use admin_metrics::BOUND_METRICS_LISTENER;

@@ -46,7 +46,7 @@ pub use brokers::bootstrap_records;
 pub use brokers::bootstrap_records_at;
 pub use cluster::{
     BrokerHealth, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
-    LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault,
+    LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault, SlowBroker,
 };
 pub use create_topics::RECORDS_PER_REQUEST_MAX;
 pub use directories::DirectorySpace;

@@ -298,10 +298,9 @@ impl Quorum {
         }
     }
 
-    /// Hands over leadership, ends the quorum's tasks and drops the application. Takes at most 2 s.
-    pub async fn stop(&self) {
+    /// Tries for up to 1.5 s to give the leadership to another voter.
+    pub async fn hand_over(&self) {
         let (node, reactor) = (&self.node, &self.node.reactor);
-        node.is_stopping.set(true);
         let handover = async {
             let mut has_successor = false;
             while node.hand_over() {
@@ -316,6 +315,13 @@ impl Quorum {
         reactor
             .timeout(HANDOVER_TIME_MAX, or(node.halted(), handover))
             .await;
+    }
+
+    /// Hands over leadership, ends the quorum's tasks and drops the application. Takes at most 2 s.
+    pub async fn stop(&self) {
+        let (node, reactor) = (&self.node, &self.node.reactor);
+        node.is_stopping.set(true);
+        self.hand_over().await;
         if node.replica.borrow().writes.wanted > 0 {
             let flushed = or(node.halted(), node.flush());
             reactor.timeout(LAST_WRITE_TIME_MAX, flushed).await;

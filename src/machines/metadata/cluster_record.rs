@@ -3,6 +3,7 @@
 use ringlog_base::types::{
     DirectoryId, LeaderEpoch, MoveReason, NodeId, TopicId, TopicIdPartition, Withdrawal,
 };
+use serde::{Deserialize, Serialize};
 
 use super::record::RegisterBroker;
 
@@ -26,12 +27,32 @@ pub enum ClusterRecord {
     Cordon(NodeId, Vec<DirectoryId>),
     /// Starts a broker's drain or maintenance, or ends it. Needs release 0.4.0 to be finalized.
     Withdrawal(NodeId, Option<Withdrawal>),
+    /// Replaces a broker's degradation, or ends it. Needs release 0.8.0 to be finalized.
+    Degradation(NodeId, Option<Degradation>),
     /// Replaces a partition's [`PartitionExtra`].
     PartitionExtra(TopicIdPartition, PartitionExtra),
     /// In snapshots only: a topic that was deleted. The oldest comes first.
     DeletedTopic(TopicId),
     /// In snapshots only: the highest leader epoch of any partition, including deleted ones.
     LatestEpoch(LeaderEpoch),
+}
+
+/// The part of a broker that stays out of the ISRs that can do without it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Degradation {
+    /// Empty for the whole broker.
+    pub directories: Vec<DirectoryId>,
+    /// An operator has ordered it, so it lasts until it is cancelled.
+    pub is_manual: bool,
+    /// The degradations that came shortly before. Each doubles the probation.
+    pub relapse_count: u8,
+}
+
+impl Degradation {
+    pub fn covers(&self, directory: DirectoryId) -> bool {
+        self.directories.is_empty() || self.directories.contains(&directory)
+    }
 }
 
 /// The numbers are stored in the metadata log.

@@ -158,7 +158,12 @@ impl AnyRecord {
             |kind| {
                 matches!(
                     kind,
-                    TOPIC..=mirror::LAST_KIND | CLIENT_METRICS | TOKEN | REMOVE_TOKEN
+                    TOPIC
+                        ..=mirror::LAST_KIND
+                            | CLIENT_METRICS
+                            | TOKEN
+                            | REMOVE_TOKEN
+                            | cluster::DEGRADATION
                 )
             },
             |input, kind, version| match kind {
@@ -167,7 +172,8 @@ impl AnyRecord {
                 }
                 cluster::FIRST_KIND..=cluster::LAST_KIND
                 | cluster::CORDON
-                | cluster::WITHDRAWAL => {
+                | cluster::WITHDRAWAL
+                | cluster::DEGRADATION => {
                     input.cluster_record(kind, version).map(AnyRecord::Cluster)
                 }
                 mirror::FIRST_KIND..=mirror::LAST_KIND => {

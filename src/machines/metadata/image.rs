@@ -1,6 +1,7 @@
 //! The metadata as of some offset of its log.
 
 mod cluster;
+mod degradation;
 mod difference;
 mod mirrors;
 mod replica_counts;
@@ -46,6 +47,7 @@ pub struct MetadataImage {
     /// The cordoned log directories of the brokers that have any.
     cordoned: Arc<BTreeMap<NodeId, Vec<DirectoryId>>>,
     withdrawals: Arc<BTreeMap<NodeId, Withdrawal>>,
+    degradations: Arc<BTreeMap<NodeId, super::Degradation>>,
     extras: SharedMap<TopicId, Arc<TopicExtras>>,
     deleted: DeletedTopics,
     security: SecurityState,

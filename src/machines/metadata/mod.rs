@@ -35,7 +35,7 @@ mod upgrade;
 mod tests;
 
 pub use cluster_record::{
-    BrokerState, BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, ClusterRecord,
+    BrokerState, BrokerStatus, CLUSTER_FEATURE, CLUSTER_FEATURE_LEVEL, ClusterRecord, Degradation,
     PartitionExtra,
 };
 pub use codec::RecordError;

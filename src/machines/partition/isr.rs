@@ -34,7 +34,8 @@ pub struct FollowerFetch {
     /// The follower has stored everything below this offset.
     pub offset: Offset,
     pub log_start_offset: Offset,
-    /// Its broker is registered with this epoch, unfenced and not shutting down.
+    /// Its broker is registered with this epoch, unfenced, not shutting down and not left out as
+    /// degraded.
     pub is_eligible: bool,
 }
 

@@ -6,6 +6,7 @@ use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset
 use ringlog_formats::log_state::{LogState, SequenceVerdict, TransactionStatus};
 use ringlog_settings::config::AckClass;
 
+use super::delay::Delays;
 use super::event::{
     Acks, BatchSummary, Event, LeaderEffect, LeaderPolicy, ProduceResult, Progress, Ticket,
 };
@@ -103,6 +104,7 @@ pub struct Leader {
     leader_epoch: LeaderEpoch,
     pub(super) leader_epoch_start_offset: Offset,
     pub(super) isr: InSyncReplicas,
+    pub(super) delays: Delays,
     pub(super) progress: Progress,
     pub(super) high_watermark: Offset,
     /// When a follower last raised the high watermark. That restarts the timeouts of acks=all,
@@ -134,6 +136,7 @@ impl Leader {
             leader_epoch: -1,
             leader_epoch_start_offset: log.log_end_offset,
             isr: InSyncReplicas::default(),
+            delays: Delays::default(),
             progress,
             high_watermark: log.log_start_offset,
             replicated_at: None,
@@ -483,6 +486,14 @@ impl Leader {
         );
     }
 
+    /// Returns the end of what this replica has stored as safely as the topic requires.
+    pub(super) fn stored_end(&self) -> Offset {
+        match self.policy.ack_class {
+            AckClass::PowerSafe => self.progress.durable_end,
+            AckClass::KillSafe => self.progress.written_end,
+        }
+    }
+
     pub(super) fn advance_high_watermark(
         &mut self,
         log: &LogState,
@@ -492,10 +503,7 @@ impl Leader {
         if self.role != Role::Leading {
             return;
         }
-        let own_end = match self.policy.ack_class {
-            AckClass::PowerSafe => self.progress.durable_end,
-            AckClass::KillSafe => self.progress.written_end,
-        };
+        let own_end = self.stored_end();
         let committed_end = match self.ignores_followers {
             false => self
                 .isr

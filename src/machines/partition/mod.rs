@@ -19,6 +19,7 @@
 //!   the epoch is written into each batch: the cache can be rebuilt from the log (KAFKA-16541).
 //! - The high watermark never goes back, also when a topic changes from class K to P.
 
+mod delay;
 mod delete_records;
 mod event;
 mod follower;
@@ -34,6 +35,7 @@ mod transaction_gate;
 #[cfg(test)]
 mod tests;
 
+pub use delay::Delay;
 pub use event::{Acks, BatchSummary, Event, LeaderPolicy, Progress, Ticket};
 pub use event::{LeaderEffect, ProduceResult};
 pub use follower::{Follower, truncation_point};

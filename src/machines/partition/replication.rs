@@ -5,6 +5,7 @@ use std::time::Duration;
 use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId, Offset};
 use ringlog_formats::log_state::LogState;
 
+use super::delay::Delay;
 use super::event::{LeaderEffect, LeaderPolicy, Progress};
 use super::isr::{Assignment, FollowerFetch, FollowerProgress, IsrProposal, LeaderOffsets};
 use super::leader::Leader;
@@ -87,6 +88,21 @@ impl Leader {
     ) {
         self.isr.check_lag(now, lag_max, self.progress.written_end);
         self.advance_high_watermark(log, effects);
+    }
+
+    /// Returns the followers to compare if part of the ISR has held a commit back since the
+    /// previous call. The driver calls it periodically.
+    #[doc(hidden)]
+    pub fn check_delay(&mut self) -> Option<Delay> {
+        let own_end = self.stored_end();
+        self.delays
+            .check(self.isr.followers(), own_end, self.high_watermark)
+    }
+
+    /// Returns the followers outside the ISR that were behind at the last few of those calls.
+    #[doc(hidden)]
+    pub fn lagging_followers(&self) -> impl Iterator<Item = NodeId> {
+        self.delays.lagging()
     }
 
     /// The ISR change to send to the controller, again and again until the metadata changes.

@@ -4,6 +4,7 @@
 
 pub(super) mod balance;
 pub(super) mod check;
+pub(super) mod degradation;
 pub(super) mod host_share;
 pub(super) mod initial_voters;
 pub(super) mod replication;

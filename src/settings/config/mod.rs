@@ -65,6 +65,7 @@ pub use broker::{BrokerConfig, MetricsListener};
 pub use cluster::ClusterConfig;
 pub use cluster::QuorumVoter;
 pub use cluster::balance::{BalanceMode, BalanceSettings};
+pub use cluster::degradation::DegradationSettings;
 pub use cluster::initial_voters::{InitialVoter, InitialVoters, VOTER_COUNT_MAX};
 pub use cluster::replication::{ReplicationRates, Throttled, allows_unclean_election};
 pub use coordinators::group_overrides;

@@ -9,7 +9,7 @@ use super::{LogDirectory, LogError, SpaceLevel};
 
 pub(super) const PROBE_FILE: &str = ".ringlog-probe";
 
-/// It lives on shard 0 of a cluster node.
+/// Only cluster nodes use it.
 pub struct DiskProbe {
     directory: LogDirectory,
     own: Target,
@@ -40,23 +40,41 @@ impl DiskProbe {
         }
     }
 
-    /// Overwrites one block on each disk and flushes it. As anywhere, a failed flush fails the
-    /// directory.
+    /// Overwrites one block on each disk, flushes it, and reads that of the log directory back.
     pub async fn run(&mut self) {
+        if self.write(0, WRITE_UNIT).await
+            && let Some(file) = &self.own.file
+            && let Err(error) = file.read_at(0, WRITE_UNIT, IoClass::Commit).await
+        {
+            logging::debug!(%error, "failed to probe a disk");
+        }
+    }
+
+    /// Overwrites `size` bytes behind that block, and returns whether that has worked. Only one
+    /// such write may run for a log directory at a time.
+    pub async fn write_more(&mut self, size: usize) -> bool {
+        self.write(WRITE_UNIT as u64, size).await
+    }
+
+    /// Writes to each disk and flushes. As anywhere, a failed flush fails the directory.
+    async fn write(&mut self, position: u64, size: usize) -> bool {
         let directory = &self.directory;
         if directory.is_stopped() || directory.is_at_reserve() {
-            return;
+            return false;
         }
         if self.journals.is_none() {
             let folder = directory.journal_folder().await;
             self.journals = folder.map(|(path, disk)| Target::new(&path, &disk));
         }
+        let mut has_written = true;
         for target in self.journals.iter_mut().chain([&mut self.own]) {
-            if let Err(error) = target.write().await {
+            if let Err(error) = target.write(position, size).await {
                 logging::debug!(%error, "failed to probe a disk");
                 directory.fail_if_flush(&error);
+                has_written = false;
             }
         }
+        has_written
     }
 }
 
@@ -69,7 +87,7 @@ impl Target {
         }
     }
 
-    async fn write(&mut self) -> Result<(), LogError> {
+    async fn write(&mut self, position: u64, size: usize) -> Result<(), LogError> {
         let Target { path, disk, file } = self;
         let failed = |error| LogError::io(path, error);
         let options = OpenOptions {
@@ -81,7 +99,7 @@ impl Target {
             Some(file) => file,
             None => file.insert(disk.open(path, options).await.map_err(failed)?),
         };
-        let written = file.write_at(disk.buffer(WRITE_UNIT), 0, IoClass::Commit);
+        let written = file.write_at(disk.buffer(size), position, IoClass::Commit);
         written.await.map_err(failed)?;
         let synced = file.sync_data().await;
         synced.map_err(|error| LogError::flush(path, error))

@@ -256,3 +256,31 @@ fn status_names_only_the_broker_with_a_full_disk() {
     });
     assert_eq!(output.matches(" impaired ").count(), 1, "{output}");
 }
+
+#[test]
+fn a_degraded_broker_leaves_its_isrs_until_it_is_needed_or_the_order_is_cancelled() {
+    let mut cluster = TestCluster::start(3, &[]);
+    let address = cluster.address(1);
+    let topic = cluster.create_topic("t", &[&[3, 1, 2]], &[("min.insync.replicas", "2")]);
+    expect(address, "degrade 4", 1, "not currently registered");
+    expect(address, "degrade 3", 0, "Broker 3 is degraded");
+    cluster.wait_for_isr(&topic, 0, &[1, 2]);
+    expect(address, "status", 0, " degraded ");
+    assert_eq!(status(address)["brokers"][2]["is_degraded"], true);
+    // The restart waits until the node is ready.
+    cluster.stop(3);
+    cluster.restart(3);
+
+    expect(address, "maintenance 2 --check", 1, "Broker 3 is degraded");
+    expect(
+        address,
+        "maintenance 2 --wait-until-safe 60",
+        0,
+        "It is safe",
+    );
+    cluster.wait_for_isr(&topic, 0, &[1, 2, 3]);
+    expect(address, "maintenance 2 --cancel", 0, "Ended");
+    cluster.wait_for_isr(&topic, 0, &[1, 2]);
+    expect(address, "degrade 3 --cancel", 0, "Broker 3 is not degraded");
+    cluster.wait_for_isr(&topic, 0, &[1, 2, 3]);
+}

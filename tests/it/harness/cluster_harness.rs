@@ -140,7 +140,10 @@ impl TestCluster {
         let voters = voters.filter(|(_, (_, roles))| *roles != Roles::Broker);
         let voters = voters.map(|(port, (id, _))| format!("{id}@{host}:{port}"));
         let voters = voters.collect::<Vec<_>>().join(",");
-        let settings = [&SMALL[..], settings].concat().join("\n");
+        // Tests share the CPUs, and a starved node would lose its leaders.
+        let settings = [&SMALL[..], &["cluster.degradation.enable=false"], settings]
+            .concat()
+            .join("\n");
         let mut cluster = TestCluster {
             root: directory(),
             host,

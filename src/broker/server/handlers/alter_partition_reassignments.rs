@@ -5,8 +5,8 @@
 //! joined the ISR. A null replica list cancels it. From v1, a request can forbid a change of the
 //! replication factor (KIP-860). The timeout and the size limit are those of ElectLeaders.
 //!
-//! With Ringlog's [tagged field](ringlog_base::protocol::balance), it starts or ends a drain or
-//! maintenance, unpins partitions, or lifts a copy hold, instead.
+//! With Ringlog's [tagged field](ringlog_base::protocol::balance), it starts or ends a drain,
+//! maintenance or degradation, unpins partitions, or lifts a copy hold, instead.
 //! Another field changes [mirrors].
 
 use std::collections::BTreeMap;
@@ -104,9 +104,23 @@ fn change_balance(
 /// Returns the number of partitions, if it unpins.
 async fn apply(call: &Call, change: BalanceChange) -> Outcome<Option<usize>> {
     let is_unpin = matches!(change, BalanceChange::Unpin { .. });
+    let mut release = Release::V0_4;
     let (subject, request) = match change {
         BalanceChange::Unpin { topic } => ("Unpinning", ClusterRequest::Unpin { topic }),
         BalanceChange::Withdrawal(it) => ("A drain or maintenance", ClusterRequest::Withdraw(it)),
+        BalanceChange::Degrade {
+            node_id,
+            is_cancelled,
+        } => {
+            release = Release::V0_8;
+            (
+                "A degradation",
+                ClusterRequest::Degrade {
+                    node_id,
+                    is_cancelled,
+                },
+            )
+        }
         BalanceChange::LiftCopyHold => {
             let lifted = call.node.shard.lift_copy_hold().await;
             return Ok(lifted.map(|()| None).map_err(|error| {
@@ -115,7 +129,7 @@ async fn apply(call: &Call, change: BalanceChange) -> Outcome<Option<usize>> {
             }));
         }
     };
-    let checked = call.require_finalized(Release::V0_4, subject);
+    let checked = call.require_finalized(release, subject);
     let outcome = call.ask_controller(checked.map(|()| request)).await?;
     Ok(outcome.map(|changed| is_unpin.then_some(changed.len())))
 }

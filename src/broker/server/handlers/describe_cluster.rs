@@ -2,7 +2,8 @@
 //!
 //! Brokers and the controller ID are those of Metadata. From v2, a request can also ask for fenced
 //! brokers (KIP-1073). A cluster member whose log directory is full or has stalled adds an empty
-//! tagged field, number 10000, for `ringlog cluster status`. A broker on a copy hold adds 10001.
+//! tagged field, number 10000, for `ringlog cluster status`. A broker on a copy hold adds 10001. The
+//! entry of a degraded broker has an empty field 10000.
 //!
 //! The controller listener serves endpoint type 2 instead, which as in Kafka needs ALTER on the
 //! cluster. It lists the voters and the node itself, with the quorum's leader as the controller.
@@ -11,7 +12,7 @@ use ringlog_base::protocol::messages::describe_cluster_response::DescribeCluster
 use ringlog_base::protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use ringlog_base::protocol::{CheckedBody, OPERATIONS_NOT_ASKED, StrBytes};
 use ringlog_base::types::KafkaErrorCode;
-use ringlog_clients::client::{COPY_HOLD_TAG, IMPAIRED_TAG};
+use ringlog_clients::client::{COPY_HOLD_TAG, DEGRADED_TAG, IMPAIRED_TAG};
 
 use super::cluster_access::Rejection;
 use super::topology::{NO_BROKER, Topology};
@@ -86,8 +87,12 @@ fn brokers(call: &Call, with_fenced: bool) -> DescribeClusterResponse {
     let topology = Topology::new(call);
     let brokers = topology.registered();
     let brokers = brokers.filter(|broker| with_fenced || !broker.is_fenced);
+    let image = call.node.shard.image();
     let brokers = brokers.map(|broker| {
+        let degradation = image.degradation(broker.id.0);
+        let tags = degradation.map(|_| (DEGRADED_TAG, bytes::Bytes::new()));
         DescribeClusterBroker::default()
+            .with_unknown_tagged_fields(tags.into_iter().collect())
             .with_broker_id(broker.id)
             .with_host(broker.host.clone())
             .with_port(broker.port)

@@ -34,12 +34,13 @@
 //! Under a `consumer_byte_rate` quota, a response holds at most one quota window of records, or one
 //! batch. A full fetch from a client that already exceeds its quota gets an empty response.
 
-use ringlog_base::protocol::messages::FetchRequest;
 use ringlog_base::protocol::messages::fetch_request::FetchPartition;
 use ringlog_base::protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint,
 };
+use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
 use ringlog_base::protocol::replication_stream::Greeting;
+use ringlog_base::protocol::speed_test::{self, SpeedTest};
 use ringlog_base::protocol::{
     CheckedBody, FetchResponseBody, PartitionTags, ResponsePartition, ResponseTopic, from_uuid,
 };
@@ -71,6 +72,10 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
     let mut request: FetchRequest = call.decode(body)?;
     if let Some(greeting) = Greeting::from_tags(&request.unknown_tagged_fields) {
         return replication_stream::greet(&call, &request, greeting);
+    }
+    if let Some(test) = speed_test::TAG.read(&request.unknown_tagged_fields) {
+        let test = test.ok().filter(|_| is_follower(&call, &request));
+        return Ok(run_speed_test(call, test));
     }
     let next_request = call.session.request_arrived.notified();
     Ok(Box::pin(async move {
@@ -107,6 +112,18 @@ pub(super) fn handle(call: Call, body: CheckedBody) -> Result<ReplyFuture, Close
         call.set_subject(reading.first_partition(), count);
         answer(&call, request, reading, &context)
     }))
+}
+
+/// Responds to another broker's test. Without one, the response has no time.
+fn run_speed_test(call: Call, test: Option<SpeedTest>) -> ReplyFuture {
+    Box::pin(async move {
+        let time = match test {
+            Some(test) => call.node.shard.run_speed_test(test).await,
+            None => None,
+        };
+        let tags = speed_test::TAG.write(&time.map(|it| it.as_micros() as u64));
+        call.finish(&FetchResponse::default().with_unknown_tagged_fields(tags))
+    })
 }
 
 /// Returns whether the request may use the sessions that are reserved for followers.

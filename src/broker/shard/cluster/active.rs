@@ -75,6 +75,7 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
             .set_first_release(release);
     }
     let (mut watches, mut isr_log) = (Watches::default(), IsrLog::default());
+    let mut may_hand_over = true;
     while node.quorum.active_term() == Some(term) {
         let is_planning = (node.loader.controller.borrow_mut()).step_balancer(core.reactor().now());
         let is_tick = core.reactor().now() >= tick_at;
@@ -94,6 +95,15 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
             }
             continue;
         };
+        if may_hand_over && is_too_slow(node, &request) {
+            may_hand_over = false;
+            logging::warn!("this node is degraded, and hands over the role of active controller");
+            node.quorum.hand_over().await;
+            if node.quorum.active_term() != Some(term) {
+                respond(caller, Err(QuorumError::NotLeader));
+                break;
+            }
+        }
         let reply = execute(core, node, term, request, &mut isr_log).await;
         isr_log.write_if_due(core.reactor().now());
         let is_undecided = matches!(reply, Err(QuorumError::TimedOut | QuorumError::Stopped));
@@ -108,6 +118,11 @@ async fn lead(core: &Rc<Core>, node: &Rc<ClusterNode>, term: u64, first_release:
         }
     }
     isr_log.write();
+}
+
+fn is_too_slow(node: &ClusterNode, request: &NodeRequest) -> bool {
+    let controller = node.loader.controller.borrow();
+    matches!(request, NodeRequest::Control(it) if controller.is_too_slow_for(it))
 }
 
 async fn execute(
@@ -172,6 +187,7 @@ fn is_administrative(request: &ClusterRequest) -> bool {
         | ClusterRequest::ElectLeaders { .. }
         | ClusterRequest::AlterReassignments { .. }
         | ClusterRequest::Withdraw(_)
+        | ClusterRequest::Degrade { .. }
         | ClusterRequest::Unpin { .. }
         | ClusterRequest::UnregisterBroker { .. } => true,
         _ => false,

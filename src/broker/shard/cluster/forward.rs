@@ -30,6 +30,7 @@ const VOTER_CHANGE_TIME_MAX: Duration = Duration::from_secs(25);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "nearly all are heartbeats")]
 pub(super) enum NodeRequest {
     /// Commits an empty entry. A node that has applied it has seen every earlier change.
     Sync,

@@ -18,6 +18,11 @@ impl Shard {
             active_controller: self.is_active_controller().into(),
             node_impaired: self.is_impaired().into(),
             node_isolated: self.is_isolated().into(),
+            node_degraded: image
+                .degradation(self.core.config().node_id)
+                .is_some()
+                .into(),
+            cluster_degraded_brokers: gauge(image.degradations().count()),
             ..ReplicationScrape::default()
         };
         if let Some(plan) = cluster_node(&self.core).and_then(|it| it.balance_totals()) {

@@ -1,6 +1,7 @@
 //! Finds out whether a running node can do its work. Heartbeats carry the result to the controller.
 //!
-//! A node is *impaired* if a log directory is full, or the probe of a disk or shard has stalled.
+//! A node is *impaired* if a log directory is full, or the probe of a disk or shard has stalled. The
+//! controller marks one as *degraded* if [`slow_brokers`] finds it much slower than others.
 //!
 //! A broker is *isolated* if it has lost both the controller and its followers, or if it is fenced
 //! and cannot apply the metadata that says so. It then sends clients elsewhere. It keeps its roles,
@@ -8,7 +9,7 @@
 //! keeps serving, so that an outage of the quorum does not stop the cluster.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -18,8 +19,10 @@ use ringlog_control::controller::BrokerHealth;
 use ringlog_runtime::io::Notify;
 use ringlog_storage::log::{DiskProbe, LogDirectory};
 
+use super::drain::Drain;
 use super::node::ClusterNode;
 use super::pace::Pace;
+use super::slow_brokers::{self, SlowBrokers};
 use crate::shard::kernel::calls::{ShardMoves, command};
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replication::condition::{NodeCondition, ShardReport};
@@ -42,6 +45,8 @@ pub(super) struct Health {
     reports: RefCell<BTreeMap<ShardId, ShardReport>>,
     /// Brokers that have fallen silent, and whether a new connection has failed too.
     suspects: RefCell<BTreeMap<NodeId, bool>>,
+    pub(super) slow_brokers: SlowBrokers,
+    pub(super) drain: RefCell<Drain>,
     /// The shards' roles are outdated until they serve by this entry.
     pub(super) required_index: Cell<u64>,
     pub(super) condition: RefCell<NodeCondition>,
@@ -60,6 +65,8 @@ fn check_interval(core: &Core) -> Duration {
 
 /// Starts the checks, which run until the node stops.
 pub(super) fn start(core: &Rc<Core>, node: &Rc<ClusterNode>) {
+    let examining = slow_brokers::run(Rc::clone(core), Rc::clone(node));
+    core.reactor().spawn(examining).detach();
     for (id, directory) in core.online_directories() {
         let checking = check_disk(Rc::clone(core), Rc::clone(node), id, directory);
         core.reactor().spawn(checking).detach();
@@ -170,9 +177,8 @@ async fn check_suspect(core: Rc<Core>, node: Rc<ClusterNode>, id: NodeId) {
     suspects.borrow_mut().remove(&id);
 }
 
-/// Updates the node's condition and what its heartbeats report.
-pub(super) fn review(core: &Core, node: &ClusterNode) {
-    let health = &node.health;
+/// Returns what the next heartbeat reports.
+fn report(core: &Core, health: &Health) -> BrokerHealth {
     let (reports, suspects) = (health.reports.borrow(), health.suspects.borrow());
     let (paces, directories) = (health.paces.borrow(), core.online_directories());
     let is_stalled = |part| paces.get(&part).is_some_and(|it| it.is_stalled());
@@ -185,7 +191,11 @@ pub(super) fn review(core: &Core, node: &ClusterNode) {
         .broker_directories(core.config().node_id)
         .to_vec();
     failed.retain(|id| is_stalled(Part::Disk(*id)) || directories.iter().all(|it| it.0 != *id));
-    let reported = BrokerHealth {
+    let lagging = BTreeSet::from_iter(reports.values().flat_map(|it| &it.lagging));
+    BrokerHealth {
+        slow: health.slow_brokers.verdicts(),
+        lagging: lagging.into_iter().copied().collect(),
+        has_drained: matches!(*health.drain.borrow(), Drain::Finished(_)),
         is_slow: paces.values().any(|it| it.is_slow()),
         is_stalled: core
             .shard_ids()
@@ -198,13 +208,21 @@ pub(super) fn review(core: &Core, node: &ClusterNode) {
         unreachable: suspects.iter().filter(|it| *it.1).map(|it| *it.0).collect(),
         is_verified: reports.values().filter(|it| it.is_verified).count()
             == core.reactor().shard_count(),
-    };
+    }
+}
+
+/// Updates the node's condition and what its heartbeats report.
+pub(super) fn review(core: &Core, node: &ClusterNode) {
+    let health = &node.health;
+    let reported = report(core, health);
+    let reports = health.reports.borrow();
     let can_commit = reports.values().filter_map(|it| it.can_commit).max();
     let is_outdated = node.published_index.get() < health.required_index.get()
         && core.published_image().is_active(core.config().node_id);
     let condition = NodeCondition {
         impaired: reported.impaired.clone(),
         unreachable: reported.unreachable.clone(),
+        draining: health.drain.borrow().scope().cloned(),
         is_isolated: is_outdated || (node.has_lost_controller(core) && can_commit == Some(false)),
     };
     let before = health.condition.replace(condition.clone());

@@ -10,8 +10,8 @@ use ringlog_control::controller::{ClusterReply, ClusterRequest, Heartbeat};
 use ringlog_machines::metadata::{MetadataDelta, MetadataImage};
 
 use super::forward::{NodeReply, NodeRequest};
-use super::load;
 use super::node::{ClusterNode, Phase};
+use super::{drain, load};
 use crate::shard::kernel::core::Core;
 
 /// The least time between heartbeats. They follow each metadata change this closely.
@@ -48,6 +48,9 @@ pub(super) async fn run(core: Rc<Core>, node: Rc<ClusterNode>) {
         }
         let lacks_reports = heartbeat.leaderless.len() < leaderless.len();
         let is_answered = send(&core, &node, heartbeat).await;
+        if !is_answered {
+            drain::give_up(&core, &node);
+        }
         let is_silent = node.has_lost_controller(&core);
         if std::mem::replace(&mut is_connected, !is_silent) && is_silent && !node.is_stopped() {
             logging::warn!(
@@ -109,6 +112,7 @@ async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> 
         inflow,
         directory_moves,
         is_auto,
+        drain,
     } = reply
     else {
         return false;
@@ -119,6 +123,7 @@ async fn send(core: &Rc<Core>, node: &Rc<ClusterNode>, heartbeat: Heartbeat) -> 
     {
         load::measure(core, node, request, directory_moves);
     }
+    drain::follow(core, node, drain, index);
     // This heartbeat may itself have unfenced a broker that was cut off.
     let was_cut_off = node.health.condition.borrow().is_isolated && node.has_lost_controller(core);
     if is_fenced || was_cut_off {

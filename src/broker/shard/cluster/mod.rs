@@ -6,6 +6,7 @@
 
 mod active;
 mod conversion;
+mod drain;
 pub(super) mod forward;
 mod gauges;
 mod health;
@@ -21,5 +22,7 @@ pub(super) mod quorum_recovery;
 mod recovery_marker;
 mod registration;
 pub(super) mod shutdown_record;
+mod slow_brokers;
 pub(super) mod start;
+mod trial;
 mod watch;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ringlog_base::protocol::BalanceView;
-use ringlog_base::types::{Monotonic, NodeId, TopicIdPartition};
+use ringlog_base::types::{Monotonic, NodeId, ShardId, TopicIdPartition};
 use ringlog_control::controller::DirectorySpace;
 use ringlog_control::quorum::Quorum;
 use ringlog_machines::metadata::MetadataImage;
@@ -16,6 +16,8 @@ use super::health::Health;
 use super::heartbeat;
 use super::load::LoadMeter;
 use super::loader::{AcceptClient, Loader};
+use super::trial::Member;
+use crate::shard::kernel::calls::{ShardMoves, command};
 use crate::shard::kernel::core::{Core, Shard};
 use crate::shard::kernel::features::Feature;
 use crate::shard::kernel::metadata::log_work;
@@ -151,6 +153,7 @@ fn is_catching_up(image: &MetadataImage, node_id: NodeId) -> bool {
                 && !state.isr.contains(&node_id)
                 && !image.partition_extra(of).adding.contains(&node_id)
                 && !image.offline_replicas(of).contains(&node_id)
+                && !image.is_left_out(of, node_id)
         })
     })
 }
@@ -161,7 +164,17 @@ pub(in crate::shard) struct ClusterMember {
     pub(super) node: RefCell<Option<Rc<ClusterNode>>>,
 }
 
-impl Feature for ClusterMember {}
+impl Feature for ClusterMember {
+    fn commit_delayed(&self, core: &Rc<Core>, members: [Member; 3]) {
+        let suspect = async move |core: Rc<Core>| {
+            if let Some(node) = cluster_node(&core) {
+                let slow_brokers = &node.health.slow_brokers;
+                slow_brokers.suspect(core.reactor().now(), members);
+            }
+        };
+        drop(core.ask(ShardId(0), command(ShardMoves::Continue, suspect)));
+    }
+}
 
 /// On shard 0 of a cluster node, until it stops.
 pub(in crate::shard) fn cluster_node(core: &Core) -> Option<Rc<ClusterNode>> {

@@ -7,7 +7,7 @@
 use std::any::{Any, TypeId};
 use std::rc::Rc;
 
-use ringlog_base::types::{Monotonic, TopicIdPartition};
+use ringlog_base::types::{DirectoryId, Monotonic, NodeId, TopicIdPartition};
 use ringlog_machines::metadata::MetadataDelta;
 use ringlog_settings::config::Settings;
 
@@ -51,6 +51,9 @@ pub(in crate::shard) trait Feature: Any {
 
     /// The node is isolated; see [`Core::redirects_clients`].
     fn redirect_clients(&self, _core: &Core) {}
+
+    /// A commit has waited for part of an ISR. These are three of its replicas, this broker's first.
+    fn commit_delayed(&self, _core: &Rc<Core>, _members: [(NodeId, DirectoryId); 3]) {}
 
     /// The shard has records to append or to read; see [`Core::note_work`].
     fn work_arrived(&self, _core: &Core) {}

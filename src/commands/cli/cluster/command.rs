@@ -9,6 +9,7 @@ use super::balance::{self, BalanceArgs, UnpinArgs, WithdrawArgs};
 use super::configure::{self, ConfigureArgs};
 use super::copy_hold::{self, LiftHoldArgs};
 use super::decommission::{self, DecommissionArgs};
+use super::degrade::{self, DegradeArgs};
 use super::features::{self, FeaturesArgs, FinalizeArgs};
 use super::local::{self, LocalArgs};
 use super::maintenance::{self, MaintenanceArgs};
@@ -37,6 +38,8 @@ enum ClusterCommand {
     Drain(WithdrawArgs),
     /// Have the controller move a broker's leaders away, and not replace it while it is down
     Maintenance(MaintenanceArgs),
+    /// Keep a slow broker out of the ISRs that can do without it, or let it return
+    Degrade(DegradeArgs),
     /// Let the balancer move partitions that were reassigned manually
     Unpin(UnpinArgs),
     /// Spread replicas and leaders evenly over the brokers and racks
@@ -69,6 +72,7 @@ pub(in crate::cli) fn run(args: &ClusterArgs) -> Result<()> {
         ClusterCommand::Balance(args) => balance::show(args),
         ClusterCommand::Drain(args) => balance::drain(args),
         ClusterCommand::Maintenance(args) => maintenance::run(args),
+        ClusterCommand::Degrade(args) => degrade::run(args),
         ClusterCommand::LiftHold(args) => copy_hold::lift(args),
         ClusterCommand::Unpin(args) => balance::unpin(args),
         ClusterCommand::TimePlan(args) => time_plan::run(args),

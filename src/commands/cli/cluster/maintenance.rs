@@ -162,7 +162,15 @@ pub(in crate::cli) async fn check_risks(
     let layout = Layout::read(&admin).await?;
     let quorum = quorum_risk(client, &layout, id).await?;
     let partitions = partition_risk(&admin, &layout, id, avoid).await?;
-    Ok(partitions.into_iter().chain(quorum).collect())
+    let degraded = layout.brokers.iter().filter(|it| it.is_degraded);
+    let degraded = degraded.filter(|it| partitions.is_some() && it.node_id != id);
+    let advice = Vec::from_iter(degraded.map(|it| {
+        format!(
+            "Broker {} is degraded. It rejoins the ISRs of broker {id} while that is in maintenance.",
+            it.node_id
+        )
+    }));
+    Ok(partitions.into_iter().chain(advice).chain(quorum).collect())
 }
 
 /// Returns whether a partition needs broker `id` to accept writes, now or once that has caught up.

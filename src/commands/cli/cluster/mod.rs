@@ -6,6 +6,7 @@ mod configure;
 mod confirm;
 mod copy_hold;
 mod decommission;
+mod degrade;
 mod features;
 mod layout;
 mod local;

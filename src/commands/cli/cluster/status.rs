@@ -146,6 +146,14 @@ impl Status {
     }
 
     fn write_health(&self, out: &mut impl Write) -> std::io::Result<()> {
+        for broker in self.layout.brokers.iter().filter(|it| it.is_degraded) {
+            let id = broker.node_id;
+            writeln!(
+                out,
+                "Broker {id} is degraded, and stays out of the ISRs that can do without it. The \
+                 active controller's log says why."
+            )?;
+        }
         for (id, health) in &self.health {
             if health.flags.is_impaired {
                 writeln!(
@@ -177,6 +185,7 @@ impl Status {
             let state = match self.health.get(&broker.node_id) {
                 _ if broker.is_fenced => "fenced",
                 Some(it) if it.flags.is_impaired || !it.offline_log_dirs().is_empty() => "impaired",
+                _ if broker.is_degraded => "degraded",
                 _ => "live",
             };
             [
@@ -256,6 +265,7 @@ impl Status {
                 "address": broker.address.to_string(),
                 "rack": broker.rack,
                 "is_fenced": broker.is_fenced,
+                "is_degraded": broker.is_degraded,
                 "is_impaired": health.map(|it| it.flags.is_impaired),
                 "offline_log_dirs": health.map(|it| &it.offline_log_dirs),
                 "leader_count": counts.leaders,

@@ -24,9 +24,10 @@ pub(in crate::controller) struct BrokerCondition {
     pub(in crate::controller) rack: Option<Arc<str>>,
     pub(in crate::controller) is_active: bool,
     pub(in crate::controller) withdrawal: Option<Withdrawal>,
+    pub(in crate::controller) is_degraded: bool,
     /// The directories that have neither failed nor stalled.
     pub(in crate::controller) working: Vec<DirectoryId>,
-    /// Those of them that are neither cordoned nor full.
+    /// Those of them that are not cordoned, full or degraded.
     pub(in crate::controller) open: Vec<DirectoryId>,
 }
 
@@ -80,6 +81,8 @@ pub(super) fn disturbance(members: &[Member]) -> Option<String> {
     members.iter().find_map(|member| {
         let state = if member.condition.withdrawal == Some(Withdrawal::Maintenance) {
             "is in maintenance"
+        } else if member.condition.is_degraded {
+            "is degraded"
         } else if member.is_missing() {
             "is down"
         } else if member.condition.is_active && member.report.is_none() {

@@ -79,6 +79,7 @@ impl Controller {
             rack: broker.rack.clone(),
             is_active: image.is_active(broker.node_id),
             withdrawal: image.withdrawal(broker.node_id),
+            is_degraded: image.degradation(broker.node_id).is_some(),
             working: self.working_directories(broker.node_id),
             open: self.open_directories(broker.node_id),
         });
@@ -106,6 +107,9 @@ impl Controller {
             open.retain(|it| {
                 !health.is_stalled && !health.impaired.contains(it) && !health.failed.contains(it)
             });
+        }
+        if let Some(degradation) = self.image.degradation(id) {
+            open.retain(|it| !degradation.covers(*it));
         }
         open
     }

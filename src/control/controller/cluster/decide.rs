@@ -133,6 +133,10 @@ impl Controller {
             ClusterRequest::PauseRestoredMirrors => draft.append(self.pause_restored_mirrors()),
             ClusterRequest::DescribeBalance => return self.describe_balance(draft),
             ClusterRequest::Withdraw(change) => self.withdraw(draft, change)?,
+            ClusterRequest::Degrade {
+                node_id,
+                is_cancelled,
+            } => self.degrade(draft, node_id, is_cancelled)?,
             ClusterRequest::Unpin { topic } => return self.unpin(draft, topic.as_deref()),
             ClusterRequest::UnregisterBroker { node_id } => self.unregister(draft, node_id)?,
             ClusterRequest::AlterListenerStores { node_id, request } => {

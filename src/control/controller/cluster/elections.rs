@@ -164,7 +164,10 @@ impl Controller {
     ) -> bool {
         let imbalanced = all_partitions(&self.image).filter(|(_, state)| {
             state.replicas.first().is_some_and(|&id| {
-                id != state.leader && is_chosen(id) && self.can_lead(&draft.image, state, id)
+                id != state.leader
+                    && is_chosen(id)
+                    && self.can_lead(&draft.image, state, id)
+                    && !draft.image.is_degraded(state, id)
             })
         });
         let elections = Vec::from_iter(imbalanced.take(REBALANCE_ELECTIONS_MAX));

@@ -34,7 +34,12 @@ impl Controller {
     }
 
     /// Returns whether min ISR other members of the ISR have recently reported good health.
-    fn has_substitutes(&self, now: Monotonic, change: &PartitionChange, node_id: NodeId) -> bool {
+    pub(super) fn has_substitutes(
+        &self,
+        now: Monotonic,
+        change: &PartitionChange,
+        node_id: NodeId,
+    ) -> bool {
         let is_healthy = |id: NodeId| {
             let directory = change.state.directory_of(id);
             self.soft.has_heard(id)

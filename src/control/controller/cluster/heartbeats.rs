@@ -8,7 +8,7 @@ use ringlog_machines::metadata::{AnyRecord, BrokerState, ClusterRecord};
 use super::draft::{Draft, all_partitions};
 use super::partition_change::NO_LEADER;
 use super::request::{ClusterReply, Heartbeat, Rejection};
-use crate::controller::Controller;
+use crate::controller::{Controller, DirectorySpace};
 
 /// Twice the interval between ticks. A shorter gap never counts as a pause of the controller.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -38,6 +38,7 @@ impl Controller {
         }
         self.set_broker_state(draft, &expired, BrokerState::Fenced)?;
         self.recover_all(draft);
+        self.review_degradations(draft)?;
         if let Some(interval) = settings.rebalance_interval
             && now.since(self.soft.last_rebalance) >= interval
             && self.rebalance_leaders(draft, |_| true)
@@ -78,21 +79,10 @@ impl Controller {
     ) -> Result<ClusterReply, Rejection> {
         let (node_id, broker_epoch) = (heartbeat.node_id, heartbeat.broker_epoch);
         self.check_broker_epoch(node_id, broker_epoch)?;
-        let online = self.image.broker_directories(node_id);
-        let spaces = online.iter().filter_map(|id| {
-            let mut reported = heartbeat.directories.iter();
-            reported.find(|space| space.directory_id == *id).copied()
-        });
-        // A stalled directory cannot be measured, so its last report remains.
-        let (impaired, healthy): (Vec<_>, Vec<_>) =
-            spaces.partition(|it| heartbeat.health.impaired.contains(&it.directory_id));
+        let directories = self.usable_directories(&heartbeat);
         let is_relieved = heartbeat.health.is_stalled && self.can_do_without(draft.now, node_id);
         let session = self.soft.renew(draft.now, node_id, broker_epoch);
-        session.directories = Some(if healthy.is_empty() {
-            impaired
-        } else {
-            healthy
-        });
+        session.directories = Some(directories);
         session.health.clone_from(&heartbeat.health);
         session.applied_index = session.applied_index.max(heartbeat.applied_index);
         session.is_stopping |= heartbeat.wants_shutdown || heartbeat.is_stopping;
@@ -123,6 +113,7 @@ impl Controller {
         }
         self.remove_impaired_replicas(draft, node_id, &heartbeat.health.impaired);
         self.replace_unreachable_leaders(draft, &heartbeat.health.unreachable);
+        let drain = self.take_speed_reports(draft, node_id, &heartbeat.health)?;
         self.take_reports(draft, &heartbeat);
         self.record_cordon(draft, &heartbeat)?;
         let balancer = &mut self.soft.balancer;
@@ -139,7 +130,24 @@ impl Controller {
             directory_moves,
             is_auto: self.soft.balancer.settings().is_auto(),
             inflow: self.soft.balancer.inflow(node_id),
+            drain,
         })
+    }
+
+    /// Returns the directories of a heartbeat that should get new partitions.
+    fn usable_directories(&self, heartbeat: &Heartbeat) -> Vec<DirectorySpace> {
+        let online = self.image.broker_directories(heartbeat.node_id);
+        let spaces = online.iter().filter_map(|id| {
+            let mut reported = heartbeat.directories.iter();
+            reported.find(|space| space.directory_id == *id).copied()
+        });
+        let degradation = self.image.degradation(heartbeat.node_id);
+        // A stalled directory cannot be measured, so its last report remains.
+        let (unwell, healthy): (Vec<_>, Vec<_>) = spaces.partition(|space| {
+            heartbeat.health.impaired.contains(&space.directory_id)
+                || degradation.is_some_and(|it| it.covers(space.directory_id))
+        });
+        if healthy.is_empty() { unwell } else { healthy }
     }
 
     /// Stores a broker's cordoned directories, so that they stay cordoned while it is down.

@@ -46,6 +46,7 @@ impl Controller {
             let mut added = proposal.added.iter();
             added.any(|&(node, epoch)| node == id && self.check_broker_epoch(id, epoch).is_ok())
                 && !self.image.is_directory_offline(id, state.directory_of(id))
+                && !self.image.is_left_out(proposal.partition, id)
         };
         let is_eligible = |(index, id): (usize, &NodeId)| {
             state.replicas.contains(id)

@@ -15,6 +15,7 @@
 
 mod balancing;
 mod decide;
+mod degradation;
 mod draft;
 mod elections;
 mod eligible;
@@ -39,6 +40,6 @@ mod tests;
 pub(super) use reassignment::without;
 pub use request::{
     BrokerHealth, ClusterDecision, ClusterReply, ClusterRequest, Heartbeat, IsrChange,
-    LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault,
+    LogEndReport, LogEvidence, PartitionResult, Registration, ReplicaFault, SlowBroker,
 };
 pub(super) use soft_state::{ClusterSettings, SoftState};

@@ -136,7 +136,12 @@ impl PartitionChange {
         let PartitionImage { replicas, isr, .. } = &self.state;
         if !isr.contains(&self.state.leader) {
             let in_sync = replicas.iter().copied().filter(|id| isr.contains(id));
-            let first = in_sync.min_by_key(|id| image.is_in_maintenance(*id));
+            let first = in_sync.min_by_key(|&id| {
+                (
+                    image.is_in_maintenance(id),
+                    image.is_degraded(&self.state, id),
+                )
+            });
             self.state.leader = first.unwrap_or(NO_LEADER);
         }
         let has_fallback = !self.extra.elr.is_empty() || !self.extra.last_known_elr.is_empty();

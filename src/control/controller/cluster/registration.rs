@@ -79,6 +79,14 @@ impl Controller {
         };
         draft.apply(AnyRecord::Cluster(ClusterRecord::Register(broker, status)))?;
         self.review_replicas(draft, &request, is_replaced);
+        // The restart may have repaired it, and a rolling upgrade waits until it is in sync.
+        if self
+            .image
+            .degradation(node_id)
+            .is_some_and(|it| !it.is_manual)
+        {
+            self.end_degradation(draft, node_id, "it has restarted")?;
+        }
         self.soft
             .renew(draft.now, node_id, broker_epoch)
             .is_starting = true;

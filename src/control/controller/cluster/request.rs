@@ -2,13 +2,14 @@
 //! unknown fields are ignored: a field that is added later needs `#[serde(default)]`.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use ringlog_base::protocol::balance::{BalanceView, WithdrawalChange};
 use ringlog_base::types::{
     DirectoryId, KafkaErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, Release,
     TopicIdPartition,
 };
-use ringlog_machines::metadata::{AnyRecord, RegisterBroker};
+use ringlog_machines::metadata::{AnyRecord, Degradation, RegisterBroker};
 use serde::{Deserialize, Serialize};
 
 use crate::controller::{
@@ -83,6 +84,11 @@ pub enum ClusterRequest {
     },
     DescribeBalance,
     Withdraw(WithdrawalChange),
+    /// An operator marks a broker as degraded, or ends any degradation.
+    Degrade {
+        node_id: NodeId,
+        is_cancelled: bool,
+    },
     Mirror(MirrorRequest),
     /// Sent by a node that starts from a copy of its metadata.
     PauseRestoredMirrors,
@@ -152,6 +158,40 @@ pub struct BrokerHealth {
     pub failed: Vec<DirectoryId>,
     /// The brokers that respond on a connection that it has opened.
     pub connected: Option<Vec<NodeId>>,
+    /// The brokers, possibly itself, that its latest tests have found slow.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub slow: Vec<SlowBroker>,
+    /// The degraded brokers that do not keep up with the partitions that it leads.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lagging: Vec<NodeId>,
+    /// It has drained the leaders that a response asked for.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_drained: bool,
+}
+
+/// A disk or a link that was much slower than two others in the same test.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SlowBroker {
+    pub node_id: NodeId,
+    /// `None` for its link, which also covers a pause of its process.
+    pub directory: Option<DirectoryId>,
+    /// The test may have gone on after this time.
+    pub time_ms: u64,
+    pub others_time_ms: u64,
+}
+
+impl fmt::Display for SlowBroker {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.directory {
+            Some(id) => write!(formatter, "a test write to its log directory {id}")?,
+            None => write!(formatter, "a test of its link")?,
+        }
+        let (time, others) = (self.time_ms, self.others_time_ms);
+        write!(
+            formatter,
+            " took at least {time} ms, and {others} ms on other brokers"
+        )
+    }
 }
 
 impl BrokerHealth {
@@ -159,6 +199,12 @@ impl BrokerHealth {
     /// assumed until it reports a failure.
     pub(crate) fn reaches(&self, id: NodeId) -> bool {
         !self.unreachable.contains(&id) && self.connected.as_ref().is_none_or(|it| it.contains(&id))
+    }
+
+    /// Returns the brokers that it has found slow or lagging.
+    pub(crate) fn complaints(&self) -> impl Iterator<Item = NodeId> {
+        let slow = self.slow.iter().map(|it| it.node_id);
+        slow.chain(self.lagging.iter().copied())
     }
 
     pub fn is_impaired(&self) -> bool {
@@ -238,6 +284,9 @@ pub enum ClusterReply {
         /// Unless it is set, the broker cancels the balancer's moves between its directories.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_auto: bool,
+        /// The broker is degraded, and drains the leaders that this takes out of their ISRs.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        drain: Option<Degradation>,
     },
     /// The replicas whose faults were accepted.
     Released(Vec<TopicIdPartition>),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId, Offset, Release, TopicIdPartition};
 
+use super::degradation::Probations;
 use super::request::{BrokerHealth, LogEvidence};
 use crate::controller::DirectorySpace;
 use crate::controller::balance::Balancer;
@@ -32,6 +33,7 @@ pub(in crate::controller) struct SoftState {
     pub(super) balancer: Balancer,
     /// The brokers whose maintenance has ended, until they have their leaders back.
     pub(super) returning: BTreeSet<NodeId>,
+    pub(super) probations: Probations,
 }
 
 #[derive(Debug)]

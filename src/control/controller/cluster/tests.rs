@@ -2,6 +2,7 @@
 
 mod balance;
 mod brokers;
+mod degradation;
 mod elections;
 mod eligible;
 mod health;

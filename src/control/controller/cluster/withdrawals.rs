@@ -82,10 +82,11 @@ impl Controller {
         let led = all_partitions(&self.image);
         let led = led.filter(|(of, state)| ids.contains(&state.leader) && !draft.has_touched(*of));
         let elections = led.filter_map(|(of, state)| {
-            let mut replicas = state.replicas.iter().copied();
+            let replicas = state.replicas.iter().copied();
+            let able = replicas.filter(|id| self.can_lead(&draft.image, state, *id));
             Some((
                 of,
-                replicas.find(|id| self.can_lead(&draft.image, state, *id))?,
+                able.min_by_key(|id| draft.image.is_degraded(state, *id))?,
             ))
         });
         for (of, leader) in Vec::from_iter(elections.take(REBALANCE_ELECTIONS_MAX)) {

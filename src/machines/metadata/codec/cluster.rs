@@ -7,7 +7,9 @@ use bytes::Bytes;
 use ringlog_base::types::{ByteReader, DirectoryId, MoveReason, TopicIdPartition, Withdrawal};
 
 use super::{FRAME_VERSION, Reader, RecordError, Writer};
-use crate::metadata::{AnyRecord, BrokerState, BrokerStatus, ClusterRecord, PartitionExtra};
+use crate::metadata::{
+    AnyRecord, BrokerState, BrokerStatus, ClusterRecord, Degradation, PartitionExtra,
+};
 
 const REGISTER: u64 = 9;
 const BROKER_STATE: u64 = 10;
@@ -17,6 +19,7 @@ const DELETED_TOPIC: u64 = 13;
 const LATEST_EPOCH: u64 = 14;
 pub(super) const CORDON: u64 = 21;
 pub(super) const WITHDRAWAL: u64 = 22;
+pub(super) const DEGRADATION: u64 = 60;
 
 /// The version of a [`PARTITION_EXTRA`] that has an unclean epoch.
 const EXTRA_VERSION_UNCLEAN: u64 = 1;
@@ -130,6 +133,16 @@ impl Writer {
                 self.signed(i64::from(*node_id));
                 self.unsigned(withdrawal.map_or(0, |it| it as u64));
             }
+            ClusterRecord::Degradation(node_id, degradation) => {
+                self.kind(DEGRADATION);
+                self.signed(i64::from(*node_id));
+                self.unsigned(u64::from(degradation.is_some()));
+                if let Some(degradation) = degradation {
+                    self.directories(&degradation.directories);
+                    self.unsigned(u64::from(degradation.is_manual));
+                    self.unsigned(u64::from(degradation.relapse_count));
+                }
+            }
             ClusterRecord::PartitionExtra(of, extra) => self.partition_extra(*of, extra),
             ClusterRecord::DeletedTopic(topic_id) => {
                 self.kind(DELETED_TOPIC);
@@ -159,6 +172,7 @@ impl Reader<'_> {
             UNREGISTER => ClusterRecord::Unregister(self.signed("node_id")?),
             CORDON => ClusterRecord::Cordon(self.signed("node_id")?, self.directories()?),
             WITHDRAWAL => ClusterRecord::Withdrawal(self.signed("node_id")?, self.withdrawal()?),
+            DEGRADATION => ClusterRecord::Degradation(self.signed("node_id")?, self.degradation()?),
             PARTITION_EXTRA => {
                 let of = TopicIdPartition {
                     topic_id: self.topic_id()?,
@@ -202,6 +216,18 @@ impl Reader<'_> {
             None if number != 0 => Err(RecordError::Invalid("withdrawal")),
             found => Ok(found),
         }
+    }
+
+    fn degradation(&mut self) -> Result<Option<Degradation>, RecordError> {
+        if !self.zero_or_one("is_degraded")? {
+            return Ok(None);
+        }
+        Ok(Some(Degradation {
+            directories: self.directories()?,
+            is_manual: self.zero_or_one("is_manual")?,
+            relapse_count: u8::try_from(self.unsigned()?)
+                .map_err(|_| RecordError::Invalid("relapse_count"))?,
+        }))
     }
 
     fn move_reason(&mut self, version: u64) -> Result<Option<MoveReason>, RecordError> {

@@ -261,6 +261,7 @@ impl MetadataImage {
                 Arc::make_mut(&mut self.statuses).remove(node_id);
                 Arc::make_mut(&mut self.cordoned).remove(node_id);
                 Arc::make_mut(&mut self.withdrawals).remove(node_id);
+                Arc::make_mut(&mut self.degradations).remove(node_id);
                 delta.brokers_changed.insert(*node_id);
             }
             ClusterRecord::Cordon(node_id, directories) => {
@@ -272,6 +273,11 @@ impl MetadataImage {
                 let withdrawals = Arc::make_mut(&mut self.withdrawals);
                 withdrawals.remove(node_id);
                 withdrawals.extend(withdrawal.map(|it| (*node_id, it)));
+            }
+            ClusterRecord::Degradation(node_id, degradation) => {
+                let degradations = Arc::make_mut(&mut self.degradations);
+                degradations.remove(node_id);
+                degradations.extend(degradation.clone().map(|it| (*node_id, it)));
             }
             ClusterRecord::PartitionExtra(of, extra) => {
                 self.set_extra(*of, extra)?;
@@ -322,6 +328,10 @@ impl MetadataImage {
         }
         for (&node_id, &withdrawal) in self.withdrawals.iter() {
             let record = ClusterRecord::Withdrawal(node_id, Some(withdrawal));
+            records.push(AnyRecord::Cluster(record));
+        }
+        for (node_id, degradation) in self.degradations() {
+            let record = ClusterRecord::Degradation(node_id, Some(degradation.clone()));
             records.push(AnyRecord::Cluster(record));
         }
         for (of, extra) in self.partition_extras() {

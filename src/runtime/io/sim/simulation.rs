@@ -484,7 +484,8 @@ impl Simulation {
         self.world.lock().machine(machine).disk.sync_age_max = Some(change_count);
     }
 
-    /// Makes every operation of a kind on a disk take this much longer.
+    /// Makes every operation of a kind on a disk take this much longer. Only a read can then take
+    /// over a second.
     pub fn delay_disk(&self, machine: MachineId, kind: DiskFault, delay: Duration) {
         let delay = nanos(delay);
         let mut world = self.world.lock();

@@ -165,6 +165,18 @@ pub(in crate::config) const KEYS: &[Key] = &[
     ),
     rate("replica.alter.log.dirs.io.max.bytes.per.second")
         .doc("The bytes per second that a broker copies between its log directories."),
+    Key::broker("cluster.degradation.enable", Kind::Boolean)
+        .own()
+        .dynamic()
+        .default("true")
+        .doc(
+            "Whether the controller takes a broker that is much slower than the others out of the \
+             ISRs that can do without it.",
+        ),
+    balance("cluster.degradation.probation.ms", Kind::Long, "30000").doc(
+        "How long a degraded broker must keep up before it returns. The time doubles with each \
+         relapse within an hour, up to 32 times this value.",
+    ),
     balance("cluster.balance.mode", Kind::String, "advise")
         .valid(Valid::OneOf(&["off", "advise", "auto"]))
         .doc(

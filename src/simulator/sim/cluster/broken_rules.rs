@@ -17,7 +17,8 @@ use crate::sim::directed::assert_detects;
 const WRITE_TIME: Duration = Duration::from_millis(600);
 
 /// No script's fault lasts long enough to shrink the ISR, and leaders stay where they are.
-const SETTINGS: [&str; 5] = [
+const SETTINGS: [&str; 6] = [
+    "cluster.degradation.enable=false",
     "replica.lag.time.max.ms=20000",
     "broker.session.timeout.ms=3000",
     "broker.heartbeat.interval.ms=200",

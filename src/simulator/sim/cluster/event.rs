@@ -16,6 +16,7 @@ events! {
     BridgingPartition, "fault: bridging partition";
     ConnectionReset, "fault: connection reset";
     SlowDisk, "fault: slow disk";
+    SlowNode, "fault: one node much slower than the others";
     PowerLoss, "fault: power loss";
     PowerLossAll, "fault: power loss on all nodes";
     MajorityReturns, "fault: crash of all nodes, of which a majority returns";
@@ -51,6 +52,7 @@ events! {
     ReassignmentCancelled, "admin: reassignment cancelled";
     PreferredElection, "admin: preferred leader elected";
     LeaderChanged, "cluster: leader changed";
+    BrokerDegraded, "cluster: broker degraded";
     IsrShrank, "cluster: ISR shrank";
     IsrExpanded, "cluster: ISR expanded";
     ElectedFromElr, "cluster: leader elected from the ELR";

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ringlog_base::batch::HEADER_SIZE;
 use ringlog_base::types::{NodeId, TopicIdPartition};
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_runtime::io::sim::{DiskFault, PortFault};
 
 use super::checker::DataLoss;
 use super::event::Event;
@@ -67,6 +67,19 @@ impl Cluster {
         }
     }
 
+    /// Slows a node's link for a time, or its disk until after the next faults.
+    fn slow_node(&mut self, id: NodeId) {
+        let time = Duration::from_secs(2) + self.up_to(&[4_000]);
+        if self.shared.one_in(3) {
+            let fault = PortFault::Slow(4_000 << self.shared.below(4));
+            self.log(format_args!("{fault:?} to node {id}"));
+            return self.with_port_fault(&[id], fault, |it| it.run_for(time));
+        }
+        let delay = Duration::from_millis(300 + self.shared.below(400));
+        self.delay_writes(id, delay, time);
+        self.run_for(self.up_to(&[2_000]));
+    }
+
     /// A random duration below one of some limits in milliseconds.
     pub(super) fn up_to(&self, limits_ms: &[u64]) -> Duration {
         Duration::from_micros(self.shared.below(self.shared.pick(limits_ms) * 1_000))
@@ -115,6 +128,7 @@ impl Cluster {
                 }
             }
             Event::SlowDisk => self.slow_disk(id, 4 << self.shared.below(7), self.up_to(&[4_000])),
+            Event::SlowNode => self.slow_node(id),
             Event::ClockStep => {
                 let step_ms = self.shared.below(120_000) as i64 - 60_000;
                 self.step_clock(id, step_ms);

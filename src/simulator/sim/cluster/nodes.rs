@@ -220,6 +220,13 @@ impl Cluster {
         self.node(id).slow_until = Some(self.sim.now() + duration);
     }
 
+    pub(super) fn delay_writes(&mut self, id: NodeId, delay: Duration, duration: Duration) {
+        self.log(format_args!("node {id}'s writes take {delay:?} longer"));
+        let kind = ringlog_runtime::io::sim::DiskFault::Write;
+        self.sim.delay_disk(self.machine(id), kind, delay);
+        self.node(id).slow_until = Some(self.sim.now() + duration);
+    }
+
     pub(super) fn step_clock(&mut self, id: NodeId, step_ms: i64) {
         self.log(format_args!("stepping node {id}'s clock by {step_ms} ms"));
         self.sim.jump_wall_clock(self.machine(id), step_ms);
@@ -261,6 +268,7 @@ impl Cluster {
             let node = self.nodes.get_mut(&id).expect("a planned node");
             if node.slow_until.take_if(is_due).is_some() {
                 self.sim.set_disk_slowness(machine, 1);
+                self.sim.end_disk_delays(machine);
             }
             if let Some(process) = &mut node.process {
                 if process.paused_until.take_if(is_due).is_some() {

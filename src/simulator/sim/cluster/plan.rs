@@ -227,13 +227,9 @@ impl Plan {
             is_broker: role != 'c',
             is_controller: role != 'b',
         });
-        let mut faults = FAULTS.to_vec();
-        faults.retain(|_| random.coin());
-        let ports = &mut sim.random("port faults");
-        faults.extend(PORT_FAULTS.into_iter().filter(|_| ports.below(3) == 0));
-        if faults.is_empty() {
-            faults.push(Event::Kill);
-        }
+        let faults = draw_faults(sim, random);
+        // A short session would fence a slow node before it is degraded.
+        let session_factor = 1 + 2 * u32::from(faults.contains(&Event::SlowNode));
         let mut plan = Plan {
             cluster_id: Cell::new(CLUSTER_ID),
             nodes: nodes.collect(),
@@ -252,7 +248,7 @@ impl Plan {
             may_reassign: true,
             faults,
             background_faults: draw_background_faults(random),
-            session_timeout: Duration::from_millis(random.between(600, 1_500)),
+            session_timeout: Duration::from_millis(random.between(600, 1_500)) * session_factor,
             segment_size: random.between(8 << 10, 24 << 10),
             fetching_node: 0,
             fixed_stream_node: 0,
@@ -473,6 +469,7 @@ impl Plan {
                 offsets.partition_count as u64,
             ),
             ("offsets.commit.timeout.ms", 1_000),
+            ("cluster.degradation.probation.ms", 100),
             ("min.insync.replicas", offsets.min_isr as u64),
             (
                 "share.coordinator.state.topic.min.isr",
@@ -594,6 +591,20 @@ fn draw_balancer_settings(random: &mut Random) -> [String; 6] {
         ("max.bytes.per.second", 1 << random.between(16, 20)),
     ];
     numbers.map(|(key, value)| format!("cluster.balance.{key}={value}"))
+}
+
+fn draw_faults(sim: &Simulation, random: &mut Random) -> Vec<Event> {
+    let mut faults = FAULTS.to_vec();
+    faults.retain(|_| random.coin());
+    let ports = &mut sim.random("port faults");
+    faults.extend(PORT_FAULTS.into_iter().filter(|_| ports.below(3) == 0));
+    if sim.random("slow nodes").below(4) == 0 {
+        faults.extend([Event::SlowNode; 4]);
+    }
+    if faults.is_empty() {
+        faults.push(Event::Kill);
+    }
+    faults
 }
 
 fn draw_topics(random: &mut Random) -> Vec<TopicPlan> {

@@ -14,5 +14,6 @@ mod large_responses;
 mod move_limits;
 mod rig;
 mod slow_links;
+mod slow_nodes;
 mod streams;
 mod warnings;

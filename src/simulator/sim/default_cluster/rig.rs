@@ -260,6 +260,19 @@ impl Rig {
         Some(response.topics[0].partitions.first()?.leader_id.0)
     }
 
+    pub(super) fn active_controller(&self) -> NodeId {
+        let is_active = |node: &Node| {
+            let address = SocketAddr::new(node.machine.address(), METRICS_PORT);
+            let page = (self.sim).run(MachineId::FIRST, |reactor| scrape(reactor, address));
+            page.contains("\nringlog_active_controller 1")
+        };
+        self.nodes
+            .iter()
+            .position(is_active)
+            .expect("a controller is active") as NodeId
+            + 1
+    }
+
     /// Returns the offset of a record, if it is acknowledged within a second.
     pub(super) fn produce(&self, id: NodeId, name: &str, index: i32) -> Option<i64> {
         let request = production(name, index, 100).with_timeout_ms(1_000);

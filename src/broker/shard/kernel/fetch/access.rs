@@ -160,12 +160,14 @@ fn replicate(
     if checked.ends_the_wait() {
         return Access::without_records(checked);
     }
+    let is_left_out =
+        image.is_left_out(replica.partition(), node_id) && !replica.has_in_isr(node_id);
     let fetch = FollowerFetch {
         node_id,
         broker_epoch,
         offset: item.fetch_offset,
         log_start_offset: item.log_start_offset,
-        is_eligible: broker_epoch == registered_epoch && image.is_active(node_id),
+        is_eligible: broker_epoch == registered_epoch && image.is_active(node_id) && !is_left_out,
     };
     replica.follower_fetched(core, fetch);
     let is_in_sync = replica.has_in_isr(node_id);

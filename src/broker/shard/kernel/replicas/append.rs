@@ -43,6 +43,11 @@ const NOT_LEADER: Rejection = (
     "This broker does not lead the partition.",
 );
 
+const HANDING_OVER: Rejection = (
+    KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
+    "This broker is degraded, and the partition is moving to another leader; retry.",
+);
+
 const DRAINING: Rejection = (
     KafkaErrorCode::NOT_LEADER_OR_FOLLOWER,
     "The partition is closing for a shutdown or a move to another log directory; retry.",
@@ -192,6 +197,8 @@ impl Core {
             Some(rejection)
         } else if replica.is_draining.get() && append.origin.is_client() {
             Some(DRAINING)
+        } else if self.is_handing_over(replica.partition()) && append.origin.is_client() {
+            Some(HANDING_OVER)
         } else if !has_room(log, header) && log.takes_batches() {
             Some(DISK_FULL)
         } else if self.has_too_much_unwritten(replica) {

@@ -11,7 +11,7 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_base::types::{LeaderEpoch, Monotonic, NodeId, Offset, TopicIdPartition};
 use ringlog_machines::metadata::{MetadataImage, PartitionImage};
 use ringlog_machines::partition::{
-    Assignment, Event, Follower, FollowerFetch, Leader, LeaderPolicy,
+    Assignment, Delay, Event, Follower, FollowerFetch, Leader, LeaderPolicy,
 };
 use ringlog_settings::config::{AckClass, Throttled, TopicSettings};
 use ringlog_storage::log::Log;
@@ -442,6 +442,11 @@ impl Replica {
 
     pub(in crate::shard) fn tell_high_watermark(&self, node_id: NodeId) -> bool {
         self.state.leader.borrow_mut().tell_high_watermark(node_id)
+    }
+
+    /// On a leader: returns the followers to compare if a commit has waited since the last call.
+    pub(in crate::shard) fn check_delay(&self) -> Option<Delay> {
+        self.state.leader.borrow_mut().check_delay()
     }
 
     /// On a leader: proposes to remove followers that lag from the ISR.

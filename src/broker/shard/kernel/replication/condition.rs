@@ -1,7 +1,13 @@
 //! A shard's part in the node's health checks: it reports on its replicas, and follows what shard 0
 //! concludes from all reports.
 
-use ringlog_base::types::{DirectoryId, NodeId, TopicIdPartition};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use ringlog_base::types::{DirectoryId, NodeId, Release, TopicIdPartition};
+use ringlog_machines::metadata::Degradation;
+use ringlog_machines::partition::Delay;
+use ringlog_settings::config::DegradationSettings;
 
 use super::brokers::SilentBroker;
 use crate::shard::kernel::core::{Core, Shard};
@@ -15,6 +21,8 @@ pub(in crate::shard) struct NodeCondition {
     pub(in crate::shard) impaired: Vec<DirectoryId>,
     /// The brokers that are silent, and take no new connection.
     pub(in crate::shard) unreachable: Vec<NodeId>,
+    /// The log directories whose leaders are about to move, because they are degraded.
+    pub(in crate::shard) draining: Option<Degradation>,
 }
 
 /// What one shard sees of the other brokers.
@@ -26,6 +34,8 @@ pub(in crate::shard) struct ShardReport {
     pub(in crate::shard) silent_brokers: Vec<SilentBroker>,
     /// Each of its replicas in an ELR has been in the ISR since it was opened.
     pub(in crate::shard) is_verified: bool,
+    /// The degraded brokers that do not keep up with its leaders.
+    pub(in crate::shard) lagging: BTreeSet<NodeId>,
 }
 
 impl Shard {
@@ -48,6 +58,35 @@ impl Core {
                 .image()
                 .partition(*of)
                 .is_some_and(|it| it.replicas.len() > 1)
+    }
+
+    /// Returns whether a leader rejects new batches because it is degraded and about to move.
+    pub(in crate::shard) fn is_handing_over(&self, of: TopicIdPartition) -> bool {
+        let Some(scope) = &self.replication.condition.borrow().draining else {
+            return false;
+        };
+        let (image, node_id) = (self.image(), self.config.node_id);
+        let state = image.partition(of);
+        state.is_some_and(|it| scope.covers(it.directory_of(node_id)))
+            && image.can_spare(of, node_id)
+    }
+
+    pub(in crate::shard) fn detects_slow_brokers(&self) -> bool {
+        self.image().finalized_release() >= Release::V0_8
+            && DegradationSettings::of(self.dynamic().settings()).is_enabled
+    }
+
+    /// Has the replicas of one delayed partition examined. A random choice reaches all in time.
+    pub(super) fn report_delays(self: &Rc<Core>, delayed: &[(TopicIdPartition, Delay)]) {
+        if delayed.is_empty() || !self.detects_slow_brokers() {
+            return;
+        }
+        let (of, delay) = delayed[self.reactor.random() as usize % delayed.len()];
+        if let Some(state) = self.image().partition(of) {
+            let ids = [self.config.node_id, delay.first, delay.last];
+            let members = ids.map(|id| (id, state.directory_of(id)));
+            self.features.tell(|it| it.commit_delayed(self, members));
+        }
     }
 
     /// Returns whether a follower must not rejoin an ISR that works without it, because its
@@ -86,7 +125,16 @@ impl Core {
                 Some(now.since(heard_at) <= silence_max)
             });
         let is_eligible = |of| image.partition_extra(of).elr.contains(&self.config.node_id);
+        let mut lagging = BTreeSet::new();
+        if image.degradations().next().is_some() {
+            for replica in replicas.iter().filter(|it| it.is_leader()) {
+                let leader = replica.leader();
+                let ids = leader.lagging_followers();
+                lagging.extend(ids.filter(|id| image.is_left_out(replica.partition(), *id)));
+            }
+        }
         ShardReport {
+            lagging,
             can_commit: can_commit.max(),
             silent_brokers: replication.brokers.silent(self),
             is_verified: replicas

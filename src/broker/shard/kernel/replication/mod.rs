@@ -15,6 +15,7 @@ pub(in crate::shard) mod pulse;
 pub(in crate::shard) mod push;
 mod repair;
 mod response;
+mod speed_test;
 mod standing;
 pub(in crate::shard) mod state;
 pub(in crate::shard) mod status;

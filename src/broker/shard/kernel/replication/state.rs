@@ -20,6 +20,7 @@ use super::push::receiver::Receivers;
 use super::push::sender::Senders;
 use super::push::window::WindowPool;
 use super::repair::{self, Repairs};
+use super::speed_test::SpeedTests;
 use super::status::RecordedEnds;
 use super::throttle::Throttles;
 use crate::shard::kernel::core::{Core, Shard};
@@ -28,6 +29,9 @@ use crate::shard::kernel::gauges::gauge;
 /// The longest pause between two checks of followers' lag and of logs' faults, on a shard
 /// with appends.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
+
+/// The pause while commits wait. One that waits for part of its ISR for this long is examined.
+const DELAY_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A rule of replication that a simulation breaks to show that its checks notice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -66,6 +70,7 @@ pub(in crate::shard) struct Replication {
     pub(super) incoming_lanes: IncomingLanes,
     pub(super) isr_changes: IsrChanges,
     pub(super) repairs: Repairs,
+    pub(super) speed_tests: SpeedTests,
 }
 
 impl Replication {
@@ -96,6 +101,7 @@ impl Replication {
             incoming_lanes: IncomingLanes::default(),
             isr_changes: IsrChanges::default(),
             repairs: Repairs::default(),
+            speed_tests: SpeedTests::default(),
         }
     }
 
@@ -209,6 +215,7 @@ impl Core {
         self.replication.is_stopping.set(true);
         self.replication.brokers.changed.notify_all();
         self.stop_handovers();
+        self.replication.speed_tests.stop();
         self.replication.repairs.ended().await;
         let replicas = self.replicas.all();
         for replica in &replicas {
@@ -226,16 +233,24 @@ async fn check_replicas(core: Rc<Core>) {
     let mut checked_sum = 0;
     while !core.replication.is_stopping() {
         let (mut sum_of_ends, mut has_uncommitted) = (0_i64, false);
+        let mut delayed = Vec::new();
         for replica in core.replicas.all() {
             let end = replica.log().state().log_end_offset;
             sum_of_ends = sum_of_ends.wrapping_add(end);
             if replica.is_leader() {
                 replica.check_followers(&core);
                 has_uncommitted |= replica.high_watermark() < end;
+                delayed.extend(replica.check_delay().map(|it| (replica.partition(), it)));
             }
             core.check_for_faults(&replica);
         }
-        if std::mem::replace(&mut checked_sum, sum_of_ends) != sum_of_ends || has_uncommitted {
+        core.report_delays(&delayed);
+        let has_appended = std::mem::replace(&mut checked_sum, sum_of_ends) != sum_of_ends;
+        if has_uncommitted {
+            core.reactor.sleep(interval.min(DELAY_CHECK_INTERVAL)).await;
+            continue;
+        }
+        if has_appended {
             core.reactor.sleep(interval).await;
             continue;
         }

@@ -129,6 +129,10 @@ impl Model {
                 heartbeat.health.unreachable = others.take(1).collect();
                 heartbeat.health.is_verified = true;
             }
+            16..22 => {
+                heartbeat.health.slow = degradation::slow(self.rng.i32(1..=BROKER_COUNT), None);
+                heartbeat.health.has_drained = self.rng.bool();
+            }
             _ => {}
         }
         for (&of, logs) in &self.logs {

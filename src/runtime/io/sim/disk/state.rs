@@ -179,8 +179,9 @@ impl DiskState {
         }
         let kind = operation.fault();
         let delays = self.delays.iter().filter(|(of, _)| *of == kind);
-        duration += delays.map(|(_, delay)| delay).sum::<u64>();
-        duration = duration.min(DURATION_MAX);
+        let delay = delays.map(|(_, delay)| delay).sum::<u64>();
+        let hang = delay * u64::from(kind == DiskFault::Read);
+        duration = (duration + delay).min(DURATION_MAX).max(hang);
         if self.chance.chance(conditions.plan.stuck_disk) {
             let longest = STUCK_DISK_DURATION_MAX.as_nanos() as u64;
             duration = self.chance.between(DURATION_MAX, longest);

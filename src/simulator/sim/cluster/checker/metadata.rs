@@ -231,6 +231,10 @@ impl MetadataChecker {
         if let Some(previous) = previous {
             self.check_progress(&previous, &image)
                 .map_err(|text| format!("on node {}, {text}", viewer.0))?;
+            let is_new = previous.degradation(viewer.0).is_none() && viewer.1 == ShardId(0);
+            if is_new && image.degradation(viewer.0).is_some() {
+                count(Event::BrokerDegraded);
+            }
         }
         self.removed.extend(image.deleted_topics());
         for topic in image.topics() {

@@ -1,0 +1,167 @@
+//! Measures a link or a disk with a fixed amount of work, which waits behind no records.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use ringlog_base::protocol::messages::FetchRequest;
+use ringlog_base::protocol::messages::fetch_request::ReplicaState;
+use ringlog_base::protocol::speed_test::{SpeedTest, TAG, TEST_SIZE};
+use ringlog_base::types::{DirectoryId, NodeId, ShardId};
+use ringlog_clients::client::Connection;
+use ringlog_runtime::io::Reactor;
+use ringlog_storage::log::DiskProbe;
+
+use crate::shard::kernel::broker_connection::BrokerCallError;
+use crate::shard::kernel::calls::ReplyTo;
+use crate::shard::kernel::core::{Core, Shard};
+use crate::shard::kernel::links::{LinkCall, Links};
+
+const FETCH_VERSION: i16 = 15;
+
+/// The time after which a test counts as failed.
+const TEST_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The requests of a link's test. They grow as TCP's window does, and each exceeds a jumbo frame.
+const PIECE_SIZES: [usize; 4] = [16 << 10, 48 << 10, 64 << 10, 128 << 10];
+
+/// A link's test sends no further request after this time, so that it does not clog a slow link.
+const SENDING_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Further tests of a hung disk fail at once.
+const DISK_WAITERS_MAX: usize = 1024;
+
+#[derive(Default)]
+pub(super) struct SpeedTests {
+    /// Responses return in order, so these have connections of their own.
+    of_links: Links<TestCall>,
+    others: Links<TestCall>,
+    disk_waiters: RefCell<BTreeMap<DirectoryId, Vec<ReplyTo<Option<Duration>>>>>,
+}
+
+impl SpeedTests {
+    pub(super) fn stop(&self) {
+        self.of_links.stop();
+        self.others.stop();
+    }
+}
+
+struct TestCall {
+    sender: NodeId,
+    test: SpeedTest,
+}
+
+impl TestCall {
+    async fn send(
+        &self,
+        connection: &Connection,
+        padding_size: usize,
+    ) -> Result<Option<Duration>, BrokerCallError> {
+        let request = FetchRequest::default()
+            .with_replica_state(ReplicaState::default().with_replica_id(self.sender.into()))
+            .with_unknown_tagged_fields(self.test.to_tags(padding_size));
+        let response = connection.call_within(FETCH_VERSION, &request, TEST_TIME_MAX);
+        let micros = TAG.read(&response.await?.unknown_tagged_fields);
+        Ok(micros.and_then(Result::ok).map(Duration::from_micros))
+    }
+
+    /// Returns the time that the link needs for [`TEST_SIZE`] bytes.
+    async fn time_link(
+        &self,
+        reactor: &Reactor,
+        connection: &Connection,
+    ) -> Result<Option<Duration>, BrokerCallError> {
+        let began = reactor.now();
+        let mut sent_size = 0;
+        for size in PIECE_SIZES {
+            if self.send(connection, size).await?.is_none() {
+                return Ok(None);
+            }
+            sent_size += size;
+            if reactor.now().since(began) >= SENDING_TIME_MAX {
+                break;
+            }
+        }
+        let factor = TEST_SIZE as f64 / sent_size as f64;
+        Ok(Some(reactor.now().since(began).mul_f64(factor)))
+    }
+}
+
+impl LinkCall for TestCall {
+    type Outcome = Option<Duration>;
+
+    async fn exchange(
+        reactor: &Reactor,
+        connection: &Connection,
+        calls: Vec<TestCall>,
+    ) -> Result<Vec<Option<Duration>>, BrokerCallError> {
+        let mut times = Vec::new();
+        for call in calls {
+            times.push(match call.test {
+                SpeedTest::Link => call.time_link(reactor, connection).await?,
+                SpeedTest::Disk(_) | SpeedTest::LinkTo(_) => call.send(connection, 0).await?,
+            });
+        }
+        Ok(times)
+    }
+}
+
+impl Core {
+    /// On shard 0: times a write. All brokers that ask meanwhile get its time, so that their number
+    /// does not slow the disk down.
+    fn test_disk(self: &Rc<Core>, id: DirectoryId, to: ReplyTo<Option<Duration>>) {
+        let mut directories = self.online_directories().into_iter();
+        let Some((_, directory)) = directories.find(|it| it.0 == id) else {
+            return self.answer(to, None);
+        };
+        let mut all = self.replication.speed_tests.disk_waiters.borrow_mut();
+        let waiters = all.entry(id).or_default();
+        if waiters.len() >= DISK_WAITERS_MAX {
+            return self.answer(to, None);
+        }
+        waiters.push(to);
+        if waiters.len() > 1 {
+            return;
+        }
+        let core = Rc::clone(self);
+        let testing = async move {
+            let began = core.reactor.now();
+            let has_written = DiskProbe::new(directory).write_more(TEST_SIZE).await;
+            let time = has_written.then(|| core.reactor.now().since(began));
+            let waiters = &core.replication.speed_tests.disk_waiters;
+            let waiters = waiters.borrow_mut().remove(&id).unwrap_or_default();
+            waiters.into_iter().for_each(|to| core.answer(to, time));
+        };
+        self.reactor.spawn(testing).detach();
+    }
+
+    /// Returns how long a broker, which may be this one, needs for a test. `None` if it fails.
+    pub(in crate::shard) async fn test_speed(
+        self: &Rc<Core>,
+        node_id: NodeId,
+        test: SpeedTest,
+    ) -> Option<Duration> {
+        let sender = self.config.node_id;
+        let tests = &self.replication.speed_tests;
+        let (links, to, test) = match test {
+            SpeedTest::Link if node_id == sender => return Some(Duration::ZERO),
+            SpeedTest::Link => (&tests.of_links, node_id, test),
+            _ if node_id != sender => (&tests.others, node_id, test),
+            SpeedTest::LinkTo(peer) => (&tests.of_links, peer, SpeedTest::Link),
+            SpeedTest::Disk(id) => {
+                let start = move |core: &Rc<Core>, to| core.test_disk(id, to);
+                return self.ask(ShardId(0), start).await?;
+            }
+        };
+        self.image().broker(to)?;
+        links.call(self, to, TestCall { sender, test }).await?
+    }
+}
+
+impl Shard {
+    /// Runs a test for another broker.
+    pub(crate) async fn run_speed_test(&self, test: SpeedTest) -> Option<Duration> {
+        self.core.test_speed(self.core.config.node_id, test).await
+    }
+}
