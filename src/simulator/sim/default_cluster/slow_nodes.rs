@@ -477,3 +477,38 @@ fn a_degraded_broker_stands_in_for_a_second_one_that_fails() {
         cluster.assert_nothing_lost();
     }
 }
+
+#[test]
+fn a_node_that_copies_a_backlog_leaves_room_for_producers() {
+    const BYTES_PER_SECOND: u64 = 8_000_000;
+    let mut cluster = Cluster::start(0, &[]);
+    let (id, other) = (cluster.victim, cluster.other);
+    cluster
+        .rig
+        .create("old", 4, &[other, cluster.controller, id]);
+    cluster.rig.sim.kill(cluster.rig.node(id).process);
+    cluster.rig.sim.run_for(2 * SECOND);
+    let size = BYTES_PER_SECOND as usize / 80;
+    for index in 0..800 {
+        (cluster.rig).call(other, PRODUCE_VERSION, production("old", index % 4, size));
+    }
+    (1..=3).for_each(|id| cluster.limit_disk(id, BYTES_PER_SECOND));
+    let began = cluster.rig.sim.now();
+    cluster.rig.restart(&SETTINGS);
+    let load = Load {
+        size: 2_000,
+        ..LIGHT
+    };
+    cluster.send(&TOPICS, load);
+    cluster.rig.sim.run_for(5 * SECOND);
+    let median = |latencies: Vec<Duration>| latencies[latencies.len() / 2];
+    let during = median(cluster.latencies(4 * SECOND));
+    assert_eq!(cluster.isr_count(other, id), TOPICS.len());
+    // At full speed, the startup and the copy take 12.5 s.
+    let left = (began + 25 * SECOND).since(cluster.rig.sim.now());
+    cluster
+        .rig
+        .within(left, || cluster.isr_count(other, id) == 7);
+    let after = median(cluster.latencies(3 * SECOND));
+    assert!(during < 2 * after, "{during:?} {after:?}");
+}

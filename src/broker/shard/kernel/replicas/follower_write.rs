@@ -6,6 +6,7 @@ use ringlog_settings::config::AckClass;
 
 use super::replica::Replica;
 use crate::shard::kernel::core::Core;
+use crate::shard::kernel::replication::rebuild::SLOW_WRITE_TIME;
 
 /// Records that are appended and not yet stored. A follower measures one such write at a time.
 #[derive(Clone, Copy)]
@@ -52,6 +53,11 @@ impl Replica {
                     .get_or_insert(if is_durable { write.began } else { now });
             let is_kill_safe = self.state.role.policy.get().ack_class == AckClass::KillSafe;
             if is_kill_safe || is_durable {
+                if now.since(write.began) >= SLOW_WRITE_TIME
+                    && self.state.role.follower().is_some_and(|it| it.is_in_sync)
+                {
+                    core.throttles().rebuild().producers_waited();
+                }
                 let is_write_longer = written_at.since(write.began) > now.since(written_at);
                 let stage = if is_write_longer {
                     RequestStage::Write

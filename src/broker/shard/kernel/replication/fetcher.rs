@@ -10,9 +10,10 @@
 //! **Invariant:** a fetcher asks for nothing of a log directory that has yet to write more than one
 //! of its responses, so at most two wait there.
 
+mod selection;
+
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
-use std::ffi::OsStr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -21,20 +22,19 @@ use ringlog_base::protocol::messages::fetch_request::ReplicaState;
 use ringlog_base::protocol::messages::{FetchRequest, FetchResponse};
 use ringlog_base::protocol::{Api, from_uuid};
 use ringlog_base::types::{
-    KafkaErrorCode, Monotonic, MoveReason, NodeId, Offset, RecentBytes, TopicIdPartition,
+    KafkaErrorCode, Monotonic, NodeId, Offset, RecentBytes, TopicIdPartition,
 };
-use ringlog_clients::client::replica_session::{Position, Session};
+use ringlog_clients::client::replica_session::Session;
 use ringlog_clients::client::{ClientError, Connection};
 use ringlog_machines::partition::JOIN_TIME_MAX;
 use ringlog_runtime::io::Notify;
 
+use self::selection::{Limit, Selection, limit_of, select};
 use super::brokers::Broker;
 use super::response::{self, Fetched};
 use super::standing::StandingConnection;
 use super::state::BrokenReplication;
-use super::throttle::{CopyLimit, Reservation};
 use crate::shard::kernel::broker_connection::BrokerCallError;
-use crate::shard::kernel::budgets::catch_up_size_max;
 use crate::shard::kernel::core::Core;
 use crate::shard::kernel::replicas::replica::Replica;
 
@@ -48,13 +48,6 @@ const RESPONSE_SIZE_STEP: usize = 16 << 10;
 
 /// How long a round waits for its records to be stored before it leaves partitions out.
 const STORE_WAIT_MAX: Duration = Duration::from_millis(500);
-
-/// How often partitions that are being stored or throttled are looked at again.
-const LEFT_OUT_INTERVAL: Duration = Duration::from_millis(50);
-
-/// How long copies leave the rounds to a partition that producers have begun to wait for. It has
-/// usually joined the ISR and got a lane by then.
-const PRECEDENCE_TIME: Duration = Duration::from_millis(100);
 
 /// A transfer says little about the speed if it is below this size and half of its reservation.
 const TIMED_SIZE_MIN: usize = 128 << 10;
@@ -184,10 +177,14 @@ pub(super) struct Followed {
     leader_marks: Cell<Option<[(Monotonic, Offset); 2]>>,
     /// The fetch offset and the leader's high watermark of the last response without a throttle.
     last_response: Cell<Option<(Offset, Offset)>>,
-    /// When it last had a share of the balancer's throttle.
+    /// When it last had a share of a throttle.
     copied_at: Cell<Monotonic>,
     /// When it was first fetched without a throttle.
     unthrottled_at: OnceCell<Monotonic>,
+    /// The bytes of a backlog that it has received, and that do not count as stored yet.
+    uncounted_size: Cell<u64>,
+    /// The leader's high watermark in the last of those responses.
+    copied_high_watermark: Cell<Option<Offset>>,
 }
 
 impl Followed {
@@ -203,6 +200,8 @@ impl Followed {
             last_response: Cell::new(None),
             copied_at: Cell::default(),
             unthrottled_at: OnceCell::new(),
+            uncounted_size: Cell::new(0),
+            copied_high_watermark: Cell::new(None),
         })
     }
 
@@ -217,6 +216,44 @@ impl Followed {
         self.leader_marks
             .get()
             .is_some_and(|[older, _]| older.1 <= end)
+    }
+
+    /// Returns whether it is far behind, and its partition takes writes without it. A degraded
+    /// replica is exempt, because it must show that it can keep up.
+    fn copies_backlog(&self, core: &Core) -> bool {
+        let follower = self.replica.state.role.follower();
+        if follower.is_none_or(|it| it.is_in_sync) || self.has_caught_up() {
+            return false;
+        }
+        let (image, of) = (core.image(), self.replica.partition());
+        image.partition(of).is_some_and(|state| {
+            state.isr.len() >= image.configured_min_isr(of.topic_id, &state.replicas)
+                && !image.is_degraded(state, core.config.node_id)
+        })
+    }
+
+    /// Counts a response of a backlog, whose `size` bytes began at `offset`.
+    fn received_backlog(&self, core: &Core, offset: Offset, high_watermark: Offset, size: usize) {
+        self.uncounted_size.update(|it| it + size as u64);
+        let count = self.replica.log().state().log_end_offset - offset;
+        let before = self.copied_high_watermark.replace(Some(high_watermark));
+        let appended_count = (high_watermark - before.unwrap_or(high_watermark)).max(0);
+        let inflow_size = size as f64 * appended_count as f64 / count.max(1) as f64;
+        let now = core.reactor.recent();
+        core.throttles()
+            .rebuild()
+            .record(now, 0, inflow_size as u64);
+    }
+
+    fn count_stored_backlog(&self, core: &Core) {
+        let received_size = self.uncounted_size.get();
+        if received_size > 0 {
+            let unwritten_size = self.replica.log().unwritten_bytes().min(received_size);
+            self.uncounted_size.set(unwritten_size);
+            let now = core.reactor.recent();
+            let mut rebuild = core.throttles().rebuild();
+            rebuild.record(now, received_size - unwritten_size, 0);
+        }
     }
 
     /// Returns whether it may ask for the records after the end of its log.
@@ -349,6 +386,7 @@ async fn round(
         wait,
         response_size_max,
         reservation,
+        backlog_reservation,
     } = select(core, fetcher);
     if wanted.is_empty() {
         let due = future::or(changed, core.reactor.sleep(wait));
@@ -379,7 +417,14 @@ async fn round(
         .received
         .borrow_mut()
         .add(began, core.reactor.recent(), size);
-    let appended = apply(core, fetcher, session, response);
+    let appended = apply(
+        core,
+        fetcher,
+        session,
+        response,
+        backlog_reservation.is_some(),
+    );
+    drop(backlog_reservation);
     let reserved_size = reservation.map(|it| it.size);
     if !appended.is_empty() {
         core.reactor
@@ -409,202 +454,6 @@ fn fetch_version(connection: &Connection) -> Result<i16, RoundError> {
     }
 }
 
-/// The partitions of one request.
-struct Selection<'a> {
-    /// In the order of the partitions.
-    wanted: Vec<(TopicIdPartition, Position)>,
-    /// How long the partitions that are left out allow a poll to wait.
-    wait: Duration,
-    response_size_max: usize,
-    reservation: Option<Reservation<'a>>,
-}
-
-/// The most bytes of a response, and of each partition in it.
-struct SizeLimits {
-    response: usize,
-    partition: usize,
-}
-
-impl SizeLimits {
-    /// Replicas that are catching up divide a large response, unless the operator has set a limit
-    /// or producers would wait for it.
-    fn of(core: &Core, partitions: &BTreeMap<TopicIdPartition, Rc<Followed>>) -> SizeLimits {
-        let config = &core.replication.config;
-        let mut limits = SizeLimits {
-            response: config.replica_fetch_response_size_max as usize,
-            partition: config.replica_fetch_size_max as usize,
-        };
-        let is_awaited = |followed: &Rc<Followed>| {
-            let follower = followed.replica.state.role.follower();
-            follower.is_some_and(|it| it.is_in_sync)
-        };
-        let is_awaited = partitions.values().any(is_awaited);
-        if !config.is_replica_fetch_response_size_set {
-            let leader_count = core.replication.fetchers.leader_count();
-            let size = catch_up_size_max(&core.config, leader_count, limits.partition);
-            limits.response = if is_awaited {
-                size.min(limits.response)
-            } else {
-                size
-            };
-        }
-        if !is_awaited && !config.is_replica_fetch_size_set {
-            let share = limits.response / partitions.len().max(1);
-            limits.partition = limits.partition.max(share);
-        }
-        limits
-    }
-}
-
-/// Returns the log directories that have yet to write more than `size_max` bytes of `partitions`.
-fn backlogged_directories(
-    partitions: &BTreeMap<TopicIdPartition, Rc<Followed>>,
-    size_max: usize,
-) -> Vec<&OsStr> {
-    let mut sizes = BTreeMap::new();
-    for log in partitions.values().map(|it| it.replica.log()) {
-        if let size @ 1.. = log.unwritten_bytes() {
-            *sizes.entry(log.directory().as_os_str()).or_default() += size;
-        }
-    }
-    sizes.retain(|_, size: &mut u64| *size > size_max as u64);
-    sizes.into_keys().collect()
-}
-
-fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
-    let (replication, now) = (&core.replication, core.reactor.now());
-    let partitions = fetcher.partitions.borrow();
-    let limits = SizeLimits::of(core, &partitions);
-    let mut selection = Selection {
-        response_size_max: limits.response,
-        wanted: Vec::with_capacity(partitions.len()),
-        wait: replication.config.replica_fetch_wait_max,
-        reservation: None,
-    };
-    let backlogged = backlogged_directories(&partitions, limits.response);
-    let since = fetcher.backlogged_at.take().unwrap_or(now);
-    if !backlogged.is_empty() {
-        fetcher.backlogged_at.set(Some(since));
-        // A fast disk must not run out of work before the next round.
-        selection.wait_at_most(now.since(since) / 4);
-    }
-    let (mut copies, mut copy_limit, mut is_awaited) = (Vec::new(), None::<CopyLimit>, false);
-    for followed in partitions.values() {
-        let (replica, retry_at) = (&followed.replica, followed.retry_at.get());
-        if retry_at > now {
-            selection.wait_at_most(retry_at.since(now));
-            continue;
-        }
-        let size_max = match limit_of(core, replica) {
-            _ if backlogged.contains(&replica.log().directory().as_os_str()) => None,
-            _ if !followed.may_fetch(core) => {
-                // One that has just lost its lane needs a single flush, and producers wait for it.
-                selection.wait_at_most(now.since(followed.added_at.get()) / 4);
-                None
-            }
-            Some(Limit::Operator(rate)) => replication.throttles.follower.allowance(now, rate),
-            Some(Limit::Balancer(limit)) if !followed.has_caught_up() => {
-                copies.push(&**followed);
-                copy_limit = copy_limit.filter(|it| it.is_urgent).or(Some(limit));
-                None
-            }
-            _ => {
-                let since = followed.unthrottled_at.get_or_init(|| now);
-                is_awaited |= now.since(*since) < PRECEDENCE_TIME;
-                Some(usize::MAX)
-            }
-        };
-        match size_max {
-            Some(size_max) => selection.add(core, replica, size_max.min(limits.partition)),
-            None => selection.wait_at_most(LEFT_OUT_INTERVAL),
-        }
-    }
-    if let Some(limit) = copy_limit.filter(|it| it.is_urgent || !is_awaited) {
-        selection.add_copies(core, copies, limit);
-    }
-    selection.wait = selection.wait.max(Duration::from_millis(1));
-    selection
-}
-
-impl<'a> Selection<'a> {
-    fn wait_at_most(&mut self, time: Duration) {
-        self.wait = self.wait.min(time);
-    }
-
-    fn add(&mut self, core: &Core, replica: &Replica, size_max: usize) {
-        let follower = replica
-            .state
-            .role
-            .follower()
-            .expect("a leader has no fetcher");
-        let last_epoch = replica.log().last_record_epoch().unwrap_or(-1);
-        let (partition, state) = (replica.partition(), replica.log().state());
-        let size_max = i32::try_from(size_max).unwrap_or(i32::MAX);
-        let position = Position {
-            leader_epoch: follower.leader_epoch,
-            offset: state.log_end_offset,
-            last_epoch,
-            // A leader adds a follower to the ISR only if it knows its log start.
-            log_start_offset: if core.stays_out_of_isr(partition) {
-                -1
-            } else {
-                state.log_start_offset
-            },
-            size_max,
-        };
-        self.wanted.push((partition, position));
-    }
-
-    /// Gives one reservation to the balancer's copies that have waited longest. Each gets as much
-    /// as it can take, because every file costs a flush.
-    fn add_copies(&mut self, core: &'a Core, mut copies: Vec<&Followed>, limit: CopyLimit) {
-        let (replication, now) = (&core.replication, core.reactor.now());
-        let share = replication.config.replica_fetch_size_max.max(1) as usize;
-        let throttles = &replication.throttles;
-        let reservation = match throttles.reserve_copy(now, limit, share * copies.len()) {
-            Ok(reservation) => reservation,
-            Err(time) => return self.wait_at_most(time),
-        };
-        copies.sort_by_key(|it| it.copied_at.get());
-        for copy in copies.iter().take((reservation.size / share).max(1)) {
-            copy.copied_at.set(now);
-            self.add(core, &copy.replica, reservation.size.min(share));
-        }
-        self.wanted.sort_by_key(|(partition, _)| *partition);
-        self.reservation = Some(reservation);
-    }
-}
-
-/// The throttle of a replica, with its bytes per second.
-enum Limit {
-    Operator(u64),
-    Balancer(CopyLimit),
-}
-
-/// Returns a replica's throttle. An operator's replaces the balancer's. An in-sync replica is never
-/// throttled, because producers wait for it.
-fn limit_of(core: &Core, replica: &Replica) -> Option<Limit> {
-    if replica.state.role.follower()?.is_in_sync {
-        return None;
-    }
-    let rates = core.replication.rates();
-    if let Some(rate) = rates
-        .follower
-        .filter(|_| replica.state.role.throttled().as_follower)
-    {
-        return Some(Limit::Operator(rate));
-    }
-    let image = core.image();
-    let extra = image.partition_extra(replica.partition());
-    let is_moving = extra.move_reason.is_some() && extra.adding.contains(&core.config.node_id);
-    let rate = rates.balancer.filter(|_| is_moving)?;
-    let state = image.partition(replica.partition())?;
-    let is_missing = |id| !state.isr.contains(id) && !extra.adding.contains(id);
-    let is_urgent =
-        extra.move_reason == Some(MoveReason::Disk) || state.replicas.iter().any(is_missing);
-    Some(Limit::Balancer(CopyLimit { rate, is_urgent }))
-}
-
 fn complete(core: &Core, request: FetchRequest, wait: Duration, size_max: usize) -> FetchRequest {
     let size_max = i32::try_from(size_max).unwrap_or(i32::MAX);
     let sender = ReplicaState::default()
@@ -623,6 +472,7 @@ fn apply(
     fetcher: &Fetcher,
     session: &mut Session,
     response: FetchResponse,
+    is_paced: bool,
 ) -> Vec<Rc<Followed>> {
     let (mut storing, mut has_ignored_offsets) = (Vec::new(), false);
     for topic in response.responses {
@@ -639,20 +489,24 @@ fn apply(
             };
             let replica = Rc::clone(&followed.replica);
             let size = data.records.as_ref().map_or(0, |it| it.len());
+            let high_watermark = data.high_watermark;
+            if data.error_code == 0 && high_watermark >= 0 {
+                followed.record_high_watermark(core.reactor.recent(), high_watermark);
+            }
             let limit = limit_of(core, &replica);
-            let response = (position.offset, data.high_watermark);
+            let is_backlog = size > 0 && limit.is_none() && followed.copies_backlog(core);
+            let throttles = core.throttles();
+            let throttle = match limit {
+                Some(Limit::Operator(_)) => Some(&throttles.follower),
+                Some(Limit::Balancer(_)) => Some(&throttles.balancer),
+                None => (is_backlog && is_paced).then_some(&throttles.backlogs),
+            };
             let is_valid = data.error_code == 0 && data.diverging_epoch.end_offset < 0;
+            let response = (position.offset, high_watermark);
             followed
                 .last_response
-                .set((is_valid && limit.is_none()).then_some(response));
-            match limit {
-                Some(Limit::Operator(_)) => core.replication.throttles.follower.charge(size),
-                Some(Limit::Balancer(_)) => core.replication.throttles.balancer.charge(size),
-                None => {}
-            }
-            if data.error_code == 0 && data.high_watermark >= 0 {
-                followed.record_high_watermark(core.reactor.recent(), data.high_watermark);
-            }
+                .set((is_valid && throttle.is_none()).then_some(response));
+            throttle.into_iter().for_each(|it| it.charge(size));
             has_ignored_offsets |=
                 data.diverging_epoch.end_offset >= 0 || !response::is_at(&replica, position);
             response::apply(
@@ -663,6 +517,9 @@ fn apply(
                     data,
                 },
             );
+            if is_backlog {
+                followed.received_backlog(core, position.offset, high_watermark, size);
+            }
             if !followed.may_fetch(core) {
                 storing.push(followed);
             }

@@ -13,6 +13,7 @@ mod pace;
 pub(in crate::shard) mod placement;
 pub(in crate::shard) mod pulse;
 pub(in crate::shard) mod push;
+pub(in crate::shard) mod rebuild;
 mod repair;
 mod response;
 mod speed_test;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use ringlog_base::types::Monotonic;
 
 use super::pace::Pace;
+use super::rebuild::Rebuild;
 
 /// One transfer is limited to a second's bytes divided by this, so that the rate is even.
 const TRANSFERS_PER_SECOND: u64 = 4;
@@ -27,6 +28,9 @@ pub(in crate::shard) struct Throttles {
     /// For the replicas that the balancer adds to this broker or moves within it.
     pub(in crate::shard) balancer: Throttle,
     pace: Arc<Mutex<Pace>>,
+    /// For the other replicas that copy a backlog.
+    pub(super) backlogs: Throttle,
+    rebuild: Arc<Mutex<Rebuild>>,
     /// The bytes per second that are written to those replicas' partitions.
     inflow: Arc<AtomicU64>,
     /// Whether the active controller's balancer is in the mode `auto`.
@@ -46,6 +50,21 @@ impl Throttles {
 
     pub(super) fn pace(&self) -> MutexGuard<'_, Pace> {
         self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(in crate::shard) fn rebuild(&self) -> MutexGuard<'_, Rebuild> {
+        self.rebuild.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reserves up to `size_max` bytes for paced backlogs, or returns how long to wait.
+    pub(super) fn reserve_backlog(
+        &self,
+        now: Monotonic,
+        rate: u64,
+        size_max: usize,
+    ) -> Result<Reservation<'_>, Duration> {
+        let size_min = RESERVED_TIME_MIN.as_secs_f64() * rate as f64;
+        self.backlogs.reserve(now, rate, size_min, size_max)
     }
 
     /// Reserves up to `size_max` bytes for the balancer's copies, or returns how long to wait.
