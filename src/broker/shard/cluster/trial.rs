@@ -58,7 +58,7 @@ impl Timings {
         self.links[0].at_least().min(self.links[1].at_least())
     }
 
-    /// Returns the slow part, if there is one. A slow link also delays the result of a disk.
+    /// Returns the slow part, if there is one.
     pub(super) fn verdict(&self, members: &[Member; 3]) -> Option<SlowBroker> {
         let links = [
             (self.own_link_time(), self.opposite_link.done()),
@@ -71,12 +71,18 @@ impl Timings {
     }
 
     fn slow_disk(&self, members: &[Member; 3], index: usize) -> Option<SlowBroker> {
-        if index > 0 {
-            self.links[index - 1].done()?;
-        }
+        let link_time = match index {
+            0 => Duration::ZERO,
+            _ => self.links[index - 1].done()?,
+        };
+        let time = match self.disks[index] {
+            // Its request or its result may be waiting for the link.
+            Timing::Open(time) => time.saturating_sub(link_time),
+            timing => timing.at_least(),
+        };
         let [next, last] = [1, 2].map(|step| self.disks[(index + step) % 3].done());
         let (node_id, directory) = members[index];
-        let slow = compare(node_id, self.disks[index].at_least(), next?.max(last?))?;
+        let slow = compare(node_id, time, next?.max(last?))?;
         Some(SlowBroker {
             directory: Some(directory),
             ..slow
@@ -117,7 +123,8 @@ mod tests {
             ([5, 250, 5], [1, 1], 0, Some((2, true))),
             ([-300, 5, 5], [1, 1], 0, Some((1, true))),
             ([5, 40, -300], [1, 1], 0, None),
-            ([5, 40, -320], [1, 1], 0, Some((3, true))),
+            ([5, 40, -321], [1, 1], 0, Some((3, true))),
+            ([5, 5, -900], [800, 800], 0, None),
             ([300, 300, 300], [1, 1], 0, None),
             ([5, -900, -900], [1, 1], 0, None),
             ([5, -900, 0], [1, 1], 0, None),

@@ -4,7 +4,7 @@ use ringlog_base::protocol::messages::add_partitions_to_txn_request::AddPartitio
 use ringlog_base::protocol::messages::*;
 use ringlog_runtime::io::sim::PortFault;
 
-use super::rig::{Rig, SECOND};
+use super::rig::{NO_DEGRADATION, Rig, SECOND};
 use crate::sim::wire::{text, topic_name};
 
 const ALL: &[i32] = &[1, 2, 3];
@@ -76,7 +76,7 @@ fn new_topics_and_new_leaders_wait_for_no_connection_and_no_long_poll() {
 
 #[test]
 fn a_broken_stream_falls_back_without_a_new_connection() {
-    let rig = start(&[]);
+    let rig = start(&[NO_DEGRADATION]);
     rig.set_port_fault(&[1], Some(PortFault::NoNewConnections));
     rig.set_port_fault(&[2], Some(PortFault::Blocked));
     rig.within(7 * SECOND, || rig.produce(1, "t", 0).is_some());

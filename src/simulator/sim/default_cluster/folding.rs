@@ -13,7 +13,7 @@ use ringlog_base::types::NodeId;
 use ringlog_runtime::io::Reactor;
 use ringlog_runtime::io::sim::{MachineId, ProcessId, SimOptions, Simulation};
 
-use super::rig::{PRODUCE_VERSION, Rig, SECOND, connect, creation};
+use super::rig::{NO_DEGRADATION, PRODUCE_VERSION, Rig, SECOND, connect, creation};
 use crate::sim::tiering::Store;
 use crate::sim::wire::{Wire, text, topic_name};
 
@@ -297,6 +297,7 @@ impl LoadStep {
         let shards = format!("shards={}", self.shard_count);
         let settings = [
             shards.as_str(),
+            NO_DEGRADATION,
             "shard.journal.bytes=2097152",
             "log.cleaner.backoff.ms=100",
             "log.cleaner.io.max.bytes.per.second=500",

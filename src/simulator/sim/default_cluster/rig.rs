@@ -28,6 +28,8 @@ use crate::sim::wire::{Wire, text, topic_name};
 
 pub(super) const PRODUCE_VERSION: i16 = 9;
 pub(super) const SECOND: Duration = Duration::from_secs(1);
+/// For scripts whose paused or unreachable follower must stay in its ISRs.
+pub(super) const NO_DEGRADATION: &str = "cluster.degradation.enable=false";
 const METRICS_PORT: u16 = 9404;
 
 /// Nodes with IDs from 1, or a single node. Each has two shards unless `shards` is set.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use ringlog_base::types::ShardId;
 use ringlog_runtime::io::sim::{MachineId, PortFault};
 
-use super::rig::{PRODUCE_VERSION, Rig, SECOND, connect, production};
+use super::rig::{NO_DEGRADATION, PRODUCE_VERSION, Rig, SECOND, connect, production};
 
 const ALL: &[i32] = &[1, 2, 3];
 const FIXED: &str = "replica.push.adaptive.enable=false";
@@ -66,7 +66,7 @@ fn adaptive_streams_add_no_packets_to_requests_for_all_shards() {
 
 #[test]
 fn quiet_followers_stay_pushed_and_in_sync() {
-    let rig = start(4, &["replica.lag.time.max.ms=6000"]);
+    let rig = start(4, &["replica.lag.time.max.ms=6000", NO_DEGRADATION]);
     rig.sim.run_for(15 * SECOND);
     // Without the probes, this follower would already have used up its time to catch up.
     rig.sim.pause(rig.node(3).process);
