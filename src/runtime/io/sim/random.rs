@@ -16,9 +16,14 @@ impl Random {
             mixer = split_mix(&mut mixer) ^ u64::from(byte);
         }
         mixer ^= split_mix(&mut (index.wrapping_add(0x51ed_270b)));
-        Random {
+        let mut random = Random {
             state: std::array::from_fn(|_| split_mix(&mut mixer)),
+        };
+        // Tests must not depend on the order of draws, which any change to the broker shifts.
+        if std::env::var_os("RINGLOG_SIM_EXTRA_DRAW").is_some() {
+            random.next_u64();
         }
+        random
     }
 
     pub fn next_u64(&mut self) -> u64 {
