@@ -3,9 +3,9 @@
 //! No response waits for memory, because a client that does not read would stop those that do.
 //!
 //! # Non-obvious
-//! - Memory is reserved before a read, so a hung disk keeps it, as does a client that stops reading.
-//!   Only a response's first direct reads may therefore take the last half of the budget, and the
-//!   reads of one of several log directories reserve at most a quarter.
+//! - Memory is reserved before a read, so a hung disk keeps it, as does a stalled client. Only a
+//!   response's first direct reads may therefore take the last half of the budget, and the reads of
+//!   one of several log directories reserve at most a quarter.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -16,8 +16,8 @@ use super::aborts::aborted::TransactionState;
 use super::cleaner::CleanerState;
 use super::journal::placement::Placement;
 use super::read::ahead::ReadAhead;
+use super::read::history::History;
 use super::read::reader::{self, Turn};
-use super::read::retired::Retired;
 use super::recovery::checkpoint::CheckpointFile;
 use super::recovery::open_error::OpenError;
 use super::recovery::truncated::TruncatedFiles;
@@ -30,9 +30,9 @@ use super::write::write_window::WindowShare;
 use super::write::writer::WriteInFlight;
 use super::write::zero_ahead::Rate;
 use super::{
-    AppendPlan, BatchToAppend, BorrowedBatch, BrokenRule, DirectBatches, DirectMode, LogConfig,
-    LogDirectory, LogError, LogProgress, OnProgress, ReadBatches, ReadOutcome, ReadRequest,
-    TimestampOffset, VerifyPace,
+    AppendPlan, BatchToAppend, BorrowedBatch, BrokenRule, DirectMode, LogConfig, LogDirectory,
+    LogError, LogProgress, OnProgress, ReadBatches, ReadOutcome, ReadRequest, TimestampOffset,
+    VerifyPace,
 };
 
 /// What a log is opened with.
@@ -115,7 +115,7 @@ pub(super) struct LogInner {
     /// Small writes in succession.
     pub(super) small_writes: Cell<u32>,
     pub(super) read_ahead: RefCell<Vec<ReadAhead>>,
-    pub(super) retired: Retired,
+    pub(super) history: RefCell<History>,
     pub(super) cleaner: CleanerState,
     pub(super) replication: ReplicationState,
     pub(super) transactions: TransactionState,
@@ -322,7 +322,7 @@ impl LogInner {
             mean_write_size: Cell::new(0),
             small_writes: Cell::new(0),
             read_ahead: RefCell::default(),
-            retired: Retired::default(),
+            history: RefCell::default(),
             cleaner: CleanerState::default(),
             replication: ReplicationState::default(),
             transactions: TransactionState::default(),
@@ -686,27 +686,10 @@ impl Log {
     pub async fn read_cold_in_turn(
         &self,
         request: ReadRequest,
-        turn: Turn<'_>,
-    ) -> Result<(ReadBatches, Option<Permit>), LogError> {
-        let read = self.read_direct(request, DirectMode::Once, turn).await?;
-        Ok((read.batches, read.permit))
-    }
-
-    /// The general form of [`Log::read_cold_in_turn`], with the same invariant.
-    #[doc(hidden)]
-    pub async fn read_direct(
-        &self,
-        request: ReadRequest,
-        mode: DirectMode,
         mut turn: Turn<'_>,
-    ) -> Result<DirectBatches, LogError> {
-        let read = reader::read_direct(&self.inner, request, mode, &mut turn);
-        let (batches, generation) = read.await?;
-        Ok(DirectBatches {
-            batches,
-            generation,
-            permit: turn.into_permit(),
-        })
+    ) -> Result<(ReadBatches, Option<Permit>), LogError> {
+        let read = self.read_direct(request, DirectMode::Once, &mut turn);
+        Ok((read.await?.0, turn.permit))
     }
 
     /// Whether something is being read from the disk of its directory, and nothing has come from

@@ -78,8 +78,8 @@ pub use offset_files::is_rewritten_file;
 pub use plan::{Route, StatedLimits};
 pub use probe::DiskProbe;
 pub use read::read_types::{
-    DirectBatches, DirectMode, ReadBatches, ReadEstimate, ReadOutcome, ReadRequest, ReadSource,
-    Rest, TimestampOffset,
+    DirectMode, ReadBatches, ReadEstimate, ReadOutcome, ReadRequest, ReadSource, Rest,
+    TimestampOffset,
 };
 pub use read::reader::{COLD_READ_SIZE, COLD_READ_SIZE_MIN, FILL_TIME_MAX, Turn};
 pub use read::time_lookup::{first_of_batch, latest_of_batch};

@@ -386,7 +386,7 @@ impl Reading {
         self.memory.resize(taken_before);
         let proven_size = call.session.fetch_pace.get().proven_size;
         let taken_size_max = taken_before + held_size_max(node, owner_count, proven_size);
-        loop {
+        while !pending.is_empty() {
             pending.sort_unstable();
             let mut plan = DiskPlan {
                 node,
@@ -401,19 +401,21 @@ impl Reading {
                 break;
             }
             let queries = queries.into_iter().map(|((owner, _), it)| (owner, it));
-            let unread = self.ask(call, queries).await?;
-            // The page cache cannot serve some records, which would otherwise never be read.
-            must_admit =
-                (unread.iter()).any(|&it| self.pending_read(it).path == PendingPath::Declined);
-            pending.extend(unread);
+            pending.extend(self.ask(call, queries).await?);
             drop(plan);
             self.memory.resize(self.taken_size());
             let time = node.reactor.now().since(began);
             // Partitions without records stay at a session's front, and must not starve the rest.
-            must_admit |= self.size == size_before && time < EMPTY_READS_TIME_MAX;
+            must_admit = self.size == size_before && time < EMPTY_READS_TIME_MAX;
             let has_space = self.size + COLD_READ_SIZE <= self.size_max;
-            if pending.is_empty() || !(must_admit || (has_space && time < FILL_TIME_MAX)) {
-                break;
+            let is_open = must_admit || (has_space && time < FILL_TIME_MAX);
+            // Records that the page cache cannot serve would otherwise never be read.
+            let is_declined = |&it: &usize| self.pending_read(it).path == PendingPath::Declined;
+            let declined = pending.iter().copied().filter(is_declined).min();
+            must_admit |= declined.is_some();
+            if !is_open {
+                self.is_urgent |= !pending.is_empty();
+                pending = Vec::from_iter(declined);
             }
         }
         self.is_urgent |= !pending.is_empty();

@@ -13,7 +13,7 @@ use ringlog_base::protocol::messages::delete_records_request::{
 };
 use ringlog_base::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use ringlog_base::protocol::messages::*;
-use ringlog_runtime::io::sim::{DiskLimits, Link, MachineId};
+use ringlog_runtime::io::sim::{DiskFault, DiskLimits, Link, MachineId};
 
 use super::rig::{PRODUCE_VERSION, Rig, SECOND, connect, production};
 use crate::sim::wire::{text, topic_name};
@@ -80,15 +80,20 @@ fn record_counts(response: &FetchResponse) -> Vec<usize> {
     counts.collect()
 }
 
-/// Fetches `count` times in a row with large limits. Returns each response's time and records.
-fn consume(rig: &Rig, partition_count: usize, count: usize) -> Vec<(Duration, usize)> {
+/// Fetches `count` times in a row. Returns each response's time and number of records.
+fn consume(
+    rig: &Rig,
+    partition_count: usize,
+    limit: usize,
+    count: usize,
+) -> Vec<(Duration, usize)> {
     let address = rig.address(1);
     rig.sim.run(MachineId::FIRST, move |reactor| async move {
         let mut wire = connect(&reactor, address).await;
         let (mut offsets, mut responses) = (vec![0; partition_count], Vec::new());
         for _ in 0..count {
             let began = reactor.now();
-            let response = wire.call(FETCH_VERSION, &request(&offsets, 50 * MIB)).await;
+            let response = wire.call(FETCH_VERSION, &request(&offsets, limit)).await;
             let counts = record_counts(&response.unwrap().unwrap());
             responses.push((reactor.now().since(began), counts.iter().sum()));
             for (offset, count) in offsets.iter_mut().zip(counts) {
@@ -117,11 +122,26 @@ fn a_slow_disk_shortens_responses_instead_of_delaying_them() {
         for batch_counts in [&[160][..], &[4; 40]] {
             let rig = filled(&[UNCACHED, path, "shards=1"], batch_counts);
             limit_disk(&rig, 3_000_000);
-            let responses = consume(&rig, batch_counts.len(), 3);
+            let responses = consume(&rig, batch_counts.len(), 50 * MIB, 3);
             let is_in_time = |&(time, count): &(Duration, usize)| time < 8 * SECOND && count > 0;
             assert!(responses.iter().all(is_in_time), "{path}: {responses:?}");
         }
     }
+}
+
+#[test]
+fn records_that_the_page_cache_cannot_serve_do_not_prolong_a_late_response() {
+    let settings = [UNCACHED, "fetch.path=sendfile", "shards=1"];
+    let mut rig = filled(&settings, &[&[0][..], &[4; 40]].concat());
+    // It stays in the last page of the active segment.
+    produce(&rig, production("t", 0, 100));
+    rig.sim.kill(rig.node(1).process);
+    rig.restart(&settings);
+    limit_disk(&rig, 3_000_000);
+    let began = rig.sim.now();
+    let counts = record_counts(&rig.call(1, FETCH_VERSION, request(&[0; 41], MIB)));
+    let time = rig.sim.now().since(began);
+    assert!(counts[0] == 1 && time < 8 * SECOND, "{counts:?}, {time:?}");
 }
 
 #[test]
@@ -130,11 +150,27 @@ fn a_slow_connection_gets_what_it_receives_in_time() {
     for (path, first) in PATHS.into_iter().zip([0, 1]) {
         let rig = filled(&[UNCACHED, path, "log.segment.bytes=20000000"], &[160]);
         (rig.sim).set_link(MachineId::FIRST, rig.node(1).machine, SLOW_LINK);
-        let responses = consume(&rig, 1, 4);
+        let responses = consume(&rig, 1, 50 * MIB, 4);
         let is_in_time = |&(time, count): &(Duration, usize)| time < 6 * SECOND && count > 0;
         let is_met = responses[first..].iter().all(is_in_time);
         assert!(is_met, "{path}: {responses:?}");
     }
+}
+
+#[test]
+fn the_disk_reads_the_next_full_response_while_the_link_carries_one() {
+    let link = Link {
+        round_trip: Duration::from_millis(1),
+        bytes_per_second: 100_000_000,
+        window_size: MIB,
+    };
+    let rig = filled(&[UNCACHED, "fetch.path=direct"], &[160]);
+    limit_disk(&rig, 125_000_000);
+    (rig.sim).set_link(MachineId::FIRST, rig.node(1).machine, link);
+    let responses = consume(&rig, 1, 6 * MIB, 5);
+    // In simulated time, the link needs 63 ms, and the disk 50 ms.
+    let is_met = |&(time, count): &(Duration, usize)| time.as_millis() < 80 && count == 25;
+    assert!(responses[2..].iter().all(is_met), "{responses:?}");
 }
 
 #[test]
@@ -220,7 +256,8 @@ fn check_response_survives(rig: &Rig, count: usize, link: Link, meanwhile: impl 
 
 #[test]
 fn a_response_survives_the_deletion_of_its_records() {
-    let rig = filled(&DEFERRING, &[40]);
+    let small_tail = ["shards=1", "shard.tail.cache.bytes=16777216"];
+    let rig = filled(&[&DEFERRING[..], &small_tail].concat(), &[40, 0]);
     check_response_survives(&rig, 40, SLOW_LINK, || {
         let partition = DeleteRecordsPartition::default().with_offset(39);
         let topic = DeleteRecordsTopic::default()
@@ -229,13 +266,17 @@ fn a_response_survives_the_deletion_of_its_records() {
         let request = DeleteRecordsRequest::default().with_topics(vec![topic]);
         let response = rig.call(1, 2, request.with_timeout_ms(1_000));
         assert_eq!(response.topics[0].partitions[0].error_code, 0);
+        // Only the deleted files then have the records.
+        fill(&rig, &[0, 80]);
+        let (machine, path) = (rig.node(1).machine, "/data/t-0/00000000000000000032.log");
+        let is_deleted = || rig.sim.file_contents(machine, Path::new(path)).is_none();
+        rig.within(5 * SECOND, is_deleted);
     });
 }
 
 #[test]
 fn a_response_survives_a_move_between_log_directories() {
-    let settings = [&DEFERRING[..], &["log.dirs=/data/a,/data/b"]].concat();
-    let rig = filled(&settings, &[40]);
+    let rig = filled(&[DEFERRING[0], "log.dirs=/data/a,/data/b"], &[80]);
     let has_log = |directory: &str| {
         let path = Path::new(directory).join("t-0/partition.metadata");
         rig.sim.file_contents(rig.node(1).machine, &path).is_some()
@@ -245,7 +286,9 @@ fn a_response_survives_a_move_between_log_directories() {
     } else {
         "/data/a"
     };
-    check_response_survives(&rig, 40, SLOW_LINK, || {
+    check_response_survives(&rig, 80, SLOW_LINK, || {
+        // The replica stays closed for longer than the link needs for a window.
+        (rig.sim).delay_disk(rig.node(1).machine, DiskFault::Name, SECOND / 2);
         let topic = AlterReplicaLogDirTopic::default()
             .with_name(topic_name("t"))
             .with_partitions(vec![0]);
@@ -253,8 +296,9 @@ fn a_response_survives_a_move_between_log_directories() {
             .with_path(text(target))
             .with_topics(vec![topic]);
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![directory]);
-        rig.call(1, 2, request);
-        rig.within(5 * SECOND, || has_log(target));
+        let response = rig.call(1, 2, request);
+        assert_eq!(response.results[0].partitions[0].error_code, 0);
+        rig.within(15 * SECOND, || has_log(target));
     });
 }
 

@@ -42,6 +42,5 @@ pub use job::CleanRequest;
 pub use pass::CleanReport;
 pub use resources::{BrokenCleaning, CleanerResources};
 pub(super) use state::CleanerState;
-pub(super) use state::DetachedCleaner;
 pub(crate) use swap::{CLEANED, SWAP_MANIFEST};
 pub(super) use swap_recovery::{attach_manifests, finish_swaps, load_manifests};

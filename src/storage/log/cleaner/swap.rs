@@ -19,10 +19,9 @@ use ringlog_base::types::Offset;
 use super::input::check_in_use;
 use super::job::Job;
 use super::output::{self, Cleaned};
-use super::state;
 use crate::log::aborts::aborted::AbortIndex;
 use crate::log::log::LogInner;
-use crate::log::read::retired::Retired;
+use crate::log::read::history;
 use crate::log::retention::log_start;
 use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, extension, segment_path};
@@ -175,16 +174,13 @@ fn install(log: &Rc<LogInner>, cleaned: Cleaned, suffix: &str) -> Vec<Rc<Segment
     for input in &inputs {
         core.segments.remove(&input.base_offset);
         input.take_out_of_use();
-        log.read_ahead
-            .borrow_mut()
-            .retain(|ahead| !ahead.is_of(input.base_offset));
     }
     core.segments.insert(base_offset, segment);
     core.tail.forget_before(end_offset);
     drop(core);
     log.checkpoint.cleaned_to(end_offset);
-    Retired::add(log, &inputs, suffix);
-    state::next_generation(log, base_offset..end_offset);
+    history::retire(log, &inputs, suffix);
+    history::next_generation(log, base_offset..end_offset);
     log.directory.want_checkpoint(log);
     inputs
 }

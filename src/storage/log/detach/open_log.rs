@@ -11,11 +11,10 @@ use ringlog_runtime::io::{DetachedFile, File, Semaphore};
 
 use super::segments::DetachedSegment;
 use super::{SegmentTable, copied_cells};
-use crate::log::cleaner::DetachedCleaner;
 use crate::log::index::entries::SegmentIndex;
 use crate::log::journal::placement::Placement;
 use crate::log::log::{Core, LogInner};
-use crate::log::read::retired::Retired;
+use crate::log::read::history::History;
 use crate::log::recovery::checkpoint::DetachedCheckpoint;
 use crate::log::recovery::truncated::TruncatedFiles;
 use crate::log::replica::replication::ReplicationState;
@@ -50,8 +49,8 @@ pub struct DetachedLog {
     core: DetachedCore,
     checkpoint: DetachedCheckpoint,
     removals: DetachedRemovals,
-    cleaner: DetachedCleaner,
-    retired: Retired<usize>,
+    cleaner_wanted_end: Offset,
+    history: History,
     segments: Vec<DetachedSegment>,
     replication: ReplicationCells,
     generation: u64,
@@ -145,7 +144,7 @@ impl Log {
             core,
             checkpoint,
             cleaner,
-            retired,
+            history,
             replication,
             generation,
             transactions,
@@ -181,8 +180,8 @@ impl Log {
             core: DetachedCore::take(&mut core.borrow_mut(), &mut segments),
             checkpoint: checkpoint.detach(),
             removals: DetachedRemovals::take(log, &mut segments),
-            cleaner: DetachedCleaner::take(cleaner),
-            retired: retired.detach(&mut segments),
+            cleaner_wanted_end: cleaner.wanted_end.get(),
+            history: history.take(),
             segments: segments.detach(),
             replication: ReplicationCells::of(replication),
             generation: generation.get(),
@@ -214,8 +213,8 @@ impl DetachedLog {
         log.rate.set(self.rate);
         log.truncated.replace(self.truncated);
         self.removals.attach(&log, &segments);
-        self.cleaner.attach(&log.cleaner);
-        self.retired.attach(&log, &segments);
+        log.cleaner.wanted_end.set(self.cleaner_wanted_end);
+        log.history.replace(self.history);
         directory.insert(&log);
         directory.want_checkpoint(&log);
         // That checkpoint also gets the new link, so the logs of a group share one flush for it.

@@ -32,10 +32,6 @@ pub(in crate::log) struct ReadAhead {
 }
 
 impl ReadAhead {
-    pub(in crate::log) fn is_of(&self, segment_base_offset: Offset) -> bool {
-        self.segment_base_offset == segment_base_offset
-    }
-
     /// Removes and returns the reader that continues at the request's offset.
     pub(super) fn take(source: &Source<'_>) -> Option<ReadAhead> {
         // The positions would be those of its replacement, which has the same base offset.
@@ -43,21 +39,9 @@ impl ReadAhead {
             return None;
         }
         let mut readers = source.log.read_ahead.borrow_mut();
-        let index = readers.iter().position(|it| {
-            it.next_offset == source.request.offset && it.is_of(source.segment.base_offset)
-        })?;
-        Some(readers.remove(index))
-    }
-
-    pub(super) fn remember(self, source: &Source<'_>) {
-        if source.segment.is_dropped() {
-            return;
-        }
-        let mut readers = source.log.read_ahead.borrow_mut();
-        if readers.len() == READER_COUNT_MAX {
-            readers.remove(0);
-        }
-        readers.push(self);
+        let wanted = (source.segment.base_offset, source.request.offset);
+        let is_it = |it: &mut ReadAhead| (it.segment_base_offset, it.next_offset) == wanted;
+        readers.extract_if(.., is_it).next()
     }
 }
 
@@ -89,15 +73,40 @@ impl Chunks {
         Some(reading.await)
     }
 
-    /// Moves on to `position`, and starts further reads. `unused` are the bytes from there on that
-    /// the last read has brought.
-    pub(super) fn advance(&mut self, source: &Source<'_>, position: u64, unused: Bytes) {
+    /// Records that the reader continues at `position`. With `unused`, the bytes from there on that
+    /// the last read has brought, also reads ahead.
+    pub(super) fn remember(
+        mut self,
+        source: &Source<'_>,
+        position: u64,
+        next_offset: Offset,
+        unused: Option<Bytes>,
+    ) {
+        if source.segment.is_dropped() {
+            return;
+        }
+        if let Some(unused) = unused {
+            self.advance(source, position, unused);
+        }
+        let mut readers = source.log.read_ahead.borrow_mut();
+        if readers.len() == READER_COUNT_MAX {
+            readers.remove(0);
+        }
+        readers.push(ReadAhead {
+            next_offset,
+            segment_base_offset: source.segment.base_offset,
+            position,
+            chunks: self,
+        });
+    }
+
+    fn advance(&mut self, source: &Source<'_>, position: u64, unused: Bytes) {
         self.queue.retain(|it| it.position >= position);
         let end = self.queue.front().map(|it| it.position);
         if end != Some(position) {
             let is_useful = match end {
                 Some(end) => end <= position + unused.len() as u64,
-                None => source.fills && unused.len() >= COLD_READ_SIZE_MIN,
+                None => source.ahead_size > COLD_READ_SIZE && unused.len() >= COLD_READ_SIZE_MIN,
             };
             let reads = source.log.directory.cold_reads();
             if is_useful && let Some(data) = reads.reserve_ahead(true) {
@@ -117,29 +126,28 @@ impl Chunks {
         }
     }
 
-    /// Starts to read one more chunk, unless the queue covers another request like this one.
+    /// Starts to read one more chunk, unless the queue covers the next response.
     fn start_next(&self, source: &Source<'_>, reader_position: u64) -> Option<Chunk> {
-        let (log, segment, request) = (source.log, source.segment, source.request);
-        let goal = reader_position.saturating_add(source.size_max() as u64);
+        let (log, segment, ahead_size) = (source.log, source.segment, source.ahead_size);
+        let goal = reader_position.saturating_add(ahead_size as u64);
         let position = match self.queue.back() {
             Some(last) => last.end.filter(|&end| end < goal)?,
             None => reader_position,
         };
-        let is_large = source.size_max() > COLD_READ_SIZE;
-        let end = is_large.then(|| read_size::chunk_end(log, segment, position));
-        let end = end.flatten();
+        let end = read_size::chunk_end(log, segment, position);
+        let end = end.filter(|_| ahead_size > COLD_READ_SIZE);
+        let is_first = self.queue.is_empty();
         let size = match end {
             // A batch of a cleaned segment is checked against the next header.
             Some(end) => end - position + HEADER_SIZE as u64,
-            None if self.queue.is_empty() => read_size::at_batch(log, segment, position, request),
+            None if is_first => read_size::at_batch(log, segment, position, ahead_size),
             None => return None,
         };
         // The next write changes the last unit.
         if position + size > align_down(segment.written_position.get()) {
             return None;
         }
-        let reads = log.directory.cold_reads();
-        let data = reads.reserve_ahead(self.queue.is_empty())?;
+        let data = log.directory.cold_reads().reserve_ahead(is_first)?;
         let (file, in_flight) = (source.file.clone(), self.in_flight.clone());
         let wanted = Rc::downgrade(&data);
         data.replace(Some(log.reactor.spawn(async move {

@@ -13,7 +13,6 @@ use std::rc::Rc;
 
 use ringlog_base::types::Offset;
 use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
-use ringlog_runtime::io::File;
 
 use super::{reader, sealed_index};
 use crate::log::LogError;
@@ -27,7 +26,6 @@ use crate::log::segment::{Segment, segment_path};
 
 const MISSING: &str = "the index file is missing";
 const NOT_INCREASING: &str = "index entries are not increasing";
-const WRONG_POSITION: &str = "an offset index entry does not match its batch";
 
 /// The last entry for which a condition holds, and the next one.
 #[derive(Clone, Copy)]
@@ -243,11 +241,6 @@ pub(super) async fn repair<E: Entry>(log: &LogInner, segment: &Rc<Segment>, faul
     }
 }
 
-/// Calls [`repair`] for an entry of the offset index.
-pub(super) async fn repair_offsets(log: &LogInner, segment: &Rc<Segment>) {
-    repair::<OffsetIndexEntry>(log, segment, WRONG_POSITION).await;
-}
-
 /// Returns `None` if the segment is corrupt too. Its sound entries then still lead to the batches
 /// that are whole.
 async fn rebuild<E: Entry>(
@@ -329,19 +322,9 @@ async fn read<E: Entry>(
     Ok(read)
 }
 
-/// Reads both files of a sealed segment to their ends, and rebuilds them if one is corrupt. The
-/// batches in `file` must be valid.
-pub(super) async fn verify(
-    log: &LogInner,
-    segment: &Rc<Segment>,
-    file: &File,
-) -> Result<(), LogError> {
+/// Reads both files of a sealed segment to their ends, and rebuilds them if one is corrupt.
+pub(super) async fn verify(log: &LogInner, segment: &Rc<Segment>) -> Result<(), LogError> {
     verify_file::<OffsetIndexEntry>(log, segment).await?;
-    // The index of another version of the segment is in order, but its last entry is wrong.
-    let last = start_of(log, segment, Offset::MAX).await?;
-    if last.last_offset.is_some() && reader::header_at(file, last).await.is_none() {
-        repair_offsets(log, segment).await;
-    }
     verify_file::<TimeIndexEntry>(log, segment).await
 }
 

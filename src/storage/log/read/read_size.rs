@@ -46,19 +46,14 @@ impl Boundaries<'_> {
     }
 }
 
-fn with_boundaries<T>(
-    log: &LogInner,
-    segment: &Segment,
-    measure: impl FnOnce(Boundaries<'_>) -> Option<T>,
-) -> Option<T> {
+fn boundaries<'a>(log: &'a LogInner, segment: &'a Segment) -> Option<Boundaries<'a>> {
     let interval = log.config.borrow().index_interval_bytes;
-    let boundaries = Boundaries {
+    (interval <= INTERVAL_MAX).then_some(Boundaries {
         log,
         segment,
         interval,
         end: segment.size.get(),
-    };
-    (interval <= INTERVAL_MAX).then(|| measure(boundaries))?
+    })
 }
 
 /// Caches the entries for a sequential read of `size` bytes at `position`, and for the next one.
@@ -71,19 +66,14 @@ pub(super) async fn prepare(log: &LogInner, segment: &Rc<Segment>, position: u64
 }
 
 /// Returns the size of a read without the help of an index.
-pub(super) fn usual(request: &ReadRequest) -> u64 {
-    request.size_max.clamp(COLD_READ_SIZE_MIN, COLD_READ_SIZE) as u64
+pub(in crate::log) fn usual(size_max: usize) -> usize {
+    size_max.clamp(COLD_READ_SIZE_MIN, COLD_READ_SIZE)
 }
 
 /// Returns the size of a read whose first requested batch begins at `position`.
-pub(super) fn at_batch(
-    log: &LogInner,
-    segment: &Segment,
-    position: u64,
-    request: &ReadRequest,
-) -> u64 {
-    let limit = position + (request.size_max as u64).min(SIZE_MAX);
-    let size = with_boundaries(log, segment, |it| {
+pub(super) fn at_batch(log: &LogInner, segment: &Segment, position: u64, size_max: usize) -> u64 {
+    let limit = position + (size_max as u64).min(SIZE_MAX);
+    let size = boundaries(log, segment).and_then(|it| {
         let last = it.last(&up_to_position(limit))?;
         Some(if limit >= it.end {
             limit - position
@@ -96,13 +86,15 @@ pub(super) fn at_batch(
         })
     });
     // A batch of a cleaned segment is checked against the next header.
-    size.map_or(usual(request), |it| (it + HEADER_SIZE as u64).min(SIZE_MAX))
+    let size = size.map(|it| SIZE_MAX.min(it + HEADER_SIZE as u64));
+    size.unwrap_or(usual(size_max) as u64)
 }
 
 /// Returns the last known start of a batch whose header a full read at `position` includes.
 pub(super) fn chunk_end(log: &LogInner, segment: &Segment, position: u64) -> Option<u64> {
     let limit = position + SIZE_MAX - HEADER_SIZE as u64;
-    with_boundaries(log, segment, |it| it.last(&up_to_position(limit))).filter(|&it| it > position)
+    let end = boundaries(log, segment)?.last(&up_to_position(limit));
+    end.filter(|&it| it > position)
 }
 
 /// Returns the size of a read that searches for the requested batch from an index entry.
@@ -113,13 +105,13 @@ pub(super) fn at_entry(
     request: &ReadRequest,
 ) -> u64 {
     if start.last_offset.unwrap_or(segment.base_offset) >= request.offset {
-        return at_batch(log, segment, start.position, request);
+        return at_batch(log, segment, start.position, request.size_max);
     }
     // Skipping a large batch needs only its header.
-    let headers_size = with_boundaries(log, segment, |it| {
+    let headers_size = boundaries(log, segment).and_then(|it| {
         (it.span(start.position)? > COLD_READ_SIZE_MIN as u64).then_some(it.interval)
     });
-    headers_size.map_or(usual(request), |it| it + HEADER_SIZE as u64)
+    headers_size.map_or(usual(request.size_max) as u64, |it| it + HEADER_SIZE as u64)
 }
 
 impl Log {
@@ -128,7 +120,7 @@ impl Log {
     pub fn estimate_read(&self, request: &ReadRequest) -> ReadEstimate {
         let segment = self.inner.core.borrow().segment_of(request.offset);
         let (span, left) = segment.map_or((0, u64::MAX), |segment| {
-            let indexed = with_boundaries(&self.inner, &segment, |it| {
+            let indexed = boundaries(&self.inner, &segment).and_then(|it| {
                 // The first batch is in one of the two spans after this entry.
                 let position = it.last(&up_to_offset(&segment, request.offset))?;
                 let span = it.span(position)?;

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
-use ringlog_runtime::io::Permit;
 
 /// A read of whole batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,26 +35,15 @@ impl ReadRequest {
     }
 }
 
-/// How much [`Log::read_direct`](crate::log::Log::read_direct) reads, and from which batches.
+/// What a call of [`Log::read_direct`](crate::log::Log::read_direct) is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DirectMode {
-    /// At most [`COLD_READ_SIZE`](crate::log::COLD_READ_SIZE), or one batch.
     Once,
-    /// Up to the request's size, the end of the segment, or
-    /// [`FILL_TIME_MAX`](crate::log::FILL_TIME_MAX).
-    Fill,
-    /// Like `Once`, from the batches that the log had in this generation, as long as their files
-    /// exist. One of them must contain the request's offset or follow it.
+    /// One chunk of a response of this many bytes. As much is read ahead for the next response.
+    PartOf(usize),
+    /// The batches that the log had in this generation, as long as their files exist. One of them
+    /// must contain the request's offset or follow it.
     AsOf(u64),
-}
-
-/// The result of [`Log::read_direct`](crate::log::Log::read_direct).
-pub struct DirectBatches {
-    pub batches: ReadBatches,
-    /// The generation in which [`DirectMode::AsOf`] finds the same batches.
-    pub generation: u64,
-    /// The read's turn, which should be held until another budget accounts for the batches.
-    pub permit: Option<Permit>,
 }
 
 /// Upper estimates of what a read from disk returns, in bytes; never 0.

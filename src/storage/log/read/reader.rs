@@ -11,19 +11,19 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use ringlog_base::batch::{BatchHeader, HEADER_SIZE};
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::OffsetIndexEntry;
 use ringlog_runtime::io::{File, IoClass, OpenOptions, Permit, Semaphore};
 
 use super::ahead::{Chunks, ReadAhead};
 use super::continuity::Continuity;
 use super::read_types::{DirectMode, ReadBatches, ReadOutcome, ReadRequest, ReadSource};
-use super::{index_search, read_size, retired};
+use super::{history, index_search, read_size};
 use crate::log::index::entries::IndexStart;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
-use crate::log::{Landmark, LogError};
+use crate::log::{Landmark, Log, LogError};
 
 /// Bytes that [`Log::read_cold`](crate::log::Log::read_cold) returns at most, but for a first
 /// batch that is larger.
@@ -48,16 +48,12 @@ pub(in crate::log) fn read(
     taken_size_max: usize,
 ) -> Result<ReadOutcome, LogError> {
     log.check_readable()?;
-    let (log_start_offset, log_end_offset) = {
-        let state = log.state.borrow();
-        (state.log_start_offset, state.log_end_offset)
-    };
-    if request.offset < log_start_offset || request.offset > log_end_offset {
+    let state = log.state.borrow();
+    if !(state.log_start_offset..=state.log_end_offset).contains(&request.offset) {
         return Err(out_of_range(log, request));
     }
-    let empty = ReadOutcome::Batches(ReadBatches::empty(request.offset));
-    if request.offset >= request.end_bound.min(log_end_offset) {
-        return Ok(empty);
+    if request.offset >= request.end_bound.min(state.log_end_offset) {
+        return Ok(ReadOutcome::Batches(ReadBatches::empty(request.offset)));
     }
     Ok(read_tail(log, request, taken_size_max))
 }
@@ -84,7 +80,7 @@ fn out_of_range(log: &LogInner, request: &ReadRequest) -> LogError {
 /// What a read holds of the bytes that several reads may hold together.
 pub struct Turn<'a> {
     turns: Option<&'a Semaphore>,
-    permit: Option<Permit>,
+    pub(in crate::log) permit: Option<Permit>,
 }
 
 impl<'a> Turn<'a> {
@@ -102,7 +98,7 @@ impl<'a> Turn<'a> {
             turns: Some(turns),
             permit: None,
         };
-        turn.grow_to(read_size::usual(request) as usize).await;
+        turn.grow_to(read_size::usual(request.size_max)).await;
         turn
     }
 
@@ -110,19 +106,11 @@ impl<'a> Turn<'a> {
     async fn grow_to(&mut self, size: usize) {
         let Some(turns) = self.turns else { return };
         let wanted = size.min(turns.capacity());
-        if self
-            .permit
-            .as_ref()
-            .is_none_or(|permit| permit.amount() < wanted)
-        {
+        if self.permit.as_ref().is_none_or(|it| it.amount() < wanted) {
             // First given back: two that wait for each other would wait for ever.
             self.permit = None;
             self.permit = Some(turns.acquire(wanted).await);
         }
-    }
-
-    pub(in crate::log) fn into_permit(self) -> Option<Permit> {
-        self.permit
     }
 }
 
@@ -136,9 +124,21 @@ pub(in crate::log) async fn read_cold(
     Ok(read.await?.0)
 }
 
-/// See [`Log::read_direct`](crate::log::Log::read_direct). Also returns the generation in which the
-/// log had the batches: a swap can come between the call and the choice of a segment.
-pub(in crate::log) async fn read_direct(
+impl Log {
+    /// The general form of [`Log::read_cold_in_turn`], with the same invariant. Also returns the
+    /// generation in which [`DirectMode::AsOf`] finds the same batches.
+    #[doc(hidden)]
+    pub async fn read_direct(
+        &self,
+        request: ReadRequest,
+        mode: DirectMode,
+        turn: &mut Turn<'_>,
+    ) -> Result<(ReadBatches, u64), LogError> {
+        read_direct(&self.inner, request, mode, turn).await
+    }
+}
+
+async fn read_direct(
     log: &Rc<LogInner>,
     request: ReadRequest,
     mode: DirectMode,
@@ -151,7 +151,7 @@ pub(in crate::log) async fn read_direct(
         log.check_readable()?;
         let (generation, outcome) = match mode {
             DirectMode::AsOf(earlier) => {
-                let is_current = log.is_unchanged_since(earlier, search_from..search_from + 1);
+                let is_current = history::is_unchanged(log, earlier, search_from..search_from + 1);
                 let outcome = is_current.then(|| read_tail(log, &request, usize::MAX));
                 (earlier, outcome)
             }
@@ -162,12 +162,12 @@ pub(in crate::log) async fn read_direct(
             Some(ReadOutcome::Cold) => log.core.borrow().segment_of(search_from),
             None => None,
         };
-        let (segment, lease) = match &current {
-            Some(segment) => (Rc::clone(segment), segment.lease()),
-            None => Box::pin(retired::open(log, generation, search_from))
-                .await
+        let segment = match &current {
+            Some(segment) => Rc::clone(segment),
+            None => (Box::pin(history::open(log, generation, search_from)).await)
                 .ok_or_else(|| out_of_range(log, &request))?,
         };
+        let lease = segment.lease();
         let found = read_segment(log, &segment, &request, mode, turn).await;
         drop(lease);
         let is_gone = current.is_some() && segment.is_dropped();
@@ -212,19 +212,8 @@ pub(super) struct Source<'a> {
     pub(super) segment: &'a Rc<Segment>,
     pub(super) file: File,
     pub(super) request: &'a ReadRequest,
-    /// See [`DirectMode::Fill`].
-    pub(super) fills: bool,
-}
-
-impl Source<'_> {
-    /// Returns the most bytes that the read returns, unless its first batch is larger.
-    pub(super) fn size_max(&self) -> usize {
-        if self.fills {
-            self.request.size_max
-        } else {
-            self.request.size_max.min(COLD_READ_SIZE)
-        }
-    }
+    /// Bytes to read ahead for a sequential reader.
+    pub(super) ahead_size: usize,
 }
 
 /// Where a read is in its segment.
@@ -233,8 +222,6 @@ struct Place {
     read_size: u64,
     /// The reader goes on where a read before ended.
     is_sequential: bool,
-    /// A header has shown that the next batch exceeds the request's size.
-    is_full: bool,
     continuity: Continuity,
     ahead: Chunks,
 }
@@ -252,15 +239,17 @@ pub(in crate::log) async fn read_segment(
         segment,
         file: open(log, segment).await?,
         request,
-        fills: mode == DirectMode::Fill,
+        ahead_size: match mode {
+            DirectMode::PartOf(size) => size,
+            _ => request.size_max.min(COLD_READ_SIZE),
+        },
     };
     if let Some(ahead) = ReadAhead::take(&source) {
-        read_size::prepare(log, segment, ahead.position, source.size_max()).await;
+        read_size::prepare(log, segment, ahead.position, source.ahead_size).await;
         let place = Place {
             position: ahead.position,
-            read_size: read_size::at_batch(log, segment, ahead.position, request),
+            read_size: read_size::at_batch(log, segment, ahead.position, request.size_max),
             is_sequential: true,
-            is_full: false,
             continuity: Continuity::at(log, segment, ahead.next_offset),
             ahead: ahead.chunks,
         };
@@ -270,7 +259,6 @@ pub(in crate::log) async fn read_segment(
         position: start.position,
         read_size: read_size::at_entry(log, segment, start, request),
         is_sequential: false,
-        is_full: false,
         continuity: Continuity::at_index(log, segment, start),
         ahead: Chunks::new(),
     };
@@ -279,7 +267,10 @@ pub(in crate::log) async fn read_segment(
     let (mut start, mut misled_count) = (first, 0);
     let found = loop {
         let found = read_from(&source, turn, place_at(start)).await;
-        if !is_misled(&found, start) {
+        // If no valid batch is where an entry leads, an earlier entry may still be right.
+        let is_misled = matches!(found, Err(LogError::Corrupt { position, .. })
+            if position <= start.position && start.last_offset.is_some());
+        if !is_misled {
             break found;
         }
         misled_count += 1;
@@ -291,79 +282,22 @@ pub(in crate::log) async fn read_segment(
     };
     // Another reader may have rebuilt the index meanwhile.
     if start != first && found.is_ok() && segment.index_facts.get().id == index_id {
-        Box::pin(index_search::repair_offsets(log, segment)).await;
+        let fault = "an offset index entry does not match its batch";
+        let repair = index_search::repair::<OffsetIndexEntry>(log, segment, fault);
+        Box::pin(repair).await;
     }
     found
 }
 
-/// Returns whether no valid batch is where an index entry leads. An earlier one may be right.
-fn is_misled(found: &Result<Option<ReadBatches>, LogError>, start: IndexStart) -> bool {
-    match found {
-        Err(LogError::Corrupt { position, .. }) => {
-            start.last_offset.is_some() && *position <= start.position
-        }
-        _ => false,
-    }
-}
-
-/// Reads one chunk, or fills the request with several, and remembers where the reader continues.
+/// Returns the batches that one read of the disk has for the request.
 async fn read_from(
     source: &Source<'_>,
     turn: &mut Turn<'_>,
     mut place: Place,
 ) -> Result<Option<ReadBatches>, LogError> {
-    let (log, segment) = (source.log, source.segment);
-    let deadline = log.reactor.now() + FILL_TIME_MAX;
-    let mut batches = match read_chunk(source, turn, &mut place, source.request).await? {
-        Some(batches) if batches.size > 0 => batches,
-        none => return Ok(none),
-    };
-    loop {
-        let rest = source.request.after(batches.size, batches.next_offset);
-        let has_more = rest.offset < rest.end_bound
-            && place.position < segment.written_position.get()
-            && !segment.is_dropped();
-        let has_space = source.fills && !place.is_full && rest.size_max >= COLD_READ_SIZE_MIN;
-        if !has_more || !has_space || log.reactor.now() >= deadline {
-            break;
-        }
-        // Chunks that were read ahead would be verified without a pause.
-        log.reactor.yield_now().await;
-        read_size::prepare(log, segment, place.position, source.size_max()).await;
-        place.read_size = read_size::at_batch(log, segment, place.position, &rest);
-        place.is_sequential = true;
-        match read_chunk(source, turn, &mut place, &rest).await {
-            Ok(Some(more)) if more.size > 0 && !segment.is_dropped() => {
-                batches.pieces.extend(more.pieces);
-                batches.size += more.size;
-                batches.next_offset = more.next_offset;
-            }
-            Ok(_) => break,
-            // The next read begins with this batch, and reports the error.
-            Err(_) => return Ok(Some(batches)),
-        }
-    }
-    let ahead = ReadAhead {
-        next_offset: batches.next_offset,
-        segment_base_offset: segment.base_offset,
-        position: place.position,
-        chunks: place.ahead,
-    };
-    ahead.remember(source);
-    Ok(Some(batches))
-}
-
-/// Returns the batches that one read of the disk has for `request`, which is all or the rest of the
-/// source's request.
-async fn read_chunk(
-    source: &Source<'_>,
-    turn: &mut Turn<'_>,
-    place: &mut Place,
-    request: &ReadRequest,
-) -> Result<Option<ReadBatches>, LogError> {
-    let (log, segment, file) = (source.log, source.segment, &source.file);
+    let (log, segment, request) = (source.log, source.segment, source.request);
+    let file = &source.file;
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);
-    let is_start = request == source.request;
     loop {
         // Only what is written: whole batches if the segment takes no more, or up to the end of
         // what is written of the log.
@@ -386,15 +320,20 @@ async fn read_chunk(
             None => file.read_at(position, size, IoClass::Background).await,
         };
         let chunk = read.map_err(|error| LogError::io(&path, error))?;
-        let found = select(&chunk, request, is_start, place)
+        let found = select(&chunk, request, &mut place.continuity)
             .map_err(|(at, fault)| LogError::corrupt(&path, position + at as u64, fault))?;
         let (at, needed) = match found {
             Selection::Batches { bytes, next_offset } => {
                 place.position += bytes.end as u64;
-                if place.is_sequential && place.read_size <= READ_SIZE && !segment.is_dropped() {
-                    (place.ahead).advance(source, place.position, chunk.slice(bytes.end..));
-                }
-                return Ok(Some(from_disk(chunk.slice(bytes), next_offset)));
+                let reads_ahead = place.is_sequential && place.read_size <= READ_SIZE;
+                let unused = reads_ahead.then(|| chunk.slice(bytes.end..));
+                (place.ahead).remember(source, place.position, next_offset, unused);
+                return Ok(Some(ReadBatches {
+                    size: bytes.len(),
+                    pieces: vec![chunk.slice(bytes)],
+                    source: ReadSource::Disk,
+                    ..ReadBatches::empty(next_offset)
+                }));
             }
             Selection::BeyondBound { next_offset } => {
                 return Ok(Some(ReadBatches::empty(next_offset)));
@@ -417,18 +356,8 @@ async fn read_chunk(
         {
             return Err(LogError::corrupt(&path, place.position, "truncated batch"));
         }
-        let planned = read_size::at_batch(log, segment, place.position, request);
+        let planned = read_size::at_batch(log, segment, place.position, request.size_max);
         place.read_size = planned.max(needed as u64);
-    }
-}
-
-fn from_disk(batches: Bytes, next_offset: Offset) -> ReadBatches {
-    ReadBatches {
-        size: batches.len(),
-        pieces: vec![batches],
-        rest: None,
-        source: ReadSource::Disk,
-        next_offset,
     }
 }
 
@@ -465,7 +394,7 @@ pub(super) async fn header_at(file: &File, entry: IndexStart) -> Option<BatchHea
 
 /// What a piece of a segment has for a request.
 enum Selection {
-    /// Whole batches; none if the first one exceeds what is left of a request.
+    /// Whole batches.
     Batches {
         bytes: std::ops::Range<usize>,
         next_offset: Offset,
@@ -478,20 +407,18 @@ enum Selection {
 
 /// Looks for the request's batches in `chunk`, which begins with a batch. Ends before the first
 /// that is not sound; when that is the first of all, the error is its byte and what is wrong.
-/// Only at the start of a read may the first batch exceed the request's size.
 fn select(
     chunk: &[u8],
     request: &ReadRequest,
-    is_start: bool,
-    place: &mut Place,
+    continuity: &mut Continuity,
 ) -> Result<Selection, (usize, String)> {
-    let continuity = &mut place.continuity;
     let mut at = 0;
     let mut found: Option<(usize, Offset)> = None;
     while let Some(rest) = chunk.get(at..).filter(|rest| rest.len() >= HEADER_SIZE) {
         // It counts once the batch is passed: one that is not all there is looked at again.
         let mut behind = *continuity;
-        let header = match follow(rest, &mut behind) {
+        let header = BatchHeader::parse(rest).map_err(|error| error.to_string());
+        let header = match header.and_then(|it| behind.follow(&it).map(|()| it)) {
             Ok(header) => header,
             Err(_) if found.is_some() => break,
             Err(fault) => return Err((at, fault)),
@@ -503,23 +430,15 @@ fn select(
             continue;
         }
         let start = found.map_or(at, |(start, _)| start);
-        if header.last_offset() >= request.end_bound {
-            if found.is_none() {
-                let is_gap = header.base_offset >= request.end_bound;
-                let next_offset = if is_gap {
-                    request.end_bound
-                } else {
-                    request.offset
-                };
-                return Ok(Selection::BeyondBound { next_offset });
-            }
+        let is_first = found.is_none();
+        let is_beyond = header.last_offset() >= request.end_bound;
+        if !is_first && (is_beyond || at + size - start > request.size_max) {
             break;
         }
-        let is_first = found.is_none();
-        if !(is_first && is_start) && at + size - start > request.size_max {
-            place.is_full = true;
-            found.get_or_insert((at, request.offset));
-            break;
+        if is_beyond {
+            let gap_end = (header.base_offset >= request.end_bound).then_some(request.end_bound);
+            let next_offset = gap_end.unwrap_or(request.offset);
+            return Ok(Selection::BeyondBound { next_offset });
         }
         let needed = size + behind.lookahead_size();
         let Some(bytes) = rest.get(..needed) else {
@@ -547,13 +466,6 @@ fn select(
             needed: HEADER_SIZE,
         }),
     }
-}
-
-/// The next header, if it is one and fits.
-fn follow(bytes: &[u8], continuity: &mut Continuity) -> Result<BatchHeader, String> {
-    let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
-    continuity.follow(&header)?;
-    Ok(header)
 }
 
 /// The segment's file; sealed ones are opened when they are read.

@@ -101,7 +101,10 @@ pub(in crate::log) async fn make_anew(
     // Without files, it is rebuilt again when a block has left the cache.
     let block_count_max = if is_written { 1 } else { usize::MAX };
     (log.directory.index_cache()).adopt(segment, &index, block_count_max);
-    segment.remember_max_timestamp(&index);
+    // A truncation may have made it active again.
+    if segment.is_sealed() {
+        segment.remember_max_timestamp(&index);
+    }
     Ok(index)
 }
 

@@ -234,7 +234,7 @@ impl Reading<'_> {
             walk.has_damage = true;
         }
         if !walk.has_damage {
-            index_search::verify(log, segment, &file).await?;
+            index_search::verify(log, segment).await?;
             time_lookup::check_times(log, segment, walk.max_timestamp).await?;
             // A walk that has resumed inside the segment has not seen the earlier timestamps.
             if walk.digest.is_some() {

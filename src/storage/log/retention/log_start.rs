@@ -19,8 +19,8 @@ use ringlog_base::types::{ClockReading, Offset, Timestamp};
 
 use super::removal::Target;
 use crate::log::log::LogInner;
+use crate::log::read::history;
 use crate::log::read::reader::read_cold;
-use crate::log::read::retired::Retired;
 use crate::log::read::time_lookup::{segment_max_timestamp, sure_max_timestamp};
 use crate::log::recovery::{checkpoint, truncated};
 use crate::log::segment::{Segment, extension, segment_path};
@@ -296,7 +296,7 @@ pub(in crate::log) async fn drop_old_segments(
     }
     truncated::remove_expired(log);
     let dropped = take_out(log, below);
-    Retired::add(log, &dropped, extension::DELETED);
+    history::retire(log, &dropped, extension::DELETED);
     let delay = log.config.borrow().file_delete_delay;
     let renamed = rename_files(&log.directory, &log.path, &dropped).await;
     let renamed = renamed.inspect_err(|error| log.directory.fail(error))?;
@@ -331,9 +331,6 @@ fn take_out(log: &LogInner, below: Offset) -> Vec<Rc<Segment>> {
     drop(core);
     for segment in &dropped {
         segment.take_out_of_use();
-        let base_offset = segment.base_offset;
-        let mut read_ahead = log.read_ahead.borrow_mut();
-        read_ahead.retain(|ahead| !ahead.is_of(base_offset));
     }
     dropped
 }

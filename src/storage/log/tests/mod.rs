@@ -221,9 +221,7 @@ async fn read_in(
     log: &Log,
     mode: DirectMode,
     request: ReadRequest,
-) -> Result<DirectBatches, LogError> {
-    let turn = log.cold_turn(&request).await;
-    let mut read = log.read_direct(request, mode, turn).await?;
-    read.permit = None;
-    Ok(read)
+) -> Result<(ReadBatches, u64), LogError> {
+    let mut turn = log.cold_turn(&request).await;
+    log.read_direct(request, mode, &mut turn).await
 }

@@ -1,4 +1,4 @@
-//! The direct reads of Fetch responses: filling a large limit, and reading deleted segments.
+//! The direct reads of Fetch responses: reading ahead, and reading deleted segments.
 
 use ringlog_base::batch::{BatchIter, CrcCheck};
 use ringlog_base::metrics::ShardCounter;
@@ -20,7 +20,7 @@ fn disk_read_size(directory: &LogDirectory) -> usize {
 }
 
 #[test]
-fn filled_reads_return_every_batch_within_their_limits_and_read_it_about_once() {
+fn the_parts_of_large_responses_have_every_batch_and_read_it_about_once() {
     let cases = [(9_000, 3 * MIB), (200_000, 1_300_000), (1_500_000, 5 * MIB)];
     for (seed, (batch_size_max, limit_max)) in (0..).zip(cases) {
         run(&simulation(seed), move |reactor| async move {
@@ -34,22 +34,24 @@ fn filled_reads_return_every_batch_within_their_limits_and_read_it_about_once() 
             log.flush_all().await.unwrap();
             let (before, mut offset) = (disk_read_size(&directory), 0);
             while offset < sizes.len() {
-                let request = ReadRequest {
+                let size_max = limit_max - random(limit_max / 5);
+                let mut rest = ReadRequest {
                     offset: offset as Offset,
-                    size_max: limit_max - random(limit_max / 5),
+                    size_max,
                     end_bound: sizes.len() as Offset,
                 };
-                let read = read_in(&log, DirectMode::Fill, request).await.unwrap();
-                let bytes = read.batches.pieces.concat();
-                for batch in BatchIter::new(&bytes, CrcCheck::Verify) {
-                    assert_eq!(batch.base_offset, offset as Offset);
-                    offset += 1;
+                while sizes.get(offset).is_some_and(|&it| it <= rest.size_max) {
+                    let estimate = log.estimate_read(&rest);
+                    let read = read_in(&log, DirectMode::PartOf(size_max), rest).await;
+                    let batches = read.unwrap().0;
+                    for batch in BatchIter::new(&batches.pieces.concat(), CrcCheck::Verify) {
+                        assert_eq!(batch.base_offset, offset as Offset);
+                        offset += 1;
+                    }
+                    assert_eq!(batches.next_offset, offset as Offset);
+                    assert!(batches.size <= estimate.size.min(rest.size_max));
+                    rest = rest.after(batches.size, batches.next_offset);
                 }
-                assert_eq!(read.batches.next_offset, offset as Offset);
-                assert!(bytes.len() <= log.estimate_read(&request).size);
-                let unused_size = request.size_max.checked_sub(bytes.len()).unwrap();
-                let is_full = |&next: &usize| unused_size < next.max(COLD_READ_SIZE_MIN);
-                assert!(sizes.get(offset).is_none_or(is_full), "{unused_size}");
             }
             let read_size = disk_read_size(&directory) - before;
             assert!(read_size < 28 * MIB, "case {seed}: {read_size}");
@@ -66,14 +68,18 @@ fn the_next_large_response_is_read_ahead() {
         }
         log.flush_all().await.unwrap();
         let before = disk_read_size(&directory);
-        let request = ReadRequest {
+        let mut rest = ReadRequest {
             offset: 0,
             size_max: 6 * MIB,
             end_bound: 100,
         };
-        let read = read_in(&log, DirectMode::Fill, request).await.unwrap();
+        while rest.size_max > MIB {
+            let read = read_in(&log, DirectMode::PartOf(6 * MIB), rest).await;
+            let batches = read.unwrap().0;
+            rest = rest.after(batches.size, batches.next_offset);
+        }
         reactor.sleep(Duration::from_secs(1)).await;
-        let ahead_size = disk_read_size(&directory) - before - read.batches.size;
+        let ahead_size = disk_read_size(&directory) - before - (6 * MIB - rest.size_max);
         assert!((6 * MIB..8 * MIB).contains(&ahead_size), "{ahead_size}");
     });
 }
@@ -94,7 +100,7 @@ fn deleted_batches_stay_readable_for_a_response_until_their_files_are_removed() 
                 size_max: 1,
                 end_bound: 9,
             };
-            Some(read_in(&log, mode, request).await.ok()?.batches.next_offset)
+            Some(read_in(&log, mode, request).await.ok()?.0.next_offset)
         };
         log.raise_log_start(7).await.unwrap();
         assert_eq!(log.drop_old_segments(7).await.unwrap(), 2);

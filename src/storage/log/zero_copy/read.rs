@@ -13,11 +13,9 @@ use super::runs::{self, BATCH_SIZE_MAX, Run};
 use super::scan::{ScanStart, scan};
 use crate::log::log::LogInner;
 use crate::log::read::continuity::Continuity;
-use crate::log::read::{index_search, reader};
+use crate::log::read::{index_search, read_size, reader};
 use crate::log::segment::Segment;
-use crate::log::{
-    COLD_READ_SIZE, COLD_READ_SIZE_MIN, FILL_TIME_MAX, Landmark, Log, ReadOutcome, ReadRequest,
-};
+use crate::log::{COLD_READ_SIZE, FILL_TIME_MAX, Landmark, Log, ReadOutcome, ReadRequest};
 
 /// Bytes of one partition in a response, and that are loaded ahead for the next one.
 const RESPONSE_SIZE_MAX: usize = 48 << 20;
@@ -306,7 +304,7 @@ impl Source {
     /// Loads from `start` until the requested batch is verified.
     async fn load(&self, mut start: ScanStart, request: &ReadRequest) -> Option<Loaded> {
         for _ in 0..LOAD_COUNT_MAX {
-            let size = load_size(request).max(start.size_min) as u64;
+            let size = read_size::usual(request.size_max).max(start.size_min) as u64;
             let end = self
                 .segment
                 .written_position
@@ -395,7 +393,7 @@ impl Source {
         };
         let size_min = match self.segment.is_sealed() {
             true => 1,
-            false => load_size(&rest) as u64,
+            false => read_size::usual(rest.size_max) as u64,
         };
         let is_there = self.settled_end().saturating_sub(position) >= size_min;
         (is_there && !self.segment.is_dropped() && is_cold(&self.log, &rest))
@@ -405,7 +403,10 @@ impl Source {
     async fn prefetch(&self, position: u64, request: &ReadRequest) {
         let (reads, mut last_start) = (self.log.directory.cold_reads(), None);
         loop {
-            let _turn = reads.turns().acquire(load_size(request)).await;
+            let _turn = reads
+                .turns()
+                .acquire(read_size::usual(request.size_max))
+                .await;
             let _loading = self.cached.loading.acquire(1).await;
             let next = self.next_load(position, request);
             let Some((start, rest)) = next.filter(|it| Some(it.0) > last_start) else {
@@ -422,8 +423,4 @@ impl Source {
             last_start = Some(start);
         }
     }
-}
-
-fn load_size(request: &ReadRequest) -> usize {
-    request.size_max.clamp(COLD_READ_SIZE_MIN, COLD_READ_SIZE)
 }

@@ -6,14 +6,15 @@ use std::rc::Rc;
 use ringlog_base::batch::{BatchHeader, BatchIter, CrcCheck};
 use ringlog_base::types::{KafkaErrorCode, TopicIdPartition};
 use ringlog_storage::log::{
-    DirectBatches, DirectMode, Log, LogError, ReadBatches, ReadRequest, ReadSource, Rest, Turn,
+    COLD_READ_SIZE_MIN, DirectMode, FILL_TIME_MAX, Log, LogError, ReadBatches, ReadRequest,
+    ReadSource, Rest, Turn,
 };
 
 use super::ranges::{COPIED_SIZE_MAX, copied};
 use super::split_batches::{self, BatchKey};
 use crate::shard::kernel::core::Core;
 
-/// Further reads for a partition that has only empty batches so far.
+/// Reads for a partition that has only empty batches so far.
 const EMPTY_READ_COUNT_MAX: usize = 16;
 
 pub(super) struct DirectRead {
@@ -51,41 +52,37 @@ impl DirectRead {
         self,
         core: &Rc<Core>,
         log: &Log,
-        turn: Turn<'_>,
+        mut turn: Turn<'_>,
     ) -> Result<(ReadBatches, u64), KafkaErrorCode> {
-        let read = log.read_direct(self.request, DirectMode::Fill, turn).await;
-        let mut read = read.map_err(|error| report(core, log, &error))?;
-        self.pass_empty_batches(log, &mut read).await;
-        let batches = self.held_or_deferred(core, read.batches, read.generation);
-        Ok((batches, read.generation))
-    }
-
-    /// Adds the following batches to those that compaction has emptied. librdkafka doubles its
-    /// limit after each response without a record, and fails when that has reached 1 GiB.
-    async fn pass_empty_batches(&self, log: &Log, read: &mut DirectBatches) {
-        for _ in 0..EMPTY_READ_COUNT_MAX {
-            let batches = &mut read.batches;
+        let deadline = core.reactor.now() + FILL_TIME_MAX;
+        let mode = DirectMode::PartOf(self.request.size_max);
+        let read = log.read_direct(self.request, mode, &mut turn).await;
+        let (mut batches, generation) = read.map_err(|error| report(core, log, &error))?;
+        while batches.size > 0 && batches.next_offset < self.request.end_bound {
             let rest = self.request.after(batches.size, batches.next_offset);
-            if rest.offset >= rest.end_bound || !is_only_empty(batches) {
-                return;
-            }
-            // Two reads that each hold a turn could wait for each other.
-            read.permit = None;
-            let turn = log.cold_turn(&rest).await;
-            // The next fetch gets an error.
-            let Ok(more) = log.read_direct(rest, DirectMode::Fill, turn).await else {
-                return;
-            };
-            let size = batches.size + more.batches.size;
-            if more.batches.size == 0 || size > self.size_max || more.generation != read.generation
+            // librdkafka doubles its limit after each response without records, and fails at 1 GiB.
+            let size_max = if batches.pieces.len() < EMPTY_READ_COUNT_MAX && is_only_empty(&batches)
             {
-                return;
+                self.size_max
+            } else if core.reactor.now() < deadline && has_space(log, &rest) {
+                self.request.size_max
+            } else {
+                break;
+            };
+            // Chunks that were read ahead would be verified without a pause.
+            core.reactor.yield_now().await;
+            // After an error, the next fetch begins with that batch and reports it.
+            let Ok((more, current)) = log.read_direct(rest, mode, &mut turn).await else {
+                break;
+            };
+            if more.size == 0 || batches.size + more.size > size_max || current != generation {
+                break;
             }
-            batches.pieces.extend(more.batches.pieces);
-            batches.size = size;
-            batches.next_offset = more.batches.next_offset;
-            read.permit = more.permit;
+            batches.pieces.extend(more.pieces);
+            batches.size += more.size;
+            batches.next_offset = more.next_offset;
         }
+        Ok((self.held_or_deferred(core, batches, generation), generation))
     }
 
     /// Defers the batches if the response may not hold them.
@@ -123,6 +120,12 @@ impl DirectRead {
     }
 }
 
+/// Returns whether the rest of a request is worth a read, and has space for the next batch.
+fn has_space(log: &Log, rest: &ReadRequest) -> bool {
+    rest.size_max >= COLD_READ_SIZE_MIN && log.estimate_read(rest).first_size <= rest.size_max
+}
+
+/// Returns whether compaction has emptied all batches.
 fn is_only_empty(batches: &ReadBatches) -> bool {
     // A piece from the tail cache may begin inside a batch.
     let begins_empty =

@@ -32,7 +32,7 @@ pub(crate) struct FetchQuery {
 /// How an owner treats the partitions that need a read from disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum DiskReads {
-    /// Returns only [`PartitionRead::pending`], so that the fetch can divide space and memory first.
+    /// Returns only [`PartitionRead::pending`], so that the fetch can first divide its space.
     Estimate,
     /// Reads them on the query's path. An earlier query has checked that their disks respond.
     Planned,

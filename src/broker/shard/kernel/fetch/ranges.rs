@@ -93,14 +93,15 @@ async fn read(core: &Rc<Core>, query: RangeQuery) -> Result<RangeChunk, KafkaErr
         return taken(core, Source::Memory, batches, &range, size_max);
     }
     let key = BatchKey::first_of(&range);
-    let (batches, _permit) = match key.and_then(|it| core.fetches.split_batches.take(it)) {
-        Some(batch) => (batch, None),
+    // The turn lasts until the batches are cut to size.
+    let mut turn;
+    let batches = match key.and_then(|it| core.fetches.split_batches.take(it)) {
+        Some(batch) => batch,
         None => {
             let mode = range.generation.map_or(DirectMode::Once, DirectMode::AsOf);
-            let turn = log.cold_turn(&request).await;
-            let read = log.read_direct(request, mode, turn).await;
-            let read = read.map_err(|error| error.kafka_code())?;
-            (read.batches, read.permit)
+            turn = log.cold_turn(&request).await;
+            let read = log.read_direct(request, mode, &mut turn).await;
+            read.map_err(|error| error.kafka_code())?.0
         }
     };
     // Only a single batch exceeds the request's limit.

@@ -232,7 +232,7 @@ fn batches_measured_before_a_swap_stay_readable_until_their_files_are_removed() 
         };
         let (mut offset, mut bytes) = (0, Vec::new());
         while offset < 40 {
-            let batches = read(offset).await.unwrap().batches;
+            let batches = read(offset).await.unwrap().0;
             bytes.extend(batches.pieces.concat());
             offset = batches.next_offset;
         }
@@ -265,12 +265,11 @@ fn batches_measured_during_a_swap_are_found_again_in_their_generation() {
             size_max: 1,
             end_bound: 40,
         };
-        let read = read_in(&log, DirectMode::Once, request).await.unwrap();
-        let (measured, generation) = (read.batches, read.generation);
+        let (measured, generation) = read_in(&log, DirectMode::Once, request).await.unwrap();
         cleaning.await;
         let read = async |generation| {
             let read = read_in(&log, DirectMode::AsOf(generation), request).await;
-            read.unwrap().batches.pieces.concat()
+            read.unwrap().0.pieces.concat()
         };
         assert_eq!(read(generation).await, measured.pieces.concat());
         assert_ne!(read(before).await, measured.pieces.concat());
