@@ -168,7 +168,7 @@ def deleted_owner(site: Site) -> None:
     entry = settings.jaas(SCRAM_256, settings.login_options(SCRAM_256, "leaver"))
     login = site.file(token_login("", "") | {"sasl.jaas.config": entry})
     tool = f"kafka-delegation-tokens --bootstrap-server {site.address} --command-config {login}"
-    eventually(lambda: site.tools.expect(f"{tool} --describe", hmac))
+    eventually(lambda: site.tools.expect(f"{tool} --describe --owner-principal User:leaver", hmac))
     site.tools.run(f"{tool} --expire --expiry-time-period -1 --hmac {hmac}")
     wait_until_listed(site, token_id, False)
     expect_failure(worker, "SASL_AUTHENTICATION_FAILED")
