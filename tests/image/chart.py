@@ -37,10 +37,11 @@ KERBEROS_JAAS = """KafkaServer {
     com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true
     keyTab="/etc/kafka/secrets/sasl/kafka.keytab" principal="kafka/${pod.host}@CHART.TEST";
 };"""
-# The pods reach the KDC at their network's gateway.
+# The pods reach the KDC at their network's gateway. Their DNS queries would only time out.
 KRB5 = """
 [libdefaults]
     default_realm = CHART.TEST
+    dns_lookup_kdc = false
 [realms]
     CHART.TEST = {
         kdc = 10.90.0.1
