@@ -3,12 +3,12 @@
 import signal
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 
 from driver import process
 from driver.broker import free_port
 from driver.cluster import eventually
-from driver.records import Mismatch, check
+from driver.records import Mismatch, check, check_equal
 from kerberised import gss
 from kerberised.cluster import HOST, SERVICE
 from kerberised.kdc import CLOCK_SKEW_S, REALM
@@ -95,6 +95,25 @@ def replays(site: Site) -> None:
     expect_token_rejection(site, token, "a replay", site.cluster.nodes[0].at("CONTROLLER"))
 
 
+def lenient_rules(site: Site) -> None:
+    """Two settings admit a principal that Kafka rejects, and Ringlog warns of both."""
+    rules = "sasl.kerberos.principal.to.local.rules"
+    site.kdc.add("lenient")
+    for name, key, value in (("empty", rules, ""), ("prefixed", f"gssapi.{rules}", "DEFAULT")):
+        overrides = {
+            f"listener.name.client.{rules}": "RULE:[1:$1](nobody)",
+            f"listener.name.client.{key}": value,
+        }
+        with closing(site.start_cluster(name, site.cluster.binary, 1, overrides)) as cluster:
+            (node,) = cluster.nodes
+            is_admitted = False
+            with gss.Connection(node.address) as client, suppress(gss.Rejected, ConnectionError):
+                client.log_in(site.context("lenient")).call("Metadata", 4, {"Topics": []})
+                is_admitted = True
+        check_equal(is_admitted, not site.is_kafka, f"admitted with {name} rules")
+        check(site.is_kafka or f"client.{key}`" in node.log.read_text(), f"no warning of {key}")
+
+
 def client_mistakes(site: Site) -> None:
     """Each mistake in a client's settings has its own message."""
     kdc, keytab = site.kdc, site.kdc.keytab(ALICE)
@@ -146,4 +165,4 @@ def hung_kdc(site: Site) -> None:
         site.kdc.process.send_signal(signal.SIGCONT)
 
 
-ALL = (bad_tickets, replays, client_mistakes, hung_kdc)
+ALL = (bad_tickets, replays, lenient_rules, client_mistakes, hung_kdc)

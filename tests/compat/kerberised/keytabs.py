@@ -6,16 +6,17 @@ import shutil
 import struct
 import time
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 from driver import process
 from driver.records import Mismatch, check, check_equal
 from kerberised import gss
-from kerberised.cluster import ADMIN, SERVICE
+from kerberised.cluster import ADMIN, SERVICE, Cluster, keytab_entry
 from kerberised.kdc import LOCKOUT_COUNT, REALM
 from kerberised.logins import running_monitor
 from kerberised.site import ALICE, Site
+from secure.settings import of_listener
 
 AES = "aes256-cts-hmac-sha1-96"
 # A client that backed off as for other failures would lock the account within this time.
@@ -86,6 +87,18 @@ def missing_keytab(site: Site) -> None:
         connection.call("Metadata", 4, {"Topics": []})
 
 
+def expect_no_retries(site: Site, principal: str, keytab: Path, process_count: int) -> None:
+    """Checks that each process sends the keytab's wrong key at most once."""
+    site.kdc.wait_for_wrong_key(principal)
+    end = time.monotonic() + LOCKOUT_TIME_S
+    while time.monotonic() < end:
+        count = site.kdc.wrong_key_count(principal)
+        check(count <= process_count, f"the KDC has got {count} wrong keys")
+        # Writing the same keys again is no change. The pause only limits the load.
+        install(keytab, keytab)
+        time.sleep(1)
+
+
 def wrong_key(site: Site) -> None:
     """The monitor's wrong key does not lock its account, and it uses the corrected keytab."""
     principal = "outdated"
@@ -97,16 +110,25 @@ def wrong_key(site: Site) -> None:
     login = site.file(site.keytab_login(principal, own))
     command = [site.programs / "ringlog-monitor", "-b", site.address, "--command-config", login]
     with running_monitor(site, command, "wrong-key") as wait_for_topic:
-        site.kdc.wait_for_wrong_key(principal)
-        end = time.monotonic() + LOCKOUT_TIME_S
-        while time.monotonic() < end:
-            count = site.kdc.wrong_key_count(principal)
-            check(count == 1, f"the KDC has got {count} wrong keys")
-            # Writing the same keys again is no change. The pause only limits the load.
-            install(own, own)
-            time.sleep(1)
+        expect_no_retries(site, principal, own, process_count=1)
         install(keytab, own)
         wait_for_topic(topic)
 
 
-ALL = (key_version, missing_keytab, wrong_key)
+def wrong_key_of_nodes(site: Site) -> None:
+    """Two nodes with a wrong key do not lock their account. Kafka's exit, and Ringlog's wait."""
+    principal = "outdated-node"
+    keytab = site.kdc.add(principal)
+    site.kdc.enable_lockout(principal)
+    own = write_keytab(site.directory / "wrong-node.keytab", [(principal, 1, "07" * 32)])
+    cluster = Cluster(site.cluster.binary, site.directory / principal, site.kdc, site.authority, 2)
+    entry = {"gssapi.sasl.jaas.config": keytab_entry(own, principal)}
+    cluster.overrides = of_listener("CONTROLLER", entry)
+    with closing(cluster):
+        for node in cluster.nodes:
+            cluster.launch(node)
+        expect_no_retries(site, principal, own, process_count=2)
+    process.run(["kinit", "-kt", keytab, "-c", site.directory / "unlocked.cache", principal])
+
+
+ALL = (key_version, missing_keytab, wrong_key, wrong_key_of_nodes)
