@@ -319,7 +319,7 @@ impl Checker {
         (partitions.iter()).any(|it| !self.missing(*it, written).is_empty())
     }
 
-    /// Returns the faults, with the records that `partitions` lack. Look up `log` after the reading.
+    /// Returns the faults, with the records that `partitions` lack. Look up `log` after reading.
     pub(crate) fn finish(
         mut self,
         partitions: &[u32],

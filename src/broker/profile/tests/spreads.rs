@@ -122,7 +122,11 @@ fn a_picture_orders_the_stages_and_survives_a_newer_brokers_events() {
 
 #[test]
 fn a_picture_has_round_ticks_and_colours_its_events_by_cause() {
-    let event = |kind: &str, work: Option<&str>| json!({ "kind": kind, "work": work, "at_us": -25_000, "us": 9, "count": 1, "bytes": 0 });
+    let event = |kind: &str, work: Option<&str>| {
+        json!({
+            "kind": kind, "work": work, "at_us": -25_000, "us": 9, "count": 1, "bytes": 0,
+        })
+    };
     let events = json!([
         event("read", Some("compaction")),
         event("write", Some("compaction")),

@@ -48,7 +48,7 @@ impl StackedBar {
     }
 }
 
-/// Returns the colour of a stage or a cause, which is the same in all charts, or else the palette's.
+/// Returns the colour of a stage or a cause, which all charts share, or else the palette's.
 pub(super) fn part_colour(name: &str, index: usize) -> RGBColor {
     const GREY: usize = 10;
     match STAGE_COLOURS

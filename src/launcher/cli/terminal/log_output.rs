@@ -1,8 +1,8 @@
 //! Standard error, for log lines, progress and prompts.
 //!
 //! Its reader can be slow or stop, as a terminal does after Ctrl-S. A process that runs a broker
-//! therefore calls [`start_thread`], after which a shard only queues its lines. Other commands write
-//! directly, which keeps their output in order, and drop a line that has waited for 100 ms.
+//! therefore calls [`start_thread`], after which a shard only queues its lines. Other commands
+//! write directly, which keeps their output in order, and drop a line that has waited for 100 ms.
 
 use std::io::{Result, StderrLock, Write};
 use std::os::fd::AsFd;
@@ -28,7 +28,7 @@ const PIECE_SIZE: usize = 4096;
 /// Lines lost since the last one that was written.
 static LOST_COUNT: AtomicU64 = AtomicU64::new(0);
 
-/// Passes all further output through the queue. Call it once, and [`flush`] before the process ends.
+/// Passes all further output through the queue. Call it once, and [`flush`] before exiting.
 pub fn start_thread() -> Result<()> {
     let run = || {
         loop {
