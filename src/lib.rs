@@ -175,16 +175,15 @@ pub mod partition {
 ///
 /// See the [overview](ringlog_broker::profile).
 pub mod profile {
-    #[doc(hidden)]
-    pub use ringlog_base::metrics::Work;
     pub use ringlog_broker::profile::{
         Activity, ApiProfile, BrokerListener, Cause, CauseCount, CauseTime, ClientReport, Disk,
-        DiskLoad, Event, Finding, FollowerDelay, Followers, Incident, Level, Origin, Percentile,
-        Profile, ProfileClient, ProfileError, STAGE_COLOURS, SlowRequest, SlowRequests, Spread,
-        Stacks, StageTime, Stall, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
+        DiskLoad, DiskUsage, Event, Finding, FollowerDelay, Followers, Incident, Level, Limit,
+        LinkUsage, Origin, Percentile, Profile, ProfileClient, ProfileError, Requester, Resource,
+        STAGE_COLOURS, ShardUsage, SlowRequest, SlowRequests, Spread, Stacks, StageTime, Stall,
+        Tail, Usage, Verdict, WINDOW_TIME_MAX, Waits, WindowId, find_listeners,
     };
     #[doc(hidden)]
-    pub use ringlog_broker::profile::{CAUSE_COLOURS, Picture};
+    pub use ringlog_broker::profile::{CAUSE_COLOURS, Picture, Work};
 }
 
 /// Delayed produce and fetch operations.

@@ -26,7 +26,13 @@ impl Diagnosis {
             verdict.alarm.take_if(|it| it.origin.client_id.is_some());
             verdict.spread = None;
             incidents.retain(|it| it.origin.client_id.is_none());
-            incidents.iter_mut().for_each(|it| it.slowest = None);
+            for finding in verdict.findings.iter_mut().chain(&mut verdict.alarm) {
+                finding.origin.requester = None;
+            }
+            for incident in &mut incidents {
+                incident.slowest = None;
+                incident.origin.requester = None;
+            }
         }
         incidents.truncate(ROWS_MAX);
         Diagnosis { verdict, incidents }

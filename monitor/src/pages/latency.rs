@@ -216,6 +216,10 @@ impl LatencyPage<'_> {
     fn cause(&self, origin: &Origin) -> String {
         let language = self.cx.language;
         let cause = slow_requests::translate(origin.cause.name(), language);
+        if let Some(it) = &origin.requester {
+            let requests = self.cx.t2("metrics.requests_of", &it.api, &it.client_id);
+            return self.cx.t2("metrics.because_of", cause, requests);
+        }
         match &origin.work {
             Some(work) if origin.cause != Cause::BacklogRead => {
                 let work = slow_requests::translate_name("work", work, language);

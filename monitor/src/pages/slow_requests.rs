@@ -218,9 +218,10 @@ mod tests {
 
     #[test]
     fn every_work_has_a_translation_and_a_request_with_events_a_picture() {
-        for work in ringlog::profile::Work::ALL {
-            let text = translate_name("work", work.name(), Language::Chinese);
-            assert_ne!(text, work.name());
+        let works = CAUSE_COLOURS.iter().map(|it| it.0);
+        let works = works.filter(|it| !["off_cpu", "absent"].contains(it));
+        for work in works.chain(["records", "fetches"]) {
+            assert_ne!(translate_name("work", work, Language::Chinese), work);
         }
         let event = json!({ "kind": "read", "at_us": -5, "us": 9, "count": 1, "bytes": 1 });
         let requests = json!([{ "delay_us": 1, "events": [event] }, {}]);

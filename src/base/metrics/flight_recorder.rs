@@ -70,6 +70,11 @@ named! {
         Rounds = "rounds",
         ShardMoves = "shard_moves",
         PageFaults = "page_faults",
+        /// The creation of new partitions' directories and files.
+        TopicCreation = "topic_creation",
+        /// A follower's writes of records that the ISR already has.
+        ReplicaCopies = "replica_copies",
+        TlsHandshakes = "tls_handshakes",
     }
 }
 

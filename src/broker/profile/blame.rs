@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ringlog_base::metrics::{RequestStage, StageClock, Unread, Work};
@@ -12,6 +13,7 @@ use ringlog_base::types::{Monotonic, NodeId, ShardId};
 
 use super::cause::Cause;
 use super::disk_load::Load;
+use super::report::Requester;
 use super::timeline::Meanwhile;
 
 /// A request that waits for a disk or a peer needs its shard at most about this often.
@@ -46,6 +48,7 @@ pub(super) struct Part {
     /// The broker's own work that kept the disk or the shard from serving the request.
     pub(super) work: Option<Work>,
     pub(super) load: Option<Load>,
+    pub(super) requester: Option<Arc<Requester>>,
 }
 
 impl Part {
@@ -62,6 +65,7 @@ impl Part {
             has_background_reads: false,
             work: None,
             load: None,
+            requester: None,
         }
     }
 }

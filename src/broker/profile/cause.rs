@@ -55,6 +55,8 @@ pub enum Cause {
     ClientLinger = 22,
     /// It waited for an earlier packet, which the network had lost.
     PacketLoss = 23,
+    /// It waited for the disk while the broker wrote as much as a cgroup allows.
+    WriteQuota = 24,
     /// No evidence explains the time, or this version does not know the reported cause.
     #[default]
     #[serde(other)]
@@ -70,6 +72,7 @@ impl Cause {
                 | Cause::SlowRead
                 | Cause::BacklogRead
                 | Cause::BlockedFileSystem
+                | Cause::WriteQuota
         )
     }
 
@@ -114,6 +117,7 @@ impl Cause {
             Cause::ClientBuffer => "client_buffer",
             Cause::ClientLinger => "client_linger",
             Cause::PacketLoss => "packet_loss",
+            Cause::WriteQuota => "write_quota",
             Cause::Unknown => "unknown",
         }
     }
@@ -137,6 +141,9 @@ impl Cause {
             SlowLink => "Check the bandwidth, latency and packet loss between the two nodes.",
             CpuHog => "Move other processes off the shard's CPU, or set shard.cpus.",
             CpuQuota => "Raise the container's CPU limit to at least one CPU for each shard.",
+            WriteQuota => {
+                "Raise the container's limit on written bytes, which is `wbps` in io.max."
+            }
             BusyCore => "Spread the load over more partitions and shards; --flame shows the work.",
             StalledCore => "Check for swapping, steal time and a hung disk.",
             PausedProcess => "Look for SIGSTOP, a frozen container or a paused virtual machine.",

@@ -42,6 +42,9 @@ pub const CAUSE_COLOURS: &[(&str, u32)] = &[
     ("rounds", 0xf26b38),
     ("shard_moves", 0x5e60ce),
     ("page_faults", 0xb5179e),
+    ("topic_creation", 0x118ab2),
+    ("replica_copies", 0x06d6a0),
+    ("tls_handshakes", 0x9d4edd),
     ("off_cpu", 0xff3b30),
     ("absent", 0x6c757d),
 ];

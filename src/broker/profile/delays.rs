@@ -4,9 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringlog_base::types::{Monotonic, NodeId, Timestamp};
+use ringlog_base::types::{Monotonic, NodeId, ShardId, Timestamp};
 
 use super::blame::Part;
+use super::occupants::Occupant;
 use super::report::{FollowerDelay, Stall};
 use super::slowest::Reporter;
 use super::window::{WINDOW_GRACE, WINDOW_TIME_MAX};
@@ -22,6 +23,9 @@ pub(super) enum DelayKind {
     Throttle,
     /// The network's delay to a follower.
     Link(NodeId),
+    /// A shard's run for one [`Occupant`], and one that took most of a second.
+    Run(ShardId),
+    Flood(ShardId),
 }
 
 #[derive(Clone, Debug)]
@@ -30,6 +34,7 @@ pub(crate) struct KeptDelay {
     pub(super) finished_at: Timestamp,
     pub(super) part: Part,
     pub(super) client_id: Option<Arc<str>>,
+    pub(super) occupant: Option<Occupant>,
 }
 
 impl KeptDelay {
@@ -70,8 +75,8 @@ impl Delays {
     pub(super) fn since(&self, start: Monotonic) -> impl Iterator<Item = &KeptDelay> {
         // As evidence for a request, a delay stands for all others of its second.
         self.0.iter().filter(move |it| match it.kind {
-            DelayKind::Follower | DelayKind::Link(_) => second(it.part.span.end) >= second(start),
             DelayKind::Stall | DelayKind::Throttle => it.part.span.end >= start,
+            _ => second(it.part.span.end) >= second(start),
         })
     }
 }
@@ -117,12 +122,16 @@ impl Reporter<'_> {
 
     /// Returns the network's longest delay around a wait for a follower.
     pub(super) fn link_us(&self, wait: &Part) -> Option<u64> {
-        let kind = DelayKind::Link(wait.follower?);
+        let near = self.delays_near(DelayKind::Link(wait.follower?), wait);
+        near.iter().map(|it| it.part.us).max()
+    }
+
+    /// Returns the delays from the second in which a wait began to the one after its end.
+    pub(super) fn delays_near(&self, kind: DelayKind, wait: &Part) -> &[KeptDelay] {
         let index = |from| {
             self.delays
                 .partition_point(|it| (it.kind, second(it.part.span.end)) < (kind, from))
         };
-        let near = index(second(wait.span.start))..index(second(wait.span.end) + 2);
-        self.delays[near].iter().map(|it| it.part.us).max()
+        &self.delays[index(second(wait.span.start))..index(second(wait.span.end) + 2)]
     }
 }

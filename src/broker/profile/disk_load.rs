@@ -16,7 +16,7 @@ use ringlog_base::metrics::{Event, EventKind, Work};
 use ringlog_base::types::Monotonic;
 
 /// Cloud volumes count a larger transfer as several operations.
-const OPERATION_SIZE_MAX: u32 = 256 << 10;
+pub(super) const OPERATION_SIZE_MAX: u32 = 256 << 10;
 
 /// When works are compared, a smaller operation costs as much as one of this size.
 const COSTED_SIZE_MIN: u32 = 32 << 10;

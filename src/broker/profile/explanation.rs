@@ -47,6 +47,7 @@ fn sentence(request: &Kept, part: &Part, disk: Option<&Disk>) -> String {
     let disk = disk.map(|it| format!(" in {it}")).unwrap_or_default();
     let (time, stage) = (format_us(part.us), part.stage);
     let work = part.work.map(|it| work_text(it.name()));
+    let work = work.or(part.requester.as_ref().map(ToString::to_string));
     let during = match &work {
         Some(work) if part.cause.is_disk() => format!(", which was busy with {work}"),
         Some(work) => format!(", because of {work}"),
@@ -84,6 +85,7 @@ fn sentence(request: &Kept, part: &Part, disk: Option<&Disk>) -> String {
             "The {shard} was ready to run, but other threads or processes held its CPU for {time}"
         ),
         Cause::CpuQuota => format!("{spent} while a cgroup's CPU quota throttled the broker"),
+        Cause::WriteQuota => format!("{spent} while a cgroup limited the broker's writes{disk}"),
         Cause::BusyCore => format!("{spent} until the {shard} got to it{during}"),
         Cause::StalledCore => format!("{spent} while the {shard} was blocked or paused"),
         Cause::PausedProcess => format!("{spent} while the whole process was paused"),

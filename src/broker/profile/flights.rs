@@ -21,6 +21,9 @@ pub(super) const PICTURED_COUNT_MAX: usize = 96;
 /// Events are close within this fraction of the picture's time, or more if they are too many.
 const RESOLUTION: u32 = 200;
 
+/// Fewer new logs do not load a disk.
+const CREATION_COUNT_MIN: usize = 8;
+
 /// The rings of all shards.
 #[derive(Clone)]
 pub(crate) struct Flights {
@@ -154,11 +157,25 @@ impl Scene {
             |shard, event: &Event| shard == part.shard && event.kind == EventKind::Running;
         let is_move = |_, event: &Event| event.work == Some(Work::ShardMoves);
         match part.cause {
-            SlowFlush | SlowWrite | SlowRead => self.judge_disk(part),
+            SlowFlush | SlowWrite | SlowRead => {
+                self.judge_disk(part);
+                if part.work.is_none_or(|it| it == Work::Records) && self.creates_logs(part) {
+                    (part.work, part.load) = (Some(Work::TopicCreation), None);
+                }
+            }
             BusyCore | StalledCore => part.work = self.filling_work(part, on_shard),
             Unknown | SlowHandler => part.work = self.filling_work(part, is_move),
             _ => {}
         }
+    }
+
+    /// Returns whether logs were created throughout a wait. The file system does their I/O, so no
+    /// disk event shows it. A few creations may only have waited for the same slow disk.
+    fn creates_logs(&self, part: &Part) -> bool {
+        let is_creation =
+            |_, it: &Event| it.kind == EventKind::Task && it.work == Some(Work::TopicCreation);
+        let creations = self.events.iter().filter(|it| is_creation(it.0, &it.1));
+        creations.count() >= CREATION_COUNT_MIN && self.filling_work(part, is_creation).is_some()
     }
 
     /// Returns the work whose selected events take at least half of a part's time.

@@ -14,6 +14,13 @@ use super::slowest::Reporter;
 /// Fewer bytes per second do not load a disk.
 const BACKLOG_RATE_MIN: f64 = 2e6;
 
+/// A process that writes at these multiples of a limit is held to it. Above them, the limit must be
+/// another device's.
+const LIMITED_SHARES: Range<f64> = 0.7..2.0;
+
+/// Writes count when they are submitted, which can be this long before a request waits for them.
+const SUBMISSION_LEAD: Duration = Duration::from_secs(1);
+
 fn overlapping<'a>(ticks: &'a [HostTick], span: &Range<Monotonic>) -> &'a [HostTick] {
     let later = &ticks[ticks.partition_point(|it| it.span.end < span.start)..];
     &later[..later.partition_point(|it| it.span.start <= span.end)]
@@ -36,6 +43,10 @@ impl Reporter<'_> {
                     (part.cause, part.log_dir) = (Cause::BlockedFileSystem, Some(log_dir));
                 }
             }
+            Cause::BusyCore if part.work.is_none() => self.name_occupant(&mut part),
+            Cause::SlowFlush | Cause::SlowWrite if is_at_write_limit(&self.host, &part.span) => {
+                (part.cause, part.load) = (Cause::WriteQuota, None);
+            }
             Cause::SlowFlush | Cause::SlowWrite
                 if part
                     .load
@@ -54,10 +65,10 @@ impl Reporter<'_> {
             }
             _ => {}
         }
-        // A task that was running when the shard lost its CPU did not cause that.
+        // The work that was running when the host held the broker back did not cause that.
         if matches!(
             part.cause,
-            Cause::CpuQuota | Cause::PausedProcess | Cause::BlockedFileSystem
+            Cause::CpuQuota | Cause::PausedProcess | Cause::BlockedFileSystem | Cause::WriteQuota
         ) {
             part.work = None;
         }
@@ -85,6 +96,20 @@ impl Reporter<'_> {
 
 fn length_of(tick: &HostTick) -> Duration {
     tick.span.end.since(tick.span.start)
+}
+
+fn is_at_write_limit(all: &[HostTick], wait: &Range<Monotonic>) -> bool {
+    let span = wait.start.before(SUBMISSION_LEAD)..wait.end;
+    let ticks = overlapping(all, &span);
+    let Some(limit) = ticks.iter().filter_map(|it| it.write_limit).min() else {
+        return false;
+    };
+    let written_size: u64 = ticks.iter().map(|it| it.written_size).sum();
+    let time = span
+        .end
+        .since(span.start)
+        .max(ticks.iter().map(length_of).sum());
+    LIMITED_SHARES.contains(&(written_size as f64 / time.as_secs_f64() / limit as f64))
 }
 
 /// Returns whether reads were most of a load on the disk.

@@ -27,10 +27,12 @@
 //! | `latencies`, `spread` | Percentiles with examples, and what separates them from the median |
 //! | `delays`, `clients` | Stalls, quota pauses and slow links; what clients report |
 //! | `losses` | When a connection has lost packets |
+//! | `occupants` | Which client and API have kept a shard busy |
 //! | `blame`, `host` | The rules that divide a request's time among causes |
 //! | `cause`, `work`, `explanation` | The causes, and their sentences |
 //! | `picture` | A request beside its events |
 //! | `verdict`, `findings` | The main causes and the incidents of a cluster |
+//! | `limit` | The resource that is used up |
 //! | `filter` | The selection of requests by API, topic and client |
 //! | `discovery`, `followers` | A cluster's metrics listeners, and a slow follower's own cause |
 //! | `report`, `client` | The public results, and the HTTP client that fetches them |
@@ -56,9 +58,12 @@ mod flights;
 mod followers;
 mod host;
 mod latencies;
+mod limit;
 mod losses;
+mod occupants;
 mod picture;
 mod recorder;
+mod released;
 mod report;
 mod slowest;
 mod spread;
@@ -80,11 +85,16 @@ pub(crate) use filter::WindowFilter;
 pub use filter::{Filter, parse_api};
 pub use findings::Finding;
 pub use followers::Followers;
+pub(crate) use limit::{Device, DeviceReadings};
+pub use limit::{DiskUsage, Gauges, InFlight, Limit, LinkUsage, Load, MeasuredDisk, Resource};
+pub use limit::{ShardUsage, Usage};
+pub(crate) use occupants::Run;
 pub use picture::{Bar, Lane, Picture, Tick};
 pub(crate) use recorder::{Client, Recorder, TICK_INTERVAL, kept_client_id};
+pub use released::Work;
 pub use report::{
     Activity, ApiProfile, CauseCount, CauseTime, Disk, DiskLoad, Event, FollowerDelay, Origin,
-    Percentile, Profile, SlowRequest, SlowRequests, Stacks, StageTime, Stall, Tail,
+    Percentile, Profile, Requester, SlowRequest, SlowRequests, Stacks, StageTime, Stall, Tail,
 };
 pub use slowest::RECENT_TIME;
 pub(crate) use slowest::{Recent, Reporter, list_slowest};

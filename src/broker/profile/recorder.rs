@@ -21,6 +21,7 @@ use super::delays::{DelayKind, Delays, KeptDelay};
 use super::filter::WindowFilter;
 use super::flights::Scene;
 use super::losses::Losses;
+use super::occupants::{Run, Vote, running_us};
 use super::slowest::{DATA_APIS, EXAMPLES_PER_MINUTE, KIND_COUNT, Kept, Minutes, Recent, kind};
 use super::timeline::{Meanwhile, STALL_MIN, Sample, Timelines};
 use super::verdict::REPLICA_CLIENT_ID;
@@ -143,6 +144,7 @@ struct Window {
     part: WindowPart,
     /// The shard's polling time when the window began.
     polled_before: Duration,
+    first_sample: Sample,
 }
 
 /// A request with a smaller delay that ends before `until` needs no work.
@@ -182,6 +184,7 @@ pub(crate) struct Recorder {
     links: RefCell<Vec<(NodeId, Closer)>>,
     next_link_check_at: Cell<Monotonic>,
     delays: RefCell<BTreeMap<DelayKind, Delays>>,
+    vote: Vote,
     windows: RefCell<Vec<Window>>,
 }
 
@@ -230,6 +233,7 @@ impl Recorder {
             links: RefCell::default(),
             next_link_check_at: Cell::new(start),
             delays: RefCell::default(),
+            vote: Vote::default(),
             minutes: RefCell::default(),
             windows: RefCell::default(),
         }
@@ -367,14 +371,17 @@ impl Recorder {
         self.windows.borrow().iter().any(|it| now < it.until)
     }
 
-    fn count_polling(&self, now: Monotonic) {
-        for window in self
-            .windows
-            .borrow_mut()
-            .iter_mut()
-            .filter(|it| now < it.until)
-        {
+    fn count_usage(&self, now: Monotonic) {
+        let mut windows = self.windows.borrow_mut();
+        for window in windows.iter_mut().filter(|it| now < it.until) {
             window.part.polling_time = self.reactor.polling_time() - window.polled_before;
+            let usage = &mut window.part.usage;
+            usage.update(&window.first_sample, &self.last_sample.get());
+            for (id, connection) in self.links.borrow().iter() {
+                if let Some(is_congested) = connection.is_congested() {
+                    usage.add_link_sample(*id, is_congested);
+                }
+            }
         }
     }
 
@@ -406,6 +413,11 @@ impl Recorder {
         if self.is_enabled {
             let read_count = || client.connection.loss_count();
             client.losses.observe(&clock.unread_span(), now, read_count);
+            let run = Run::Request {
+                client_id: &client.id.borrow(),
+                api_key: clock.api_key(),
+            };
+            self.count_run(run, running_us(clock, self.reactor.shard()), now);
         }
         if latency_us >= threshold.us || now >= threshold.until {
             self.record(clock, client, now);
@@ -420,6 +432,39 @@ impl Recorder {
             client.offer_blocker(clock);
         }
         client.responded_at.set(now);
+    }
+
+    /// Considers a run of this shard that has just ended, and that no stage shows.
+    pub(crate) fn ran(&self, run: Run<'_>, time: Duration) {
+        if self.is_enabled {
+            self.count_run(run, time.as_micros() as u64, self.reactor.recent());
+        }
+    }
+
+    #[inline]
+    fn count_run(&self, run: Run<'_>, us: u64, now: Monotonic) {
+        if let Some(lead_us) = self.vote.add(run, us, now) {
+            self.keep_run(DelayKind::Flood(self.reactor.shard()), run, lead_us, now);
+        }
+        if us >= WAIT_MIN_US {
+            self.keep_run(DelayKind::Run(self.reactor.shard()), run, us, now);
+        }
+    }
+
+    #[cold]
+    fn keep_run(&self, kind: DelayKind, run: Run<'_>, us: u64, now: Monotonic) {
+        let part = Part::new(Cause::BusyCore, self.reactor.shard(), now..now);
+        let mut delays = self.delays.borrow_mut();
+        delays
+            .entry(kind)
+            .or_default()
+            .offer(now, us, || KeptDelay {
+                kind,
+                finished_at: self.reactor.wall_clock(),
+                part: Part { us, ..part },
+                client_id: None,
+                occupant: Some(run.occupant()),
+            });
     }
 
     fn record(&self, clock: &StageClock, client: &Client, now: Monotonic) {
@@ -444,6 +489,9 @@ impl Recorder {
         for window in windows.iter_mut().filter(|it| now < it.until) {
             // A window counts every request.
             until = now;
+            let arrival_us = clock.time_us(RequestStage::ReadFrame);
+            let usage = &mut window.part.usage;
+            usage.add_arrival(client.peer, &client.id.borrow(), arrival_us);
             if !selects(window) {
                 continue;
             }
@@ -575,7 +623,7 @@ impl Recorder {
         let fine_at = self.next_fine_sample_at.get();
         self.sample_if_due(now);
         self.next_fine_sample_at.set(fine_at);
-        self.count_polling(now);
+        self.count_usage(now);
         let span = self.timer_due_at.replace(next_due_at)..now;
         let late = now.since(span.start);
         self.timer_delay.set(late);
@@ -667,6 +715,7 @@ impl Recorder {
                 finished_at: self.reactor.wall_clock(),
                 part: Part { us, ..part() },
                 client_id: client_id.map(|it| kept_client_id(it).into()),
+                occupant: None,
             });
     }
 
@@ -704,6 +753,7 @@ impl Recorder {
             filter,
             part,
             polled_before: self.reactor.polling_time(),
+            first_sample: self.sample(now),
         });
         self.next_sample_at.set(self.next_fine_sample_at.get());
         for threshold in &self.thresholds {
@@ -713,7 +763,7 @@ impl Recorder {
 
     /// Returns `None` if the window is unknown or has been discarded.
     pub(crate) fn end_window(&self, id: WindowId) -> Option<WindowPart> {
-        self.count_polling(self.reactor.now());
+        self.count_usage(self.reactor.now());
         let mut windows = self.windows.borrow_mut();
         let index = windows.iter().position(|it| it.id == id)?;
         Some(windows.swap_remove(index).part)

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::clients::ClientReport;
+use super::limit::Usage;
 
 /// The slowest requests of the last 15 minutes, or of a shorter period.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -156,6 +157,22 @@ pub struct Origin {
     pub leader_id: Option<NodeId>,
     /// The broker's own work that kept the disk or the shard busy, such as `compaction`.
     pub work: Option<String>,
+    /// For [`Cause::BusyCore`]: whose requests kept the shard busy, if known.
+    pub requester: Option<Requester>,
+}
+
+/// A client, and the API of its requests.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Requester {
+    pub client_id: String,
+    pub api: String,
+}
+
+impl fmt::Display for Requester {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} requests of client '{}'", self.api, self.client_id)
+    }
 }
 
 impl Origin {
@@ -168,6 +185,7 @@ impl Origin {
             client_id: None,
             leader_id: None,
             work: None,
+            requester: None,
         }
     }
 
@@ -340,6 +358,8 @@ pub struct Profile {
     /// Of Produce and Fetch.
     #[serde(default)]
     pub percentiles: Vec<Percentile>,
+    /// `None` from an older broker.
+    pub usage: Option<Usage>,
 }
 
 impl Profile {

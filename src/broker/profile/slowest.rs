@@ -14,6 +14,7 @@ use ringlog_runtime::io::HostTick;
 use super::blame::Part;
 use super::clients::ClientReport;
 use super::delays::KeptDelay;
+use super::disk_load::Rates;
 use super::explanation::explain;
 use super::filter::Filter;
 use super::flights::Merged;
@@ -75,26 +76,28 @@ impl Reporter<'_> {
 
     /// Names the limit if the disk's operations were clearly above or below its break-even size,
     /// at which both limits are reached together.
-    pub(super) fn load(&self, part: &Part) -> Option<DiskLoad> {
-        let load = part.load?;
-        let estimate = self
-            .disk(part)
-            .and_then(|it| self.estimates.get(&it.log_dir));
+    pub(super) fn disk_limit(&self, log_dir: Option<&str>, rates: Rates) -> Option<String> {
+        let estimate = log_dir.and_then(|it| self.estimates.get(it));
         let estimate = estimate.filter(|it| it.operations_per_second > 0.0);
         let [small, large] = estimate.map_or(BREAK_EVEN_SIZES, |it| {
             let size = it.bytes_per_second / it.operations_per_second;
             [size / BREAK_EVEN_ERROR, size * BREAK_EVEN_ERROR]
         });
-        let limit = match load.rates.bytes / load.rates.operations {
-            size if size <= small => Some(DiskLoad::OPERATIONS),
-            size if size >= large => Some(DiskLoad::BYTES),
+        match rates.bytes / rates.operations {
+            size if size <= small => Some(DiskLoad::OPERATIONS.to_owned()),
+            size if size >= large => Some(DiskLoad::BYTES.to_owned()),
             _ => None,
-        };
+        }
+    }
+
+    pub(super) fn load(&self, part: &Part) -> Option<DiskLoad> {
+        let load = part.load?;
+        let log_dir = self.disk(part).map(|it| it.log_dir.as_str());
         Some(DiskLoad {
             bytes_per_second: load.rates.bytes as u64,
             operations_per_second: load.rates.operations as u64,
             work_percent: (100.0 * load.share).round() as u8,
-            limit: limit.map(str::to_owned),
+            limit: self.disk_limit(log_dir, load.rates),
         })
     }
 
@@ -104,6 +107,7 @@ impl Reporter<'_> {
             disk: self.disk(part).cloned(),
             client_id: part.cause.is_client().then(|| client_id.to_owned()),
             work: part.work.map(|it| it.name().to_owned()),
+            requester: part.requester.as_deref().cloned(),
             ..origin.on_shard(part.shard.index())
         }
     }

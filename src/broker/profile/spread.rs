@@ -91,6 +91,12 @@ impl Spread {
         levels.filter(|it| self.is_notable(it))
     }
 
+    /// Returns the notable levels, and a slow median whatever its cause.
+    pub(super) fn slow_levels(&self) -> impl Iterator<Item = &Level> {
+        let median = Some(&self.median).filter(|it| it.us >= NOTABLE_US_MIN);
+        median.into_iter().chain(self.notable())
+    }
+
     /// Orders spreads by how much they matter.
     pub(super) fn weight(&self) -> (bool, bool, u64) {
         let us = self.tails.last().unwrap_or(&self.median).us;

@@ -1,4 +1,5 @@
 mod disks;
+mod occupants;
 mod spreads;
 mod verdicts;
 
@@ -279,7 +280,7 @@ fn the_watchdogs_evidence_refines_only_a_cause_that_it_explains() {
         tick.storing
             .push((shard, std::path::Path::new("/data/ring").into()));
     }
-    let cases: [(Cause, Change, Cause); 10] = [
+    let cases: [(Cause, Change, Cause); 13] = [
         (CpuHog, |it| it.throttled = MOST, CpuQuota),
         (CpuHog, |it| it.throttled = MOST / 9, CpuHog),
         (
@@ -296,6 +297,21 @@ fn the_watchdogs_evidence_refines_only_a_cause_that_it_explains() {
         (
             SlowFlush,
             |it| (it.read_size, it.written_size) = (1 << 30, 1 << 30),
+            SlowFlush,
+        ),
+        (
+            SlowFlush,
+            |it| (it.written_size, it.write_limit) = (950, Some(1000)),
+            WriteQuota,
+        ),
+        (
+            SlowFlush,
+            |it| (it.written_size, it.write_limit) = (300, Some(1000)),
+            SlowFlush,
+        ),
+        (
+            SlowFlush,
+            |it| (it.written_size, it.write_limit) = (9000, Some(1000)),
             SlowFlush,
         ),
     ];

@@ -12,6 +12,7 @@ use super::clients::ClientReport;
 use super::explanation::format_us;
 use super::findings::{Finding, Shares, key};
 use super::followers::Followers;
+use super::limit::{Gauges, Limit};
 use super::report::{CauseTime, Origin, Profile, SlowRequest, SlowRequests, Stall};
 use super::spread::Spread;
 
@@ -42,6 +43,7 @@ struct Wait {
 pub struct Waits {
     waits: Vec<Wait>,
     spreads: Vec<Spread>,
+    gauges: Gauges,
 }
 
 /// The causes of the longest waits.
@@ -58,6 +60,9 @@ pub struct Verdict {
     pub spread: Option<Spread>,
     /// The main cause of a fault, or else of a slow median or a wide tail. `None` if all is calm.
     pub alarm: Option<Finding>,
+    /// The resource that requests queued for, which only a window can tell. It takes precedence
+    /// over the causes of their waits.
+    pub limit: Option<Limit>,
 }
 
 /// Waits of at least [`Verdict::FAULT_US`] that have the same main cause and follow each other.
@@ -91,7 +96,8 @@ impl Waits {
     /// Takes each broker's profile of the same interval.
     pub fn of_profiles<'a>(brokers: impl IntoIterator<Item = &'a Profile> + Clone) -> Waits {
         let (followers, mut waits) = (Followers::of_profiles(brokers.clone()), Waits::default());
-        for broker in brokers {
+        let brokers = Vec::from_iter(brokers);
+        for broker in &brokers {
             for api in &broker.apis {
                 waits.add_requests(broker.node_id, &api.slowest, &followers);
             }
@@ -100,7 +106,13 @@ impl Waits {
                 .spreads
                 .extend(Spread::all(broker.node_id, &broker.percentiles, &followers));
         }
+        waits.gauges = Gauges::new(&brokers, &waits.spreads);
         waits
+    }
+
+    #[doc(hidden)]
+    pub fn gauges(&self) -> &Gauges {
+        &self.gauges
     }
 
     fn add_requests(&mut self, node_id: NodeId, requests: &[SlowRequest], followers: &Followers) {
@@ -147,7 +159,7 @@ impl Waits {
         let waits = self.waits.iter().filter(|it| it.at_ms >= start_ms);
         Waits {
             waits: waits.cloned().collect(),
-            spreads: Vec::new(),
+            ..Waits::default()
         }
     }
 
@@ -181,6 +193,7 @@ impl Waits {
             alarm: findings.first().filter(|_| is_fault).or(notable).cloned(),
             findings,
             spread: spread.cloned(),
+            limit: self.gauges.own_limit(),
         }
     }
 
@@ -240,6 +253,14 @@ impl Verdict {
 
     /// Returns the answer as sentences, one for each line. They can contain a client's ID.
     pub fn lines(&self) -> Vec<String> {
+        if let Some(Limit { text, advice, .. }) = &self.limit {
+            let lines = [
+                format!("Limited by {text}."),
+                format!("What to do: {advice}"),
+            ];
+            let outlier = self.outlier().map(|it| format!("Also: {it}"));
+            return lines.into_iter().chain(outlier).collect();
+        }
         let mut named = self.named_findings().into_iter();
         let Some((main, text)) = named.next() else {
             return vec![self.calm_line()];
@@ -262,6 +283,15 @@ impl Verdict {
             }
         }
         lines
+    }
+
+    /// Describes a fault that is too long for the queue at a limit, and says what to do.
+    #[doc(hidden)]
+    pub fn outlier(&self) -> Option<String> {
+        let queue_us = self.spread.as_ref().map_or(0, |it| it.median.us);
+        let is_outlier = self.is_fault && self.longest_us / LENGTH_RATIO_MAX >= queue_us;
+        let (main, text) = self.named_findings().into_iter().next()?;
+        is_outlier.then(|| format!("{text}. {}", main.advice))
     }
 
     /// Returns the findings that deserve attention, the main one first, each with its description.

@@ -14,6 +14,7 @@ use super::cause::Cause;
 use super::explanation::{explain, format_us};
 use super::filter::Filter;
 use super::latencies::{Latencies, percentiles};
+use super::limit::{Usage, UsagePart};
 use super::report::{ApiProfile, CauseCount, Profile, Tail};
 use super::slowest::{
     DATA_APIS, Kept, Reporter, Slowest, api_name, list, stage_times, wait_times, waits_us,
@@ -59,6 +60,7 @@ pub(crate) struct WindowPart {
     /// For each of [`DATA_APIS`].
     latencies: [Latencies; DATA_APIS.len()],
     pub(super) polling_time: Duration,
+    pub(super) usage: UsagePart,
 }
 
 #[derive(Debug)]
@@ -149,6 +151,7 @@ pub(crate) fn summarize(
         let parts = Vec::from_iter(shards.iter().map(|it| &it.latencies[index]));
         percentiles(api.name(), &parts, reporter)
     });
+    let usage = Vec::from_iter(shards.iter().map(|it| &it.usage));
     Profile {
         percentiles: levels.collect(),
         node_id: reporter.node_id,
@@ -159,6 +162,7 @@ pub(crate) fn summarize(
         follower_delays: Some(reporter.follower_delays()),
         stalls: reporter.stalls(),
         clients: reporter.clients.clone(),
+        usage: Some(Usage::new(&usage, duration)),
     }
 }
 

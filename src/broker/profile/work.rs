@@ -1,6 +1,7 @@
 //! What to say about the broker's own work when it has caused a delay.
 
 use ringlog_base::metrics::Work;
+use ringlog_base::protocol::Api;
 
 use super::cause::Cause;
 use super::report::{DiskLoad, Origin};
@@ -10,18 +11,39 @@ pub(super) fn work_text(name: &str) -> String {
     match Work::from_name(name) {
         Some(Work::Records) => "the producers' records".to_owned(),
         Some(Work::Fetches) => "reads of a backlog".to_owned(),
+        Some(Work::ReplicaCopies) => "copies of replicas".to_owned(),
+        Some(Work::TlsHandshakes) => "TLS handshakes".to_owned(),
         _ => name.replace('_', " "),
     }
 }
 
+/// Returns what helps a disk that the producers' records have filled to this limit.
+pub(super) fn records_advice(limit: Option<&str>) -> &'static str {
+    match limit {
+        Some(DiskLoad::BYTES) => {
+            "Compress the records, or add bandwidth with a faster disk or more log directories."
+        }
+        Some(DiskLoad::OPERATIONS) => {
+            "Send larger batches, or use a disk that allows more operations per second."
+        }
+        _ => "Use a faster disk, or give the broker more log directories.",
+    }
+}
+
 impl Origin {
+    /// Returns the work or the requests that kept the disk or the shard busy.
+    pub(super) fn occupant(&self) -> Option<String> {
+        let requests = || self.requester.as_ref().map(ToString::to_string);
+        self.work_text().or_else(requests)
+    }
+
     pub(super) fn work_text(&self) -> Option<String> {
         self.work.as_deref().map(work_text)
     }
 
     /// Names the cause without its place.
     pub fn title(&self) -> String {
-        match (self.cause, self.work_text()) {
+        match (self.cause, self.occupant()) {
             (cause, None) => cause.to_string(),
             (cause, Some(work)) if cause.is_disk() => format!("disk busy with {work}"),
             (_, Some(work)) => format!("shard held up by {work}"),
@@ -35,17 +57,20 @@ impl Origin {
 
     pub(super) fn advice_at(&self, load: Option<&DiskLoad>) -> &'static str {
         use Work::*;
+        let data_apis = [Api::Produce, Api::Fetch].map(Api::name);
+        if self
+            .requester
+            .as_ref()
+            .is_some_and(|it| !data_apis.contains(&it.api.as_str()))
+        {
+            return "Make that client send fewer or smaller requests, or limit its time with \
+                    `ringlog quota`.";
+        }
         let Some(work) = self.work.as_deref().and_then(Work::from_name) else {
             return self.cause.advice();
         };
         match (work, load.and_then(|it| it.limit.as_deref())) {
-            (Records, Some(DiskLoad::BYTES)) => {
-                "Compress the records, or add bandwidth with a faster disk or more log directories."
-            }
-            (Records, Some(DiskLoad::OPERATIONS)) => {
-                "Send larger batches, or use a disk that allows more operations per second."
-            }
-            (Records, _) => "Use a faster disk, or give the broker more log directories.",
+            (Records, limit) => records_advice(limit),
             (SecondWrites | JournalReleases | Rounds, _) => {
                 "Put the journals on another disk with shard.journal.dir, or send larger batches."
             }
@@ -66,6 +91,13 @@ impl Origin {
             }
             (ShardMoves, _) => {
                 "If moves recur under a steady load, set shard.balance.enable=false."
+            }
+            (TopicCreation, _) => "Create fewer partitions at a time, or at a quiet hour.",
+            (ReplicaCopies, _) => {
+                "Wait until the replicas are in sync, or set follower.replication.throttled.rate."
+            }
+            (TlsHandshakes, _) => {
+                "Find the clients that reconnect with `ringlog top`, and reuse their connections."
             }
             (PageFaults, _) => {
                 "Check for swapping, and for a disk that is slow to write pages back."

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_lite::future;
 use ringlog_base::metrics::ShardCounter;
 use ringlog_control::quorum::KafkaClient;
-use ringlog_runtime::io::{Priority, Semaphore, Stream};
+use ringlog_runtime::io::{Priority, Semaphore, Stream, timed};
 use ringlog_settings::config::BrokerConfig;
 use ringlog_settings::security::listener::ListenerSecurity;
 use ringlog_settings::security::sasl::{Rejection, ServerExchange, Step};
@@ -22,6 +22,7 @@ use super::node::Node;
 use super::origin::Origins;
 use super::request_memory::RequestMemory;
 use super::session::{Phase, Session};
+use crate::profile::Run;
 
 /// Bytes of each shard for large SASL tokens that are arriving.
 const TOKEN_MEMORY_SIZE: usize = 8 << 20;
@@ -77,8 +78,16 @@ pub(super) async fn open_session(
         return Some((stream, session));
     };
     let pace = |has_started| handshake.wait(has_started);
+    let charge = |time| {
+        cpu.charge(reactor.recent(), time);
+        node.shard.recorder().ran(Run::TlsHandshake, time);
+    };
     // Boxed, so that connections without TLS do not carry the handshake's state.
-    let accepting = Box::pin(cpu.charged(reactor, stream.accept_tls_paced(tls.config(), pace)));
+    let accepting = Box::pin(timed(
+        reactor,
+        stream.accept_tls_paced(tls.config(), pace),
+        charge,
+    ));
     let stopping = async {
         node.connections.stopping().await;
         None

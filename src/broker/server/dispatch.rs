@@ -14,6 +14,7 @@ use ringlog_base::protocol::{
     Parsed, Unencodable, unknown_version_reply,
 };
 use ringlog_base::types::{KafkaErrorCode, Monotonic, TopicIdPartition};
+use ringlog_runtime::io::timed;
 
 use super::answer::Answer;
 use super::authentication;
@@ -26,7 +27,7 @@ use super::node::Node;
 use super::quotas::Meter;
 use super::session::{Phase, Session};
 use super::telemetry::replace_null_metrics;
-use crate::profile::Client;
+use crate::profile::{Client, Run};
 
 /// When a group starts, all its members send their topics or their topology in these requests.
 const PACED_APIS: [Api; 3] = [
@@ -280,7 +281,7 @@ pub(super) async fn dispatch(
                 None => handlers::handle(call, body).await?,
             };
             Ok(Dispatched {
-                reply,
+                reply: with_runs_recorded(node, client, api, reply),
                 on_disconnect: row.on_disconnect,
                 clock,
                 ordering: row.ordering,
@@ -288,6 +289,31 @@ pub(super) async fn dispatch(
         }
         _ => Err(CloseReason::UnsupportedVersion { api, version }),
     }
+}
+
+/// Tells the recorder for how long a handler occupies the shard. For Produce and Fetch, the stages
+/// show that without further clock reads.
+#[inline]
+fn with_runs_recorded(
+    node: &Rc<Node>,
+    client: &Client,
+    api: Api,
+    reply: ReplyFuture,
+) -> ReplyFuture {
+    if matches!(api, Api::Produce | Api::Fetch) || !node.shard.recorder().is_enabled() {
+        return reply;
+    }
+    let (node, client_id) = (Rc::clone(node), client.id());
+    Box::pin(async move {
+        let run = Run::Request {
+            client_id: &client_id,
+            api_key: api.code(),
+        };
+        timed(&node.reactor, reply, |time| {
+            node.shard.recorder().ran(run, time)
+        })
+        .await
+    })
 }
 
 /// Waits for the turn to do `work` on a request of [`PACED_APIS`].

@@ -13,9 +13,9 @@ use super::monitor::Monitor;
 use super::share_page::percent_decode;
 use super::telemetry::Telemetry;
 use crate::profile::{
-    CPU_TIME_MAX, Disk, FREQUENCY_MAX, Filter, KeptDelay, Profile, ProfileError, RECENT_TIME,
-    Reporter, Stacks, WINDOW_GRACE, WINDOW_TIME_MAX, WindowFilter, WindowId, list_slowest,
-    parse_api, summarize,
+    CPU_TIME_MAX, Device, DeviceReadings, Disk, FREQUENCY_MAX, Filter, KeptDelay, Profile,
+    ProfileError, RECENT_TIME, Reporter, Stacks, WINDOW_GRACE, WINDOW_TIME_MAX, WindowFilter,
+    WindowId, list_slowest, parse_api, summarize,
 };
 
 /// A benchmark and an operator can each have a window open.
@@ -44,11 +44,11 @@ impl Profiling {
     }
 }
 
-#[derive(Clone, Copy)]
 struct OpenWindow {
     id: WindowId,
     began: Monotonic,
     until: Monotonic,
+    devices: DeviceReadings,
 }
 
 pub(super) fn stopping() -> ProfileError {
@@ -189,6 +189,7 @@ impl Monitor {
             Some(frequency) => Some(self.prepare_sampler(frequency, time_max).await?),
             None => None,
         };
+        let (_, devices) = self.read_devices().await?;
         // 48 bits are exact in every JSON parser.
         let (id, began) = (WindowId(self.reactor.random() >> 16), self.reactor.now());
         let until = began + time_max;
@@ -199,7 +200,12 @@ impl Monitor {
                 let text = format!("{WINDOWS_MAX} profiling windows are open; try again later");
                 return Err(ProfileError::Unavailable(text));
             }
-            windows.push(OpenWindow { id, began, until });
+            windows.push(OpenWindow {
+                id,
+                began,
+                until,
+                devices,
+            });
         }
         let threads = self.shard.begin_window(id, until, filter).await;
         let threads = threads.ok_or_else(stopping)?;
@@ -208,6 +214,19 @@ impl Monitor {
             self.profiling.cpu.replace(Some((id, cpu)));
         }
         Ok(id)
+    }
+
+    async fn read_devices(&self) -> Result<(Vec<Device>, DeviceReadings), ProfileError> {
+        let devices = self.shard.devices().await.ok_or_else(stopping)?;
+        if devices.is_empty() {
+            return Ok(Default::default());
+        }
+        let now = self.reactor.now();
+        let read = move || {
+            let readings = DeviceReadings::read(&devices, now);
+            (devices, readings)
+        };
+        Ok(self.reactor.beside(read).await)
     }
 
     /// Waits for the sampler, so that the stacks and the requests cover the same interval.
@@ -244,12 +263,17 @@ impl Monitor {
         let parts: Option<Vec<_>> = parts.into_iter().collect();
         let parts = parts.ok_or_else(|| unknown(id))?;
         let folded_counts = self.shard.folded_counts().await.ok_or_else(stopping)?;
+        let (devices, readings) = self.read_devices().await?;
+        let began = window.began;
         let result = move |it: &Reporter<'_>| {
             let mut profile = summarize(it, duration, &parts);
             profile.folded_partitions = folded_counts;
+            if let Some(usage) = &mut profile.usage {
+                usage.disks = window.devices.until(&readings, &devices, it);
+            }
             convert(profile)
         };
-        self.report(window.began, result).await
+        self.report(began, result).await
     }
 
     /// Builds a report of the time since `start`. That happens on another thread, so that it does

@@ -67,7 +67,7 @@ pub use tls::{TlsRole, explain_tls_error};
 pub use uring::CpuProfile;
 pub use uring::physical_cores_first;
 pub use uring::{BOOT_ID_PATH, UNKNOWN_BOOT_ID, boot_id, check_pinning, is_gvisor};
-pub use uring::{DriverOptions, check_io_uring, open_file_limit};
+pub use uring::{DeviceCounters, DriverOptions, check_io_uring, open_file_limit};
 pub use uring::{HostTick, locked_memory_wanted, memory_limit, uses_huge_pages_of};
 pub use uring::{KernelFiles, MountEntry, ThreadDemand, Watchdog, device_name};
 pub use uring::{

@@ -367,6 +367,16 @@ impl Closer {
         }
     }
 
+    /// Returns whether sent bytes queue for the network, with one system call. Returns `None` after
+    /// the connection has ended, and in a simulation.
+    #[doc(hidden)]
+    pub fn is_congested(&self) -> Option<bool> {
+        match &self.side {
+            CloserSide::Uring(closer) => closer.is_congested(),
+            CloserSide::Sim(_) => None,
+        }
+    }
+
     /// Returns a count that changes when packets are lost in either direction, with one system
     /// call. Returns `None` after the connection has ended, and in a simulation.
     #[doc(hidden)]

@@ -1,12 +1,15 @@
 //! `ringlog profile` and profiling windows on a real broker.
 
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::process::Output;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::sys::signal::Signal;
+use nix::sys::stat::{major, minor};
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid;
 use ringlog::config::BrokerConfig;
@@ -56,6 +59,14 @@ fn an_embedded_broker_profiles_a_window() {
     assert_eq!(produce.slowest[0].topic.as_deref(), Some("during"));
     let activity = produce.slowest[0].activity.as_ref().unwrap();
     assert!(activity.cpu_us.is_some_and(|us| us > 0), "{activity:?}");
+    let usage = profile.usage.unwrap();
+    assert_eq!(usage.shards.len(), profile.polling_us.len());
+    let device = std::fs::metadata(directory.path()).unwrap().dev();
+    let device = format!("/sys/dev/block/{}:{}", major(device), minor(device));
+    assert!(
+        !usage.disks.is_empty() || !Path::new(&device).exists(),
+        "{usage:?}"
+    );
     let again = broker.end_profile(window);
     assert!(matches!(again, Err(ProfileError::Invalid(_))), "{again:?}");
     broker.stop().unwrap();

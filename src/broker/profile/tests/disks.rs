@@ -101,6 +101,10 @@ fn a_busy_disk_is_named_with_its_work_and_its_limit() {
         ((60, 4 * KIB, Work::Checkpoints), "checkpoints: operations"),
         ((60, 32 * KIB, Work::SecondWrites), "second writes"),
         (
+            (16, 256 * KIB, Work::ReplicaCopies),
+            "copies of replicas: bytes",
+        ),
+        (
             (30, 128 * KIB, Work::Records),
             "the producers' records: bytes",
         ),

@@ -4,8 +4,23 @@ use std::sync::Arc;
 
 use ringlog_base::types::Monotonic;
 
-use super::core::Shard;
-use crate::profile::{KeptDelay, Recent, Recorder, WindowFilter, WindowId, WindowPart};
+use super::core::{Core, Shard};
+use crate::profile::{Device, KeptDelay, Recent, Recorder, WindowFilter, WindowId, WindowPart};
+
+fn devices(core: &Core) -> Vec<Device> {
+    let mut devices = Vec::new();
+    for (_, directory) in core.opened_directories() {
+        let own = (directory.path(), directory.disk(), directory.facts());
+        for (path, disk, facts) in [own].into_iter().chain(directory.journal_disk()) {
+            devices.extend(facts.disks.iter().map(|&number| Device {
+                number,
+                directory: path.display().to_string(),
+                round_trip: disk.round_trip(),
+            }));
+        }
+    }
+    devices
+}
 
 /// The calls to all shards return `None` when the broker stops.
 impl Shard {
@@ -35,6 +50,18 @@ impl Shard {
             )
         });
         described.collect()
+    }
+
+    /// Returns the devices of the log directories and journals, as each shard knows them. A
+    /// simulation has none.
+    pub(crate) async fn devices(&self) -> Option<Vec<Device>> {
+        let mut all = Vec::new();
+        if !self.core.reactor.is_simulated() {
+            for reply in self.core.ask_all(async |core| devices(&core)) {
+                all.extend(reply.await?);
+            }
+        }
+        Some(all)
     }
 
     /// Returns the shards' thread IDs, of which a simulation has none.

@@ -38,6 +38,8 @@ pub struct HostTick {
     /// Bytes from and to block devices.
     pub read_size: u64,
     pub written_size: u64,
+    /// A cgroup's lowest limit on the bytes per second to a device, if the process has written.
+    pub write_limit: Option<u64>,
     /// The shards that were storing to a mapped file at the end, with its path.
     pub storing: Vec<(ShardId, Arc<Path>)>,
 }
@@ -130,7 +132,8 @@ impl HostWatch {
         self.at = span.end;
         tick.late = span.end.duration_since(self.due_at.max(span.start));
         let is_stalled = tick.late >= LATE_MIN || !tick.throttled.is_zero();
-        if is_stalled || tick.read_size > 0 || !tick.storing.is_empty() {
+        let has_io = tick.read_size > 0 || tick.write_limit.is_some();
+        if is_stalled || has_io || !tick.storing.is_empty() {
             if self.entries.len() == TICK_COUNT_MAX {
                 self.entries.pop_front();
             }
@@ -139,8 +142,9 @@ impl HostWatch {
     }
 
     fn measure(&mut self) -> HostTick {
+        let cgroups = Cgroups::of_this_process();
         let mut tick = HostTick {
-            throttled: self.throttled_time(&Cgroups::of_this_process(), Instant::now()),
+            throttled: self.throttled_time(&cgroups, Instant::now()),
             ..HostTick::default()
         };
         if let Ok(text) = fs::read_to_string("/proc/self/io") {
@@ -148,6 +152,9 @@ impl HostWatch {
             tick.read_size = sizes[0].saturating_sub(self.io_sizes[0]);
             tick.written_size = sizes[1].saturating_sub(self.io_sizes[1]);
             self.io_sizes = sizes;
+        }
+        if tick.written_size > 0 {
+            tick.write_limit = write_limit(&cgroups);
         }
         let stores = Vec::from_iter(locked(&STORES).iter().filter_map(Weak::upgrade));
         let running = stores.iter().filter(|it| it.is_running.load(Relaxed));
@@ -188,6 +195,20 @@ fn field(text: &str, name: &str) -> Option<u64> {
         .find_map(|it| it.strip_prefix(name))?
         .parse()
         .ok()
+}
+
+/// Version 1 lists `8:0 1000`, and version 2 `8:0 rbps=max wbps=1000 riops=max wiops=max`.
+fn write_limit(cgroups: &Cgroups) -> Option<u64> {
+    let directories = cgroups.directories("blkio");
+    let names = ["blkio.throttle.write_bps_device", "io.max"];
+    let files = directories
+        .iter()
+        .flat_map(|it| names.map(|name| it.join(name)));
+    let text: String = files.filter_map(|it| fs::read_to_string(it).ok()).collect();
+    let words = text.split_whitespace();
+    words
+        .filter_map(|it| it.trim_start_matches("wbps=").parse().ok())
+        .min()
 }
 
 /// Returns `cpu.stat` of each cgroup that can have a quota. The host's root cgroup has none, and
@@ -246,6 +267,31 @@ mod tests {
             (2500, 9, false),
         ];
         assert_eq!(throttled_ms(ticks), [5, 0, 2, 0]);
+    }
+
+    #[test]
+    fn the_lowest_write_limit_of_either_version_counts() {
+        let root = tempfile::tempdir().unwrap();
+        let cgroups = Cgroups::new(root.path(), "7:blkio:/a\n0::/a/b\n");
+        assert_eq!(write_limit(&cgroups), None);
+        for (file, text, expected) in [
+            ("a/b/io.max", "8:0 rbps=5 wbps=max riops=5 wiops=5\n", None),
+            (
+                "a/io.max",
+                "8:0 rbps=max wbps=900 riops=max wiops=max\n",
+                Some(900),
+            ),
+            (
+                "blkio/a/blkio.throttle.write_bps_device",
+                "8:0 950\n8:16 700\n",
+                Some(700),
+            ),
+        ] {
+            let file = root.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+            assert_eq!(write_limit(&cgroups), expected, "{text}");
+        }
     }
 
     #[test]

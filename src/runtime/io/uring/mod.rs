@@ -27,7 +27,7 @@
 //! | `topology` | physical cores and NUMA nodes |
 //! | `descriptors` | how many there are |
 //! | `listener`, `stream`, `socket_options` | connections |
-//! | `host_watch`, `socket_times` | evidence for the profile: CPU quotas, pauses, network delays |
+//! | `host_watch`, `socket_times`, `device_counters` | evidence for the profile |
 //! | `watchdog` | health checks and disconnects while a shard is blocked |
 //! | `mesh` | messages between shards |
 //! | `scheduler_clock`, `cpu_profile` | a thread's CPU and run queue time; stack sampling |
@@ -51,6 +51,7 @@ mod cgroups;
 #[cfg(feature = "broker")]
 mod cpu_profile;
 mod descriptors;
+mod device_counters;
 mod direct;
 mod directory;
 mod disk_threads;
@@ -103,6 +104,7 @@ mod workers;
 
 #[cfg(feature = "broker")]
 pub use cpu_profile::CpuProfile;
+pub use device_counters::DeviceCounters;
 pub use directory::UringFileLock;
 pub use driver_options::DriverOptions;
 pub use facts::device_name;

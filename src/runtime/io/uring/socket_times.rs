@@ -12,6 +12,12 @@ use socket2::Socket;
 /// The round-trip time of a connection that has sent nothing for this long is out of date.
 const QUIET_MS_MAX: u32 = 1000;
 
+/// A receiver may delay its acknowledgement of fewer packets, which looks like a queue.
+const UNDELAYED_PACKETS_MIN: u32 = 3;
+
+/// A shorter queue is no sign of a full link.
+const QUEUE_TIME_MIN: Duration = Duration::from_millis(1);
+
 /// The only control message that the broker enables.
 #[repr(C)]
 struct Control {
@@ -75,9 +81,21 @@ pub(super) fn loss_count(socket: &Socket) -> u32 {
     info.tcpi_total_retrans.wrapping_add(info.tcpi_rcv_ooopack)
 }
 
+/// Returns whether a byte that is sent now would wait for the network longer than it travels.
+pub(super) fn is_congested(socket: &Socket) -> bool {
+    let info = tcp_info(socket);
+    let round_trip = Duration::from_micros(info.tcpi_min_rtt.into());
+    let is_sending = info.tcpi_unacked >= UNDELAYED_PACKETS_MIN
+        || (info.tcpi_unacked > 0 && info.tcpi_notsent_bytes > 0);
+    is_sending && delivery_time_of(&info) >= 2 * round_trip + QUEUE_TIME_MIN
+}
+
 /// Estimates how long the peer's kernel would take to acknowledge a byte that is sent now.
 pub(super) fn delivery_time(socket: &Socket) -> Duration {
-    let info = tcp_info(socket);
+    delivery_time_of(&tcp_info(socket))
+}
+
+fn delivery_time_of(info: &libc::tcp_info) -> Duration {
     if info.tcpi_retransmits > 0 {
         return Duration::from_micros(info.tcpi_rto.into());
     }

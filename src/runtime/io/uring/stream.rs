@@ -499,6 +499,12 @@ impl UringCloser {
         Some(socket_times::loss_count(&self.connection.upgrade()?.socket))
     }
 
+    pub(in crate::io) fn is_congested(&self) -> Option<bool> {
+        Some(socket_times::is_congested(
+            &self.connection.upgrade()?.socket,
+        ))
+    }
+
     pub(in crate::io) fn delivery_time(&self) -> Option<Duration> {
         Some(socket_times::delivery_time(
             &self.connection.upgrade()?.socket,

@@ -34,6 +34,7 @@ copied_cells! {
         is_copied: bool,
         lowest_cut: Option<Offset>,
         producer_reset: Option<ProducerReset>,
+        catch_up_bytes: u64,
     } and {
         rewinding: Semaphore::new(1),
     }

@@ -104,6 +104,14 @@ impl LogDirectory {
         (home.path != self.path()).then(|| (home.path.clone(), home.disk.clone()))
     }
 
+    /// Returns the journals' folder, its disk and the facts of that, if it is another disk.
+    #[doc(hidden)]
+    pub fn journal_disk(&self) -> Option<(&Path, &Disk, &DiskFacts)> {
+        let home = &self.journal()?.home;
+        home.is_separate
+            .then_some((home.path.as_path(), &home.disk, &home.facts))
+    }
+
     /// Finds the folder that `meta.properties` names, and fails the directory without it. One shard
     /// calls it before any loads the journals.
     #[doc(hidden)]

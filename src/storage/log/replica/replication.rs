@@ -66,6 +66,8 @@ pub(in crate::log) struct ReplicationState {
     /// The lowest end offset after a truncation that the copy has yet to follow.
     pub(in crate::log) lowest_cut: Cell<Option<Offset>>,
     pub(in crate::log) producer_reset: Cell<Option<ProducerReset>>,
+    /// The appended bytes up to the last batch that the ISR had before this log.
+    pub(in crate::log) catch_up_bytes: Cell<u64>,
 }
 
 impl Default for ReplicationState {
@@ -79,6 +81,7 @@ impl Default for ReplicationState {
             is_copied: Cell::new(false),
             lowest_cut: Cell::new(None),
             producer_reset: Cell::new(None),
+            catch_up_bytes: Cell::new(0),
         }
     }
 }
@@ -115,6 +118,13 @@ struct Checked {
 }
 
 impl Log {
+    /// Makes the profile show the writes of the next `size` bytes as the copy of a replica.
+    #[doc(hidden)]
+    pub fn will_catch_up(&self, size: usize) {
+        let end = self.inner.core.borrow().appended_bytes + size as u64;
+        self.inner.replication.catch_up_bytes.set(end);
+    }
+
     /// Appends the whole batches in `records` byte for byte, and returns their size. It waits only
     /// before a gap, before a replaced epoch and for a restart, and returns 0 if `is_wanted` is
     /// false after that. If this empty log must restart at a lower offset, `will_restart` is

@@ -335,8 +335,11 @@ fn submit(log: &Rc<LogInner>, plan: Plan, buffer_size: usize) {
 /// Returns what the write or sync of most of these bytes is for. A kill-safe log's journal is only
 /// in memory.
 pub(super) fn work_of(log: &LogInner, bytes: Range<u64>) -> Work {
-    let is_durable = log.core.borrow().placement.durable.bytes > bytes.start.midpoint(bytes.end);
-    if is_durable && log.directory.journal().is_some_and(|it| !it.is_separate()) {
+    let middle = bytes.start.midpoint(bytes.end);
+    let is_durable = log.core.borrow().placement.durable.bytes > middle;
+    if middle < log.replication.catch_up_bytes.get() {
+        Work::ReplicaCopies
+    } else if is_durable && log.directory.journal().is_some_and(|it| !it.is_separate()) {
         Work::SecondWrites
     } else {
         Work::Records

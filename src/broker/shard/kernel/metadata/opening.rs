@@ -98,7 +98,9 @@ impl Core {
     pub(in crate::shard) async fn reopen_replica(self: &Rc<Core>, partition: TopicIdPartition) {
         let image = self.image();
         if self.serves(&image, partition)
-            && let Err(error) = self.open_partition(&image, partition, None).await
+            && let Err(error) = self
+                .open_partition(&image, partition, None, Work::Recovery)
+                .await
         {
             logging::error!(%error, "failed to reopen a partition");
         }
@@ -138,7 +140,9 @@ impl Core {
             let turn = turns.acquire(1).await;
             let (core, image) = (Rc::clone(self), Arc::clone(image));
             opening.push(self.reactor.spawn(async move {
-                let opened = core.open_partition(&image, partition, Some(turn)).await;
+                let opened = core
+                    .open_partition(&image, partition, Some(turn), Work::Recovery)
+                    .await;
                 core.startup.update(|it| it.opened_count += 1);
                 opened
             }));
@@ -154,6 +158,7 @@ impl Core {
         image: &MetadataImage,
         partition: TopicIdPartition,
         permit: Option<Permit>,
+        work: Work,
     ) -> Result<(), ShardError> {
         let topic = image
             .topic(partition.topic_id)
@@ -182,7 +187,7 @@ impl Core {
         };
         let open = || self.open_log(partition, name.clone(), &config);
         let reset = image.producer_reset(partition);
-        let (log, mut report) = match open_with_retries(&directory, open, reset).await {
+        let (log, mut report) = match open_with_retries(&directory, open, reset, work).await {
             Ok(opened) => opened,
             Err(failure) => return self.open_failed(partition, &name, &directory, &failure),
         };
@@ -394,7 +399,9 @@ fn start_opening(
             let (permit, is_internal) = (permits.acquire(1).await, is_internal_topic(&topic.name));
             let (reactor, core, image) = (&core.reactor, Rc::clone(&core), Arc::clone(&image));
             opening.push(reactor.spawn(async move {
-                let outcome = core.open_partition(&image, partition, Some(permit)).await;
+                let opened =
+                    core.open_partition(&image, partition, Some(permit), Work::TopicCreation);
+                let outcome = opened.await;
                 core.metadata.opening.end(&[partition]);
                 // Otherwise the change still waits for its logs, and does this itself.
                 if core.serves(&core.image(), partition) {
@@ -436,12 +443,13 @@ async fn open_with_retries(
     directory: &LogDirectory,
     options: impl Fn() -> OpenLog,
     producer_reset: Option<ProducerReset>,
+    work: Work,
 ) -> Result<(Log, RecoveryReport), OpenError> {
     let _running = directory.metrics().begin_work(BackgroundWork::Recovery);
     let mut wait = directory.space_wait();
     loop {
         let opening = Log::open_with_cause(directory, options(), producer_reset);
-        match directory.working(Work::Recovery, opening).await {
+        match directory.working(work, opening).await {
             Err(failure) if wait.should_repeat(failure.error()).await => {}
             outcome => return outcome,
         }

@@ -167,6 +167,9 @@ pub(super) async fn extend(
     // A full follower still takes the leader's log start, which frees space.
     let is_full = !records.is_empty() && !replica.log().admit(records.len());
     if !records.is_empty() && !is_full {
+        if offsets.from < offsets.high_watermark {
+            replica.log().will_catch_up(records.len());
+        }
         append(core, replica, leader_epoch, records).await?;
     }
     if !replica.state.role.follows_in(leader_epoch) {
