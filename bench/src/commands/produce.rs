@@ -52,7 +52,6 @@ use crate::options::topic::TopicArgs;
 use crate::options::workload;
 use crate::options::{AckClass, EndToEndCommand, LoadArgs, ProduceArgs, Verify};
 use crate::output::baseline::{self, Baseline};
-use crate::output::bottleneck::Bottleneck;
 use crate::output::outputs::Outputs;
 use crate::output::report::{ProduceReport, ProduceSettings};
 use crate::output::validity;
@@ -128,7 +127,7 @@ pub(crate) fn measure(
     (report.is_searched, report.is_detailed) = (args.find_producers, args.details);
     report.invalid = validity::of_produce(&report);
     report.warnings.extend_from_slice(&report.invalid);
-    report.limited_by = Bottleneck::of(&report);
+    report.name_limit();
     Ok(report)
 }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use ringlog_broker::profile::{
-    ApiProfile, Cause, Followers, Profile, ProfileClient, ProfileError, SlowRequest, StageTime,
-    Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId,
+    ApiProfile, Cause, Followers, Gauges, Profile, ProfileClient, ProfileError, SlowRequest,
+    StageTime, Tail, Verdict, WINDOW_TIME_MAX, Waits, WindowId,
 };
 use ringlog_broker::server::Broker;
 use ringlog_client::protocol::ApiKey;
@@ -112,6 +112,7 @@ pub(crate) struct Profiled {
     pub(crate) mean_request: MeanRequest,
     /// `None` if no broker was profiled.
     pub(crate) verdict: Option<Verdict>,
+    pub(crate) gauges: Gauges,
     /// The share of its time in which each shard polled for work, broker by broker.
     pub(crate) polling_shares: Vec<f64>,
     /// Warnings for the report.
@@ -229,11 +230,12 @@ impl<'a> Profiler<'a> {
         let ended: Vec<_> = self.windows.iter().map(Window::end).collect();
         let followers = Followers::of_profiles(ended.iter().flatten());
         let is_profiled = ended.iter().any(Result::is_ok);
-        let verdict = is_profiled.then(|| Waits::of_profiles(ended.iter().flatten()).verdict());
+        let waits = Waits::of_profiles(ended.iter().flatten());
+        let verdict = is_profiled.then(|| waits.verdict());
         let mut mean_request = mean_request(ended.iter().flatten());
         let main = verdict.as_ref().and_then(|it| it.findings.first());
-        let lack = main.filter(|it| matches!(it.origin.cause, Cause::CpuHog | Cause::CpuQuota));
-        mean_request.cpu_advice = lack.map(|it| it.advice);
+        mean_request.has_lacked_cpu =
+            main.is_some_and(|it| matches!(it.origin.cause, Cause::CpuHog | Cause::CpuQuota));
         let (mut stacks, mut polling_shares) = (String::new(), Vec::new());
         for (window, ended) in self.windows.iter().zip(ended) {
             match ended {
@@ -261,6 +263,7 @@ impl<'a> Profiler<'a> {
             profiles,
             mean_request,
             verdict,
+            gauges: waits.gauges().clone(),
             polling_shares,
             failures,
             stacks,

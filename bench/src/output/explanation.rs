@@ -3,7 +3,7 @@
 //! Percentiles of different measurements do not add up, so this compares their sizes and claims
 //! no more than where most of the time goes.
 
-use ringlog_broker::profile::{Cause, Verdict};
+use ringlog_broker::profile::{Cause, Limit, Verdict};
 use ringlog_launcher::cli::escape_control;
 use ringlog_launcher::cli::units::duration;
 
@@ -97,6 +97,9 @@ pub(crate) struct Explanation {
     pub(crate) verdict: Option<Verdict>,
     /// Why records waited in this run's producers, if that is most of the p99.9.
     pub(crate) producer_cause: Option<Cause>,
+    /// Whether the report names a limit, whose queue is most of the latency.
+    #[serde(skip)]
+    is_queued: bool,
 }
 
 impl Explanation {
@@ -141,8 +144,33 @@ impl Explanation {
         }
     }
 
+    /// Replaces the brokers' own limit with the one that the run's requests queued for, if any.
+    pub(crate) fn defer_to(&mut self, limit: Option<&Limit>) {
+        self.is_queued = limit.is_some();
+        if let Some(verdict) = &mut self.verdict {
+            verdict.limit = limit.cloned();
+        }
+    }
+
+    /// Returns a sentence about slow requests that the report's limit does not explain.
+    pub(crate) fn alarm(&self) -> Option<String> {
+        let verdict = self.verdict.as_ref()?;
+        if self.is_queued {
+            return verdict
+                .outlier()
+                .map(|it| format!("Beside the limit: {it}"));
+        }
+        verdict
+            .alarm
+            .as_ref()
+            .and(verdict.lines().into_iter().next())
+    }
+
     /// Returns the main cause and what to do, one sentence for each line.
     pub(crate) fn answer(&self) -> Vec<String> {
+        if self.is_queued {
+            return Vec::from_iter(self.alarm().map(|it| escape_control(&it)));
+        }
         let mut lines = self
             .verdict
             .as_ref()

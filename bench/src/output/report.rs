@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter, Write as _};
 
 use anyhow::Result;
+use ringlog_broker::profile::Gauges;
 use ringlog_launcher::cli::escape_control;
 use ringlog_launcher::cli::units::{compact, duration, thousands};
 
@@ -118,6 +119,8 @@ pub(crate) struct ProduceReport {
     pub(crate) is_detailed: bool,
     #[serde(skip)]
     pub(crate) mean_request: MeanRequest,
+    #[serde(skip)]
+    pub(crate) gauges: Gauges,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backlog: Option<Backlog>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -199,7 +199,8 @@ mod tests {
             );
             assert_eq!(text.matches(reason).count(), 1);
             let json = serde_json::to_string(&report).unwrap();
-            assert!(json.starts_with(r#"{"invalid":["the "#), "{json}");
+            let start = format!(r#"{{"invalid":["{}""#, report.invalid[0]);
+            assert!(json.starts_with(&start), "{json}");
             let page = report.page().unwrap().to_html().unwrap();
             let first = page
                 .lines()
@@ -210,7 +211,10 @@ mod tests {
                 first.contains("Invalid") && first.contains(reason),
                 "{first}"
             );
-            assert!(Bottleneck::of(&report).text.contains(limit), "{reason}");
+            assert!(
+                Bottleneck::of(&report).limit.text.contains(limit),
+                "{reason}"
+            );
         }
     }
 

@@ -71,6 +71,7 @@ impl Run<'_> {
             agents: loaded.agents,
             nodes: loaded.nodes,
             mean_request: loaded.profiled.mean_request,
+            gauges: loaded.profiled.gauges,
             backlog: watched.backlog,
             compression_ratio: (self.settings.compression != "none" && produced.batch_bytes > 0)
                 .then(|| bytes as f64 / produced.batch_bytes as f64),

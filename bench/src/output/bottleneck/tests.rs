@@ -1,6 +1,7 @@
-use ringlog_broker::profile::{SlowRequests, Waits};
-use serde_json::json;
+use ringlog_broker::profile::{Profile, Waits};
+use serde_json::{Value, json};
 
+use super::released::Side;
 use super::*;
 use crate::agents::AgentReport;
 use crate::load::Watched;
@@ -8,6 +9,7 @@ use crate::load::busiest::Busiest;
 use crate::measurement::nodes::NodeReport;
 use crate::measurement::rate::RateReport;
 use crate::measurement::stages::MeanRequest;
+use crate::output::outputs::Report;
 
 type Change = fn(&mut ProduceReport);
 
@@ -40,7 +42,7 @@ fn assert_cases(cases: &[(Change, Side, &str)]) {
         change(&mut report);
         let found = Bottleneck::of(&report);
         assert!(
-            found.side == *side && found.advice.contains(advice),
+            found.released.side == *side && found.limit.advice.contains(advice),
             "{advice}: {found:?}"
         );
     }
@@ -124,35 +126,25 @@ fn a_remote_broker_does_not_use_the_cores_of_the_load_machine() {
 }
 
 #[test]
-fn without_saturation_the_longest_wait_is_the_limit() {
-    for (stages, wait, text, advice) in [
-        ("flush=83 read_frame=17", "disk", "83 %", "disk"),
-        ("flush=30 write=30 replicate=40", "disk", "60 %", "disk"),
-        ("reply_queue=50 socket=30 flush=20", "disk", "20 %", "disk"),
-        ("replicate=70 flush=30", "followers", "70 %", "profile"),
-        ("read_frame=90 flush=10", "network", "90 %", "network"),
-        ("enqueue=60 flush=40", "shards", "60 %", "profile"),
-        ("admit=60 flush=40", "memory", "60 %", "memory"),
-        ("throttle=99 flush=1", "quota", "99 %", "quota"),
-        ("flush=30", "transport", "75 %", "network"),
+fn the_released_field_still_names_the_longest_wait() {
+    for (stages, wait) in [
+        ("flush=83 read_frame=17", "disk"),
+        ("flush=30 write=30 replicate=40", "disk"),
+        ("reply_queue=50 socket=30 flush=20", "disk"),
+        ("replicate=70 flush=30", "followers"),
+        ("read_frame=90 flush=10", "network"),
+        ("enqueue=60 flush=40", "shards"),
+        ("admit=60 flush=40", "memory"),
+        ("throttle=99 flush=1", "quota"),
+        ("flush=30", "transport"),
     ] {
         let parts = stages.split(' ').map(|it| it.split_once('=').unwrap());
         let mut report = report();
         report.mean_request = MeanRequest::new(1, parts.map(|it| (it.0, it.1.parse().unwrap())));
-        let first = Bottleneck::of(&report).advice;
-        assert_eq!(
-            first.contains("--find-producers"),
-            !matches!(wait, "quota" | "memory")
-        );
-        report.is_searched = true;
-        let found = Bottleneck::of(&report);
-        assert_eq!((found.side, found.waits_for), (Side::Responses, Some(wait)));
-        assert!(
-            found.text.contains(text) && found.advice.contains(advice),
-            "{found:?}"
-        );
+        let found = json!(Bottleneck::of(&report));
+        assert_eq!([&found["side"], &found["waits_for"]], ["responses", wait]);
         report.settings.acks = "0".to_owned();
-        assert_eq!(Bottleneck::of(&report).waits_for, None);
+        assert_eq!(Released::of(&report).waits_for, None);
     }
 }
 
@@ -161,41 +153,13 @@ fn time_in_the_socket_counts_for_the_shards_only_if_they_waited_for_a_cpu() {
     let mut report = report();
     let times = [("socket", 60), ("flush", 30), ("validate", 10)];
     report.mean_request = MeanRequest::new(1, times.into_iter());
-    let text = Bottleneck::of(&report).text;
-    assert!(
-        text.contains("in flush, and 60 % in the connection's queues"),
-        "{text}"
-    );
-    report.mean_request.cpu_advice = Some("free a core");
-    let Bottleneck { text, advice, .. } = Bottleneck::of(&report);
-    assert!(
-        text.ends_with("70 % of their time in socket + validate"),
-        "{text}"
-    );
-    assert_eq!(advice, "free a core");
+    assert_eq!(Released::of(&report).waits_for, Some("disk"));
+    report.mean_request.has_lacked_cpu = true;
+    assert_eq!(Released::of(&report).waits_for, Some("shards"));
 }
 
-#[test]
-fn the_report_begins_with_the_result_and_its_limit_agrees_with_the_stages() {
-    let mut report = report();
-    let totals = [("flush", 100), ("append", 34), ("flush", 66)];
-    report.mean_request = MeanRequest::new(2, totals.into_iter());
-    report.limited_by = Bottleneck::of(&report);
-    let text = report.to_string();
-    let names = Vec::from_iter(text.lines().take(4).map(|it| it[..14].trim_end()));
-    assert_eq!(names, ["throughput", "latency", "limited by", "try next"]);
-    for part in [
-        "83 % of their time in flush\n",
-        "100 us",
-        "flush 83 %, append 17 %",
-    ] {
-        assert!(text.contains(part), "`{part}` is not in\n{text}");
-    }
-    assert!(text.lines().count() <= 20, "{text}");
-}
-
-#[test]
-fn the_verdict_says_what_a_full_disk_is_busy_with_and_what_to_try() {
+/// Returns a run whose median request waited 9 ms for a disk that was busy with second writes.
+fn profiled(links: &Value) -> ProduceReport {
     let load = json!({
         "bytes_per_second": 1, "operations_per_second": 1, "work_percent": 48, "limit": "bytes",
     });
@@ -209,16 +173,77 @@ fn the_verdict_says_what_a_full_disk_is_busy_with_and_what_to_try() {
     let median = json!({
         "api": "Produce", "percentile": 50.0, "us": 9000, "request_count": 9, "examples": [request],
     });
-    let recent = json!({ "node_id": 1, "requests": [], "percentiles": [median] });
-    let recent: SlowRequests = serde_json::from_value(recent).unwrap();
+    let disk = json!({
+        "device": "sdb", "bytes_per_second": 1, "operations_per_second": 0, "flushes_per_second": 0,
+        "busy_percent": 40, "flushing_percent": 0, "transfer_us": 9000,
+    });
+    let usage =
+        json!({ "shards": [], "disks": [disk], "links": links, "received_bytes_per_second": 0 });
+    let profile = json!({
+        "node_id": 1, "duration_ms": 10_000, "apis": [], "percentiles": [median], "usage": usage,
+    });
+    let waits = Waits::of_profiles([&serde_json::from_value::<Profile>(profile).unwrap()]);
     let mut report = report();
-    report.explanation.verdict = Some(Waits::of_recent([&recent]).verdict());
+    report.mean_request = MeanRequest::new(1, [("flush", 83), ("append", 17)].into_iter());
+    report.gauges = waits.gauges().clone();
+    report.explanation.verdict = Some(waits.verdict());
+    report
+}
+
+#[test]
+fn waiting_for_a_disk_with_capacity_is_no_limit_in_any_format() {
+    let mut report = profiled(&json!([]));
+    report.share_of_appends = Some(0.33);
+    report.name_limit();
+    let found = json!(report);
+    let (limit, verdict) = (&found["limited_by"], &found["explanation"]["verdict"]);
+    assert_eq!(
+        [&limit["waits_for"], &limit["resource"]],
+        ["disk", "bytes_in_flight"]
+    );
+    assert_eq!(verdict["limit"]["text"], limit["text"]);
+    let brief = report.to_string();
+    let names = Vec::from_iter(brief.lines().take(4).map(|it| it[..14].trim_end()));
+    assert_eq!(names, ["throughput", "latency", "limited by", "try next"]);
+    report.is_detailed = true;
+    let page = report.page().unwrap().to_html().unwrap();
+    for text in [brief, report.to_string(), page] {
+        assert_eq!(text.matches("the bytes in flight").count(), 1, "{text}");
+        assert!(
+            !text.contains("Main cause") && text.contains("find-producers"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_full_link_does_not_get_more_producers() {
+    let report = profiled(&json!([{ "client_id": "bench", "busy_percent": 97 }]));
+    let limit = Bottleneck::of(&report).limit;
+    assert_eq!(limit.resource, Resource::Link);
+    assert!(
+        limit.advice.starts_with("compress the records"),
+        "{limit:?}"
+    );
+}
+
+#[test]
+fn the_verdict_says_what_a_full_disk_is_busy_with_and_what_to_try() {
+    let mut report = profiled(&json!([]));
     report.share_of_appends = Some(0.9);
-    let found = Bottleneck::of(&report);
-    let expected = "; disk busy with second writes (48 % of its load), at its bandwidth";
-    assert!(found.text.ends_with(expected), "{found:?}");
+    let found = Bottleneck::of(&report).limit;
+    assert_eq!(found.resource, Resource::DiskBandwidth);
+    assert!(
+        found
+            .text
+            .ends_with("; 48 % of its load was for second writes"),
+        "{found:?}"
+    );
     assert!(found.advice.starts_with("put the journals on another disk"));
     report.settings.rate = Some(100);
-    let at_rate = Bottleneck::of(&report);
-    assert_eq!((at_rate.side, at_rate.advice), (Side::Rate, found.advice));
+    let at_rate = Bottleneck::of(&report).limit;
+    assert_eq!(
+        (at_rate.resource, at_rate.advice),
+        (Resource::OfferedRate, found.advice)
+    );
 }

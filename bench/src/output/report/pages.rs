@@ -1,6 +1,7 @@
 //! The HTML pages of `produce`, `e2e`, `consume` and `latency`.
 
 use anyhow::Result;
+use ringlog_launcher::cli::escape_control;
 use ringlog_launcher::cli::html::{self, Figure, LineChart, Page, Scale, Series};
 use ringlog_launcher::cli::units::{duration, number, thousands};
 
@@ -62,8 +63,8 @@ impl Report for ProduceReport {
         page.verdict(&self.invalid, &self.warnings);
         page.figures(self.figures());
         page.facts([
-            ("Limited by", self.limited_by.text.clone()),
-            ("Try next", self.limited_by.advice.clone()),
+            ("Limited by", escape_control(&self.limited_by.limit.text)),
+            ("Try next", self.limited_by.limit.advice.clone()),
         ]);
         sections::explanation(&mut page, &self.explanation);
         sections::baseline(&mut page, &self.baseline);

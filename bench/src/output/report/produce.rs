@@ -13,6 +13,7 @@ use crate::limits::appends::{APPEND_SIZE, KILL_SAFE_FLUSH_INTERVAL};
 use crate::measurement::latency_log::LatencySummary;
 use crate::measurement::stages;
 use crate::options::AckClass;
+use crate::output::bottleneck::Bottleneck;
 
 impl Display for ProduceReport {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -71,8 +72,8 @@ impl ProduceReport {
             latencies.push(latency_text("commit", &transactions.commit_us));
         }
         list_lines(f, "latency", &latencies)?;
-        wrapped_lines(f, "limited by", &self.limited_by.text)?;
-        wrapped_lines(f, "try next", &self.limited_by.advice)?;
+        wrapped_lines(f, "limited by", &self.limited_by.limit.text)?;
+        wrapped_lines(f, "try next", &self.limited_by.limit.advice)?;
         self.verified.iter().try_for_each(|it| it.verdict_line(f))?;
         change_lines(f, &self.baseline)?;
         let mut warnings = self.warnings.iter().filter(|it| !self.invalid.contains(it));
@@ -111,10 +112,7 @@ impl ProduceReport {
                 .filter(|it| !self.warnings.contains(it));
             warnings.try_for_each(|text| wrapped_lines(f, "read back", text))?;
         }
-        // At full speed, requests queue by design, and `limited by` has the cause.
-        let verdict = self.explanation.verdict.as_ref();
-        let fault = verdict.filter(|it| it.alarm.is_some() && self.settings.rate.is_some());
-        if let Some(text) = fault.and_then(|it| it.lines().into_iter().next()) {
+        if let Some(text) = self.explanation.alarm() {
             wrapped_lines(f, "slow requests", &text)?;
         }
         let settings = &self.settings;
@@ -204,7 +202,7 @@ impl ProduceReport {
     }
 
     /// Returns how often each record crosses loopback and is written to the disk.
-    pub(super) fn copies(&self) -> f64 {
+    pub(crate) fn copies(&self) -> f64 {
         let local = self.replication_factor.filter(|_| !self.is_external);
         local.map_or(1.0, f64::from)
     }
@@ -219,6 +217,12 @@ impl ProduceReport {
                 (100.0 * share).floor()
             )
         })
+    }
+
+    /// Sets `limited_by`, and makes the explanation of the latency agree with it.
+    pub(crate) fn name_limit(&mut self) {
+        self.limited_by = Bottleneck::of(self);
+        self.explanation.defer_to(self.limited_by.queued_for());
     }
 
     /// Computes the shares from the rate and the baselines.
