@@ -98,9 +98,9 @@ impl Gauges {
         findings.any(|it| match (gauge.resource, it.origin.cause) {
             (Resource::Link, cause) => matches!(cause, SlowClient | SlowLink | SlowFollower),
             _ if !is_local(it) => false,
-            (Resource::Shard, BusyCore | SlowHandler)
-            | (Resource::SharedCores, CpuHog | CpuQuota)
-            | (Resource::DiskFlushes, SlowFlush | SlowWrite)
+            // A full shard sees the end of every wait late, so it can look like a slow disk.
+            (Resource::Shard | Resource::SharedCores, _) => true,
+            (Resource::DiskFlushes, SlowFlush | SlowWrite)
             | (Resource::ClientQuota, ClientQuota)
             | (Resource::WriteQuota, WriteQuota)
             | (Resource::RequestMemory, RequestMemory) => true,

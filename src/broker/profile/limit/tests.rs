@@ -222,6 +222,9 @@ fn a_window_names_the_same_limit_once_and_only_if_requests_wait_for_it() {
     let lines = waits(full(), busy.clone(), 2000).verdict().lines();
     assert!(lines[2].starts_with("Also: paused process"), "{lines:?}");
     assert_eq!(waits(Some(usage(|_| {})), busy, 0).verdict().limit, None);
+    let on_shard = usage(|it| it.shards[0].busy_percent = 90);
+    let late = waits(Some(on_shard), json!({ "cause": "slow_flush" }), 0);
+    assert_eq!(late.verdict().limit.unwrap().resource, Resource::Shard);
     for cause in ["slow_flush", "slow_client"] {
         assert_eq!(
             waits(full(), json!({ "cause": cause }), 0).verdict().limit,
