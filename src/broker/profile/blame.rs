@@ -45,6 +45,8 @@ pub(super) struct Part {
     pub(super) log_dir: Option<u16>,
     /// Whether reads at that time may be those of background work, and not of a backlog.
     pub(super) has_background_reads: bool,
+    /// The logs that the shard was opening at that time.
+    pub(super) opening_count: u32,
     /// The broker's own work that kept the disk or the shard from serving the request.
     pub(super) work: Option<Work>,
     pub(super) load: Option<Load>,
@@ -63,6 +65,7 @@ impl Part {
             follower: None,
             log_dir: None,
             has_background_reads: false,
+            opening_count: 0,
             work: None,
             load: None,
             requester: None,
@@ -240,6 +243,7 @@ impl Split {
     fn new(mut rest: Part, core: Option<Meanwhile>) -> Split {
         let core = core.unwrap_or_default();
         rest.has_background_reads = core.has_background_reads;
+        rest.opening_count = core.opening_count;
         Split {
             rest,
             core,

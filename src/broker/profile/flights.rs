@@ -22,7 +22,10 @@ pub(super) const PICTURED_COUNT_MAX: usize = 96;
 const RESOLUTION: u32 = 200;
 
 /// Fewer new logs do not load a disk.
-const CREATION_COUNT_MIN: usize = 8;
+const CREATION_COUNT_MIN: u32 = 8;
+
+/// A working disk creates a log within this time.
+const CREATION_US_MAX: u64 = 500_000;
 
 /// The rings of all shards.
 #[derive(Clone)]
@@ -169,13 +172,16 @@ impl Scene {
         }
     }
 
-    /// Returns whether logs were created throughout a wait. The file system does their I/O, so no
-    /// disk event shows it. A few creations may only have waited for the same slow disk.
+    /// Returns whether many logs were being created during a wait. The file system does most of
+    /// their I/O, so the disk's events do not show it.
     fn creates_logs(&self, part: &Part) -> bool {
         let is_creation =
-            |_, it: &Event| it.kind == EventKind::Task && it.work == Some(Work::TopicCreation);
-        let creations = self.events.iter().filter(|it| is_creation(it.0, &it.1));
-        creations.count() >= CREATION_COUNT_MIN && self.filling_work(part, is_creation).is_some()
+            |it: &Event| it.kind == EventKind::Task && it.work == Some(Work::TopicCreation);
+        let mut creations = self.events.iter().filter(|it| is_creation(&it.1));
+        // Otherwise the creations have only waited for the same stalled disk.
+        let has_progress =
+            part.us < CREATION_US_MAX || creations.any(|it| u64::from(it.1.us) < part.us / 2);
+        part.opening_count >= CREATION_COUNT_MIN && has_progress
     }
 
     /// Returns the work whose selected events take at least half of a part's time.

@@ -67,6 +67,8 @@ pub(super) struct Meanwhile {
     pub(super) last_stopped_us: u64,
     pub(super) had_admission_wait: bool,
     pub(super) has_background_reads: bool,
+    /// The most logs that it was opening between two samples.
+    pub(super) opening_count: u32,
 }
 
 impl Meanwhile {
@@ -137,6 +139,7 @@ struct Sum {
     flush_ns: f64,
     had_admission_wait: bool,
     had_work: [bool; BackgroundWork::NAMES.len()],
+    opening_count: u32,
 }
 
 impl Sum {
@@ -194,6 +197,9 @@ impl Sum {
         for (index, had_work) in self.had_work.iter_mut().enumerate() {
             *had_work |= after.totals.work[index].begun != since.totals.work[index].ended;
         }
+        let opening = |it: &Sample| it.totals.work[BackgroundWork::Recovery as usize];
+        let opening_count = opening(after).begun.wrapping_sub(opening(since).ended);
+        self.opening_count = self.opening_count.max(opening_count);
     }
 
     fn finish(self, shard: ShardId, span: &Range<Monotonic>) -> Meanwhile {
@@ -228,6 +234,7 @@ impl Sum {
             last_stopped_us: self.last_stopped_ns / 1000,
             has_background_reads: readers.iter().any(|it| self.had_work[*it as usize]),
             had_admission_wait: self.had_admission_wait,
+            opening_count: self.opening_count,
         }
     }
 }

@@ -195,6 +195,25 @@ fn a_shard_is_held_up_only_by_its_own_work_or_by_a_move() {
 }
 
 #[test]
+fn many_new_logs_explain_a_slow_flush_unless_they_have_stalled_too() {
+    for (opening_count, creation_ms, wait_ms, expected) in [
+        (20, 30, 20, "disk busy with topic creation"),
+        (3, 30, 20, "slow flush"),
+        (20, 30, 2000, "disk busy with topic creation"),
+        (20, 2000, 2000, "slow flush"),
+    ] {
+        let (flights, recorders) = recorders();
+        recorders[1].record_notable(EventKind::Task, Work::TopicCreation, ms(0)..ms(creation_ms));
+        let mut part = Part::new(Cause::SlowFlush, SHARD, ms(0)..ms(wait_ms));
+        part.opening_count = opening_count;
+        flights
+            .scene(ms(0)..ms(wait_ms), ms(wait_ms))
+            .attribute(&mut part);
+        assert_eq!(reporter(Vec::new()).origin(&part, "").title(), expected);
+    }
+}
+
+#[test]
 fn an_absence_counts_as_a_stop_unless_the_thread_ran() {
     let (flights, recorders) = recorders();
     recorders[0].record(Event::new(EventKind::Absent, None, ms(5)..ms(25)));
