@@ -14,6 +14,10 @@ pub(super) const SATURATED_SHARE: f64 = Limit::USED_UP_PERCENT as f64 / 100.0;
 /// CPU times have a resolution of 10 ms.
 pub(super) const ELAPSED_S_MIN: f64 = 0.5;
 
+/// Other programs limit the rate if the run's threads waited for this many CPUs on average. Less
+/// waiting distorts only the latency.
+const WAITING_CORES_MIN: f64 = 0.5;
+
 /// The `limited_by` object of a report.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
 pub(crate) struct Bottleneck {
@@ -82,7 +86,7 @@ fn hindrance(report: &ProduceReport) -> Option<Limit> {
     let (resource, text, advice) = if report.rate.elapsed_s < ELAPSED_S_MIN {
         let advice = "raise --seconds, --records or --max-bytes";
         (Resource::Unknown, "unknown; the run was too short", advice)
-    } else if validity::other_programs(&report.cpu, report.rate.elapsed_s).is_some() {
+    } else if is_held_by_other_programs(report) {
         let advice = "stop them, or run on an idle machine";
         (
             Resource::OtherPrograms,
@@ -115,6 +119,15 @@ fn hindrance(report: &ProduceReport) -> Option<Limit> {
         )
     };
     Some(Limit::new(resource, text, advice))
+}
+
+fn is_held_by_other_programs(report: &ProduceReport) -> bool {
+    let cpu = &report.cpu;
+    let running_cores = cpu.client_cores + cpu.broker_cores.unwrap_or(0.0);
+    let waiting_percent = cpu.contention.map_or(0.0, |it| it.waiting_percent);
+    let waiting_cores = running_cores * waiting_percent / (100.0 - waiting_percent).max(1.0);
+    waiting_cores >= WAITING_CORES_MIN
+        && validity::other_programs(cpu, report.rate.elapsed_s).is_some()
 }
 
 fn client_gauges(report: &ProduceReport) -> Vec<Limit> {

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use super::released::Side;
 use super::*;
 use crate::agents::AgentReport;
+use crate::environment::contention::Contention;
 use crate::load::Watched;
 use crate::load::busiest::Busiest;
 use crate::measurement::nodes::NodeReport;
@@ -225,6 +226,23 @@ fn a_full_link_does_not_get_more_producers() {
         limit.advice.starts_with("compress the records"),
         "{limit:?}"
     );
+}
+
+#[test]
+fn other_programs_are_the_limit_only_if_the_run_needed_their_cpus() {
+    let mut report = profiled(&json!([{ "client_id": "bench", "busy_percent": 97 }]));
+    report.cpu.contention = Some(Contention {
+        busy_percent: 100.0,
+        other_programs_percent: 80.0,
+        waiting_percent: 40.0,
+        cpu_count: 8,
+    });
+    assert_eq!(
+        Bottleneck::of(&report).limit.resource,
+        Resource::OtherPrograms
+    );
+    (report.cpu.client_cores, report.cpu.broker_cores) = (0.05, Some(0.1));
+    assert_eq!(Bottleneck::of(&report).limit.resource, Resource::Link);
 }
 
 #[test]
