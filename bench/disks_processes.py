@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -20,6 +20,7 @@ from emulated_disk import Disk, Limits
 
 TIMEOUT_S = 120
 POLL_INTERVAL_S = 0.05
+RAISED_NICE = -15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 # From linux/sched.h and linux/prctl.h.
 CLONE_NEWNS, CLONE_NEWNET, PR_SET_PDEATHSIG = 0x20000, 0x40000000, 1
@@ -71,6 +72,14 @@ def isolate(scratch: Path) -> None:
     subprocess.check_call(["mount", "-t", "tmpfs", "scratch", scratch])
     file_count_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (file_count_max, file_count_max))
+
+
+def prefer_to_other_programs() -> None:
+    """Raises the priority of this process and its later children. Call it after `isolate`."""
+    os.nice(RAISED_NICE)
+    # The scheduler may divide the CPUs among sessions first.
+    with suppress(FileNotFoundError):
+        Path("/proc/self/autogroup").write_text(str(RAISED_NICE))
 
 
 def pause() -> None:
