@@ -29,6 +29,9 @@ pub struct SlowRequests {
     /// Of Produce and Fetch. Empty if requests are selected by topic or client.
     #[serde(default)]
     pub percentiles: Vec<Percentile>,
+    /// The broker is kept out of its ISRs because it is slow.
+    #[serde(default)]
+    pub is_degraded: bool,
 }
 
 /// The median, p99 or p99.9 of one API's requests from their arrival, listed in that order.

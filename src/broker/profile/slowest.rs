@@ -295,6 +295,7 @@ pub(crate) fn list_slowest(
         stalls: reporter.stalls(),
         clients: reporter.clients.clone(),
         percentiles: levels.collect(),
+        is_degraded: false,
     }
 }
 

@@ -107,9 +107,16 @@ impl Monitor {
         let period = period.min(RECENT_TIME);
         let start = self.reactor.now().before(period);
         let mut shards = self.shard.slow_requests().await.ok_or_else(stopping)?;
+        let is_degraded = self
+            .shard
+            .image()
+            .degradation(self.config.node_id)
+            .is_some();
         let page = self.report(start, move |it| {
             shards.iter_mut().for_each(|it| it.retain_since(start));
-            json(&list_slowest(it, &shards, &filter, period))
+            let mut slowest = list_slowest(it, &shards, &filter, period);
+            slowest.is_degraded = is_degraded;
+            json(&slowest)
         });
         page.await
     }

@@ -144,6 +144,10 @@ impl Findings {
             let text = "runs an older release, so its totals include all topics and clients";
             warnings.extend(is_filtered.then(|| format!("node {} {text}", profile.node_id)));
         }
+        for recent in self.recent.iter().filter(|it| it.is_degraded) {
+            let text = "is degraded, so most commits no longer wait for it";
+            warnings.push(format!("node {} {text}", recent.node_id));
+        }
         let older = self.recent.iter().filter(|it| it.period_ms.is_none());
         for recent in older.filter(|_| self.period < RECENT_TIME) {
             let text = "runs an older release, so --since selects among its 500 slowest requests";
