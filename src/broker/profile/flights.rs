@@ -166,7 +166,10 @@ impl Scene {
                     (part.work, part.load) = (Some(Work::TopicCreation), None);
                 }
             }
-            BusyCore | StalledCore => part.work = self.filling_work(part, on_shard),
+            BusyCore | StalledCore => {
+                let creation = self.creates_logs(part).then_some(Work::TopicCreation);
+                part.work = self.filling_work(part, on_shard).or(creation);
+            }
             Unknown | SlowHandler => part.work = self.filling_work(part, is_move),
             _ => {}
         }
