@@ -150,12 +150,18 @@ impl Chunks {
         let data = log.directory.cold_reads().reserve_ahead(is_first)?;
         let (file, in_flight) = (source.file.clone(), self.in_flight.clone());
         let wanted = Rc::downgrade(&data);
+        let metrics = log.directory.metrics().clone();
+        let work = metrics.events().current_work();
         data.replace(Some(log.reactor.spawn(async move {
             let _permit = in_flight.acquire(1).await;
             if wanted.strong_count() == 0 {
                 return Ok(Bytes::new());
             }
-            (file.read_at(position, size as usize, IoClass::Background)).await
+            let read = || file.read_at(position, size as usize, IoClass::Background);
+            match work {
+                Some(work) => metrics.events().during(work, read).await,
+                None => read().await,
+            }
         })));
         Some(Chunk {
             position,
