@@ -2,8 +2,8 @@
 //!
 //! Brokers and the controller ID are those of Metadata. From v2, a request can also ask for fenced
 //! brokers (KIP-1073). A cluster member whose log directory is full or has stalled adds an empty
-//! tagged field, number 10000, for `ringlog cluster status`. A broker on a copy hold adds 10001. The
-//! entry of a degraded broker has an empty field 10000.
+//! tagged field, number 10000, for `ringlog cluster status`. A broker on a copy hold adds 10001.
+//! The entry of a degraded broker has an empty field 10000.
 //!
 //! The controller listener serves endpoint type 2 instead, which as in Kafka needs ALTER on the
 //! cluster. It lists the voters and the node itself, with the quorum's leader as the controller.

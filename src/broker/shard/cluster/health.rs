@@ -1,7 +1,7 @@
 //! Finds out whether a running node can do its work. Heartbeats carry the result to the controller.
 //!
-//! A node is *impaired* if a log directory is full, or the probe of a disk or shard has stalled. The
-//! controller marks one as *degraded* if [`slow_brokers`] finds it much slower than others.
+//! A node is *impaired* if a log directory is full, or the probe of a disk or shard has stalled.
+//! The controller marks one as *degraded* if [`slow_brokers`] finds it much slower than others.
 //!
 //! A broker is *isolated* if it has lost both the controller and its followers, or if it is fenced
 //! and cannot apply the metadata that says so. It then sends clients elsewhere. It keeps its roles,

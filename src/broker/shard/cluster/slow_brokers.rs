@@ -201,7 +201,8 @@ impl Trial {
                 verdict.into_iter().for_each(&take);
                 if has_ended.get() {
                     let timings = self.timings(reactor.now());
-                    logging::debug!(brokers = ?members.map(|it| it.0), ?timings, "compared disks and links");
+                    let brokers = members.map(|it| it.0);
+                    logging::debug!(?brokers, ?timings, "compared disks and links");
                     return verdict;
                 }
             }

@@ -52,7 +52,7 @@ pub(in crate::shard) trait Feature: Any {
     /// The node is isolated; see [`Core::redirects_clients`].
     fn redirect_clients(&self, _core: &Core) {}
 
-    /// A commit has waited for part of an ISR. These are three of its replicas, this broker's first.
+    /// A commit has waited for part of an ISR. `members` are three replicas, this one first.
     fn commit_delayed(&self, _core: &Rc<Core>, _members: [(NodeId, DirectoryId); 3]) {}
 
     /// The shard has records to append or to read; see [`Core::note_work`].

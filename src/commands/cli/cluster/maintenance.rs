@@ -166,7 +166,7 @@ pub(in crate::cli) async fn check_risks(
     let degraded = degraded.filter(|it| partitions.is_some() && it.node_id != id);
     let advice = Vec::from_iter(degraded.map(|it| {
         format!(
-            "Broker {} is degraded. It rejoins the ISRs of broker {id} while that is in maintenance.",
+            "Broker {} is degraded. It rejoins the ISRs while broker {id} is in maintenance.",
             it.node_id
         )
     }));

@@ -417,13 +417,8 @@ async fn round(
         .received
         .borrow_mut()
         .add(began, core.reactor.recent(), size);
-    let appended = apply(
-        core,
-        fetcher,
-        session,
-        response,
-        backlog_reservation.is_some(),
-    );
+    let is_paced = backlog_reservation.is_some();
+    let appended = apply(core, fetcher, session, response, is_paced);
     drop(backlog_reservation);
     let reserved_size = reservation.map(|it| it.size);
     if !appended.is_empty() {

@@ -92,7 +92,8 @@ fn backlogged_directories(
 pub(super) fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
     let (replication, now) = (&core.replication, core.reactor.now());
     let partitions = fetcher.partitions.borrow();
-    let backlog_rate = replication.throttles.rebuild().rate(now);
+    let throttles = core.throttles();
+    let backlog_rate = throttles.rebuild().rate(now);
     let limits = SizeLimits::of(core, &partitions);
     let mut selection = Selection {
         response_size_max: limits.response,
@@ -124,7 +125,7 @@ pub(super) fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
                 selection.wait_at_most(now.since(followed.added_at.get()) / 4);
                 None
             }
-            Some(Limit::Operator(rate)) => replication.throttles.follower.allowance(now, rate),
+            Some(Limit::Operator(rate)) => throttles.follower.allowance(now, rate),
             Some(Limit::Balancer(limit)) if !followed.has_caught_up() => {
                 copies.push(&**followed);
                 copy_limit = copy_limit.filter(|it| it.is_urgent).or(Some(limit));
@@ -147,15 +148,11 @@ pub(super) fn select<'a>(core: &'a Core, fetcher: &Fetcher) -> Selection<'a> {
     }
     if let Some(limit) = copy_limit.filter(|it| it.is_urgent || !is_awaited) {
         let share = replication.config.replica_fetch_size_max.max(1) as usize;
-        let reserved = replication
-            .throttles
-            .reserve_copy(now, limit, share * copies.len());
+        let reserved = throttles.reserve_copy(now, limit, share * copies.len());
         selection.reservation = selection.add_copies(core, copies, share, reserved);
     }
     if let Some(rate) = backlog_rate.filter(|_| !backlogs.is_empty()) {
-        let reserved = replication
-            .throttles
-            .reserve_backlog(now, rate, limits.response);
+        let reserved = throttles.reserve_backlog(now, rate, limits.response);
         selection.backlog_reservation =
             selection.add_copies(core, backlogs, limits.partition.max(1), reserved);
     }
