@@ -272,7 +272,6 @@ fn a_degraded_broker_leaves_its_isrs_until_it_is_needed_or_the_order_is_cancelle
     let text = String::from_utf8(profile.stdout).unwrap();
     assert!(text.contains("node 3 is degraded"), "{text}");
     // The restart waits until the node is ready.
-    cluster.stop(3);
     cluster.restart(3);
 
     expect(address, "maintenance 2 --check", 1, "Broker 3 is degraded");
