@@ -64,8 +64,13 @@ impl Controller {
         let is_about_self = |it: &SlowBroker| {
             it.node_id == own_id && it.directory.is_none_or(|slow| slow == directory)
         };
+        // So would the two ends of a bad link.
+        let is_mutual = |witness: NodeId| {
+            let own = self.health(own_id).map_or(&[][..], |it| &it.slow);
+            witness != own_id && own.iter().any(|it| it.node_id == witness)
+        };
         let is_accused = matches!(request, ClusterRequest::Heartbeat(heartbeat)
-            if heartbeat.health.slow.iter().any(is_about_self));
+            if heartbeat.health.slow.iter().any(is_about_self) && !is_mutual(heartbeat.node_id));
         let degradation = self.image.degradation(own_id);
         degradation.is_some_and(|it| it.covers(directory))
             || (is_accused && self.degradation_settings().is_enabled)

@@ -337,22 +337,28 @@ fn a_slow_link_is_found_whether_its_broker_leads_or_follows() {
 
 #[test]
 fn only_one_end_of_a_bad_link_is_degraded() {
-    let cluster = Cluster::under(
-        0,
-        Load {
-            size: 50_000,
-            ..LIGHT
-        },
-        &[],
-    );
-    let ends = [cluster.victim, cluster.other].map(|id| cluster.machine(id));
+    let load = Load {
+        size: 50_000,
+        ..LIGHT
+    };
     let link = Link {
         bytes_per_second: 100_000,
         ..SLOW_LINK
     };
-    cluster.rig.sim.set_link(ends[0], ends[1], link);
-    cluster.rig.sim.run_for(10 * SECOND);
-    cluster.assert_left_out(cluster.degraded(cluster.controller)[0]);
+    for (seed, healthy) in seeds().flat_map(|it| [(it, 1), (it, 2), (it, 3)]) {
+        let cluster = Cluster::under(seed, load, &[]);
+        let ends = [1, 2].map(|step| (healthy + step - 1) % 3 + 1);
+        let [a, b] = ends.map(|id| cluster.machine(id));
+        cluster.rig.sim.set_link(a, b, link);
+        cluster.rig.sim.run_for(10 * SECOND);
+        let degraded = cluster.degraded(healthy);
+        assert!(
+            matches!(degraded[..], [id] if ends.contains(&id)),
+            "{degraded:?}"
+        );
+        assert_eq!(cluster.isr_count(healthy, degraded[0]), 0);
+        assert!(cluster.longest(SECOND) < 100 * MILLISECOND);
+    }
 }
 
 #[test]
