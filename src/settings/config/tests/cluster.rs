@@ -38,8 +38,9 @@ fn every_cluster_key_reaches_a_field() {
     let shown = |config: BrokerConfig| {
         let cluster = config.cluster();
         let balance = crate::config::BalanceSettings::of(&config.settings);
+        let degradation = crate::config::DegradationSettings::of(&config.settings);
         let rates = DynamicBrokerConfig::new(Arc::new(config)).replication_rates();
-        format!("{cluster:?} {rates:?} {balance:?}")
+        format!("{cluster:?} {rates:?} {balance:?} {degradation:?}")
     };
     for key in table::CLUSTER_KEYS {
         let value = match key.name {

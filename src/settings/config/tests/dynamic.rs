@@ -149,10 +149,11 @@ fn every_dynamic_key_reaches_topics_or_is_read_each_time() {
             assert_eq!(changed.warnings_since(&config).len(), 1, "{}", key.name);
             continue;
         }
-        if key.name.starts_with("cluster.balance.") {
+        if key.name.starts_with("cluster.") {
             let [old, new] = [&config, &changed].map(|it| {
                 let settings = crate::config::BalanceSettings::of(it.settings());
-                (settings, it.replication_rates())
+                let degradation = crate::config::DegradationSettings::of(it.settings());
+                (settings, degradation, it.replication_rates())
             });
             assert_ne!(old, new, "{}", key.name);
             continue;
