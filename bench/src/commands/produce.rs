@@ -377,7 +377,7 @@ impl<'a> Run<'a> {
         let pool = pool.transpose()?.map(Arc::new);
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         // Enough to tell runs apart that write to one topic.
-        let number = now.as_millis() as u32 ^ std::process::id();
+        let number = now.as_nanos() as u32 ^ std::process::id();
         let name = |index| match args.topic_count() {
             1 => format!("ringlog-bench-{number:08x}"),
             _ => format!("ringlog-bench-{number:08x}-{index}"),
