@@ -38,6 +38,8 @@ mod tests;
 mod trace;
 mod world;
 
+#[doc(hidden)]
+pub use disk::Drive;
 pub(in crate::io) use disk::{DetachedCachedFile, DetachedFile, zeros};
 pub use disk::{DiskLimits, SimFile, SimFileLock};
 pub(crate) use disk::{SimCachedFile, SimMappedFile, SimSlice};

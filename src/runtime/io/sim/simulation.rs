@@ -495,7 +495,13 @@ impl Simulation {
     /// Sets or changes the limits of the device that `path` is on.
     #[doc(hidden)]
     pub fn limit_disk(&self, machine: MachineId, path: &Path, limits: super::DiskLimits) {
-        self.world.lock().machine(machine).disk.limit(path, limits);
+        self.use_drive(machine, path, limits.into());
+    }
+
+    /// Like [`Simulation::limit_disk`], for a drive that may also seek or stall.
+    #[doc(hidden)]
+    pub fn use_drive(&self, machine: MachineId, path: &Path, drive: super::Drive) {
+        self.world.lock().machine(machine).disk.limit(path, drive);
     }
 
     /// Returns how many writes with `RWF_DSYNC` have failed before their flush since the last call.

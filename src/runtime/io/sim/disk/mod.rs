@@ -31,7 +31,7 @@ mod tests;
 mod units;
 mod zeros;
 
-pub use devices::DiskLimits;
+pub use devices::{DiskLimits, Drive};
 pub(in crate::io) use file::DetachedFile;
 pub use file::{SimFile, SimFileLock};
 pub(crate) use mapped::SimMappedFile;
