@@ -65,26 +65,23 @@ const ORDERS: [(&str, &[&str]); 2] = [
     (
         "src/storage/log/",
         &[
+            "schedule",
             "index",
             "replay",
+            "aborts",
             "read",
             "zero_copy",
-            "plan",
+            "recovery",
             "journal",
             "write",
+            "space",
+            "retention",
+            "replica",
+            "cleaner",
+            "detach",
+            "tests",
         ],
     ),
-];
-
-/// The folders of `log` that have no rank. Those from `journal` on still share cycles with them.
-const UPPER_LOG_FOLDERS: [&str; 7] = [
-    "aborts",
-    "cleaner",
-    "detach",
-    "recovery",
-    "replica",
-    "retention",
-    "space",
 ];
 
 fn ordered_folders(source: &Source) -> Vec<Finding> {
@@ -95,13 +92,7 @@ fn ordered_folders(source: &Source) -> Vec<Finding> {
     let Some((own, _)) = source.path[parent.len()..].split_once('/') else {
         return Vec::new();
     };
-    if rank(own).is_none() && parent.ends_with("/log/") {
-        return Vec::new();
-    }
-    let is_above = |other: &str| {
-        rank(other) > rank(own)
-            || (rank(own) < rank("journal") && UPPER_LOG_FOLDERS.contains(&other))
-    };
+    let is_above = |other: &str| rank(other) > rank(own);
     let mut findings = Vec::new();
     for path in source.paths() {
         if let ["crate", module, other, ..] = path.segments[..]

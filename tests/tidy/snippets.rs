@@ -370,6 +370,9 @@ fn reads_and_indexes_are_below_the_folders_that_use_them() {
 fn the_write_path_forms_no_cycle() {
     let text = "//! x\nuse crate::log::write::writer;\n";
     red("src/storage/log/journal/a.rs", text, 2, "follow `write`");
-    red("src/storage/log/plan/a.rs", text, 2, "follow `write`");
-    green("src/storage/log/recovery/a.rs", text);
+    for folder in ["schedule", "recovery", "unranked"] {
+        let path = format!("src/storage/log/{folder}/a.rs");
+        red(&path, text, 2, "follow `write`");
+    }
+    green("src/storage/log/retention/a.rs", text);
 }

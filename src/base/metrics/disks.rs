@@ -1,4 +1,4 @@
-//! What the write planner believes of each log directory's disk.
+//! The limits and the load of each log directory's disk.
 
 use super::names::{DISK_AMPLIFICATION, DISK_BUSY, DISK_BYTE_RATE, DISK_OPERATION_RATE, Metric};
 use super::prometheus::{Text, full_name};

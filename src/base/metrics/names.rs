@@ -477,13 +477,13 @@ pub(super) const LOG_DIRECTORY_REJECTED: Metric = Metric {
 pub(super) const DISK_BYTE_RATE: Metric = Metric {
     name: "log_directory_disk_bytes_per_second",
     unit: Unit::Count,
-    doc: "The disk's bandwidth as configured or measured, or 0 until the disk has been the limit.",
+    doc: "The disk's bandwidth as configured or measured, or the highest rate since.",
 };
 
 pub(super) const DISK_OPERATION_RATE: Metric = Metric {
     name: "log_directory_disk_operations_per_second",
     unit: Unit::Count,
-    doc: "The disk's operation limit as configured or measured, or 0 like its bandwidth.",
+    doc: "The disk's operation limit as configured or measured, or the highest rate since.",
 };
 
 pub(super) const DISK_BUSY: Metric = Metric {

@@ -39,7 +39,7 @@ pub(super) const PICTURED_MAX: usize = 20;
 /// The examples in each bucket of a minute's latencies.
 pub(super) const EXAMPLES_PER_MINUTE: u64 = 2;
 
-/// Without the planner's estimate, a disk's break-even size is between these.
+/// Without a measurement, a disk's break-even size is between these.
 const BREAK_EVEN_SIZES: [f64; 2] = [8192.0, 65536.0];
 
 /// The estimate may be wrong by this factor.

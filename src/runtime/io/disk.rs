@@ -30,7 +30,7 @@ pub use cached::{CachedFile, FileSlice, FileStamp};
 pub use caveats::{Caveat, FileSystemSetup};
 pub use detached::{DetachedCachedFile, DetachedFile};
 pub use mapped::MappedFile;
-pub use syncs::{DeviceSyncs, Devices, Urgency, may_be_of_flush};
+pub use syncs::{DeviceSyncs, Devices, may_be_of_flush};
 pub use transfers::Transfers;
 
 /// The unit of a write: its position and size are multiples of it. Never less than the device's
@@ -537,19 +537,14 @@ impl File {
     /// Writes into allocated blocks and makes these bytes durable, but no others (`RWF_DSYNC`). Any
     /// error is a failed flush. The caller awaits it to its end.
     #[doc(hidden)]
-    pub async fn write_durably(
-        &self,
-        buffer: WriteBuffer,
-        position: u64,
-        urgency: Urgency,
-    ) -> Result<()> {
+    pub async fn write_durably(&self, buffer: WriteBuffer, position: u64) -> Result<()> {
         let (disk, size) = (&self.disk, buffer.size() as u64);
         assert!(position.is_multiple_of(WRITE_UNIT as u64) && position + size <= self.size());
         self.count_write(position, &buffer);
         // Passed by value, each future would be stored twice in the next.
         let writing = pin!(async { self.write_now(buffer, position, true).await.map(drop) });
         let operation = disk.operation(IoClass::Commit, size as usize, Distribution::DiskFlushTime);
-        disk.measure(operation, pin!(disk.devices.sync_with(urgency, writing)))
+        disk.measure(operation, pin!(disk.devices.sync(writing)))
             .await
     }
 

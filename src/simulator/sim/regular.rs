@@ -6,14 +6,14 @@
 use ringlog_base::batch::{BatchBuilder, BatchOptions};
 use ringlog_runtime::io::sim::Random;
 use ringlog_runtime::io::{SECTOR_SIZE, WRITE_UNIT};
-use ringlog_storage::log::Route;
+use ringlog_storage::log::FixedRoute;
 
-const ROUTES: [Option<Route>; 5] = [
+const ROUTES: [Option<FixedRoute>; 5] = [
     None,
-    Some(Route::Small),
-    Some(Route::Medium),
-    Some(Route::Large),
-    Some(Route::All),
+    Some(FixedRoute::Small),
+    Some(FixedRoute::Medium),
+    Some(FixedRoute::Large),
+    Some(FixedRoute::All),
 ];
 
 /// The sizes of a seed in which each batch has one record without a key or headers.
@@ -26,7 +26,7 @@ pub struct RegularLoad {
     pub segment_size: u64,
     /// The size of a journal's rings, or 0 for no journal.
     pub ring_size: u64,
-    pub route: Option<Route>,
+    pub route: Option<FixedRoute>,
 }
 
 impl RegularLoad {
@@ -35,7 +35,7 @@ impl RegularLoad {
         let mut loads = std::iter::repeat_with(|| RegularLoad::draw(random));
         let large = loads.find(|it| it.batch_size > 16 * WRITE_UNIT && it.ring_size > 0);
         RegularLoad {
-            route: Some(Route::All),
+            route: Some(FixedRoute::All),
             ..large.expect("the draws do not end")
         }
     }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use ringlog_base::metrics::{ShardMetrics, Work};
 use ringlog_base::types::{Monotonic, Offset, TopicPartition};
 use ringlog_runtime::io::{
-    BufferFiller, Caveat, DeviceFlush, Disk, DiskFacts, DiskSpace, Notify, OpenOptions, Permit,
-    Reactor, Semaphore, Task, Working, WriteCache,
+    BufferFiller, Caveat, DeviceFlush, Disk, DiskFacts, DiskSpace, OpenOptions, Permit, Reactor,
+    Semaphore, Task, Working, WriteCache,
 };
 
 use super::aborts::aborted::AbortCache;
@@ -23,19 +23,17 @@ use super::log::LogInner;
 use super::read::cold_reads::ColdReads;
 use super::read::corruption::Corruptions;
 use super::recovery::checkpoint;
+use super::removal::{self, Removals, Target};
 use super::replica::high_watermarks::{HighWatermarkFile, REPLICATION_CHECKPOINT};
 use super::replica::quarantine::Quarantines;
-use super::retention::removal::{self, Removals, Target};
 use super::segment::{LOCK_WAIT_MAX, Segment};
 use super::space::space_budget::{ShardSpace, SpaceBudget};
 use super::write::committer::Committer;
-use super::write::flush_file::{
-    FLUSH_FILE_AGE_MAX, first_device_flush, flush_file, make_device_flush,
-};
+use super::write::flush_file::{FLUSH_FILE_AGE_MAX, examine_disk, flush_file, make_device_flush};
 use super::write::positions::Positions;
+use super::write::scheduling::{self, Scheduling};
+use super::write::shared_disk::SmallWrites;
 use super::write::unwritten::{OwnUnwritten, UnwrittenBytes};
-use super::write::write_window::{SmallWrites, WindowShare, WriteWindow};
-use super::write::{rounds, writer};
 use super::zero_copy::CachedFiles;
 use super::{
     BrokenRule, DirectoryFault, DirectoryState, Landmark, Landmarks, Log, LogError, TailBudget,
@@ -50,8 +48,7 @@ pub struct DirectoryOptions {
     pub path: PathBuf,
     /// Shared by all directories of the shard.
     pub tail_budget: TailBudget,
-    /// Bytes that this shard leaves to the disk at a time at most: written and not yet as durable
-    /// as their log's acknowledgements.
+    /// The largest write window: the bytes of segment writes that this shard has in flight.
     pub write_window_max: usize,
     /// Bytes of zeros written ahead of the appenders at most, on this shard; 0 turns it off.
     pub zero_ahead_bytes_max: u64,
@@ -126,10 +123,7 @@ struct DirectoryInner {
     logs: RefCell<BTreeMap<(TopicPartition, PathBuf), Weak<LogInner>>>,
     /// What the cleanly stopped logs have left to say.
     stopped: RefCell<Vec<CheckpointEntry>>,
-    /// Logs that may have something to submit.
-    dirty: RefCell<Vec<Weak<LogInner>>>,
-    dirty_changed: Notify,
-    write_window: WriteWindow,
+    scheduling: Scheduling,
     positions: OnceCell<Positions>,
     unwritten: OwnUnwritten,
     space: ShardSpace,
@@ -185,7 +179,7 @@ impl LogDirectory {
             _ => disk.on_devices(options.fault.devices()),
         };
         check_failed_flush(&disk, &path, &facts).await?;
-        let device_flush = first_device_flush(&disk, reactor.shard(), &options, &facts).await?;
+        let device_flush = examine_disk(reactor, &disk, &options, &facts, &journals).await?;
         let caveats = disk.caveats(&path, &facts).await;
         let cold_reads = ColdReads::new(reactor.clone(), disk.clone(), options.sealed_files_max);
         let directory = LogDirectory {
@@ -199,12 +193,7 @@ impl LogDirectory {
                 committer: Committer::new(),
                 logs: RefCell::default(),
                 stopped: RefCell::default(),
-                dirty: RefCell::default(),
-                dirty_changed: Notify::new(),
-                write_window: WriteWindow::new(
-                    options.write_window_max,
-                    options.small_writes.clone(),
-                ),
+                scheduling: Scheduling::new(reactor, &options, &journals),
                 positions: OnceCell::new(),
                 unwritten: OwnUnwritten::new(reactor.clone(), options.unwritten.clone()),
                 space: ShardSpace::new(budget),
@@ -232,8 +221,7 @@ impl LogDirectory {
         let high_watermarks = directory.read_offsets(REPLICATION_CHECKPOINT).await;
         directory.high_watermark_file().load(high_watermarks);
         directory.find_quarantines().await;
-        reactor.spawn(run_writer(directory.clone())).detach();
-        reactor.spawn(rounds::run(directory.clone())).detach();
+        reactor.spawn(scheduling::run(directory.clone())).detach();
         reactor.spawn(Committer::run(directory.clone())).detach();
         reactor.spawn(checkpoint::run(directory.clone())).detach();
         reactor.spawn(removal::run(directory.clone())).detach();
@@ -604,7 +592,7 @@ impl LogDirectory {
 
     /// Lets the directory's tasks see that there is nothing more to do.
     fn end_tasks(&self) {
-        self.inner.dirty_changed.notify_all();
+        self.inner.scheduling.changed.notify_all();
         self.inner.committer.stop();
         self.wake_journal_tasks();
         self.inner.checkpoints.changed.notify_all();
@@ -640,33 +628,12 @@ impl LogDirectory {
         &self.inner.removals
     }
 
-    pub(super) fn request_flush(&self, log: &Rc<LogInner>) {
-        self.inner.committer.request(log);
-    }
-
     pub(super) fn want_checkpoint(&self, log: &Rc<LogInner>) {
         self.inner.checkpoints.want(log);
     }
 
-    /// The log may have something to submit; looked at after what runs now, so that appends which
-    /// arrive together share a write.
-    pub(super) fn mark_dirty(&self, log: &Rc<LogInner>) {
-        if !log.is_dirty.replace(true) {
-            self.inner.dirty.borrow_mut().push(Rc::downgrade(log));
-            self.inner.dirty_changed.notify_all();
-        }
-    }
-
-    pub(super) fn write_window(&self) -> &WriteWindow {
-        &self.inner.write_window
-    }
-
-    /// What had this share of the write window is as durable as its log's acknowledgements.
-    pub(super) fn release_window(&self, share: WindowShare) {
-        let (now, round_trip) = (self.inner.reactor.now(), self.inner.disk.round_trip());
-        if self.inner.write_window.release(share, now, round_trip) {
-            self.inner.dirty_changed.notify_all();
-        }
+    pub(super) fn scheduling(&self) -> &Scheduling {
+        &self.inner.scheduling
     }
 
     /// Lets large batches be written from the memory that `positions` has chosen for them.
@@ -739,37 +706,5 @@ fn checkpoint_entry(log: &LogInner) -> CheckpointEntry {
         partition: log.partition.clone(),
         recovery_point: log.checkpoint.recovery_point(),
         log_start_offset: log.state.borrow().log_start_offset,
-    }
-}
-
-/// Submits the writes of logs whose turn it is, and of dirty ones behind them, until the directory
-/// stops or fails.
-async fn run_writer(directory: LogDirectory) {
-    let inner = Rc::clone(&directory.inner);
-    let mut logs = Vec::new();
-    while !directory.is_stopped() {
-        let changed = inner.dirty_changed.notified();
-        logs.extend(inner.write_window.next());
-        logs.extend(
-            inner
-                .dirty
-                .borrow_mut()
-                .drain(..)
-                .filter_map(|log| log.upgrade()),
-        );
-        let is_idle = logs.is_empty();
-        for log in logs.drain(..) {
-            log.is_dirty.set(false);
-            writer::submit_writes(&log);
-        }
-        if let Some(journal) = directory.journal() {
-            journal.pacing.acknowledge(&directory);
-        }
-        directory.report_traffic();
-        if is_idle {
-            changed.await;
-        } else {
-            directory.tail_budget().evict();
-        }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ringlog_base::types::Offset;
+use ringlog_formats::log_state::journal::Ring;
 
 macro_rules! landmarks {
     ($($(#[doc = $doc:literal])* $variant:ident, $name:literal;)*) => {
@@ -68,13 +69,12 @@ pub(crate) enum WritePath {
     SmallInDirectRing,
     MediumInDirectRing,
     LargeInDirectRing,
-    BulkInDirectRing,
     Round,
 }
 
 impl WritePath {
     /// Each path with its name in reports.
-    const ALL: [(WritePath, &str); 7] = [
+    const ALL: [(WritePath, &str); 6] = [
         (
             WritePath::DurableSegmentWrite,
             "segment write with RWF_DSYNC",
@@ -83,9 +83,17 @@ impl WritePath {
         (WritePath::SmallInDirectRing, "journal: small batch"),
         (WritePath::MediumInDirectRing, "journal: medium batch"),
         (WritePath::LargeInDirectRing, "journal: large batch"),
-        (WritePath::BulkInDirectRing, "journal: bulk"),
         (WritePath::Round, "wait for a round"),
     ];
+
+    pub(crate) fn in_ring(ring: Ring, batch_size: u64) -> WritePath {
+        match batch_size >> 10 {
+            _ if ring == Ring::Cached => WritePath::CachedRing,
+            ..8 => WritePath::SmallInDirectRing,
+            8..64 => WritePath::MediumInDirectRing,
+            64.. => WritePath::LargeInDirectRing,
+        }
+    }
 }
 
 /// What was said of damage, as the log line says it.

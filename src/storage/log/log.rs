@@ -1,7 +1,7 @@
 //! The handle of a log, and what is behind it.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,11 +10,10 @@ use ringlog_base::types::{
     Monotonic, Offset, Timestamp, TopicId, TopicIdPartition, TopicPartition, prefetch,
 };
 use ringlog_formats::log_state::{LogState, ProducerReset};
-use ringlog_runtime::io::{Notify, Permit, Reactor, Semaphore, WRITE_UNIT};
+use ringlog_runtime::io::{Notify, Permit, Reactor, Semaphore};
 
 use super::aborts::aborted::TransactionState;
 use super::cleaner::CleanerState;
-use super::journal::placement::Placement;
 use super::read::ahead::ReadAhead;
 use super::read::history::History;
 use super::read::reader::{self, Turn};
@@ -22,12 +21,10 @@ use super::recovery::checkpoint::CheckpointFile;
 use super::recovery::open_error::OpenError;
 use super::recovery::truncated::TruncatedFiles;
 use super::replica::replication::ReplicationState;
+use super::schedule::{Ends, Safety, Slot, WriteState};
 use super::segment::Segment;
-use super::write::committer::FlushPhase;
+use super::write::readers::Readers;
 use super::write::tail::Tail;
-use super::write::unwritten::Pending;
-use super::write::write_window::WindowShare;
-use super::write::writer::WriteInFlight;
 use super::write::zero_ahead::Rate;
 use super::{
     AppendPlan, BatchToAppend, BorrowedBatch, BrokenRule, DirectMode, LogConfig, LogDirectory,
@@ -91,11 +88,10 @@ pub(super) struct LogInner {
     pub(super) on_progress: OnProgress,
     /// Told with `on_progress`.
     pub(super) progressed: Notify,
-    /// On the writer's list.
-    pub(super) is_dirty: Cell<bool>,
-    /// On the write window's.
-    pub(super) waits_for_window: Cell<bool>,
-    pub(super) flush_phase: Cell<FlushPhase>,
+    /// Where the directory's scheduler keeps how far the log is written.
+    pub(super) slot: Slot,
+    /// The number of the journal's last generation that has this log, and the log's index in it.
+    pub(super) membership: Cell<Option<(u64, usize)>>,
     pub(super) flush_timer_armed: Cell<bool>,
     pub(super) is_closed: Cell<bool>,
     /// See [`Log::begin_leaving`].
@@ -112,8 +108,7 @@ pub(super) struct LogInner {
     pub(super) rate: Cell<Rate>,
     /// Bytes of a write, of the last ones more than of those before.
     pub(super) mean_write_size: Cell<u64>,
-    /// Small writes in succession.
-    pub(super) small_writes: Cell<u32>,
+    pub(super) readers: RefCell<Readers>,
     pub(super) read_ahead: RefCell<Vec<ReadAhead>>,
     pub(super) history: RefCell<History>,
     pub(super) cleaner: CleanerState,
@@ -122,132 +117,19 @@ pub(super) struct LogInner {
     pub(super) truncated: RefCell<TruncatedFiles>,
 }
 
-/// What changes with every append and every write. Its ends and sizes describe the segments;
-/// `placement` has those that acknowledgements wait for.
+/// A log's batches, in memory and on disk.
+#[derive(Default)]
 pub(super) struct Core {
     /// By base offset; the last one is active. Never empty.
     pub(super) segments: BTreeMap<Offset, Rc<Segment>>,
     pub(super) tail: Tail,
-    /// The first batch that is not wholly submitted, and how many bytes of it are.
-    pub(super) submit_number: u64,
-    pub(super) submit_inside: usize,
     /// What the last unit of the submitted part holds, when it ends inside one.
     pub(super) partial_unit: Vec<u8>,
-    pub(super) in_flight: VecDeque<WriteInFlight>,
-    /// The first batch that is not wholly written.
-    pub(super) written_number: u64,
-    pub(super) written_end: Offset,
-    pub(super) durable_end: Offset,
-    /// Bytes since the log was opened.
-    pub(super) appended_bytes: u64,
-    pub(super) submitted_bytes: u64,
-    pub(super) written_bytes: u64,
-    pub(super) durable_bytes: u64,
-    /// The written bytes after these were written with `RWF_DSYNC`.
-    pub(super) plain_bytes: u64,
     /// Segments with writes that no flush covers yet.
     pub(super) unflushed: Vec<Rc<Segment>>,
-    /// What completed writes that wait for their flush have of the write window.
-    pub(super) unflushed_share: Option<WindowShare>,
-    pub(super) placement: Placement,
-    pub(super) pending: Pending,
 }
 
 impl Core {
-    /// `segments` are as on disk, all of it durable up to `end`.
-    pub(super) fn new(segments: BTreeMap<Offset, Rc<Segment>>, end: Offset) -> Core {
-        Core {
-            segments,
-            tail: Tail::default(),
-            submit_number: 0,
-            submit_inside: 0,
-            partial_unit: Vec::new(),
-            in_flight: VecDeque::new(),
-            written_number: 0,
-            written_end: end,
-            durable_end: end,
-            appended_bytes: 0,
-            submitted_bytes: 0,
-            written_bytes: 0,
-            durable_bytes: 0,
-            plain_bytes: 0,
-            unflushed: Vec::new(),
-            unflushed_share: None,
-            placement: Placement::new(end),
-            pending: Pending::default(),
-        }
-    }
-
-    /// Appended bytes that no write has yet.
-    pub(super) fn unsubmitted_bytes(&self) -> u64 {
-        self.appended_bytes - self.submitted_bytes
-    }
-
-    pub(super) fn is_write_demanded(&self) -> bool {
-        self.submitted_bytes < self.placement.demanded_bytes
-    }
-
-    /// Extends the durable prefix over the `RWF_DSYNC` writes that directly follow it.
-    pub(super) fn count_durable_writes(&mut self) {
-        if self.durable_bytes >= self.plain_bytes {
-            (self.durable_bytes, self.durable_end) = (self.written_bytes, self.written_end);
-        }
-    }
-
-    /// Asserts the order of the log's positions. Called after each segment write and flush.
-    pub(super) fn check_invariants(&self) {
-        let (written, durable) = (&self.placement.written, &self.placement.durable);
-        let (appended, active) = (self.appended_bytes, self.active());
-        let in_segments = [
-            self.durable_bytes,
-            self.written_bytes,
-            self.submitted_bytes,
-            appended,
-        ];
-        assert!(in_segments.is_sorted(), "rule 1: {in_segments:?}");
-        let promised = [self.durable_bytes, durable.bytes, written.bytes, appended];
-        assert!(promised.is_sorted(), "rule 12: {promised:?}");
-        assert!(
-            self.written_bytes <= written.bytes,
-            "a written batch survives a kill"
-        );
-        assert!(
-            self.durable_end <= self.written_end,
-            "a flush covers only written batches"
-        );
-        assert!(
-            durable.end <= written.end,
-            "a durable batch survives a kill"
-        );
-        assert!(
-            self.placement.demanded_bytes <= appended,
-            "only appended bytes are demanded"
-        );
-        assert!(
-            self.written_number <= self.submit_number,
-            "a written batch was submitted"
-        );
-        let in_flight: u64 = self.in_flight.iter().map(|write| write.size).sum();
-        assert_eq!(
-            self.written_bytes + in_flight,
-            self.submitted_bytes,
-            "rule 3"
-        );
-        assert!(self.partial_unit.len() < WRITE_UNIT, "rule 2");
-        let has_unwritten = self.tail.get(self.written_number).is_some();
-        assert_eq!(
-            has_unwritten,
-            self.written_bytes < appended,
-            "the tail has what is unwritten"
-        );
-        let positions = [
-            &active.written_position,
-            &active.submitted_position,
-            &active.size,
-        ];
-        assert!(positions.is_sorted(), "the active segment: {positions:?}");
-    }
-
     pub(super) fn active(&self) -> &Rc<Segment> {
         let (_, active) = self.segments.last_key_value().expect("a log has a segment");
         active
@@ -263,24 +145,25 @@ impl Core {
 impl Drop for LogInner {
     fn drop(&mut self) {
         let core = self.core.get_mut();
-        let unwritten = core.appended_bytes - core.written_bytes;
-        let share = core.unflushed_share.take();
+        let ends = self.directory.schedule(|it| it.remove(self.slot)).ends();
+        let unwritten = ends.appended.bytes - ends.written.bytes;
         // A deletion does not bring its segments into their final form.
         for segment in core.segments.values() {
             let reserved = segment.zero_reserved.take();
             self.directory.release_zeros(reserved);
         }
-        self.directory.unwritten().dropped(core.pending);
         self.directory.space().settle(unwritten);
-        let (batches, budget) = (
-            core.tail.retire(core.written_number),
-            self.directory.tail_budget(),
-        );
+        let (batches, budget) = (core.tail.retire(), self.directory.tail_budget());
         budget.remove_unwritten(unwritten);
         budget.retire(self, batches);
-        if let Some(share) = share {
-            self.directory.release_window(share);
-        }
+    }
+}
+
+/// Returns what an `acks=all` record survives with these settings.
+fn promise(config: &LogConfig) -> Safety {
+    match config.flush_before_ack || config.flush_messages == 1 {
+        true => Safety::PowerLoss,
+        false => Safety::Kill,
     }
 }
 
@@ -292,10 +175,16 @@ impl LogInner {
         path: PathBuf,
         (state, core): (LogState, Core),
         checkpoint: CheckpointFile,
+        moved: Option<(WriteState, ReplicationState)>,
     ) -> Rc<LogInner> {
         let name = path.as_os_str().as_encoded_bytes();
-        Rc::new(LogInner {
-            is_future: name.ends_with(super::replica::future::FUTURE_SUFFIX.as_bytes()),
+        let is_future = name.ends_with(super::replica::future::FUTURE_SUFFIX.as_bytes());
+        let (writes, replication) = moved.unwrap_or_else(|| {
+            let writes = WriteState::new(state.log_end_offset, promise(&options.config));
+            (writes, ReplicationState::default())
+        });
+        Rc::new_cyclic(|log| LogInner {
+            is_future,
             reactor: directory.reactor().clone(),
             directory: directory.clone(),
             partition: options.partition,
@@ -306,9 +195,8 @@ impl LogInner {
             core: RefCell::new(core),
             on_progress: options.on_progress,
             progressed: Notify::new(),
-            is_dirty: Cell::new(false),
-            waits_for_window: Cell::new(false),
-            flush_phase: Cell::new(FlushPhase::Idle),
+            slot: directory.schedule(|it| it.insert(log.clone(), writes)),
+            membership: Cell::new(None),
             flush_timer_armed: Cell::new(false),
             is_closed: Cell::new(false),
             is_leaving: Cell::new(false),
@@ -320,11 +208,11 @@ impl LogInner {
             checkpoint,
             rate: Cell::new(Rate::default()),
             mean_write_size: Cell::new(0),
-            small_writes: Cell::new(0),
+            readers: RefCell::default(),
             read_ahead: RefCell::default(),
             history: RefCell::default(),
             cleaner: CleanerState::default(),
-            replication: ReplicationState::default(),
+            replication,
             transactions: TransactionState::default(),
             truncated: RefCell::default(),
         })
@@ -345,20 +233,18 @@ impl LogInner {
 
     /// Class P.
     pub(super) fn flushes_before_ack(&self) -> bool {
-        let config = self.config.borrow();
-        config.flush_before_ack || config.flush_messages == 1
+        promise(&self.config.borrow()) == Safety::PowerLoss
     }
 
     pub(super) fn progress(&self) -> LogProgress {
-        let core = self.core.borrow();
-        let is_told_early = self.directory.breaks(BrokenRule::AcknowledgesUnwritten);
-        let written_end = match is_told_early {
-            true => core.active().end_offset.get(),
-            false => core.placement.written.end,
+        let ends = self.ends();
+        let written_end = match self.directory.breaks(BrokenRule::AcknowledgesUnwritten) {
+            true => ends.appended.end,
+            false => ends.kill_safe.end,
         };
         LogProgress {
             written_end,
-            durable_end: core.placement.durable.end,
+            durable_end: ends.power_safe.end,
             failed: self.directory.failure(),
         }
     }
@@ -388,11 +274,11 @@ impl LogInner {
     /// Waits until `condition` holds of the log; an error when it never will.
     pub(super) async fn wait_until(
         &self,
-        condition: impl Fn(&Core) -> bool,
+        condition: impl Fn(Ends) -> bool,
     ) -> Result<(), LogError> {
         loop {
             let progressed = self.progressed.notified();
-            if condition(&self.core.borrow()) {
+            if condition(self.ends()) {
                 return Ok(());
             }
             if let Some(failure) = self.directory.failure() {
@@ -426,20 +312,17 @@ impl LogInner {
         {
             positions.appended(self.key(), batch.body, position + size);
         }
-        core.tail.push(batch, active, position);
-        core.appended_bytes += size;
-        self.directory.unwritten().update(&mut core);
+        (core.tail).push(batch, active, position, self.ends().appended.bytes);
         drop(core);
+        super::write::writer::appended(self, size, batch.base_offset..batch.last_offset + 1);
         self.directory.space().charge(size);
         self.directory.tail_budget().add_unwritten(size);
         self.directory.checkpoints().resume();
-        self.directory.mark_dirty(self);
     }
 
     /// Flushes everything that is appended now and waits for it.
     pub(super) async fn flush_all(self: &Rc<LogInner>) -> Result<(), LogError> {
-        let target = self.core.borrow().appended_bytes;
-        self.flush_to(target).await
+        self.flush_to(self.ends().appended.bytes).await
     }
 }
 
@@ -463,7 +346,7 @@ impl Log {
         options: OpenLog,
         producer_reset: Option<ProducerReset>,
     ) -> Result<(Log, RecoveryReport), OpenError> {
-        let opened = super::recovery::open::open(directory, options, producer_reset).await;
+        let opened = super::open::open(directory, options, producer_reset).await;
         opened.inspect_err(|failure| directory.fail_if_flush(failure.error()))
     }
 
@@ -569,17 +452,17 @@ impl Log {
     }
 
     pub fn written_end(&self) -> Offset {
-        self.inner.core.borrow().placement.written.end
+        self.inner.ends().kill_safe.end
     }
 
     pub fn durable_end(&self) -> Offset {
-        self.inner.core.borrow().placement.durable.end
+        self.inner.ends().power_safe.end
     }
 
     /// Appended bytes that are not yet written.
     pub fn unwritten_bytes(&self) -> u64 {
-        let core = self.inner.core.borrow();
-        core.appended_bytes - core.placement.written.bytes
+        let ends = self.inner.ends();
+        ends.appended.bytes - ends.kill_safe.bytes
     }
 
     /// The same of all logs of its directory, on all shards: memory that nothing gives back before
@@ -602,14 +485,13 @@ impl Log {
 
     /// Written bytes that no flush has made durable.
     pub fn unflushed_bytes(&self) -> u64 {
-        let core = self.inner.core.borrow();
-        core.placement.written.bytes - core.placement.durable.bytes
+        let ends = self.inner.ends();
+        ends.kill_safe.bytes - ends.power_safe.bytes
     }
 
     /// Asks for a flush of everything written so far, whatever the class.
     pub fn flush(&self) {
-        let written = self.inner.core.borrow().placement.written.bytes;
-        self.inner.demand_flush(written);
+        self.inner.flush_written();
     }
 
     /// Flushes everything appended so far, whatever the class, and waits for it.
@@ -619,13 +501,14 @@ impl Log {
 
     /// Makes durable what is written now, also where the directory is full.
     pub async fn harden(&self) -> Result<(), LogError> {
-        super::write::hardening::harden(&self.inner).await
+        super::write::committer::harden(&self.inner).await
     }
 
     /// Changes the settings; those of the flush class count once a checkpoint has recorded them.
     pub fn set_config(&self, config: LogConfig) {
         let is_new = *self.inner.config.borrow() != config;
         if is_new {
+            self.inner.schedule(|it| it.set_promise(promise(&config)));
             self.inner.config.replace(config);
             self.inner.directory.want_checkpoint(&self.inner);
         }

@@ -7,7 +7,7 @@ use ringlog_base::types::{Offset, TopicPartition};
 use ringlog_formats::log_state::{VERIFICATION_FILE, decode_offsets, encode_offsets};
 use ringlog_runtime::io::DiskFacts;
 
-use super::recovery::open::SMALL_FILE_SIZE_MAX;
+use super::open::SMALL_FILE_SIZE_MAX;
 use super::write::flush_file::is_replaceable_flush_file;
 use super::{CheckpointEntry, LogDirectory, LogError};
 

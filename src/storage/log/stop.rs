@@ -7,9 +7,8 @@ use ringlog_base::types::{FILE_NAME_SIZE_MAX, TopicPartition};
 
 use super::log::LogInner;
 use super::recovery::checkpoint;
-use super::retention::removal::Target;
+use super::removal::Target;
 use super::segment::{Segment, extension, segment_path};
-use super::write::committer::FlushPhase;
 use super::write::roll;
 use super::{Landmark, LogDirectory, LogError};
 
@@ -109,7 +108,7 @@ pub(super) async fn delete(log: &Rc<LogInner>) -> Result<(), LogError> {
     log.check_readable()?;
     log.is_closed.set(true);
     drop(log.replication.rewinding.acquire(1).await);
-    if log.flush_phase.get() != FlushPhase::Idle {
+    if log.write_state().is_syncing() {
         log.directory.reached(Landmark::DeletionDuringFlush);
     }
     // What was submitted runs to its end before the names move.
@@ -155,7 +154,7 @@ async fn put_aside(
     match renamed.await {
         Err(error) if error.kind() == std::io::ErrorKind::CrossesDevices => {
             directory.removals().forget_below(&path);
-            return super::retention::lower_layer::remove_in_place(disk, &path).await;
+            return super::lower_layer::remove_in_place(disk, &path).await;
         }
         renamed => renamed.map_err(failed)?,
     }

@@ -27,8 +27,11 @@ pub(crate) const FETCH_PATHS: [&str; 4] = [
 const ZERO_COPY_PATHS: [&str; 2] = ["fetch.path=sendfile", "fetch.path=splice"];
 
 /// Only clients read from disk, and they read everything from there.
-pub(super) const FROM_DISK: [&str; 2] =
-    ["shard.tail.cache.bytes=0", "log.verify.bytes.per.second=0"];
+pub(super) const FROM_DISK: [&str; 3] = [
+    "shard.tail.cache.bytes=0",
+    "log.verify.bytes.per.second=0",
+    "shard.journal.route=small",
+];
 
 const PAGE_SIZE_MAX: u64 = 64 << 10;
 

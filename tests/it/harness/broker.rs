@@ -23,6 +23,8 @@ const SMALL: &[&str] = &[
     "socket.request.max.bytes=8388608",
     "log.segment.bytes=1048576",
     "log.unflushed.bytes.max=4194304",
+    // A measured bandwidth would make the host decide which batches the journal takes.
+    "log.disk.bytes.per.second=125000000",
 ];
 
 /// A log directory on a real disk, gone with the value.

@@ -40,8 +40,9 @@ const METRICS_PORT: u16 = 19_200;
 const RESERVATION_PORT: u16 = 19_300;
 
 /// Keeps a node small.
-pub(crate) const SMALL: [&str; 5] = [
+pub(crate) const SMALL: [&str; 6] = [
     "shards=1",
+    "log.disk.bytes.per.second=125000000",
     "memory.total.bytes=67108864",
     "log.segment.bytes=1048576",
     "log.disk.reserve.bytes=8388608",

@@ -625,7 +625,7 @@ async fn open(reactor: &Reactor, shared: &Rc<Shared>) -> Result<(LogDirectory, L
         ..directory_options(shared.tail_size_max)
     };
     let mut journals = Journals::default();
-    journals.pinned_route = shared.regular.and_then(|it| it.load.route);
+    journals.fixed_route = shared.regular.and_then(|it| it.load.route);
     // Without a pinned route, the disk is too slow for any load.
     journals.stated_limits.bytes_per_second = Some(1000.0);
     let budget = SpaceBudget::unmanaged();

@@ -23,11 +23,10 @@ use ringlog_base::metrics::{DiskReport, LogDirSpace};
 use ringlog_base::types::{DirectoryId, ShardId, TopicId, TopicIdPartition};
 use ringlog_control::controller::{DirectorySpace, ReplicaFault};
 use ringlog_machines::metadata::PartitionImage;
-use ringlog_runtime::io::DiskFacts;
+use ringlog_runtime::io::{DiskFacts, SharedSemaphore};
 use ringlog_storage::log::{
-    DirectoryFault, DirectoryOptions, DirectoryState, DiskBudget, DiskPlanner, Landmark,
-    LogDirectory, LogError, SmallWrites, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes,
-    default_reserve,
+    DirectoryFault, DirectoryOptions, DirectoryState, Landmark, LogDirectory, LogError,
+    SmallWrites, SpaceBudget, SpaceClaims, SpaceLevel, UnwrittenBytes, default_reserve,
 };
 
 use super::broken_promise::BrokenPromise;
@@ -95,9 +94,9 @@ pub(in crate::shard) struct DirectoryPlan {
     pub(in crate::shard) directory_id: Option<DirectoryId>,
     pub(in crate::shard) fault: DirectoryFault,
     pub(in crate::shard) small_writes: SmallWrites,
-    planner: DiskPlanner,
     pub(in crate::shard) unwritten: UnwrittenBytes,
-    disk_budget: Option<Arc<DiskBudget>>,
+    /// The background I/O of all shards, unless each has its own budget.
+    background: Option<SharedSemaphore>,
     pub(in crate::shard) space: SpaceBudget,
     /// Deletions and moves.
     log_changes: LogChanges,
@@ -259,7 +258,7 @@ impl Core {
         self: &Rc<Core>,
         prepared: &[PreparedDirectory],
     ) -> Result<Arc<[DirectoryPlan]>, ShardError> {
-        let mut by_disk: BTreeMap<Option<u64>, (SmallWrites, DiskPlanner)> = BTreeMap::new();
+        let mut by_disk: BTreeMap<Option<u64>, SmallWrites> = BTreeMap::new();
         let mut claims = BTreeMap::new();
         let mut directories = Directories::default();
         for (index, prepared) in prepared.iter().enumerate() {
@@ -268,18 +267,16 @@ impl Core {
                 .clone()
                 .map(|it| self.journals.flush_fault(*it))
                 .collect();
-            let (small_writes, planner) = by_disk
-                .entry(disks.copied().next())
-                .or_insert_with(|| (SmallWrites::default(), self.journals.planner()))
-                .clone();
+            let small_writes = by_disk.entry(disks.copied().next()).or_default().clone();
             let mut plan = DirectoryPlan {
                 path: prepared.path.clone(),
                 directory_id: prepared.directory_id,
                 fault: DirectoryFault::on(flushes),
                 small_writes,
-                planner,
                 unwritten: UnwrittenBytes::default(),
-                disk_budget: DiskBudget::new(&self.config.io_budgets(), self.reactor.shard_count()),
+                background: (self.config.io_budgets())
+                    .shared_background(self.reactor.shard_count())
+                    .map(SharedSemaphore::new),
                 space: self.space_budget(prepared, &mut claims),
                 log_changes: LogChanges::default(),
                 openings: LogChanges::default(),
@@ -391,16 +388,16 @@ impl Core {
             }),
             ..DirectoryOptions::new(plan.path.clone(), self.tail_budget.clone())
         };
-        let (space, journals) = (plan.space.clone(), self.journals.clone());
+        let (space, mut journals) = (plan.space.clone(), self.journals.clone());
+        journals.measures_disks = !self.reactor.is_simulated();
         let opened = LogDirectory::open_shared(&self.reactor, options, space, journals);
         let directory = opened.await?;
         self.share_budgets(index, &directory);
         directory.configure_flushes(&budgets);
         let step_size_max = (self.config.settings).number("log.segment.delete.step.max.bytes");
         directory.limit_removal_steps(step_size_max.unsigned_abs());
-        directory.share_planner(plan.planner.clone());
-        if let Some(budget) = &plan.disk_budget {
-            directory.share_budget(budget);
+        if let Some(budget) = &plan.background {
+            directory.disk().share_background(budget);
         }
         Ok(directory)
     }
@@ -588,7 +585,7 @@ impl Shard {
         let directories = self.core.directories.borrow();
         let plans = directories.plans.iter();
         plans
-            .map(|it| (it.path.display().to_string(), it.planner.report()))
+            .map(|it| (it.path.display().to_string(), it.small_writes.report()))
             .collect()
     }
 

@@ -1,4 +1,4 @@
-//! Times the operations of a disk, for the metrics, the planner and the flight recorder.
+//! Times the operations of a disk, for the metrics and the flight recorder.
 
 use std::collections::BTreeSet;
 use std::io::Result;
@@ -64,11 +64,9 @@ impl Disk {
         }
         let submitted = self.reactor.now();
         self.metrics.adjust_gauge(depth, amount);
-        self.meter.adjust_running(1, submitted);
         let result = running.await;
         self.metrics.adjust_gauge(depth, -amount);
         let now = self.reactor.now();
-        self.meter.adjust_running(-1, now);
         let (kind, last_at) = match (time, size) {
             (Distribution::DiskReadTime, _) => (EventKind::Read, &self.last_read_at),
             (_, 0) => (EventKind::Flush, &self.last_changed_at),

@@ -2,8 +2,7 @@
 //!
 //! A device can drop its cache when a flush fails, and the next flush then succeeds without the
 //! dropped writes. The two results may arrive in either order, so a successful sync is certain only
-//! after all syncs that overlapped it have succeeded too. To shorten that wait for an urgent sync,
-//! bulk writes do not start while it runs.
+//! after all syncs that overlapped it have succeeded too.
 
 use std::future::poll_fn;
 use std::io::{Error, Result};
@@ -12,14 +11,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
 use super::Disk;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Urgency {
-    Urgent,
-    Normal,
-    /// It first waits for the latest urgent sync, but for none that begins afterwards.
-    Bulk,
-}
 
 /// Clones share the state.
 #[derive(Clone, Debug, Default)]
@@ -30,7 +21,6 @@ struct State {
     next_number: u64,
     /// In ascending order.
     running: Vec<u64>,
-    latest_urgent: Option<u64>,
     /// The system code of the first failure.
     failure: Option<i32>,
     /// Each task waits for the syncs with these numbers.
@@ -57,23 +47,20 @@ struct RunningSync {
 }
 
 impl DeviceSyncs {
-    fn begin(&self, urgency: Urgency) -> RunningSync {
+    fn begin(&self) -> RunningSync {
         let mut state = self.lock();
         let number = state.next_number;
         state.next_number += 1;
         state.running.push(number);
-        if urgency == Urgency::Urgent {
-            state.latest_urgent = Some(number);
-        }
         RunningSync {
             device: self.clone(),
             number,
         }
     }
 
-    /// Waits until the syncs that `choose` names have ended, or any has failed.
-    async fn ended(&self, choose: fn(&State) -> Range<u64>) -> Result<()> {
-        let numbers = choose(&self.lock());
+    /// Waits until the syncs that are running have ended, or any has failed.
+    async fn ended(&self) -> Result<()> {
+        let numbers = 0..self.lock().next_number;
         poll_fn(|cx| {
             let mut state = self.lock();
             if state.have_ended(&numbers) {
@@ -131,23 +118,7 @@ impl Devices {
     /// Runs a sync, and waits for those that are in flight when it ends. It fails if any sync of
     /// the devices has.
     pub async fn sync(&self, sync: impl Future<Output = Result<()>>) -> Result<()> {
-        self.run(Urgency::Normal, sync, |_| true).await
-    }
-
-    /// [`Devices::sync`] with another urgency.
-    pub(super) async fn sync_with(
-        &self,
-        urgency: Urgency,
-        sync: impl Future<Output = Result<()>>,
-    ) -> Result<()> {
-        if urgency == Urgency::Bulk {
-            for device in self.0.iter() {
-                device
-                    .ended(|state| state.latest_urgent.map_or(0..0, |it| it..it + 1))
-                    .await?;
-            }
-        }
-        self.run(urgency, sync, |_| true).await
+        self.run(sync, |_| true).await
     }
 
     /// [`Devices::sync`] for an operation that can also fail before it reaches its sync.
@@ -155,16 +126,15 @@ impl Devices {
         &self,
         operation: impl Future<Output = Result<()>>,
     ) -> Result<()> {
-        self.run(Urgency::Normal, operation, may_be_of_flush).await
+        self.run(operation, may_be_of_flush).await
     }
 
     async fn run(
         &self,
-        urgency: Urgency,
         operation: impl Future<Output = Result<()>>,
         is_of_sync: fn(&Error) -> bool,
     ) -> Result<()> {
-        let running: Vec<_> = self.0.iter().map(|it| it.begin(urgency)).collect();
+        let running: Vec<_> = self.0.iter().map(DeviceSyncs::begin).collect();
         let synced = operation.await;
         if let Some(error) = synced.as_ref().err().filter(|it| is_of_sync(it)) {
             running.iter().for_each(|it| it.fail(error));
@@ -172,7 +142,7 @@ impl Devices {
         drop(running);
         synced?;
         for device in self.0.iter() {
-            device.ended(|state| 0..state.next_number).await?;
+            device.ended().await?;
         }
         Ok(())
     }
@@ -255,27 +225,11 @@ mod tests {
             assert!(block_on(poll_once(&mut overlapping)).is_none());
             let mut sync = pin!(devices.sync(async { Ok(()) }));
             assert!(block_on(poll_once(&mut sync)).is_none());
-            let _later = device.begin(Urgency::Normal);
+            let _later = device.begin();
             block_on(poll_once(overlapping));
             let synced = block_on(poll_once(sync)).unwrap();
             assert_eq!(synced.err().and_then(|it| it.raw_os_error()), expected);
         }
-    }
-
-    #[test]
-    fn a_bulk_write_yields_to_one_urgent_sync_and_to_no_other() {
-        let device = DeviceSyncs::default();
-        let devices = Devices::from_iter([device.clone()]);
-        let (_earlier, urgent) = (device.begin(Urgency::Normal), device.begin(Urgency::Urgent));
-        let has_started = std::cell::Cell::new(false);
-        let mut bulk = pin!(devices.sync_with(Urgency::Bulk, async {
-            has_started.set(true);
-            Ok(())
-        }));
-        assert!(block_on(poll_once(&mut bulk)).is_none() && !has_started.get());
-        let _later = device.begin(Urgency::Urgent);
-        drop(urgent);
-        assert!(block_on(poll_once(&mut bulk)).is_none() && has_started.get());
     }
 
     #[test]

@@ -11,7 +11,6 @@ pub const FULL_BUDGET_SHARDS_MAX: usize = 4;
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct IoBudgets {
     pub write_window_max: usize,
-    pub is_write_window_set: bool,
     pub background_max: usize,
     pub is_background_set: bool,
     pub flush_step: usize,
@@ -22,6 +21,14 @@ pub struct IoBudgets {
     cleaner_rate: Option<f64>,
     /// Bytes per second for the whole broker. `None` is off.
     verify_rate: Option<u64>,
+}
+
+impl IoBudgets {
+    /// Returns the background bytes that all shards have together, if that limits them.
+    pub fn shared_background(&self, shard_count: usize) -> Option<usize> {
+        let is_shared = shard_count >= FULL_BUDGET_SHARDS_MAX && !self.is_background_set;
+        is_shared.then_some(self.background_max * FULL_BUDGET_SHARDS_MAX)
+    }
 }
 
 impl BrokerConfig {
@@ -35,7 +42,6 @@ impl BrokerConfig {
         }
         IoBudgets {
             write_window_max: number("shard.write.window.max.bytes") as usize,
-            is_write_window_set: self.settings.is_set("shard.write.window.max.bytes"),
             background_max: number("shard.background.io.max.bytes") as usize,
             is_background_set: self.settings.is_set("shard.background.io.max.bytes"),
             flush_step: number("shard.flush.step.bytes") as usize,
@@ -77,6 +83,16 @@ mod tests {
         let load = |count: usize| BrokerConfig::load(None, &overrides[..count]).unwrap();
         let workers = [1, 2].map(|count| load(count).io_budgets().kernel_workers_max);
         assert_eq!(workers, [96, 32]);
+    }
+
+    #[test]
+    fn many_shards_share_only_the_default_background_budget() {
+        let default = BrokerConfig::default().io_budgets();
+        let sizes = [2, 4, 32].map(|count| default.shared_background(count));
+        assert_eq!(sizes, [None, Some(8 << 20), Some(8 << 20)]);
+        let overrides = ["shard.background.io.max.bytes=2097152".to_owned()];
+        let explicit = BrokerConfig::load(None, &overrides).unwrap().io_budgets();
+        assert_eq!(explicit.shared_background(32), None);
     }
 
     #[test]

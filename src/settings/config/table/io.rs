@@ -19,8 +19,7 @@ pub(super) const KEYS: &[Key] = &[
         .doc(
             "The largest size of the write window, which limits a shard's outstanding writes in \
              one log directory. Below this size, the window adapts to what the disk completes in \
-             10 ms, or \
-             in twice its own latency if that is longer.",
+             12 ms and twice its own latency.",
         ),
     Key::broker("shard.background.io.max.bytes", Kind::Long)
         .own()
@@ -70,7 +69,7 @@ pub(super) const KEYS: &[Key] = &[
             "The power-safe batches that are acknowledged from the journal, and so written twice: \
              those below 8 KiB (`small`), below 64 KiB (`medium`) or of any size (`large`). With \
              `all`, a partition's backlog does not bypass the journal either. `auto` follows the \
-             load, and writes in rounds while the disk is the limit. No route changes a guarantee.",
+             load, and writes a heavy one in rounds. No route changes a guarantee.",
         ),
     Key::broker("shard.journal.dir", Kind::String).own().doc(
         "An existing directory on another disk, in which each log directory keeps its journals. \
@@ -83,7 +82,7 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(0))
         .doc(
             "The bandwidth of each log directory's disk, for planning writes. It is not a \
-             throttle. 0 measures it under load.",
+             throttle. 0 measures it at startup.",
         ),
     Key::broker("log.disk.operations.per.second", Kind::Long)
         .own()
@@ -91,7 +90,7 @@ pub(super) const KEYS: &[Key] = &[
         .valid(Valid::AtLeast(0))
         .doc(
             "The operation limit of each log directory's disk, for planning writes. It is not a \
-             throttle. 0 measures it under load.",
+             throttle. 0 measures it at startup.",
         ),
     Key::broker("shard.journal.bytes", Kind::Long)
         .own()

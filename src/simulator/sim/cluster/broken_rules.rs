@@ -40,8 +40,13 @@ fn assert_caught(flag: BrokenReplication) {
         plan.simplify(3);
         plan.settings.extend(SETTINGS.map(str::to_owned));
         if flag == BrokenReplication::ReportsBeforeFlush {
-            // A journal may write and flush in one operation.
-            plan.settings.push("shard.journal.bytes=0".to_owned());
+            // The write must complete before its flush, and must not wait for a round's.
+            let settings = [
+                "shard.journal.bytes=0",
+                "shard.write.dsync.enable=false",
+                "shard.journal.route=small",
+            ];
+            plan.settings.extend(settings.map(str::to_owned));
         }
     };
     assert_detects(flag, "can become leader, but its log", |seed, broken| {

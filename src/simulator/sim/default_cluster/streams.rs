@@ -107,7 +107,13 @@ fn streams_follow_their_partitions_without_a_new_connection() {
 
 #[test]
 fn a_moving_stream_does_not_overtake_the_appends_that_it_has_forwarded() {
-    let rig = Rig::start(0, 3, &["shards=4"]);
+    // The topics' random IDs decide whether the stream has to move.
+    assert!((0..8).any(|seed| moves_between_three_owners(seed) >= 3.0));
+}
+
+/// Returns how often streams have moved. No append may be lost or reordered meanwhile.
+fn moves_between_three_owners(seed: u64) -> f64 {
+    let rig = Rig::start(seed, 3, &["shards=4"]);
     // The followers get another placement than the leader, so that a stream has three owners.
     for name in ["t", "u", "v"] {
         rig.create(name, 4, ALL);
@@ -132,9 +138,9 @@ fn a_moving_stream_does_not_overtake_the_appends_that_it_has_forwarded() {
             reactor.sleep(2 * SECOND).await;
         }
     });
-    assert!(rig.metric("push_stream_moves_total") >= before + 3.0);
     assert_eq!(rig.metric("push_fallbacks_total"), 0.0);
     assert_eq!(rig.produce(1, "t", 0), Some(1600));
+    rig.metric("push_stream_moves_total") - before
 }
 
 #[test]

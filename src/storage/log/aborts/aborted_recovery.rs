@@ -10,7 +10,7 @@ use super::aborted::AbortIndex;
 use super::aborted_files;
 use crate::log::LogError;
 use crate::log::log::LogInner;
-use crate::log::recovery::open::Opening;
+use crate::log::open::Opening;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_files::remove_files;
 

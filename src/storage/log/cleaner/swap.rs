@@ -22,8 +22,8 @@ use super::output::{self, Cleaned};
 use crate::log::aborts::aborted::AbortIndex;
 use crate::log::log::LogInner;
 use crate::log::read::history;
+use crate::log::removal::Target;
 use crate::log::retention::log_start;
-use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::{LogDirectory, LogError};
 

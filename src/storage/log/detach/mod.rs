@@ -5,10 +5,8 @@
 //! **Invariant:** a log is detached only through its last reference. Every read, write, flush, roll
 //! and checkpoint holds one, so none of them can be running.
 
-mod cells;
 mod open_log;
 mod segments;
 
-pub(super) use cells::copied_cells;
 pub use open_log::DetachedLog;
 pub(super) use segments::SegmentTable;

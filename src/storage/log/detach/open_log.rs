@@ -9,18 +9,18 @@ use ringlog_base::types::{Offset, TopicId, TopicPartition};
 use ringlog_formats::log_state::{LogState, ProducerReset};
 use ringlog_runtime::io::{DetachedFile, File, Semaphore};
 
+use super::SegmentTable;
 use super::segments::DetachedSegment;
-use super::{SegmentTable, copied_cells};
+use crate::log::copied_cells::copied_cells;
 use crate::log::index::entries::SegmentIndex;
-use crate::log::journal::placement::Placement;
 use crate::log::log::{Core, LogInner};
 use crate::log::read::history::History;
 use crate::log::recovery::checkpoint::DetachedCheckpoint;
 use crate::log::recovery::truncated::TruncatedFiles;
+use crate::log::removal::DetachedRemovals;
 use crate::log::replica::replication::ReplicationState;
-use crate::log::retention::removal::DetachedRemovals;
+use crate::log::schedule::{Safety, WriteState};
 use crate::log::segment::Segment;
-use crate::log::write::committer::FlushPhase;
 use crate::log::write::tail::Tail;
 use crate::log::write::zero_ahead::Rate;
 use crate::log::{Log, LogConfig, LogDirectory, OnProgress, OpenLog};
@@ -48,6 +48,7 @@ pub struct DetachedLog {
     config: LogConfig,
     state: LogState,
     core: DetachedCore,
+    writes: WriteState,
     checkpoint: DetachedCheckpoint,
     removals: DetachedRemovals,
     cleaner_wanted_end: Offset,
@@ -67,12 +68,7 @@ struct DetachedCore {
     active_file: DetachedFile,
     active_index: SegmentIndex,
     partial_unit: Vec<u8>,
-    written_number: u64,
-    written_end: Offset,
-    durable_end: Offset,
-    written_bytes: u64,
-    durable_bytes: u64,
-    placement: Placement,
+    batch_count: u64,
 }
 
 impl Log {
@@ -81,7 +77,6 @@ impl Log {
     #[doc(hidden)]
     pub fn begin_leaving(&self) {
         self.inner.is_leaving.set(true);
-        self.inner.directory.mark_dirty(&self.inner);
     }
 
     #[doc(hidden)]
@@ -108,9 +103,7 @@ impl Log {
     /// Returns whether all batches are written, and no flush is due or running.
     #[doc(hidden)]
     pub fn is_settled(&self) -> bool {
-        let core = self.inner.core.borrow();
-        core.written_bytes == core.appended_bytes
-            && self.inner.flush_phase.get() == FlushPhase::Idle
+        self.inner.write_state().is_settled()
     }
 
     /// Returns whether nothing on this shard uses the log, except through this handle.
@@ -157,19 +150,18 @@ impl Log {
             directory: _,
             on_progress: _,
             progressed: _,
-            is_dirty: _,
-            waits_for_window: _,
+            slot: _,
+            membership: _,
             is_leaving: _,
             // A log that moves has their initial values.
             is_future: _,
-            flush_phase: _,
             is_closed: _,
             is_truncating: _,
             names: _,
             sealing: _,
             // Caches and estimates start again.
             mean_write_size: _,
-            small_writes: _,
+            readers: _,
             read_ahead: _,
         } = log;
         DetachedLog {
@@ -179,6 +171,7 @@ impl Log {
             config: config.borrow().clone(),
             state: state.take(),
             core: DetachedCore::take(&mut core.borrow_mut(), &mut segments),
+            writes: log.schedule(|it| std::mem::replace(it, WriteState::new(0, Safety::Kill))),
             checkpoint: checkpoint.detach(),
             removals: DetachedRemovals::take(log, &mut segments),
             cleaner_wanted_end: cleaner.wanted_end.get(),
@@ -207,8 +200,8 @@ impl DetachedLog {
         };
         let contents = (self.state, self.core.attach(directory, &segments));
         let checkpoint = self.checkpoint.attach(directory.disk());
-        let mut log = LogInner::new(directory, options, self.path, contents, checkpoint);
-        Rc::get_mut(&mut log).expect("it is new").replication = self.replication.restore();
+        let moved = Some((self.writes, self.replication.restore()));
+        let log = LogInner::new(directory, options, self.path, contents, checkpoint, moved);
         log.generation.set(self.generation);
         log.transactions.aborted_end.set(self.aborted_end);
         log.rate.set(self.rate);
@@ -242,7 +235,6 @@ impl LogDirectory {
 
 impl DetachedCore {
     fn take(core: &mut Core, table: &mut SegmentTable) -> DetachedCore {
-        core.check_invariants();
         let active = core.active();
         let index = active.loaded_index().expect("the active index is loaded");
         DetachedCore {
@@ -251,12 +243,7 @@ impl DetachedCore {
             active_file: active.file.take().expect("it is open").detach(),
             active_index: index.replace(SegmentIndex::new(active.base_offset)),
             partial_unit: take(&mut core.partial_unit),
-            written_number: core.written_number,
-            written_end: core.written_end,
-            durable_end: core.durable_end,
-            written_bytes: core.written_bytes,
-            durable_bytes: core.durable_bytes,
-            placement: core.placement.detach(),
+            batch_count: core.tail.next_number(),
         }
     }
 
@@ -265,30 +252,15 @@ impl DetachedCore {
         let segments = self.segments.into_iter().map(segment);
         let core = Core {
             segments: segments.map(|it| (it.base_offset, it)).collect(),
-            tail: Tail::starting_at(self.written_number),
-            submit_number: self.written_number,
-            submit_inside: 0,
+            tail: Tail::starting_at(self.batch_count),
             partial_unit: self.partial_unit,
-            in_flight: Default::default(),
-            written_number: self.written_number,
-            written_end: self.written_end,
-            durable_end: self.durable_end,
-            appended_bytes: self.written_bytes,
-            submitted_bytes: self.written_bytes,
-            written_bytes: self.written_bytes,
-            durable_bytes: self.durable_bytes,
-            plain_bytes: self.written_bytes,
             unflushed: self.unflushed.into_iter().map(segment).collect(),
-            unflushed_share: None,
-            placement: self.placement,
-            pending: Default::default(),
         };
         let (active, file) = (core.active(), self.active_file.attach(directory.disk()));
         active.file.replace(Some(file));
         active
             .index
             .replace(Some(Rc::new(RefCell::new(self.active_index))));
-        core.check_invariants();
         core
     }
 }

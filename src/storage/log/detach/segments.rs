@@ -8,8 +8,8 @@ use ringlog_base::types::{Offset, Timestamp};
 use ringlog_formats::log_state::SegmentManifest;
 use ringlog_runtime::io::{CachedFile, DetachedCachedFile, Notify};
 
-use super::copied_cells;
 use crate::log::aborts::aborted::{AbortIndex, DetachedAborts};
+use crate::log::copied_cells::copied_cells;
 use crate::log::segment::{Covered, Segment};
 use crate::log::segment_state::SegmentState;
 use crate::log::write::allocate_ahead::Allocation;

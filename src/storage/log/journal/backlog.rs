@@ -10,9 +10,8 @@ use ringlog_base::types::TopicIdPartition;
 use ringlog_formats::log_state::journal_link::{FrameSet, JournalId, RetiredJournal};
 use ringlog_settings::config::BrokerConfig;
 
-use super::DiskPlanner;
 use super::watch::Watched;
-use crate::log::{FlushFault, Route, StatedLimits};
+use crate::log::{FixedRoute, FlushFault, StatedLimits};
 
 /// A rule of the journal that a simulation breaks, so that its checks can be seen to fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,8 +40,10 @@ pub struct Journals {
     shared: Arc<Mutex<Shared>>,
     pub broken: Option<BrokenJournal>,
     /// The route under any load.
-    pub pinned_route: Option<Route>,
-    pub(super) is_unpaced: bool,
+    pub fixed_route: Option<FixedRoute>,
+    pub(in crate::log) is_unpaced: bool,
+    /// The first log directory of each disk measures it when it opens.
+    pub measures_disks: bool,
     pub stated_limits: StatedLimits,
     /// `shard.journal.dir`.
     pub parent: Option<PathBuf>,
@@ -118,16 +119,16 @@ impl Backlog {
 
 impl Journals {
     pub fn new(config: &BrokerConfig) -> Journals {
-        let pinned_route = match config.settings.text("shard.journal.route") {
-            "small" => Some(Route::Small),
-            "medium" => Some(Route::Medium),
-            "large" => Some(Route::Large),
-            "all" => Some(Route::All),
+        let fixed_route = match config.settings.text("shard.journal.route") {
+            "small" => Some(FixedRoute::Small),
+            "medium" => Some(FixedRoute::Medium),
+            "large" => Some(FixedRoute::Large),
+            "all" => Some(FixedRoute::All),
             _ => None,
         };
         let stated = |key| Some(config.settings.number(key) as f64).filter(|it| *it > 0.0);
         Journals {
-            pinned_route,
+            fixed_route,
             stated_limits: StatedLimits {
                 bytes_per_second: stated("log.disk.bytes.per.second"),
                 operations_per_second: stated("log.disk.operations.per.second"),
@@ -136,11 +137,6 @@ impl Journals {
             is_unpaced: !config.settings.boolean("shard.journal.pacing.enable"),
             ..Journals::default()
         }
-    }
-
-    /// Creates the planner of a disk.
-    pub fn planner(&self) -> DiskPlanner {
-        DiskPlanner::new(self.stated_limits)
     }
 
     /// Returns what all users of a disk know about its flushes.

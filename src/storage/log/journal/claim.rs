@@ -12,9 +12,8 @@ use ringlog_formats::log_state::journal::{UNREPLAYED_FILE, continuing_batches};
 use ringlog_formats::log_state::journal_link::{FrameSet, JournalId, JournalLink, RetiredJournal};
 
 use super::backlog::{BrokenJournal, Shared};
-use crate::log::recovery::open::Opening;
-use crate::log::replica::future::is_future_name;
-use crate::log::{LogError, MixedCheck, OpenError};
+use crate::log::open::Opening;
+use crate::log::{LogError, MixedCheck, OpenError, is_future_name};
 
 /// What a log that is being opened has outside its segments.
 #[derive(Default)]

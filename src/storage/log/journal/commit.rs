@@ -14,14 +14,13 @@ use bytes::Bytes;
 use ringlog_base::metrics::Distribution;
 use ringlog_base::types::Monotonic;
 use ringlog_formats::log_state::journal::{FRAME_HEADER_SIZE, Ring, frame_header, frame_size};
-use ringlog_runtime::io::{IoClass, Notify, Urgency, WriteBuffer};
+use ringlog_runtime::io::{IoClass, Notify, WriteBuffer};
 
 use super::backlog::BrokenJournal;
-use super::coverage::Run;
-use super::placement;
 use super::rings::Journal;
 use crate::log::error::is_out_of_space;
 use crate::log::log::LogInner;
+use crate::log::schedule::{Run, Safety};
 use crate::log::segment::{WRITE_SIZE_MAX, align_down, align_up};
 use crate::log::{LogDirectory, LogError};
 
@@ -82,16 +81,25 @@ struct Runs(Vec<(Weak<LogInner>, Run)>);
 impl Runs {
     fn push(&mut self, log: &Rc<LogInner>, run: Run) {
         match self.0.last_mut() {
-            Some((last, before)) if last.as_ptr() == Rc::as_ptr(log) && before.to == run.from => {
-                (before.to, before.end) = (run.to, run.end);
+            Some((last, before))
+                if last.as_ptr() == Rc::as_ptr(log) && before.to.bytes == run.from =>
+            {
+                before.to = run.to;
             }
             _ => self.0.push((Rc::downgrade(log), run)),
         }
     }
 
-    fn of_open_logs(&self) -> impl Iterator<Item = (Rc<LogInner>, Run)> {
-        let runs = self.0.iter();
-        runs.filter_map(|(log, run)| Some((log.upgrade()?, *run)))
+    fn report(&self, safety: Safety) {
+        for (log, run) in self
+            .0
+            .iter()
+            .filter_map(|(log, run)| Some((log.upgrade()?, *run)))
+        {
+            if log.schedule(|it| it.journaled(run, safety)) {
+                log.acknowledge();
+            }
+        }
     }
 }
 
@@ -108,15 +116,6 @@ impl Group {
 
     fn is_paced(&self) -> bool {
         self.is_busy && self.size < PIPELINED_SIZE_MIN
-    }
-
-    /// Under a steady load, a bulk write that yields to one group would only delay the next.
-    fn urgency(&self) -> Urgency {
-        if self.size < PIPELINED_SIZE_MIN && !self.is_busy {
-            Urgency::Urgent
-        } else {
-            Urgency::Normal
-        }
     }
 
     /// Returns its whole units, so that no acknowledged unit is written twice (rule 2).
@@ -146,16 +145,6 @@ impl Group {
         }
         buffer.finish()
     }
-
-    fn report_written(&self) {
-        for (log, run) in self
-            .unflushed
-            .of_open_logs()
-            .chain(self.flushed.of_open_logs())
-        {
-            placement::add_written(&log, run);
-        }
-    }
 }
 
 impl Commits {
@@ -173,21 +162,6 @@ impl Commits {
 }
 
 impl LogDirectory {
-    /// Waits until a round may add to the journal, so that quiet logs find its queue short.
-    pub(in crate::log) async fn await_short_journal_queue(&self) {
-        let (Some(journal), Some(rounds)) = (self.journal(), self.router().plan().rounds) else {
-            return;
-        };
-        let (commits, head) = (
-            &journal.commits,
-            &journal.spaces[Ring::Direct as usize].head,
-        );
-        let size_max = rounds.journal_queue_size(self.writer_count());
-        let is_short = || head.get() - commits.written.get() < size_max;
-        // After an error, no write starts.
-        let _ = commits.wait_until(self, is_short).await;
-    }
-
     /// Returns whether a journal's own disk has completed no commit for `time`.
     pub(in crate::log) fn is_journal_stuck(&self, time: Duration) -> bool {
         self.journal().is_some_and(|journal| {
@@ -243,7 +217,6 @@ impl Journal {
         log: &Rc<LogInner>,
         [head, body]: [&Bytes; 2],
         run: Run,
-        is_hurried: bool,
     ) -> bool {
         let size = head.len() + body.len();
         let mut group = self.commits.next.borrow_mut();
@@ -259,7 +232,9 @@ impl Journal {
             batch: [head.clone(), body.clone()],
         });
         group.size += frame_size(size) as u64;
-        group.is_hurried |= is_hurried;
+        let is_awaited = log.write_state().is_hurried_after(run.from) || !log.flushes_before_ack();
+        let is_cached = log.ends().kill_safe.bytes >= run.to.bytes;
+        group.is_hurried |= !self.has_cached_ring() || (is_awaited && !is_cached);
         group.is_busy |= self.commits.running_count.get() > 0;
         if log.flushes_before_ack() {
             group.flushed.push(log, run);
@@ -280,6 +255,7 @@ impl Journal {
             && group.size <= to_end.min(WRITE_SIZE_MAX)
             && self.home.flushes_by_device()
             && directory.is_dsync_enabled()
+            && (self.is_separate() || !directory.scheduling().sizes.has_slow_flushes())
             && !directory.breaks_journal(BrokenJournal::SkipsFlush);
         is_allowed.then_some(in_file)
     }
@@ -291,7 +267,7 @@ impl Journal {
         if let Some(position) = durable_position {
             let written = self
                 .file
-                .write_durably(group.encode(directory, &range), position, group.urgency())
+                .write_durably(group.encode(directory, &range), position)
                 .await;
             written.map_err(flush_failed)?;
         } else {
@@ -303,7 +279,8 @@ impl Journal {
         commits.written.set(range.end);
         commits.progressed.notify_all();
         if group.is_hurried {
-            group.report_written();
+            group.unflushed.report(Safety::Kill);
+            group.flushed.report(Safety::Kill);
         }
         if group.flushed.0.is_empty() {
             return Ok(());
@@ -323,26 +300,8 @@ impl Journal {
         directory.check_works()?;
         // Any frame of the group shows this position, so a corrupt one harms only its partition.
         self.watched.reached(Ring::Direct, range.start + 1);
-        self.report_durable(directory, group);
+        group.flushed.report(Safety::PowerLoss);
         Ok(())
-    }
-
-    /// Also starts the segment writes that are now possible. The disk then does them while the
-    /// producers react to the acknowledgements, instead of ahead of their next batches.
-    fn report_durable(&self, directory: &LogDirectory, group: &Group) {
-        self.gathering.appended(group.size);
-        for (log, run) in group.flushed.of_open_logs() {
-            let mut core = log.core.borrow_mut();
-            let has_gathered = run.to >= core.submitted_bytes + self.gathering.write_size();
-            if core.placement.written.add(run) | core.placement.durable.add(run) {
-                directory.unwritten().update(&mut core);
-                drop(core);
-                log.tell_progress();
-            }
-            if has_gathered {
-                directory.mark_dirty(&log);
-            }
-        }
     }
 
     async fn write(&self, directory: &LogDirectory, group: &Group) -> Result<(), LogError> {
@@ -400,14 +359,14 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
             commits.moved_at.set(started_at);
         }
         commits.running_count.update(|it| it + 1);
-        directory.unwritten().journal_write_began(group.size);
+        (directory.unwritten()).set_running_commits(commits.running_count.get());
         let (journal, directory) = (Rc::clone(&journal), directory.clone());
         let committing = async move {
             if let Err(error) = journal.commit(&directory, &group).await {
                 directory.fail(&error);
             }
-            directory.unwritten().journal_write_ended(group.size);
             journal.commits.running_count.update(|it| it - 1);
+            (directory.unwritten()).set_running_commits(journal.commits.running_count.get());
             journal.commits.moved_at.set(directory.reactor().recent());
             journal.commits.progressed.notify_all();
             journal.commit_if_due();

@@ -17,7 +17,6 @@ use ringlog_runtime::io::{FileLock, FileSystem, Semaphore};
 use super::backlog::{BrokenJournal, Journals};
 use super::home::Home;
 use super::rings::Journal;
-use super::routing::Router;
 use crate::log::recovery::checkpoint;
 use crate::log::{LogDirectory, LogError};
 
@@ -64,7 +63,6 @@ pub(in crate::log) struct JournalState {
     pub(super) folder: RefCell<Option<Rc<Home>>>,
     /// Limits the checkpoints that end links to old journals.
     pub(super) unlinking: Semaphore,
-    pub(super) router: Router,
     /// Held by the shard that has located or created the journals' folder.
     pub(super) folder_lock: RefCell<Option<FileLock>>,
     /// This journal's part of the node's ring sizes.
@@ -74,7 +72,6 @@ pub(in crate::log) struct JournalState {
 impl JournalState {
     pub(in crate::log) fn new(shared: Journals) -> JournalState {
         JournalState {
-            router: Router::new(shared.planner(), shared.pinned_route),
             folder_lock: RefCell::new(None),
             shared,
             running: OnceCell::new(),
@@ -101,7 +98,7 @@ impl LogDirectory {
         self.journal_state().ring_lease.replace(lease);
     }
 
-    pub(super) fn journals(&self) -> &Journals {
+    pub(in crate::log) fn journals(&self) -> &Journals {
         &self.journal_state().shared
     }
 
@@ -112,11 +109,6 @@ impl LogDirectory {
     /// Returns whether small appends are acknowledged from a journal, now or soon.
     pub(in crate::log) fn has_journal(&self) -> bool {
         self.journal().is_some() || self.journals().is_allowed(self.path())
-    }
-
-    /// Returns the bytes that a log gathers for one write when nothing waits for them.
-    pub(in crate::log) fn gather_size(&self) -> u64 {
-        self.journal().map_or(0, |it| it.gathering.write_size())
     }
 
     /// Fails if the directory has failed or stopped.
@@ -130,7 +122,6 @@ impl LogDirectory {
     }
 
     pub(in crate::log) fn wake_journal_tasks(&self) {
-        self.router().held_changed.notify_all();
         self.journal().inspect(|journal| journal.wake_tasks());
     }
 

@@ -6,18 +6,14 @@
 //! group commit and survives a power loss.
 //!
 //! The journal only adds guarantees. Segments are written, flushed and recovered by the same rules
-//! with and without it. `write` chooses the appends that it takes.
+//! with and without it. `schedule` chooses the appends that it takes.
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `placement`, `coverage` | Where appends are, and how far a log may be acknowledged |
 //! | `recording` | Giving a batch to the rings |
-//! | `routing` | The disk's planner, as a shard sees it |
 //! | `rings`, `ring_space` | The files and their free space |
 //! | `home`, `owner`, `growth` | Their disk, their log directory, and their size |
 //! | `commit` | The direct ring's group commits |
-//! | `gathering` | The size and pace of the later segment writes |
-//! | `pacing` | Acknowledging kill-safe bulk at the disk's pace |
 //! | `release` | Freeing ring space once the segments have its batches |
 //! | `link` | Recording in a log's checkpoint which journal it depends on |
 //! | `watch` | Noticing removed files, and recording how far the rings are written |
@@ -29,28 +25,21 @@
 mod backlog;
 pub(super) mod claim;
 mod commit;
-pub(super) mod coverage;
-mod gathering;
 mod growth;
 mod home;
 mod lifecycle;
 pub(super) mod link;
 mod load;
 mod owner;
-pub(super) mod pacing;
-pub(super) mod placement;
 mod recording;
 mod release;
 pub(super) mod replay;
 mod retire;
 mod ring_space;
 mod rings;
-mod routing;
 mod watch;
 
 pub use backlog::{BrokenJournal, Journals};
 pub use lifecycle::JournalOptions;
 pub(super) use lifecycle::JournalState;
-pub(super) use recording::{Rings, record};
 pub(super) use rings::Journal;
-pub use routing::DiskPlanner;

@@ -13,9 +13,9 @@ use ringlog_base::types::{Monotonic, TopicIdPartition};
 use ringlog_runtime::io::Notify;
 
 use super::backlog::BrokenJournal;
-use super::placement::Stage;
 use super::rings::Journal;
-use crate::log::log::{Core, LogInner};
+use crate::log::log::LogInner;
+use crate::log::schedule::Ends;
 use crate::log::{LogDirectory, LogError, TailBudget};
 
 /// A generation ends when it has this fraction of either ring.
@@ -23,7 +23,7 @@ const GENERATION_DIVISOR: u64 = 8;
 
 /// A generation is released when the ended ones after it have this fraction of either ring. The
 /// rest of the ring takes appends meanwhile.
-pub(super) const KEPT_DIVISOR: u64 = 2;
+const KEPT_DIVISOR: u64 = 2;
 
 /// A generation is released at this age, if checkpoints have stored its batches by then.
 const AGE_MIN: Duration = Duration::from_secs(10);
@@ -38,17 +38,6 @@ const OPEN_AGE_MAX: Duration = Duration::from_secs(4);
 /// How often the memory of the requests that unwritten batches pin is checked.
 const PIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Logs that write for a release at the same time, on a local disk. Commits wait behind them in the
-/// device's queue.
-const WRITING_LOGS_MAX: usize = 16;
-
-/// A release that is in no hurry spreads its syncs over this time, or over the appends of half a
-/// generation. Together they would hold up the commits for tens of milliseconds.
-const SPREAD_TIME_MAX: Duration = Duration::from_millis(250);
-
-/// Rings that reach a release sooner than this fill too fast for that.
-const SPREAD_AGE_MIN: Duration = Duration::from_millis(500);
-
 /// The generations of a journal, oldest first. The last one may still be open.
 #[derive(Default)]
 pub(super) struct Generations {
@@ -59,8 +48,6 @@ pub(super) struct Generations {
     wanted_number: Cell<u64>,
     /// The heads of the rings when the last generation ended.
     last_ends: Cell<[u64; 2]>,
-    /// The logs that have waited for the next release. Some may have found a place since.
-    waiting: RefCell<Vec<Weak<LogInner>>>,
     pub(super) changed: Notify,
 }
 
@@ -72,15 +59,6 @@ impl Generations {
     /// Continues at these heads, without any generation.
     pub(super) fn restart(&self, heads: [u64; 2]) {
         self.last_ends.set(heads);
-    }
-
-    fn end_waits(&self) {
-        for log in self.waiting.take().iter().filter_map(Weak::upgrade) {
-            let ended = log.core.borrow_mut().placement.end_wait(Stage::AwaitsRoom);
-            if ended.is_some() {
-                log.directory.mark_dirty(&log);
-            }
-        }
     }
 }
 
@@ -113,38 +91,18 @@ impl Generation {
 impl Member {
     fn is_done(&self) -> bool {
         let log = self.log.upgrade();
-        log.is_none_or(|it| self.is_stored(&it.core.borrow()))
+        log.is_none_or(|it| self.is_stored(it.ends()))
     }
 
     /// Returns whether the segments hold its batches as safely as the journal does.
-    fn is_stored(&self, core: &Core) -> bool {
-        self.bytes
-            <= if self.needs_flush {
-                core.durable_bytes
-            } else {
-                core.written_bytes
-            }
+    fn is_stored(&self, ends: Ends) -> bool {
+        self.bytes <= ends.written.bytes && (!self.needs_flush || self.bytes <= ends.synced.bytes)
     }
 }
 
 impl Journal {
-    /// Makes the next release come soon, and end the log's [`Stage::AwaitsRoom`].
-    pub(in crate::log) fn await_room(&self, log: &Rc<LogInner>) {
-        self.generations
-            .waiting
-            .borrow_mut()
-            .push(Rc::downgrade(log));
-        self.generations.changed.notify_all();
-    }
-
     /// Notes that the last frames belong to `log`, and end at its byte `bytes`.
-    pub(super) fn enlist(
-        &self,
-        log: &Rc<LogInner>,
-        membership: &mut Option<(u64, usize)>,
-        bytes: u64,
-        needs_flush: bool,
-    ) {
+    pub(super) fn enlist(&self, log: &Rc<LogInner>, bytes: u64, needs_flush: bool) {
         let generations = &self.generations;
         let mut queue = generations.queue.borrow_mut();
         if queue.back().is_none_or(|last| last.ends.is_some()) {
@@ -162,11 +120,11 @@ impl Journal {
         let Generation {
             members, began_at, ..
         } = queue.back_mut().expect("one is open");
-        if let Some((_, index)) = membership.filter(|(known, _)| *known == number) {
-            members[index].bytes = bytes;
+        if let Some((_, index)) = log.membership.get().filter(|(known, _)| *known == number) {
+            members[index].bytes = members[index].bytes.max(bytes);
             members[index].needs_flush |= needs_flush;
         } else {
-            *membership = Some((number, members.len()));
+            log.membership.set(Some((number, members.len())));
             members.push(Member {
                 log: Rc::downgrade(log),
                 partition: log.key(),
@@ -177,9 +135,6 @@ impl Journal {
         let size_max = self.ring_size() / GENERATION_DIVISOR;
         let mut rings = self.spaces.iter().zip(generations.last_ends.get());
         let is_full = rings.any(|(space, from)| space.head.get() - from >= size_max);
-        if is_full {
-            self.gathering.share_among(members.len());
-        }
         if is_full || log.reactor.recent().since(*began_at) >= OPEN_AGE_MAX {
             drop(queue);
             self.end_generation();
@@ -244,11 +199,7 @@ impl Journal {
         let queue = generations.queue.borrow();
         let wanted = generations.wanted_number.get();
         let wanted = wanted.saturating_sub(generations.first_number.get()) as usize;
-        let wanted = if self.growth.is_resizing() {
-            queue.len()
-        } else {
-            wanted.max(usize::from(!generations.waiting.borrow().is_empty()).min(queue.len()))
-        };
+        let wanted = self.growing_to.get().map_or(wanted, |_| queue.len());
         let ended_count = queue.iter().filter(|it| it.ends.is_some()).count();
         let is_displaced = |ends: [u64; 2]| {
             let mut rings = generations.last_ends.get().into_iter().zip(ends);
@@ -278,10 +229,9 @@ impl Journal {
         let members: Vec<_> = (generations.queue.borrow().range(..count))
             .flat_map(|it| it.members.iter().cloned())
             .collect();
-        let (write_count, size) = unsubmitted(&members);
-        self.weigh_release(directory, write_count, size);
+        self.grow_to_hold(directory.scheduler().wanted_ring_size());
         if !directory.breaks_journal(BrokenJournal::ReleasesUnwritten) {
-            self.store_members(directory, &members).await?;
+            store(&members).await?;
         }
         directory.check_runs()?;
         let starts = generations.queue.borrow()[count - 1].ends;
@@ -297,74 +247,28 @@ impl Journal {
         generations.changed.notify_all();
         Ok(())
     }
-
-    /// Waits until the segments hold the members' batches as safely as the journal does.
-    async fn store_members(
-        &self,
-        directory: &LogDirectory,
-        members: &[Member],
-    ) -> Result<(), LogError> {
-        let start = (directory.reactor().now(), self.heads());
-        let age = start.0.since(self.generations.queue.borrow()[0].began_at);
-        let is_spread = age >= SPREAD_AGE_MIN && directory.router().plan().rounds.is_none();
-        let running_max = WRITING_LOGS_MAX * directory.disk().distance();
-        let mut unstarted = members.iter().enumerate();
-        for (index, member) in members.iter().enumerate() {
-            let start_count = if index == 0 { running_max } else { 1 };
-            for (position, next) in unstarted.by_ref().take(start_count) {
-                if is_spread && next.needs_flush && !next.is_done() {
-                    let share = position as f64 / members.len() as f64;
-                    self.await_turn(directory, start, share).await;
-                }
-                match next.log.upgrade() {
-                    Some(log) if next.needs_flush => log.demand_flush(next.bytes),
-                    Some(log) => log.demand_write(next.bytes),
-                    None => {}
-                }
-            }
-            // A log is dropped only after it was flushed, or its directory has failed.
-            let Some(log) = member.log.upgrade() else {
-                continue;
-            };
-            log.wait_until(|core| member.is_stored(core)).await?;
-        }
-        Ok(())
-    }
-
-    /// Waits until `share` of a spread release has passed, or anything waits for its end.
-    async fn await_turn(
-        &self,
-        directory: &LogDirectory,
-        (began_at, heads): (Monotonic, [u64; 2]),
-        share: f64,
-    ) {
-        let (reactor, generations) = (directory.reactor(), &self.generations);
-        let due_at = began_at + SPREAD_TIME_MAX.mul_f64(share);
-        let due_size = share * (self.ring_size() / GENERATION_DIVISOR / 2) as f64;
-        loop {
-            let mut rings = self.heads().into_iter().zip(heads);
-            let is_due = reactor.now() >= due_at
-                || rings.any(|(head, before)| (head - before) as f64 >= due_size)
-                || generations.wanted_number.get() > generations.first_number.get()
-                || !generations.waiting.borrow().is_empty()
-                || self.growth.is_resizing();
-            if is_due || directory.is_stopped() {
-                return;
-            }
-            let changed = generations.changed.notified();
-            reactor.timeout(due_at.since(reactor.now()), changed).await;
-        }
-    }
 }
 
-/// Returns how many members need a segment write, and the bytes of those writes.
-fn unsubmitted(members: &[Member]) -> (u64, u64) {
-    let sizes = members.iter().filter_map(|member| {
-        let log = member.log.upgrade()?;
-        let core = log.core.borrow();
-        (core.submitted_bytes < member.bytes).then(|| core.unsubmitted_bytes())
-    });
-    sizes.fold((0, 0), |(count, sum), size| (count + 1, sum + size))
+/// Waits until the segments hold the members' batches as safely as the journal does. Their syncs
+/// start together, so that they share their flushes.
+async fn store(members: &[Member]) -> Result<(), LogError> {
+    // A log is dropped only after it was flushed, or its directory has failed.
+    let open = || {
+        members
+            .iter()
+            .filter_map(|it| Some((it.log.upgrade()?, it)))
+    };
+    open().for_each(|(log, member)| log.schedule(|it| it.demand_write(member.bytes)));
+    for (log, member) in open() {
+        log.write_to(member.bytes).await?;
+    }
+    for (log, member) in open().filter(|it| it.1.needs_flush) {
+        log.schedule(|it| it.demand_sync(member.bytes));
+    }
+    for (log, member) in open() {
+        log.wait_until(|ends| member.is_stored(ends)).await?;
+    }
+    Ok(())
 }
 
 /// Releases generations until the directory stops or fails.
@@ -373,10 +277,11 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
     while !directory.is_stopped() {
         let now = reactor.now();
         let count = journal.due_count(&directory, now);
-        if count > 0 || journal.growth.is_resizing() {
-            let freed = match count {
-                0 => journal.grow(&directory).await,
-                _ => {
+        let growing_to = journal.growing_to.get();
+        if count > 0 || growing_to.is_some() {
+            let freed = match growing_to.filter(|_| count == 0) {
+                Some(size) => journal.grow(&directory, size).await,
+                None => {
                     let releasing = journal.release_oldest(&directory, count);
                     directory.working(Work::JournalReleases, releasing).await
                 }
@@ -384,7 +289,6 @@ pub(super) async fn run(journal: Rc<Journal>, directory: LogDirectory) {
             if let Err(error) = freed {
                 directory.fail(&error);
             }
-            generations.end_waits();
             continue;
         }
         let changed = generations.changed.notified();

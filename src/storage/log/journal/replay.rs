@@ -13,10 +13,9 @@ use ringlog_formats::log_state::journal_link::JournalLink;
 
 use super::backlog::BrokenJournal;
 use super::claim::Claim;
-use super::coverage::Run;
 use crate::log::log::LogInner;
 use crate::log::recovery::checkpoint;
-use crate::log::replica::replication::append_batches;
+use crate::log::schedule::{Run, Safety};
 use crate::log::segment_files::remove_files;
 use crate::log::{LogDirectory, LogError, RecoveryReport, discontinuity};
 
@@ -29,14 +28,19 @@ impl LogDirectory {
 
 /// Continues a log with the batches of its claim. They are durable where they are, so the log is
 /// usable at once, even on a full disk, and writes them in the background.
-pub(in crate::log) fn replay(log: &Rc<LogInner>, mut claim: Claim, report: &mut RecoveryReport) {
+pub(in crate::log) fn replay(
+    log: &Rc<LogInner>,
+    mut claim: Claim,
+    report: &mut RecoveryReport,
+    append: impl Fn(Bytes),
+) {
     let mut batches = std::mem::take(&mut claim.batches);
     // A power-safe log has every batch that it needs in the direct ring or in its segments.
     if claim.has_torn_cached_frame && !log.flushes_before_ack() {
         batches.push(Bytes::new());
     }
     if !log.directory.breaks_journal(BrokenJournal::ReplaysNothing) {
-        append_contiguous(log, batches.clone(), report);
+        append_contiguous(log, batches.clone(), report, append);
     }
     let has_work = claim.has_saved_file
         || !(claim.entries.is_empty() && claim.files.is_empty())
@@ -51,11 +55,8 @@ pub(in crate::log) fn replay(log: &Rc<LogInner>, mut claim: Claim, report: &mut 
     if !has_work {
         return;
     }
-    let mut core = log.core.borrow_mut();
-    let replayed = Run::prefix(core.appended_bytes, core.active().end_offset.get());
-    core.placement.written.add(replayed);
-    core.placement.durable.add(replayed);
-    drop(core);
+    let to = log.ends().appended;
+    log.schedule(|it| it.journaled(Run { from: 0, to }, Safety::PowerLoss));
     log.checkpoint.link.is_replaying.set(true);
     // A truncation must wait until the batches cannot be replayed again.
     let turn = log.replication.rewinding.try_acquire(1);
@@ -63,7 +64,7 @@ pub(in crate::log) fn replay(log: &Rc<LogInner>, mut claim: Claim, report: &mut 
     let (log, reactor) = (Rc::clone(log), log.reactor.clone());
     let storing = async move {
         let _turn = turn;
-        if let Err(error) = store(&log, claim, replayed.to).await {
+        if let Err(error) = store(&log, claim, to.bytes).await {
             log.directory.fail(&error);
         }
     };
@@ -134,8 +135,13 @@ async fn store(log: &Rc<LogInner>, claim: Claim, bytes: u64) -> Result<(), LogEr
     Ok(())
 }
 
-fn append_contiguous(log: &Rc<LogInner>, batches: Vec<Bytes>, report: &mut RecoveryReport) {
-    let (from, now) = (log.state.borrow().log_end_offset, log.reactor.wall_clock());
+fn append_contiguous(
+    log: &LogInner,
+    batches: Vec<Bytes>,
+    report: &mut RecoveryReport,
+    append: impl Fn(Bytes),
+) {
+    let from = log.state.borrow().log_end_offset;
     // A corrupt frame has no offset, and may have been the log's last.
     let base_offset = |batch: &Bytes| {
         batch
@@ -152,7 +158,7 @@ fn append_contiguous(log: &Rc<LogInner>, batches: Vec<Bytes>, report: &mut Recov
         drop(state);
         if is_next {
             // The tail would otherwise keep the whole ring in memory.
-            append_batches(log, &Bytes::copy_from_slice(&bytes), None, now);
+            append(Bytes::copy_from_slice(&bytes));
         }
     }
     let end = log.state.borrow().log_end_offset;

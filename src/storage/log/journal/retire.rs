@@ -25,7 +25,7 @@ use ringlog_runtime::io::{DirEntry, OpenOptions};
 
 use super::backlog::{BrokenJournal, Entry};
 use super::replay::contains_all;
-use crate::log::recovery::open::PARTITION_METADATA;
+use crate::log::open::PARTITION_METADATA;
 use crate::log::segment_files::remove_files;
 use crate::log::{CHECKPOINT_FILE, LogDirectory, LogError};
 

@@ -62,7 +62,7 @@ impl RingSpace {
     }
 
     /// Returns whether `size` bytes fit only after a release. Their last unit may be written whole.
-    pub(super) fn is_full(&self, size: usize) -> bool {
+    fn is_full(&self, size: usize) -> bool {
         align_up(self.head.get() + size as u64) > align_down(self.start.get()) + self.size()
     }
 

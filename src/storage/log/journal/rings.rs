@@ -15,22 +15,15 @@ use ringlog_formats::log_state::journal::{
     FRAME_DIVISOR, JOURNAL_HEADER_SIZE, JournalHeader, Ring, frame_header, frame_size,
 };
 use ringlog_formats::log_state::journal_link::JournalId;
-use ringlog_runtime::io::{File, IoClass, MappedFile, WRITE_UNIT, WriteCache};
+use ringlog_runtime::io::{File, IoClass, MappedFile};
 
 use super::commit::{self, Commits};
-use super::gathering::Gathering;
-use super::growth::Growth;
 use super::home::Home;
 use super::lifecycle::JournalOptions;
-use super::pacing::Pacing;
 use super::release::{self, Generations};
 use super::ring_space::RingSpace;
 use super::watch::Watched;
-use crate::log::error::is_out_of_space;
 use crate::log::{LogDirectory, LogError};
-
-/// The first flush may include the writes of other shards that start.
-const TIMED_FLUSH_COUNT: usize = 3;
 
 /// A ring that could not grow for lack of disk space tries again after this time.
 const GROWTH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,10 +41,11 @@ pub(in crate::log) struct Journal {
     pub(super) file: File,
     pub(super) commits: Commits,
     pub(super) generations: Generations,
-    pub(super) growth: Growth,
+    /// The size up to which the rings may grow.
+    pub(super) size_max: u64,
+    /// They take no frames until they have this size.
+    pub(super) growing_to: Cell<Option<u64>>,
     pub(super) watched: Arc<Watched>,
-    pub(in crate::log) gathering: Gathering,
-    pub(in crate::log) pacing: Pacing,
 }
 
 impl Journal {
@@ -99,7 +93,8 @@ impl Journal {
             id,
             watched,
             home,
-            growth: Growth::new(ring_size_max),
+            size_max: ring_size_max,
+            growing_to: Cell::new(None),
             spaces: Ring::ALL.map(|_| RingSpace::new(ring_size)),
             mapped,
             mapped_path,
@@ -107,17 +102,12 @@ impl Journal {
             file: file.map_err(|error| LogError::io(&path, error))?,
             commits: Commits::default(),
             generations: Generations::default(),
-            gathering: Gathering::new(ring_size),
-            pacing: Pacing::default(),
         }))
     }
 
     /// Prepares the start of each ring, and starts the journal's tasks.
     pub(super) async fn start(self: &Rc<Self>, directory: &LogDirectory) {
-        if self.prepare_starts(directory).await {
-            self.time_round_trip(directory).await;
-            self.time_flushes(directory).await;
-        }
+        self.prepare_starts(directory).await;
         let (journals, reactor) = (directory.journals(), directory.reactor());
         journals.with(directory.path(), |it| {
             it.running.push(Arc::clone(&self.watched))
@@ -128,13 +118,14 @@ impl Journal {
         reactor.spawn(releasing).detach();
     }
 
-    /// Prepares the first step of each empty ring. Returns whether the direct one has it.
-    pub(super) async fn prepare_starts(&self, directory: &LogDirectory) -> bool {
+    /// Prepares the first step of each empty ring, and tells the scheduler their size.
+    pub(super) async fn prepare_starts(&self, directory: &LogDirectory) {
+        directory.schedule(|it| it.set_journal(self.ring_size(), self.is_separate()));
         if self.has_cached_ring() {
             self.prepare(directory, Ring::Cached).await;
         }
         self.spaces[Ring::Direct as usize].skip_allocated();
-        self.prepare(directory, Ring::Direct).await
+        self.prepare(directory, Ring::Direct).await;
     }
 
     /// Durably sets the rings' size and their starts.
@@ -166,38 +157,6 @@ impl Journal {
         Ok(())
     }
 
-    /// Overwrites a unit of the empty ring, so that the disk's round trip is known before any load.
-    async fn time_round_trip(&self, directory: &LogDirectory) {
-        let (from, _) = Ring::Direct.locate(0, self.ring_size());
-        let write = self
-            .file
-            .write_zeros(from, from + WRITE_UNIT as u64, IoClass::Commit);
-        if let Some(error) = write.await.err().filter(|it| !is_out_of_space(it)) {
-            directory.fail(&LogError::io(self.file.path(), error));
-        }
-    }
-
-    /// Tells the planner how long the disk takes to flush one write from its cache.
-    async fn time_flushes(&self, directory: &LogDirectory) {
-        let (reactor, cache) = (directory.reactor(), self.home.facts.write_cache);
-        // Simulated syncs overlap freely, so a slow one costs rounds nothing.
-        if cache == WriteCache::WriteThrough || self.is_separate() || reactor.is_simulated() {
-            return;
-        }
-        for _ in 0..TIMED_FLUSH_COUNT {
-            self.time_round_trip(directory).await;
-            if directory.has_failed() {
-                return;
-            }
-            let began = reactor.now();
-            if let Err(error) = self.file.sync_data().await {
-                return directory.fail(&LogError::flush(self.file.path(), error));
-            }
-            let time = reactor.now().since(began);
-            directory.router().disk.borrow().add_flush_time(time);
-        }
-    }
-
     /// Lets the journal's tasks see that the directory has stopped or failed.
     pub(super) fn wake_tasks(&self) {
         self.commits.changed.notify_all();
@@ -222,16 +181,6 @@ impl Journal {
         self.home.is_separate
     }
 
-    fn takes_size(&self, batch_size: usize) -> bool {
-        frame_size(batch_size) as u64 <= self.ring_size() / FRAME_DIVISOR
-    }
-
-    /// Returns whether a ring will have space for a batch after the next release, but not before.
-    pub(in crate::log) fn is_full(&self, ring: Ring, batch_size: usize) -> bool {
-        let is_full = self.spaces[ring as usize].is_full(frame_size(batch_size));
-        self.takes_size(batch_size) && (is_full || self.growth.is_resizing())
-    }
-
     /// Returns the position for a batch's frame, if the ring has space for it now.
     pub(super) fn take(
         self: &Rc<Self>,
@@ -239,7 +188,8 @@ impl Journal {
         ring: Ring,
         size: usize,
     ) -> Option<u64> {
-        if !self.takes_size(size) || self.growth.is_resizing() {
+        let is_too_large = frame_size(size) as u64 > self.ring_size() / FRAME_DIVISOR;
+        if is_too_large || self.growing_to.get().is_some() {
             return None;
         }
         let space = &self.spaces[ring as usize];
@@ -314,7 +264,7 @@ impl Journal {
         }
         let (file, path) = (&self.file, self.file.path());
         // Zeros spare the first lap's commits the file system's log, but halve a busy disk's rate.
-        let may_allocate = directory.router().plan().rounds.is_some()
+        let may_allocate = directory.scheduler().is_busy(directory.reactor().now())
             && self.home.facts.file_system.gains_from_allocation();
         let zero = || file.write_zeros(range.start, range.end, IoClass::Background);
         let prepared = if may_allocate {

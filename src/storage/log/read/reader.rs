@@ -61,7 +61,7 @@ pub(in crate::log) fn read(
 fn read_tail(log: &LogInner, request: &ReadRequest, taken_size_max: usize) -> ReadOutcome {
     let core = log.core.borrow();
     // The offset may be in a gap before the first batch of the tail.
-    if core.tail.contains(request.offset) || request.offset >= core.written_end {
+    if core.tail.contains(request.offset) || request.offset >= log.ends().written.end {
         return ReadOutcome::Batches(core.tail.read(request, taken_size_max));
     }
     log.directory.tail_budget().missed();
@@ -302,7 +302,7 @@ async fn read_from(
         // Only what is written: whole batches if the segment takes no more, or up to the end of
         // what is written of the log.
         let end = segment.written_position.get();
-        let is_whole = segment.is_sealed() || request.offset < log.core.borrow().written_end;
+        let is_whole = segment.is_sealed() || request.offset < log.ends().written.end;
         place.continuity.extend_to(segment.end_offset.get());
         let position = place.position;
         if position >= end {

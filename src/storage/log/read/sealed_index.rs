@@ -28,7 +28,7 @@ pub(in crate::log) async fn is_true(
         return Ok(false);
     }
     let has_no_file = !segment.is_sealed() && segment.open_file().is_none();
-    if has_no_file || indexed.offset >= log.core.borrow().written_end {
+    if has_no_file || indexed.offset >= log.ends().written.end {
         // The batch is not in the file yet, so the entry was not read from disk either.
         return Ok(true);
     }

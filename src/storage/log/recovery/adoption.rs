@@ -18,9 +18,9 @@ use ringlog_formats::log_state::{
 use ringlog_runtime::io::{File, IoClass, OpenOptions, Reactor};
 
 use super::checkpoint::{CHECKPOINT_FILE, file_contents};
-use super::open::PARTITION_METADATA;
 use crate::log::LogError;
 use crate::log::index::entries::{NO_TIMESTAMP, SegmentIndex};
+use crate::log::open::PARTITION_METADATA;
 use crate::log::replay::batches::SegmentScan;
 use crate::log::segment::{extension, parse_segment_name, segment_path};
 use crate::log::stop::LEADER_EPOCH_CHECKPOINT;

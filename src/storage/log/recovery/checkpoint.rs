@@ -2,6 +2,7 @@
 //! only what was made durable before it (rule 9).
 
 mod detach;
+mod link;
 mod schedule;
 
 use std::cell::{Cell, RefCell};
@@ -16,11 +17,11 @@ use ringlog_runtime::io::{Boxed, File, IoClass, OpenOptions, Semaphore, WRITE_UN
 
 use crate::log::aborts::aborted::{self, Unsaved};
 use crate::log::index::files::{FileEnd, IndexFiles};
-use crate::log::journal::link::LinkState;
 use crate::log::log::LogInner;
 use crate::log::segment::{Segment, align_down, segment_path};
 use crate::log::{BrokenRule, Landmark, LogConfig, LogDirectory, LogError};
 pub(in crate::log) use detach::DetachedCheckpoint;
+use link::LinkState;
 pub(in crate::log) use schedule::{IN_FLIGHT_MAX, Schedule, run};
 
 /// Name of a log's checkpoint file.
@@ -330,7 +331,7 @@ pub(in crate::log) fn make(log: &Rc<LogInner>) -> Boxed<'_, Result<(), LogError>
         write_new_entries(log, &segment, &mut checkpoint).await?;
         aborts.save(log).await?;
         write_slot(log, &checkpoint).await?;
-        let durable_bytes = log.core.borrow().durable_bytes;
+        let durable_bytes = log.ends().synced.bytes;
         log.checkpoint.covered_bytes.set(bytes.min(durable_bytes));
         log.checkpoint.last_done.set(this);
         Ok(())
@@ -384,7 +385,7 @@ fn capture(log: &LogInner) -> (RecoveryCheckpoint, Rc<Segment>, u64) {
         gaps_end,
         ..index.checkpoint()
     };
-    (checkpoint, Rc::clone(&segment), core.appended_bytes)
+    (checkpoint, Rc::clone(&segment), log.ends().appended.bytes)
 }
 
 /// Brings the index files of the active segment up to the checkpoint, or has the checkpoint hold

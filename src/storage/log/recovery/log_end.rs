@@ -6,30 +6,30 @@ use ringlog_base::types::Offset;
 
 use super::cut::{cut_file, zero_behind};
 use super::judgement::{Judgement, Unflushed};
-use super::open::Opening;
 use super::remainder::RestBounds;
 use super::rest_search::RestSearch;
 use super::suspects::Findings;
 use super::written_mark;
+use crate::log::open::Opening;
 use crate::log::replay::batches::{ScanStop, SegmentScan};
 use crate::log::segment::{align_up, extension, segment_path};
 use crate::log::{BrokenRule, DamageReport, Landmark, LogError};
 
 /// Where the valid batches of a scanned segment end.
-pub(super) struct SegmentEnd<'a> {
-    pub(super) scan: &'a SegmentScan<'a>,
-    pub(super) base_offset: Offset,
+pub(in crate::log) struct SegmentEnd<'a> {
+    pub(in crate::log) scan: &'a SegmentScan<'a>,
+    pub(in crate::log) base_offset: Offset,
     /// The position at which the scan began.
-    pub(super) from: u64,
-    pub(super) stop: &'a ScanStop,
-    pub(super) end_offset: Offset,
+    pub(in crate::log) from: u64,
+    pub(in crate::log) stop: &'a ScanStop,
+    pub(in crate::log) end_offset: Offset,
     /// The base offsets of the later segments' files.
-    pub(super) later: &'a [Offset],
+    pub(in crate::log) later: &'a [Offset],
 }
 
 impl SegmentEnd<'_> {
     /// Returns whether no later segment continues this one.
-    pub(super) fn ends_log(&self) -> bool {
+    pub(in crate::log) fn ends_log(&self) -> bool {
         self.later.first() != Some(&self.end_offset)
     }
 }
@@ -48,7 +48,7 @@ enum Tail {
 impl Opening<'_> {
     /// Truncates a segment to its valid batches, and the log too if it ends there. Fails without a
     /// change if the rest is corruption.
-    pub(super) async fn truncate_at(
+    pub(in crate::log) async fn truncate_at(
         &mut self,
         end: &SegmentEnd<'_>,
         unflushed_bytes_max: u64,

@@ -11,9 +11,9 @@ use ringlog_formats::log_state::{
 use ringlog_runtime::io::{File, IoClass};
 
 use super::checkpoint::CHECKPOINT_FILE;
-use super::open::{Opening, SMALL_FILE_SIZE_MAX};
 use crate::log::index::entries::{Entry, SegmentIndex, before_last_block};
 use crate::log::index::files::read_entries;
+use crate::log::open::{Opening, SMALL_FILE_SIZE_MAX};
 use crate::log::segment::{extension, segment_path};
 use crate::log::{LogDirectory, LogError};
 

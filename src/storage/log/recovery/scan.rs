@@ -13,23 +13,23 @@ use crate::log::replay::batches::ScanStop;
 use crate::log::replay::mixed::MixedCheck;
 
 /// Where the scan is, and what it may not cut.
-pub(super) struct Scan {
-    pub(super) index: Option<SegmentIndex>,
-    pub(super) position: u64,
+pub(in crate::log) struct Scan {
+    pub(in crate::log) index: Option<SegmentIndex>,
+    pub(in crate::log) position: u64,
     /// Batches before this position are in the state already.
-    pub(super) state_from: u64,
-    pub(super) recovery_point: Offset,
-    pub(super) mixed: MixedCheck,
+    pub(in crate::log) state_from: u64,
+    pub(in crate::log) recovery_point: Offset,
+    pub(in crate::log) mixed: MixedCheck,
     /// 0 in kill-safe mode.
-    pub(super) unflushed_bytes_max: u64,
-    pub(super) gaps_end: Offset,
-    pub(super) has_checkpoint: bool,
+    pub(in crate::log) unflushed_bytes_max: u64,
+    pub(in crate::log) gaps_end: Offset,
+    pub(in crate::log) has_checkpoint: bool,
     /// The aborted transactions of the next segment to scan, before `state_from`.
-    pub(super) aborted: Vec<AbortedTransaction>,
+    pub(in crate::log) aborted: Vec<AbortedTransaction>,
 }
 
 impl Scan {
-    pub(super) fn next_segment(&mut self) {
+    pub(in crate::log) fn next_segment(&mut self) {
         self.index = None;
         self.position = 0;
         self.state_from = 0;
@@ -37,7 +37,7 @@ impl Scan {
 
     /// Below the recovery point nothing is ever cut (rule 8), nor below the log's start: that only
     /// moves to what is durable, and a truncation lowers the recovery point alone.
-    pub(super) fn check_recovery_point(
+    pub(in crate::log) fn check_recovery_point(
         &self,
         path: &Path,
         stop: &ScanStop,
@@ -63,7 +63,7 @@ impl Scan {
 
     /// Without a checkpoint nobody knows whether compaction has left a gap: what is behind it may
     /// be most of the log, and is not cut. No crash leaves a log without its checkpoint.
-    pub(super) fn check_gap(
+    pub(in crate::log) fn check_gap(
         &self,
         path: &Path,
         stop: &ScanStop,

@@ -10,11 +10,11 @@ use std::time::Duration;
 use ringlog_base::types::Offset;
 use ringlog_runtime::io::{Disk, IoClass, OpenOptions};
 
-use super::open::Opening;
 use crate::log::LogError;
 use crate::log::log::LogInner;
+use crate::log::open::Opening;
+use crate::log::removal::Target;
 use crate::log::replay::batches::SegmentScan;
-use crate::log::retention::removal::Target;
 use crate::log::segment::align_up;
 
 /// The limits for all copies of one partition. A new copy gets what is left.
@@ -24,7 +24,7 @@ pub(in crate::log) const COUNT_MAX: usize = 64;
 const SUFFIX: &str = ".truncated";
 
 /// A copy that is being written.
-pub(super) const TEMPORARY_FILE: &str = "ringlog-truncated.tmp";
+pub(in crate::log) const TEMPORARY_FILE: &str = "ringlog-truncated.tmp";
 
 const CHUNK_SIZE: u64 = 1 << 20;
 
@@ -47,7 +47,7 @@ struct TruncatedFile {
 
 impl TruncatedFiles {
     /// Adds the file if it is a copy, and returns whether it is.
-    pub(super) fn add(&mut self, name: &str, size: u64) -> bool {
+    pub(in crate::log) fn add(&mut self, name: &str, size: u64) -> bool {
         let Some(offsets) = parse_truncated_name(name) else {
             return false;
         };
@@ -68,7 +68,7 @@ impl TruncatedFiles {
     }
 }
 
-pub(super) fn report(path: &Path) {
+pub(in crate::log) fn report(path: &Path) {
     logging::warn!(path = %path.display(),
         "keeping batches that recovery has truncated after a torn or corrupt one. They are not \
          served; `ringlog log dump --records` prints them. Delete the file if you do not need it");

@@ -58,7 +58,10 @@ pub fn written_at_most(unit: &[u8], base_offset: Offset, place: u64) -> Option<u
 }
 
 /// Reads a file's mark; see [`written_at_most`].
-pub(super) async fn read(file: &File, base_offset: Offset) -> Result<Option<u64>, LogError> {
+pub(in crate::log) async fn read(
+    file: &File,
+    base_offset: Offset,
+) -> Result<Option<u64>, LogError> {
     let Some(place) = mark_place(file.size()) else {
         return Ok(None);
     };
@@ -69,7 +72,7 @@ pub(super) async fn read(file: &File, base_offset: Offset) -> Result<Option<u64>
 
 /// Reads the mark of the file that `scan` is about to replay from `from` on, where `first_offset`
 /// begins. Returns `None` if the valid batches pass it.
-pub(super) async fn read_outside_batches(
+pub(in crate::log) async fn read_outside_batches(
     scan: &SegmentScan<'_>,
     base_offset: Offset,
     from: u64,

@@ -18,8 +18,8 @@ use ringlog_base::batch::{NO_LEADER_EPOCH, NO_TIMESTAMP, empty_batch};
 use ringlog_base::types::{Offset, TopicIdPartition, TopicPartition};
 
 use super::quarantine::{identified_name, parse_identified_name};
-use crate::log::recovery::open;
-use crate::log::retention::removal::Target;
+use crate::log::open;
+use crate::log::removal::Target;
 use crate::log::{
     DELETED_SUFFIX, Log, LogDirectory, LogError, OpenLog, ReadRequest, ReplicateError, stop,
 };
@@ -196,7 +196,7 @@ impl FutureLog {
             .append_replicated(records, now, || true, |_| {})
             .await?;
         let has_room =
-            copy.wait_until(|it| it.appended_bytes - it.written_bytes <= UNWRITTEN_SIZE_MAX);
+            copy.wait_until(|it| it.appended.bytes - it.written.bytes <= UNWRITTEN_SIZE_MAX);
         Ok(has_room.await?)
     }
 

@@ -217,7 +217,7 @@ impl LogDirectory {
         match self.space_wait().retry(|| disk.rename(&path, &aside)).await {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             Err(error) if error.kind() == ErrorKind::CrossesDevices => {
-                return crate::log::retention::lower_layer::remove_in_place(disk, &path).await;
+                return crate::log::lower_layer::remove_in_place(disk, &path).await;
             }
             renamed => renamed.map_err(|error| LogError::io(&path, error))?,
         }

@@ -121,7 +121,7 @@ impl Log {
     /// Makes the profile show the writes of the next `size` bytes as the copy of a replica.
     #[doc(hidden)]
     pub fn will_catch_up(&self, size: usize) {
-        let end = self.inner.core.borrow().appended_bytes + size as u64;
+        let end = self.inner.ends().appended.bytes + size as u64;
         self.inner.replication.catch_up_bytes.set(end);
     }
 

@@ -23,7 +23,6 @@ use crate::log::recovery::cut::cut_file;
 use crate::log::replay::mixed::may_have_tearable_gap;
 use crate::log::segment::{Segment, extension, parse_segment_name, segment_path};
 use crate::log::segment_files::remove_files;
-use crate::log::write::committer::FlushPhase;
 use crate::log::write::{roll, zero_ahead};
 use crate::log::{BrokenRule, LogError, stop, zero_copy};
 
@@ -139,7 +138,7 @@ fn truncate(log: &Rc<LogInner>, offset: Offset) -> Boxed<'_, Result<Offset, LogE
 async fn settle(log: &LogInner) -> Result<(), LogError> {
     loop {
         let progressed = log.progressed.notified();
-        if log.flush_phase.get() == FlushPhase::Idle {
+        if !log.write_state().is_syncing() {
             break;
         }
         log.directory.check_works()?;
@@ -160,7 +159,6 @@ pub(in crate::log) fn take_back(
     first: Offset,
 ) -> (Vec<Rc<Segment>>, Option<File>) {
     let mut core = log.core.borrow_mut();
-    assert!(core.in_flight.is_empty(), "all is written before it is cut");
     let end = cut.state.log_end_offset;
     let dropped = core.segments.split_off(&first);
     // Not sealed even briefly: readers would cache its old index and a read-only file.
@@ -169,9 +167,7 @@ pub(in crate::log) fn take_back(
     core.tail.forget_all();
     core.partial_unit = cut.partial_unit;
     core.unflushed.clear();
-    core.written_end = end;
-    core.durable_end = end;
-    core.placement.truncated_to(end);
+    log.schedule(|it| it.truncate(end));
     drop(core);
     log.state.replace(cut.state);
     log.replication.truncated_to(end);

@@ -17,12 +17,12 @@ use std::rc::Rc;
 
 use ringlog_base::types::{ClockReading, Offset, Timestamp};
 
-use super::removal::Target;
 use crate::log::log::LogInner;
 use crate::log::read::history;
 use crate::log::read::reader::read_cold;
 use crate::log::read::time_lookup::{segment_max_timestamp, sure_max_timestamp};
 use crate::log::recovery::{checkpoint, truncated};
+use crate::log::removal::Target;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::write::roll;
 use crate::log::{BrokenRule, LogDirectory, LogError, ReadRequest};

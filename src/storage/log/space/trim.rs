@@ -46,7 +46,7 @@ impl Log {
         let trimmed = trim(log, &segment, &file, size).await;
         let trimmed = trimmed.inspect_err(|error| log.directory.fail(error));
         segment.end_preparation();
-        log.directory.mark_dirty(log);
+        log.retry_writes();
         trimmed
     }
 }

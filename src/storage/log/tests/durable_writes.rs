@@ -9,7 +9,7 @@ const BATCH_SIZE: usize = 100_000;
 
 async fn acknowledged(log: &Log) -> Result<(), LogError> {
     log.inner
-        .wait_until(|it| it.placement.durable.bytes == it.appended_bytes)
+        .wait_until(|it| it.power_safe.bytes == it.appended.bytes)
         .await
 }
 
@@ -24,7 +24,7 @@ async fn warm(reactor: &Reactor, log: &Log) {
 /// Returns whether the last batch is durable as soon as it is written.
 async fn needs_no_flush(log: &Log) -> bool {
     log.inner
-        .wait_until(|it| it.written_bytes == it.appended_bytes)
+        .wait_until(|it| it.written.bytes == it.appended.bytes)
         .await
         .unwrap();
     log.unflushed_bytes() == 0
@@ -53,13 +53,16 @@ fn a_large_append_needs_no_separate_flush_unless_acks_1_waits_or_space_is_low() 
 }
 
 #[test]
-fn a_partial_unit_does_not_stay_in_flight_during_a_long_flush() {
-    for (latency_ms, is_durable) in [(1, true), (20, false)] {
+fn a_write_includes_its_flush_only_on_a_disk_whose_flushes_are_fast() {
+    for (latency_ms, is_durable) in [(0, true), (20, false)] {
         let sim = simulation(4);
         let latency = Duration::from_millis(latency_ms);
         sim.delay_disk(MachineId::FIRST, DiskFault::Flush, latency);
         run(&sim, async move |reactor| {
-            let (_, log) = open(&reactor, segments_of(64 * MIB)).await;
+            let mut journals = Journals::default();
+            journals.measures_disks = true;
+            let directory = super::journal::fixture::load(&reactor, &journals).await;
+            let log = open_log(&directory, "t", segments_of(64 * MIB)).await;
             for _ in 0..16 {
                 append_sized(&reactor, &log, 1_000_000);
                 acknowledged(&log).await.unwrap();
@@ -135,10 +138,7 @@ async fn append_mixed(reactor: Reactor, waits_for_all: bool) -> (Offset, u32) {
             sizes[reactor.random() as usize % sizes.len()],
         );
         log.inner.progressed.notified().await;
-        let core = log.inner.core.borrow();
-        waiting_count += u32::from(
-            core.durable_bytes < core.plain_bytes && core.plain_bytes < core.written_bytes,
-        );
+        waiting_count += u32::from(log.inner.write_state().holds_back_durable_writes());
     }
     if waits_for_all {
         // Sooner than a checkpoint would flush them.

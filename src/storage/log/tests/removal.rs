@@ -4,7 +4,7 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_runtime::io::sim::DiskFault;
 
 use super::*;
-use crate::log::retention::removal::Target;
+use crate::log::removal::Target;
 
 const DELAY: Duration = Duration::from_secs(1);
 

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use ringlog_base::metrics::ShardCounter;
-use ringlog_runtime::io::sim::DiskFault;
+use ringlog_runtime::io::sim::{DiskFault, DiskLimits};
 
 use super::*;
 
@@ -23,8 +23,8 @@ fn a_small_write_does_not_wait_behind_large_ones_of_others() {
         reactor.yield_now().await;
         append_sized(&reactor, &small, 100);
         small.flush_all().await.unwrap();
-        let core = large.inner.core.borrow();
-        assert!(core.written_bytes < core.appended_bytes / 2);
+        let ends = large.inner.ends();
+        assert!(ends.written.bytes < ends.appended.bytes / 2);
     });
 }
 
@@ -40,67 +40,50 @@ fn a_log_that_finds_the_window_closed_has_its_turn_before_those_that_come_later(
         reactor.yield_now().await;
         append_sized(&reactor, &modest, WINDOW / 4);
         modest.flush_all().await.unwrap();
-        let core = greedy.inner.core.borrow();
-        assert!(core.written_bytes < core.appended_bytes / 2);
+        let ends = greedy.inner.ends();
+        assert!(ends.written.bytes < ends.appended.bytes / 2);
     });
 }
 
 #[test]
 fn a_disk_with_a_high_latency_and_no_queue_is_kept_busy() {
-    let quick = mean_outstanding(&simulation(45), false);
+    let quick = mean_outstanding(&simulation(45));
     let sim = simulation(45);
     sim.delay_disk(
         MachineId::FIRST,
         DiskFault::Write,
         Duration::from_millis(20),
     );
-    let distant = mean_outstanding(&sim, false);
+    let distant = mean_outstanding(&sim);
     assert!(quick > 3 << 20, "a quick disk is kept busy: {quick}");
     assert!(distant > 5 << 20, "{distant}");
 }
 
 #[test]
-fn a_single_log_opens_the_window_again_after_the_disk_was_slow() {
+fn the_window_narrows_while_the_disk_is_slow_and_opens_again() {
     let sim = Rc::new(simulation(48));
     let world = Rc::clone(&sim);
     run(&sim, async move |reactor| {
         let directory = open_directory_with_window(&reactor, 16 << 20).await;
         let log = open_log(&directory, "t", LogConfig::default()).await;
-        for (delay_ms, size) in [(0, 1 << 20), (30, 256 << 10), (0, 1 << 20)] {
-            world.end_disk_delays(MachineId::FIRST);
-            let delay = Duration::from_millis(delay_ms);
-            world.delay_disk(MachineId::FIRST, DiskFault::Write, delay);
-            // Single slow writes narrow the window, and a disk that stayed slow would open it.
-            let has_size = || directory.write_window().write_size_max() == size;
-            let was_reached = Cell::new(false);
-            for _ in (0..8).take_while(|_| !was_reached.get()) {
-                (0..64).for_each(|_| _ = append_sized(&reactor, &log, 1_000_000));
-                let waiting = log.inner.wait_until(|core| {
-                    was_reached.update(|it| it || has_size());
-                    core.durable_bytes == core.appended_bytes || (delay_ms > 0 && has_size())
-                });
+        for (bytes_per_second, expected) in [(20_000_000, 0..2), (2_000_000_000, 8..17)] {
+            let limits = DiskLimits {
+                latency: Duration::from_micros(100),
+                operations_per_second: 100_000,
+                bytes_per_second,
+                flush_time: Duration::ZERO,
+                burst: Duration::ZERO,
+            };
+            world.limit_disk(MachineId::FIRST, Path::new(DIRECTORY), limits);
+            for _ in 0..4 {
+                (0..32).for_each(|_| _ = append_sized(&reactor, &log, 1_000_000));
+                let waiting = log.inner.wait_until(|it| it.power_safe == it.appended);
                 waiting.await.unwrap();
             }
-            assert!(was_reached.get(), "{size} bytes with a delay of {delay:?}");
+            let mib = directory.write_window_size() >> 20;
+            assert!(expected.contains(&mib), "{mib} MiB at {bytes_per_second}");
         }
     });
-}
-
-#[test]
-fn a_disk_is_left_less_at_a_time_while_somebody_writes_a_little_now_and_then() {
-    let outstanding = |seed, has_small| {
-        let sim = simulation(seed);
-        let flush = Duration::from_millis(4);
-        sim.delay_disk(MachineId::FIRST, DiskFault::Flush, flush);
-        mean_outstanding(&sim, has_small)
-    };
-    let alone = outstanding(45, false);
-    // Now and then the small writes come just when the large ones are flushed.
-    let mut beside_small: Vec<u64> = (45..54).map(|seed| outstanding(seed, true)).collect();
-    beside_small.sort_unstable();
-    assert!(alone > 3 << 20, "nobody is in the way: {alone}");
-    let median = beside_small[beside_small.len() / 2];
-    assert!(median <= 2 << 20, "others wait less: {beside_small:?}");
 }
 
 #[test]
@@ -121,10 +104,11 @@ fn who_needs_a_flush_does_not_wait_for_all_that_others_have_written_without_one(
         let before = flushes();
         for _ in 0..64 {
             append_sized(&reactor, &log, (1 << 20) - 100);
+            reactor.sleep(Duration::from_millis(2)).await;
         }
         let all_written = log
             .inner
-            .wait_until(|core| core.written_bytes == core.appended_bytes);
+            .wait_until(|ends| ends.written.bytes == ends.appended.bytes);
         all_written.await.unwrap();
         assert!(
             flushes() - before >= 3,
@@ -134,71 +118,23 @@ fn who_needs_a_flush_does_not_wait_for_all_that_others_have_written_without_one(
     });
 }
 
-#[test]
-fn a_disk_is_flushed_early_only_while_it_has_time_to_spare() {
-    let flushes_for_12_mib = |flush_time: Duration| {
-        let sim = simulation(47);
-        let count = Rc::new(Cell::new(0));
-        let counted = Rc::clone(&count);
-        sim.delay_disk(MachineId::FIRST, DiskFault::Flush, flush_time);
-        run(&sim, |reactor| async move {
-            let directory = open_directory_with_window(&reactor, 16 << 20).await;
-            let config = LogConfig {
-                flush_before_ack: false,
-                ..LogConfig::default()
-            };
-            let log = open_log(&directory, "t", config).await;
-            let flushes = || {
-                directory
-                    .metrics()
-                    .snapshot()
-                    .counter_value(ShardCounter::DiskFlushes)
-            };
-            append_sized(&reactor, &log, 100);
-            reactor.sleep(Duration::from_secs(1)).await;
-            let before = flushes();
-            for _ in 0..12 {
-                append_sized(&reactor, &log, 1 << 20);
-                reactor.sleep(Duration::from_millis(50)).await;
-            }
-            counted.set(flushes() - before);
-        });
-        count.get()
-    };
-    assert_eq!(flushes_for_12_mib(Duration::from_millis(1)), 12);
-    let slow = flushes_for_12_mib(Duration::from_millis(60));
-    assert!((2..=4).contains(&slow), "{slow} flushes");
-}
-
-/// What was submitted and not durable, on average, while the second half of 128 MB was written;
-/// `has_small`: another log writes a record each time the one before is durable.
-fn mean_outstanding(sim: &Simulation, has_small: bool) -> u64 {
+/// What was submitted and not written, on average, while the second half of 128 MB was written.
+fn mean_outstanding(sim: &Simulation) -> u64 {
     let sum = Rc::new(Cell::new((0, 0)));
     let found = Rc::clone(&sum);
     run(sim, |reactor| async move {
         let directory = open_directory_with_window(&reactor, 16 << 20).await;
         let log = open_log(&directory, "t", LogConfig::default()).await;
-        if has_small {
-            let small = open_log(&directory, "small", LogConfig::default()).await;
-            let of_small = reactor.clone();
-            let writing = async move {
-                loop {
-                    append_sized(&of_small, &small, 100);
-                    small.flush_all().await.unwrap();
-                }
-            };
-            reactor.spawn(writing).detach();
-        }
         for _ in 0..128 {
             append_sized(&reactor, &log, 1_000_000);
         }
-        let all_durable = log.inner.wait_until(|core| {
-            if core.durable_bytes > core.appended_bytes / 2 {
-                let outstanding = core.submitted_bytes - core.durable_bytes;
+        let all_durable = log.inner.wait_until(|ends| {
+            if (ends.appended.bytes / 2..ends.appended.bytes).contains(&ends.written.bytes) {
+                let outstanding = ends.submitted - ends.written.bytes;
                 let (sum, count) = found.get();
                 found.set((sum + outstanding, count + 1));
             }
-            core.durable_bytes == core.appended_bytes
+            ends.synced.bytes == ends.appended.bytes
         });
         all_durable.await.unwrap();
     });

@@ -57,7 +57,7 @@ pub(super) fn allocate_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
     let by_rate = (zero_ahead::bytes_per_second(log) / 2).min(RATE_STEP_MAX);
     let (directory, write_size) = (&log.directory, log.mean_write_size.get());
     let mut target = submitted.min(by_rate.max(write_size * AHEAD_WRITE_COUNT));
-    if submitted > 0 && log.core.borrow().placement.is_bulk {
+    if submitted > 0 && directory.scheduler().is_busy(log.reactor.recent()) {
         let size = (write_size * BUSY_WRITE_COUNT).min(directory.zeros_per_log() / 2);
         target = target.max(size.min(submitted)).max(STEP_MIN);
     }

@@ -1,53 +1,32 @@
-//! Group commit: one flush makes durable what was written, of all logs of a directory, by the time
-//! it is submitted. While it is in flight the next group gathers; there is no timer.
+//! Carries out the scheduler's syncs. Each makes durable what its log has written by the time it is
+//! submitted.
 //!
-//! A flush of the device serves the logs whose writes went to already-written blocks inside a
-//! synced size (rule 5); the others sync their own files, several at a time.
+//! One flush of the device serves the logs whose writes went to already-written blocks inside a
+//! synced size (rule 5). The others sync their files at once, so that the kernel merges flushes.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
-use std::sync::Arc;
 
 use ringlog_base::metrics::Distribution;
-use ringlog_base::types::{Monotonic, Offset};
 use ringlog_runtime::io::{File, Notify, OneshotSender, Semaphore, Task, oneshot};
 use ringlog_settings::config::IoBudgets;
 
-use super::disk_budget::DiskBudget;
-use super::write_window::WindowShare;
 use super::writer;
-use crate::log::log::{Core, LogInner};
-use crate::log::segment::{Segment, extension, segment_path};
+use crate::log::log::LogInner;
+use crate::log::schedule::WriteState;
+use crate::log::segment::Segment;
 use crate::log::segment_state::Unflushed;
 use crate::log::{BrokenRule, LogDirectory, LogError};
 
-/// Syncs of single files in flight at most, per directory and shard.
-const FILE_SYNCS_IN_FLIGHT_MAX: usize = 16;
+/// Syncs of single files in flight at most, per directory and shard. Each takes a kernel worker, or
+/// waits for one.
+const FILE_SYNCS_IN_FLIGHT_MAX: usize = 64;
 
 /// The device is flushed when logs that do not wait for flushes have left so many bytes in its
 /// volatile cache, per directory and shard. Else the next flush that somebody needs would take as
 /// long as all of them, and everybody's writes with it.
 /// `shard.flush.step.bytes` replaces this default.
 const CACHED_BYTES_MAX: usize = 16 << 20;
-
-/// A disk with time to spare is flushed after this many bytes already. Writes wait for a running
-/// flush, so short flushes keep their latency low.
-const EARLY_FLUSH_SIZE_MIN: usize = 1 << 20;
-
-/// An early flush waits for this multiple of the previous flush's duration, which leaves a busy
-/// disk, or one that flushes slowly, most of its time.
-const EARLY_FLUSH_PAUSE_FACTOR: u32 = 3;
-
-/// Where a log is with its flush. At most one flush of a log is in flight.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::log) enum FlushPhase {
-    Idle,
-    /// On the committer's list.
-    Wanted,
-    Running,
-    /// Wanted again since the running one was submitted.
-    RunningAndWanted,
-}
 
 /// What gathers flushes and submits them.
 pub(in crate::log) struct Committer {
@@ -57,24 +36,14 @@ pub(in crate::log) struct Committer {
     /// Written by logs that do not wait for flushes, since the last flush of the device.
     cached_bytes: Cell<usize>,
     cached_bytes_max: Cell<usize>,
-    pub(super) allows_dsync: Cell<bool>,
+    allows_dsync: Cell<bool>,
     changed: Notify,
     is_stopped: Cell<bool>,
     file_syncs: Semaphore,
-    /// From when an early flush may start; `None` while the device is being flushed.
-    rested_at: Cell<Option<Monotonic>>,
-    wants_early_flush: Cell<bool>,
-    pub(super) shared: OnceCell<Arc<DiskBudget>>,
 }
 
-/// What a flush covers: the prefix of completed writes when it was submitted.
-struct FlushMark {
-    written_end: Offset,
-    written_bytes: u64,
-    /// What its writes have of the write window.
-    share: Option<WindowShare>,
-    segments: Vec<(Rc<Segment>, u64)>,
-}
+/// The segments that a sync covers, and how far they were written when it was submitted.
+type Covered = Vec<(Rc<Segment>, u64)>;
 
 impl Committer {
     pub(in crate::log) fn new() -> Committer {
@@ -87,49 +56,19 @@ impl Committer {
             changed: Notify::new(),
             is_stopped: Cell::new(false),
             file_syncs: Semaphore::new(FILE_SYNCS_IN_FLIGHT_MAX),
-            rested_at: Cell::new(Some(Monotonic(0))),
-            wants_early_flush: Cell::new(false),
-            shared: OnceCell::new(),
         }
     }
 
-    /// Has everything flushed that the log has written by the time the next flush is submitted.
-    pub(in crate::log) fn request(&self, log: &Rc<LogInner>) {
-        match log.flush_phase.get() {
-            FlushPhase::Idle => {
-                let core = log.core.borrow();
-                if core.written_bytes > core.durable_bytes {
-                    log.flush_phase.set(FlushPhase::Wanted);
-                    self.wanted.borrow_mut().push(Rc::downgrade(log));
-                    self.changed.notify_all();
-                }
-            }
-            FlushPhase::Running => log.flush_phase.set(FlushPhase::RunningAndWanted),
-            FlushPhase::Wanted | FlushPhase::RunningAndWanted => {}
-        }
+    /// Starts a log's ordered sync, together with those of other logs.
+    pub(super) fn request(&self, log: &Rc<LogInner>) {
+        self.wanted.borrow_mut().push(Rc::downgrade(log));
+        self.changed.notify_all();
     }
 
     /// The device has `size` bytes more that nobody has asked a flush for.
-    pub(in crate::log) fn cached(&self, size: usize) {
-        let before = self.cached_bytes.get();
-        self.cached_bytes.set(before + size);
-        let limit = self.cached_bytes_max.get();
-        if self.shared.get().is_some_and(|it| it.add_cached(size)) {
-            self.wants_early_flush.set(true);
-            self.changed.notify_all();
-        } else if before < limit && before + size >= limit {
-            self.changed.notify_all();
-        }
-    }
-
-    /// Starts an early flush if enough is cached and the disk has rested since the last flush.
-    pub(in crate::log) fn flush_early_if_rested(&self, now: Monotonic) {
-        let has_rested = self.rested_at.get().is_some_and(|at| now >= at);
-        if has_rested
-            && self.cached_bytes.get() >= EARLY_FLUSH_SIZE_MIN
-            && self.shared.get().is_none_or(|it| it.claim_early_flush(now))
-        {
-            self.wants_early_flush.set(true);
+    pub(super) fn cached(&self, size: usize) {
+        self.cached_bytes.update(|it| it + size);
+        if self.cached_bytes.get() >= self.cached_bytes_max.get() {
             self.changed.notify_all();
         }
     }
@@ -159,8 +98,7 @@ impl Committer {
             let changed = committer.changed.notified();
             let wanted = std::mem::take(&mut *committer.wanted.borrow_mut());
             let waiting = std::mem::take(&mut *committer.waiting.borrow_mut());
-            let is_cache_full = committer.cached_bytes.get() >= committer.cached_bytes_max.get();
-            let is_due = committer.wants_early_flush.take() || is_cache_full;
+            let is_due = committer.cached_bytes.get() >= committer.cached_bytes_max.get();
             if wanted.is_empty() && waiting.is_empty() && !is_due {
                 changed.await;
                 continue;
@@ -186,6 +124,11 @@ impl LogDirectory {
         self.committer().cached_bytes_max.set(budgets.flush_step);
         self.committer().allows_dsync.set(budgets.allows_dsync);
     }
+
+    /// Returns whether writes into allocated blocks may use `RWF_DSYNC` now.
+    pub(in crate::log) fn is_dsync_enabled(&self) -> bool {
+        self.committer().allows_dsync.get() && !self.is_low_on_space()
+    }
 }
 
 fn is_covered(log: &LogInner) -> bool {
@@ -200,60 +143,34 @@ async fn flush_device(
     logs: Vec<Rc<LogInner>>,
     waiting: Vec<OneshotSender<Result<(), LogError>>>,
 ) {
-    let marks: Vec<_> = logs.into_iter().map(|log| (begin(&log), log)).collect();
-    if !marks.is_empty() {
-        record_flush(directory, marks.iter().map(|(mark, log)| (mark, &**log)));
-    }
-    let (committer, began) = (directory.committer(), directory.reactor().now());
-    committer.cached_bytes.set(0);
-    committer.rested_at.set(None);
-    if let Some(shared) = committer.shared.get() {
-        shared.flush_began();
-    }
+    begin(directory, &logs);
+    directory.committer().cached_bytes.set(0);
     let mut flushed = directory.device_flush().flush().await;
     if flushed.is_err() && directory.breaks(BrokenRule::RetriesFailedFlush) {
         flushed = directory.device_flush().flush().await;
     }
-    match flushed {
-        Ok(()) => {
-            let now = directory.reactor().now();
-            let pause = now.since(began) * EARLY_FLUSH_PAUSE_FACTOR;
-            committer.rested_at.set(Some(now + pause));
-            if let Some(shared) = committer.shared.get() {
-                shared.flush_ended(now + pause);
-            }
-            for (mark, log) in marks {
-                finish(&log, mark);
-            }
-            for waiting in waiting {
-                waiting.send(Ok(()));
-            }
-        }
-        Err(error) => {
-            let error = LogError::flush(directory.path(), error);
-            directory.fail(&error);
-            for waiting in waiting {
-                waiting.send(Err(error.clone()));
-            }
-        }
+    let flushed = flushed.map_err(|error| LogError::flush(directory.path(), error));
+    match &flushed {
+        Ok(()) => logs.iter().for_each(finish),
+        Err(error) => directory.fail(error),
+    }
+    for waiting in waiting {
+        waiting.send(flushed.clone());
     }
 }
 
 fn start_sync(log: &LogInner, file: &File) -> Task<std::io::Result<()>> {
-    let core = log.core.borrow();
-    let work = writer::work_of(log, core.durable_bytes..core.written_bytes);
-    log.directory
-        .metrics()
-        .events()
-        .during(work, || file.sync_data())
+    let ends = log.ends();
+    let work = writer::work_of(log, ends.synced.bytes..ends.written.bytes);
+    let events = log.directory.metrics().events();
+    events.during(work, || file.sync_data())
 }
 
 /// Syncs the files of one log that have unflushed writes.
 async fn sync_files(log: Rc<LogInner>) {
     let _permit = log.directory.committer().file_syncs.acquire(1).await;
-    let mark = begin(&log);
-    record_flush(&log.directory, std::iter::once((&mark, &*log)));
-    for (segment, _) in &mark.segments {
+    let covered = begin(&log.directory, std::slice::from_ref(&log));
+    for (segment, _) in &covered {
         loop {
             let changed = segment.changed.notified();
             if log.directory.failure().is_some() {
@@ -271,83 +188,73 @@ async fn sync_files(log: Rc<LogInner>) {
             synced = file.sync_data().await;
         }
         if let Err(error) = synced {
-            let path = segment_path(&log.path, segment.base_offset, extension::LOG);
-            log.directory.fail(&LogError::flush(&path, error));
-            return;
+            return log.directory.fail(&LogError::flush(file.path(), error));
         }
     }
-    for (segment, position) in &mark.segments {
+    for (segment, position) in &covered {
         segment.update_covered(|covered| covered.file_synced(*position));
     }
-    finish(&log, mark);
-}
-
-/// What a flush that is submitted next covers, in numbers.
-fn record_flush<'a>(
-    directory: &LogDirectory,
-    logs: impl Iterator<Item = (&'a FlushMark, &'a LogInner)>,
-) {
-    let (mut count, mut size) = (0, 0);
-    for (mark, log) in logs {
-        count += 1;
-        size += mark.written_bytes - log.core.borrow().durable_bytes;
-    }
-    directory.metrics().record(Distribution::FlushLogs, count);
-    directory.metrics().record(Distribution::FlushSize, size);
+    finish(&log);
 }
 
 /// Notes what a flush that is submitted next will cover.
-fn begin(log: &LogInner) -> FlushMark {
-    assert_eq!(log.flush_phase.get(), FlushPhase::Wanted);
-    log.flush_phase.set(FlushPhase::Running);
-    let mut core = log.core.borrow_mut();
-    FlushMark {
-        written_end: core.written_end,
-        written_bytes: core.written_bytes,
-        share: core.unflushed_share.take(),
-        segments: take_unflushed(&mut core),
-    }
-}
-
-/// The segments with writes that no flush covers yet, and how far they are written.
-fn take_unflushed(core: &mut Core) -> Vec<(Rc<Segment>, u64)> {
-    std::mem::take(&mut core.unflushed)
-        .into_iter()
-        .map(|segment| {
+fn begin(directory: &LogDirectory, logs: &[Rc<LogInner>]) -> Covered {
+    let (mut covered, mut size) = (Covered::new(), 0);
+    for log in logs {
+        log.schedule(WriteState::begin_sync);
+        size += log.ends().written.bytes - log.ends().synced.bytes;
+        for segment in log.core.borrow_mut().unflushed.drain(..) {
             segment.change(|it| it.unflushed = Unflushed::None);
             let position = segment.written_position.get();
-            (segment, position)
-        })
-        .collect()
+            covered.push((segment, position));
+        }
+    }
+    if !logs.is_empty() {
+        let metrics = directory.metrics();
+        metrics.record(Distribution::FlushLogs, logs.len() as u64);
+        metrics.record(Distribution::FlushSize, size);
+    }
+    covered
 }
 
-fn finish(log: &Rc<LogInner>, mut mark: FlushMark) {
+fn finish(log: &Rc<LogInner>) {
     if log.directory.failure().is_some() {
         // Another flush has failed in the meantime: what this one has kept is not known.
         return;
     }
-    let phase = log.flush_phase.replace(FlushPhase::Idle);
-    let mut core = log.core.borrow_mut();
     if log.directory.breaks(BrokenRule::FlushCountsLaterWrites) {
-        mark.written_end = core.written_end;
-        mark.written_bytes = core.written_bytes;
-        take_unflushed(&mut core);
+        begin(&log.directory, std::slice::from_ref(log));
     }
-    assert!(
-        mark.written_bytes >= core.durable_bytes,
-        "flushes of a log are in order"
-    );
-    core.durable_end = mark.written_end;
-    core.durable_bytes = mark.written_bytes;
-    core.count_durable_writes();
-    core.segments_progressed();
-    drop(core);
-    if let Some(share) = mark.share {
-        log.directory.release_window(share);
-    }
-    if phase == FlushPhase::RunningAndWanted {
-        log.directory.request_flush(log);
-    }
-    log.directory.mark_dirty(log);
+    log.schedule(WriteState::end_sync);
     log.tell_progress();
+}
+
+/// Makes durable what is written now, because the log becomes power-safe. A full directory flushes
+/// nothing any more but is still read, so there it syncs the files and their names itself.
+pub(in crate::log) async fn harden(log: &Rc<LogInner>) -> Result<(), LogError> {
+    match log.flush_all().await {
+        Err(LogError::Full { .. }) => {}
+        flushed => return flushed,
+    }
+    let synced = sync_unflushed(log).await;
+    synced.inspect_err(|error| log.directory.fail(error))
+}
+
+async fn sync_unflushed(log: &LogInner) -> Result<(), LogError> {
+    let mut unflushed = Vec::from_iter(log.core.borrow().segments.values().cloned());
+    unflushed.retain(|it| it.end_offset.get() > log.ends().synced.end);
+    // The last one may have found no room for a file.
+    for file in unflushed.iter().filter_map(|it| it.open_file()) {
+        let synced = file.sync_data().await;
+        synced.map_err(|error| LogError::flush(file.path(), error))?;
+    }
+    if let Some(journal) = log.directory.journal() {
+        journal.sync_cached().await?;
+    }
+    let _names = log.names.acquire(1).await;
+    if log.is_closed.get() {
+        return Err(LogError::Closed);
+    }
+    let synced = log.directory.disk().sync_dir(&log.path).await;
+    synced.map_err(|error| LogError::flush(&log.path, error))
 }

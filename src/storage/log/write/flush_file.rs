@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ringlog_base::types::ShardId;
-use ringlog_runtime::io::{DeviceFlush, Disk, DiskFacts, FileSystem, WRITE_UNIT};
+use ringlog_runtime::io::{DeviceFlush, Disk, DiskFacts, FileSystem, Reactor, WRITE_UNIT};
 
+use super::measure::measure_once;
 use crate::log::failed_flush::note_failed_flush;
-use crate::log::{DirectoryOptions, LogError};
+use crate::log::{DirectoryOptions, Journals, LogError};
 
 /// The file whose fdatasync flushes the device (rule 5); the shard follows. One per log directory
 /// and shard: several at once could not replace the same.
@@ -20,20 +21,26 @@ const FLUSH_FILE_PREFIX: &str = ".ringlog-flush-";
 /// days.
 pub(in crate::log) const FLUSH_FILE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Makes the shard's flush file, and flushes for the first time since a crash.
-pub(in crate::log) async fn first_device_flush(
+/// Makes the shard's flush file, flushes for the first time since a crash, and measures a new disk.
+pub(in crate::log) async fn examine_disk(
+    reactor: &Reactor,
     disk: &Disk,
-    shard: ShardId,
     options: &DirectoryOptions,
     facts: &DiskFacts,
+    journals: &Journals,
 ) -> Result<DeviceFlush, LogError> {
-    let path = flush_file(options, shard);
+    let path = flush_file(options, reactor.shard());
     let mut made = make_device_flush(disk, &path).await;
     if can_reuse_flush_file(facts) && made.as_ref().is_err_and(LogError::is_out_of_space) {
         made = match open_and_flush(disk, &path).await {
             Err(error) if error.is_not_found() => made,
             reused => reused,
         };
+    }
+    if made.is_ok() && journals.measures_disks {
+        made = measure_once(reactor, disk, options, facts, journals)
+            .await
+            .and(made);
     }
     if let Err(error @ LogError::Flush { .. }) = &made {
         // There is no directory yet that could fail.

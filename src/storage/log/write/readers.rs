@@ -57,27 +57,15 @@ impl Log {
     /// Notes where a consumer will read next. `reader` identifies it for as long as it exists.
     #[doc(hidden)]
     pub fn reader_reached<T: Any>(&self, reader: &Weak<T>, next_offset: Offset) {
-        self.inner
-            .core
-            .borrow_mut()
-            .tail
-            .readers
-            .advance(reader, next_offset);
+        self.inner.readers.borrow_mut().advance(reader, next_offset);
     }
 }
 
-/// Returns whether a consumer or an in-sync follower lacks one of the next `count` batches that the
-/// tail would evict.
-pub(super) fn need_oldest(log: &LogInner, count: usize) -> bool {
-    let tail = &mut log.core.borrow_mut().tail;
-    tail.last_offset_of_oldest(count).is_some_and(|offset| {
-        let is_uncommitted = log
-            .replication
-            .high_watermark
-            .get()
-            .is_some_and(|it| it <= offset);
-        is_uncommitted || tail.readers.need(offset, log.reactor.recent())
-    })
+/// Returns whether a consumer or an in-sync follower lacks the record at `offset`.
+pub(super) fn need(log: &LogInner, offset: Offset) -> bool {
+    let high_watermark = log.replication.high_watermark.get();
+    high_watermark.is_some_and(|it| it <= offset)
+        || (log.readers.borrow_mut()).need(offset, log.reactor.recent())
 }
 
 #[cfg(test)]

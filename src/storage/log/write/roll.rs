@@ -8,13 +8,12 @@ use ringlog_base::metrics::{ShardCounter, Work};
 use ringlog_base::types::Timestamp;
 use ringlog_runtime::io::{File, IoClass, WRITE_UNIT};
 
-use super::committer::FlushPhase;
 use super::zero_ahead;
 use crate::log::aborts::aborted::ABORTED_PER_SEGMENT_MAX;
 use crate::log::index::entries::NO_TIMESTAMP;
 use crate::log::index::files::IndexFiles;
 use crate::log::log::LogInner;
-use crate::log::retention::removal;
+use crate::log::removal;
 use crate::log::segment::WRITE_SIZE_MAX;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::segment_state::SegmentState;
@@ -71,16 +70,12 @@ pub(in crate::log) fn roll(
     index.borrow_mut().seal();
     active.remember_max_timestamp(&index.borrow());
     let segment = Segment::new(base_offset, now);
-    let durable_target = {
-        let mut core = log.core.borrow_mut();
-        core.segments.insert(base_offset, Rc::clone(&segment));
-        core.appended_bytes
-    };
+    (log.core.borrow_mut().segments).insert(base_offset, Rc::clone(&segment));
+    let durable_target = log.ends().appended.bytes;
     log.directory
         .metrics()
         .count_one(ShardCounter::SegmentsRolled);
-    let phase = log.flush_phase.get();
-    if matches!(phase, FlushPhase::Running | FlushPhase::RunningAndWanted) {
+    if log.write_state().is_syncing() {
         log.directory.reached(Landmark::RollDuringFlush);
     }
     let reactor = log.reactor.clone();
@@ -116,8 +111,10 @@ pub(in crate::log) async fn create(
         let _ = fill_with_old_batches(&log, &file).await;
     }
     segment.file.replace(Some(file));
-    log.directory.mark_dirty(&log);
-    zero_ahead::prepare_ahead(&log, &segment);
+    log.retry_writes();
+    if Rc::ptr_eq(log.core.borrow().active(), &segment) {
+        zero_ahead::prepare_ahead(&log, &segment);
+    }
     let path = segment_path(&log.path, segment.base_offset, extension::SNAPSHOT);
     log.space_wait().write_file(&path, &snapshot).await?;
     let synced = disk.sync_dir(&log.path).await;
@@ -182,7 +179,7 @@ async fn seal(
     if let Some(index) = segment.index.take() {
         (log.directory.index_cache()).adopt(&segment, &index.borrow(), 1);
     }
-    log.directory.mark_dirty(&log);
+    log.retry_writes();
     Ok(())
 }
 

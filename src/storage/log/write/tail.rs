@@ -2,6 +2,7 @@
 //! fetches near the end are served from.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
@@ -11,8 +12,8 @@ use ringlog_runtime::io::{BufferFiller, WRITE_UNIT};
 
 use super::append_types::BorrowedBatch;
 use super::positions::PREDICTED_SIZE_MIN;
-use super::readers::Readers;
 use crate::log::read::read_types::{ReadBatches, ReadRequest, ReadSource, Rest};
+use crate::log::schedule::{Mark, Run};
 use crate::log::segment::Segment;
 
 /// A body up to this size is copied into a chunk: a slice of it would pin its request's frame,
@@ -37,6 +38,8 @@ pub(in crate::log) struct CachedBatch {
     pub(in crate::log) last_offset: Offset,
     pub(in crate::log) segment: Rc<Segment>,
     pub(in crate::log) position: u64,
+    /// The bytes that were appended before it since the log was opened.
+    pub(super) bytes: u64,
 }
 
 impl CachedBatch {
@@ -44,8 +47,10 @@ impl CachedBatch {
         self.head.len() + self.body.len()
     }
 
-    pub(in crate::log) fn end_position(&self) -> u64 {
-        self.position + self.size() as u64
+    pub(super) fn run(&self) -> Run {
+        let (bytes, end) = (self.bytes + self.size() as u64, self.last_offset + 1);
+        let (from, to) = (self.bytes, Mark { bytes, end });
+        Run { from, to }
     }
 
     /// What the budget is charged for it.
@@ -55,15 +60,9 @@ impl CachedBatch {
         self.size() + BATCH_OVERHEAD + usize::from(is_large) * WRITE_UNIT
     }
 
-    /// Adds up to `size_max` bytes from `from` on to `target`, and returns how many.
-    pub(in crate::log) fn add_to(
-        &self,
-        target: &mut BufferFiller,
-        from: usize,
-        size_max: usize,
-        may_share: bool,
-    ) -> usize {
-        let (to, head_size) = (self.size().min(from + size_max), self.head.len());
+    /// Adds a part of its bytes to `target`.
+    pub(super) fn add_to(&self, target: &mut BufferFiller, part: Range<usize>, may_share: bool) {
+        let (from, to, head_size) = (part.start, part.end, self.head.len());
         target.extend(&self.head[from.min(head_size)..to.min(head_size)]);
         let in_body = from.saturating_sub(head_size)..to.saturating_sub(head_size);
         if may_share && !in_body.is_empty() {
@@ -71,7 +70,6 @@ impl CachedBatch {
         } else {
             target.extend(&self.body[in_body]);
         }
-        to - from
     }
 }
 
@@ -85,16 +83,18 @@ pub(in crate::log) struct Tail {
     /// Batches that were taken back and that the budget still counts, all before the others.
     forgotten_count: usize,
     first_number: u64,
+    /// The first batch that is not wholly written.
+    unwritten_number: u64,
     chunk: BytesMut,
     /// For this many more batches, a large one is expected to follow.
     predicted_count: u8,
-    pub(super) readers: Readers,
 }
 
 impl Tail {
     pub(in crate::log) fn starting_at(first_number: u64) -> Tail {
         Tail {
             first_number,
+            unwritten_number: first_number,
             ..Tail::default()
         }
     }
@@ -104,6 +104,7 @@ impl Tail {
         batch: &BorrowedBatch<'_>,
         segment: Rc<Segment>,
         position: u64,
+        bytes: u64,
     ) {
         let small = batch.body.len() <= COPIED_BODY_SIZE_MAX;
         let copied_size = HEAD_SIZE + if small { batch.body.len() } else { 0 };
@@ -124,6 +125,7 @@ impl Tail {
             last_offset: batch.last_offset,
             segment,
             position,
+            bytes,
         });
     }
 
@@ -145,12 +147,10 @@ impl Tail {
         }
     }
 
-    /// Takes the memory of the batches before `number` out of a log that is dropped.
-    pub(in crate::log) fn retire(&mut self, number: u64) -> VecDeque<[Bytes; 2]> {
-        let batches = self
-            .batches
-            .drain(..)
-            .take((number - self.first_number) as usize);
+    /// Takes the memory of the written batches out of a log that is dropped.
+    pub(in crate::log) fn retire(&mut self) -> VecDeque<[Bytes; 2]> {
+        let count = self.written_count();
+        let batches = self.batches.drain(..count);
         batches.map(|batch| [batch.head, batch.body]).collect()
     }
 
@@ -158,9 +158,36 @@ impl Tail {
         self.first_number + self.batches.len() as u64
     }
 
-    pub(in crate::log) fn get(&self, number: u64) -> Option<&CachedBatch> {
-        let index = number.checked_sub(self.first_number)?;
-        self.batches.get(index as usize)
+    fn written_count(&self) -> usize {
+        (self.unwritten_number - self.first_number) as usize
+    }
+
+    /// Returns the batches that overlap these bytes of the log, which are not written.
+    pub(super) fn batches_in(&self, bytes: Range<u64>) -> impl Iterator<Item = &CachedBatch> {
+        // Only the unwritten ones are searched: the others have left the CPU's caches.
+        let (mut low, mut high) = (self.written_count(), self.batches.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.batches[middle].run().to.bytes <= bytes.start {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        (self.batches.range(low..)).take_while(move |it| it.bytes < bytes.end)
+    }
+
+    /// Moves the segments' written positions to the log's first `bytes`. Returns the charges of the
+    /// batches that this completes.
+    pub(super) fn written_to(&mut self, bytes: u64) -> Vec<usize> {
+        let mut charges = Vec::new();
+        let unwritten = self.batches.range(self.written_count()..);
+        for batch in unwritten.take_while(|it| it.bytes < bytes) {
+            let size = (bytes - batch.bytes).min(batch.size() as u64);
+            batch.segment.written_position.set(batch.position + size);
+            charges.extend((size == batch.size() as u64).then(|| batch.charge()));
+        }
+        self.unwritten_number += charges.len() as u64;
+        charges
     }
 
     /// Returns the last offset that `count` calls of [`Tail::evict_front`] would remove.

@@ -146,9 +146,10 @@ impl BudgetInner {
     /// Raises the limit instead of evicting a batch that a consumer or a follower still needs.
     fn grow_for_readers(&mut self) {
         let is_needed = |run: &WrittenRun| {
-            run.log
-                .upgrade()
-                .is_some_and(|log| readers::need_oldest(&log, run.batch_count))
+            run.log.upgrade().is_some_and(|log| {
+                let offset = (log.core.borrow().tail).last_offset_of_oldest(run.batch_count);
+                offset.is_some_and(|it| readers::need(&log, it))
+            })
         };
         if self.held_size() > self.limit
             && self.limit < self.size_max

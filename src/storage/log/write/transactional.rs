@@ -62,7 +62,7 @@ pub(in crate::log) fn applied(log: &Rc<LogInner>, aborted: Option<AbortedTransac
         match waiting.directory.allow_transactions().await {
             Ok(()) => {
                 waiting.transactions.awaits_format.set(false);
-                waiting.directory.mark_dirty(&waiting);
+                waiting.retry_writes();
             }
             Err(error) => waiting.directory.fail(&error),
         }

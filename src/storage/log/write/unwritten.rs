@@ -12,8 +12,7 @@ use ringlog_base::types::Monotonic;
 use ringlog_runtime::io::Reactor;
 
 use crate::log::Log;
-use crate::log::journal::placement::Stage;
-use crate::log::log::Core;
+use crate::log::schedule::Totals;
 
 /// A shard publishes its part when it has changed by this many bytes, so that appends on different
 /// cores rarely write to the same memory.
@@ -23,19 +22,11 @@ const PUBLISHED_STEP: u64 = 64 << 10;
 #[derive(Clone, Debug, Default)]
 pub struct UnwrittenBytes(Arc<AtomicU64>);
 
-/// What one log adds to its shard's figures.
-#[derive(Clone, Copy, Default)]
-pub(in crate::log) struct Pending {
-    /// Appended bytes that would not survive a kill.
-    unwritten: u64,
-    /// Bytes whose segment writes are due or in flight.
-    due: u64,
-}
-
 /// One shard's figures.
 pub(in crate::log) struct OwnUnwritten {
     reactor: Reactor,
-    sum: Cell<Pending>,
+    /// What waits for the disk: the scheduler's bytes, and the journal's commits.
+    due_sizes: [Cell<u64>; 2],
     published: Cell<u64>,
     all: UnwrittenBytes,
     /// When the disk last completed a write, or was given one after none.
@@ -47,7 +38,7 @@ impl OwnUnwritten {
     pub(in crate::log) fn new(reactor: Reactor, all: UnwrittenBytes) -> OwnUnwritten {
         OwnUnwritten {
             reactor,
-            sum: Cell::default(),
+            due_sizes: Default::default(),
             published: Cell::new(0),
             all,
             moved_at: Cell::new(Monotonic(0)),
@@ -64,54 +55,37 @@ impl OwnUnwritten {
     /// operation, at `changed_at`, need not be a write of records: a roll has many others.
     pub(in crate::log) fn is_stuck(&self, time: Duration, changed_at: Monotonic) -> bool {
         let moved_at = self.moved_at.get().max(changed_at);
-        self.sum.get().due > 0
+        self.is_due()
             && (self.reactor.recent().since(moved_at) > time
                 || self.declared_stuck_at.get() > moved_at)
     }
 
-    /// Applies the changes of a log.
-    pub(in crate::log) fn update(&self, core: &mut Core) {
-        let due_end = match core.placement.stage {
-            Stage::Flowing => core.placement.demanded_bytes.max(core.submitted_bytes),
-            Stage::AwaitsRound | Stage::AwaitsRoom | Stage::Due => core.appended_bytes,
-        };
-        let pending = Pending {
-            unwritten: core.appended_bytes - core.placement.written.bytes,
-            due: due_end - core.written_bytes,
-        };
-        self.replace(std::mem::replace(&mut core.pending, pending), pending);
+    fn is_due(&self) -> bool {
+        self.due_sizes.iter().any(|it| it.get() > 0)
     }
 
-    /// Removes a log's part, which will never be written.
-    pub(in crate::log) fn dropped(&self, pending: Pending) {
-        self.replace(pending, Pending::default());
-    }
-
-    pub(in crate::log) fn write_completed(&self) {
-        self.moved_at.set(self.reactor.now());
-    }
-
-    pub(in crate::log) fn journal_write_began(&self, due: u64) {
-        self.replace(Pending::default(), Pending { unwritten: 0, due });
-    }
-
-    pub(in crate::log) fn journal_write_ended(&self, due: u64) {
-        self.dropped(Pending { unwritten: 0, due });
-    }
-
-    fn replace(&self, before: Pending, after: Pending) {
-        let sum = self.sum.get();
-        if sum.due == 0 && after.due > 0 {
-            self.moved_at.set(self.reactor.now());
+    fn set_due(&self, index: usize, size: u64) {
+        if size > 0 && !self.is_due() {
+            self.write_completed();
         }
-        let unwritten = sum.unwritten - before.unwritten + after.unwritten;
-        let due = sum.due - before.due + after.due;
-        self.sum.set(Pending { unwritten, due });
+        self.due_sizes[index].set(size);
+    }
+
+    pub(super) fn update(&self, Totals { unwritten, due, .. }: Totals) {
+        self.set_due(0, due);
         if unwritten.abs_diff(self.published.get()) >= PUBLISHED_STEP {
             // A decrease wraps around.
             let change = unwritten.wrapping_sub(self.published.replace(unwritten));
             self.all.0.fetch_add(change, Ordering::Relaxed);
         }
+    }
+
+    pub(super) fn write_completed(&self) {
+        self.moved_at.set(self.reactor.now());
+    }
+
+    pub(in crate::log) fn set_running_commits(&self, count: usize) {
+        self.set_due(1, count as u64);
     }
 }
 

@@ -68,9 +68,8 @@ impl Rate {
 
 /// The recent rate of a log.
 pub(in crate::log) fn bytes_per_second(log: &LogInner) -> u64 {
-    let appended_bytes = log.core.borrow().appended_bytes;
     let mut rate = log.rate.get();
-    let bytes_per_second = rate.update(log.reactor.now(), appended_bytes);
+    let bytes_per_second = rate.update(log.reactor.recent(), log.ends().appended.bytes);
     log.rate.set(rate);
     bytes_per_second
 }
@@ -85,8 +84,7 @@ fn distance(bytes_per_second: u64) -> u64 {
 /// Prepares the file ahead of the active segment's writes: when it was made, and whenever a write
 /// has completed.
 pub(in crate::log) fn prepare_ahead(log: &Rc<LogInner>, segment: &Rc<Segment>) {
-    let is_busy = segment.is_being_prepared();
-    if is_busy || log.is_closed.get() || !Rc::ptr_eq(log.core.borrow().active(), segment) {
+    if segment.is_being_prepared() || log.is_closed.get() {
         return;
     }
     if gains_from_zeros(log) {
@@ -133,7 +131,7 @@ fn zero_if_needed(log: &Rc<LogInner>, segment: &Rc<Segment>) {
             drop(turn);
             log.directory.space().settle(granted);
             segment.end_preparation();
-            log.directory.mark_dirty(&log);
+            log.retry_writes();
         })
         .detach();
 }
@@ -183,7 +181,7 @@ async fn zero(
         at = chunk_end;
         // The writer may enter what is zeroed; nothing is being zeroed while the size is synced.
         segment.prepare(Preparation::Growing);
-        log.directory.mark_dirty(log);
+        log.retry_writes();
     }
     if at > from && log.directory.breaks(BrokenRule::CountsUnsyncedZeros) {
         segment.update_covered(|covered| covered.zeros_synced(from, at));

@@ -210,7 +210,7 @@ impl Source {
         let missing = (request.size_max as u64).saturating_sub(run.size);
         let step_size = request.size_max.min(COLD_READ_SIZE) as u64;
         left > 0
-            && run.next_offset < request.end_bound
+            && run.next_offset < request.end_bound.min(self.log.ends().written.end)
             && !self.cached.runs().starts_at(run.next_offset)
             && (missing > step_size / 2 || left <= missing)
     }

@@ -6,9 +6,9 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::journal_link::JournalLink;
 use ringlog_runtime::io::{DetachedFile, Disk, File, Semaphore};
 
+use super::link::LinkState;
 use super::{CheckpointFile, IndexSynced};
-use crate::log::detach::copied_cells;
-use crate::log::journal::link::LinkState;
+use crate::log::copied_cells::copied_cells;
 
 copied_cells! {
     CheckpointCells of CheckpointFile {

@@ -106,7 +106,7 @@ impl Round {
         let (logs, count) = (directory.logs(), &directory.checkpoints().round_count);
         let now = directory.reactor().now();
         for log in logs.iter().map(|it| &it.inner) {
-            if log.core.borrow().appended_bytes > log.checkpoint.captured_bytes.get() {
+            if log.ends().appended.bytes > log.checkpoint.captured_bytes.get() {
                 let since = &log.checkpoint.uncovered_since;
                 since.set(since.get().or(Some(now)));
             }
@@ -124,7 +124,7 @@ impl Round {
             });
         let waiting: VecDeque<_> = due.map(|(it, _)| Rc::downgrade(&it.inner)).collect();
         let is_covered =
-            |log: &LogInner| log.core.borrow().appended_bytes <= log.checkpoint.covered_bytes.get();
+            |log: &LogInner| log.ends().appended.bytes <= log.checkpoint.covered_bytes.get();
         let is_idle = waiting.is_empty() && logs.iter().all(|it| is_covered(&it.inner));
         directory.checkpoints().is_idle.set(is_idle);
         Round {
@@ -168,11 +168,11 @@ impl Round {
 
 /// Returns whether a round has work for a log: a checkpoint, or only its flush.
 fn is_behind(log: &LogInner) -> bool {
-    let core = log.core.borrow();
+    let ends = log.ends();
     if is_too_costly(log) {
-        return core.appended_bytes > core.durable_bytes;
+        return ends.appended.bytes > ends.synced.bytes;
     }
-    core.appended_bytes > log.checkpoint.covered_bytes.get()
+    ends.appended.bytes > log.checkpoint.covered_bytes.get()
 }
 
 fn state_size(log: &LogInner) -> usize {
@@ -182,7 +182,7 @@ fn state_size(log: &LogInner) -> usize {
 fn is_too_costly(log: &LogInner) -> bool {
     let size = state_size(log);
     size > SMALL_STATE_SIZE_MAX
-        && log.core.borrow().appended_bytes < log.checkpoint.covered_bytes.get() + size as u64
+        && log.ends().appended.bytes < log.checkpoint.covered_bytes.get() + size as u64
         && !is_overdue(log)
 }
 
@@ -201,15 +201,15 @@ async fn serve(log: &Rc<LogInner>) {
         // An error has failed the directory.
         let _ = advance(log).await;
     } else {
-        let bytes = log.core.borrow().appended_bytes;
-        log.demand_flush(bytes);
+        let bytes = log.ends().appended.bytes;
+        log.schedule(|it| it.demand_sync(bytes));
     }
 }
 
 /// Returns whether a power-safe log has new records, but only in the journal. A checkpoint would
 /// make them no safer, and cost two writes and a sync.
 fn is_quiet(log: &LogInner) -> bool {
-    let is_unwritten = log.core.borrow().submitted_bytes <= log.checkpoint.covered_bytes.get();
+    let is_unwritten = log.ends().submitted <= log.checkpoint.covered_bytes.get();
     is_behind(log) && is_unwritten && log.flushes_before_ack()
 }
 

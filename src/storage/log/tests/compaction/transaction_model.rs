@@ -200,8 +200,7 @@ impl Life {
         let future = FutureLog::create(&self.log, &target).await.unwrap();
         future.complete().await.unwrap();
         let path = future.copy().inner.path.clone();
-        let opened =
-            recovery::open::open_at(&target, open_options(model_config()), path, None).await;
+        let opened = open::open_at(&target, open_options(model_config()), path, None).await;
         self.check(&opened.ok().unwrap().0).await;
     }
 }

@@ -33,7 +33,7 @@ fn crash_with_journaled_batches(sim: &Simulation) {
         for log in &logs {
             (1..=3).for_each(|time| _ = append_at(log, 0, time, time));
             acknowledged(log).await;
-            assert_eq!(log.inner.core.borrow().submitted_bytes, 0);
+            assert_eq!(log.inner.ends().submitted, 0);
         }
     });
 }
@@ -197,7 +197,7 @@ fn a_deferred_journal_starts_with_the_first_log_and_survives_a_power_cut() {
                 let log = open_log(&directory, "p", config(true)).await;
                 append_at(&log, 0, 1, 1);
                 acknowledged(&log).await;
-                assert_eq!(log.inner.core.borrow().submitted_bytes, 0);
+                assert_eq!(log.inner.ends().submitted, 0);
                 is_done.set(true);
                 std::future::pending().await
             }
@@ -289,11 +289,13 @@ fn a_gathered_write_that_ends_inside_a_batch_is_no_loss() {
     let sim = simulation(9);
     run_and_kill(&sim, async |reactor| {
         let (_directory, [_, log]) = start(&reactor, OPTIONS).await;
-        while log.inner.core.borrow().written_bytes == 0 {
+        while log.inner.ends().written.bytes == 0 {
             append_at(&log, 0, 1, 1);
             reactor.sleep(Duration::from_micros(500)).await;
         }
-        assert!(log.inner.core.borrow().submit_inside > 0);
+        let written = log.inner.ends().written;
+        let batch_size = log.size_in_bytes() / log.written_end() as u64;
+        assert!(written.bytes > written.end as u64 * batch_size);
     });
     run(&sim, async |reactor| {
         let directory = load(&reactor, &Journals::default()).await;
@@ -332,7 +334,7 @@ fn records_survive_a_failed_flush_whose_result_another_shard_reads_late() {
             let (directory, [log, _]) = start(&reactor, OPTIONS).await;
             (1..=300).for_each(|time| _ = append_at(&log, 0, time, time));
             acknowledged(&log).await;
-            let bytes = log.inner.core.borrow().appended_bytes;
+            let bytes = log.inner.ends().appended.bytes;
             log.inner.write_to(bytes).await.unwrap();
 
             let root = Path::new("/");
@@ -377,8 +379,8 @@ fn slow_logs_get_their_checkpoints_in_turn_and_a_release_adds_no_segment_write()
         for time in 0..230 {
             let mut written_count = 0;
             for (log, ends) in &mut logs {
-                append_at(log, 0, time, time);
-                written_count += usize::from(ends.insert(log.inner.core.borrow().submitted_bytes));
+                append_sized(&reactor, log, 500);
+                written_count += usize::from(ends.insert(log.inner.ends().submitted));
             }
             assert!(written_count <= 2, "{written_count} logs at step {time}");
             reactor.sleep(Duration::from_millis(100)).await;

@@ -5,7 +5,7 @@ use ringlog_runtime::io::sim::DiskFault;
 
 use super::super::*;
 use super::behaviour::disk_operations;
-use super::fixture::{OPTIONS, acknowledged, config, start, timestamps};
+use super::fixture::{OPTIONS, acknowledged, config, start_with, timestamps, with_route};
 
 const DEFAULT: JournalOptions = JournalOptions {
     ring_size: 32 << 20,
@@ -14,7 +14,15 @@ const DEFAULT: JournalOptions = JournalOptions {
 
 /// Returns a directory with `count` power-safe logs, and a ring that has grown by a few MiB.
 async fn warm(reactor: &Reactor, count: usize) -> (LogDirectory, Vec<Log>) {
-    let (directory, [first, _]) = start(reactor, DEFAULT).await;
+    warm_with(reactor, count, Journals::default()).await
+}
+
+async fn warm_with(
+    reactor: &Reactor,
+    count: usize,
+    journals: Journals,
+) -> (LogDirectory, Vec<Log>) {
+    let (directory, [first, _]) = start_with(reactor, DEFAULT, journals).await;
     for _ in 0..40 {
         append_sized(reactor, &first, 60_000);
         acknowledged(&first).await;
@@ -59,9 +67,9 @@ fn journaled_bytes_reach_their_segment_without_a_flush() {
             append_sized(&reactor, &logs[0], 16_000);
             acknowledged(&logs[0]).await;
         }
-        let core = logs[0].inner.core.borrow();
-        assert!(core.written_bytes >= 2 << 20);
-        assert_eq!(core.durable_bytes, 0);
+        let ends = logs[0].inner.ends();
+        assert!(ends.written.bytes >= 2 << 20);
+        assert_eq!(ends.synced.bytes, 0);
     });
 }
 
@@ -75,7 +83,7 @@ fn writes_of_six_large_groups(seed: u64) -> u64 {
     let sim = Rc::new(simulation(seed));
     let world = Rc::clone(&sim);
     sim.run(MachineId::FIRST, async move |reactor| {
-        let (directory, logs) = warm(&reactor, 6).await;
+        let (directory, logs) = warm_with(&reactor, 6, with_route(FixedRoute::Medium)).await;
         world.delay_disk(
             MachineId::FIRST,
             DiskFault::Write,
@@ -94,11 +102,12 @@ fn writes_of_six_large_groups(seed: u64) -> u64 {
 fn a_stream_of_small_appends_gets_at_most_five_commits_in_a_millisecond() {
     run(&simulation(4), async |reactor| {
         let (directory, logs) = warm(&reactor, 1).await;
-        let (mut starts, mut known) = (Vec::new(), disk_operations(&directory));
+        let flushes = || disk_operations(&directory)[1];
+        let (mut starts, mut known) = (Vec::new(), flushes());
         while starts.len() < 50 {
             append_sized(&reactor, &logs[0], 100);
             reactor.sleep(Duration::from_micros(10)).await;
-            if std::mem::replace(&mut known, disk_operations(&directory)) != known {
+            if std::mem::replace(&mut known, flushes()) != known {
                 starts.push(reactor.now());
             }
         }
@@ -123,53 +132,6 @@ fn large_batches_take_the_journal_while_the_load_is_light() {
             reactor.sleep(Duration::from_millis(100)).await;
         }
         assert!(journaled() - before > 700_000);
-    });
-}
-
-#[test]
-fn medium_batches_that_bypass_the_journal_need_no_separate_sync() {
-    let sim = Rc::new(simulation(11));
-    let world = Rc::clone(&sim);
-    run(&sim, async move |reactor| {
-        let (directory, logs) = warm(&reactor, 48).await;
-        let slow = Duration::from_millis(6);
-        world.delay_disk(MachineId::FIRST, DiskFault::Flush, slow);
-        let journaled = || {
-            let metrics = directory.metrics().snapshot();
-            metrics.counter_value(ShardCounter::JournalBytes)
-        };
-        let plain_bytes = || logs[0].inner.core.borrow().plain_bytes;
-        // For each round that bypassed the journal, whether it had a plain write.
-        let mut rounds = Vec::new();
-        for _ in 0..200 {
-            let before = (journaled(), plain_bytes());
-            for log in &logs {
-                append_sized(&reactor, log, 16_000);
-            }
-            for log in &logs {
-                acknowledged(log).await;
-            }
-            rounds.extend((journaled() == before.0).then(|| plain_bytes() > before.1));
-        }
-        let plain_count = rounds.iter().filter(|it| **it).count();
-        assert!(rounds.len() > 24 && plain_count <= 4, "{rounds:?}");
-    });
-}
-
-#[test]
-fn small_writes_that_nothing_waits_for_do_not_slow_large_ones_down() {
-    let sim = Rc::new(simulation(12));
-    let world = Rc::clone(&sim);
-    run(&sim, async move |reactor| {
-        let (directory, logs) = warm(&reactor, 1).await;
-        let slow = Duration::from_millis(10);
-        world.delay_disk(MachineId::FIRST, DiskFault::Write, slow);
-        for _ in 0..20 {
-            append_sized(&reactor, &logs[0], 100);
-            acknowledged(&logs[0]).await;
-            logs[0].flush_all().await.unwrap();
-        }
-        assert!(!directory.write_window().expects_small_writes(reactor.now()));
     });
 }
 
@@ -257,7 +219,7 @@ fn any_error_of_a_durable_write_is_a_failed_flush() {
         append_sized(&reactor, &logs[0], 10);
         logs[0]
             .inner
-            .wait_until(|core| core.placement.written.end > 0)
+            .wait_until(|ends| ends.kill_safe.end > 0)
             .await
             .unwrap_err();
         directory
@@ -274,7 +236,7 @@ fn a_group_that_overtakes_another_is_not_acknowledged_before_it() {
     let sim = Rc::new(simulation(9));
     let world = Rc::clone(&sim);
     run(&sim, async move |reactor| {
-        let (_directory, logs) = warm(&reactor, 7).await;
+        let (_directory, logs) = warm_with(&reactor, 7, with_route(FixedRoute::Medium)).await;
         // The first group is too large for a durable write, which any later flush would wait for.
         world.delay_disk(
             MachineId::FIRST,

@@ -4,7 +4,7 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_runtime::io::sim::DiskFault;
 
 use super::super::*;
-use super::fixture::{OPTIONS, acknowledged, config, start, timestamps};
+use super::fixture::{OPTIONS, acknowledged, config, start, start_with, timestamps, with_route};
 
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 const RING: JournalOptions = JournalOptions {
@@ -54,7 +54,7 @@ fn a_release_of_many_logs_takes_a_few_round_trips() {
         acknowledged(&logs[0]).await;
         let began = reactor.now();
         logs[0].delete().await.unwrap();
-        let released = logs[1].inner.wait_until(|core| core.durable_bytes > 0);
+        let released = logs[1].inner.wait_until(|ends| ends.synced.bytes > 0);
         let reopened = open_log(&directory, "p", config(true));
         futures_lite::future::zip(released, reopened)
             .await
@@ -66,15 +66,15 @@ fn a_release_of_many_logs_takes_a_few_round_trips() {
 }
 
 #[test]
-fn bulk_is_tried_in_the_journal_and_survives_a_power_loss_there() {
+fn bulk_survives_a_power_loss_in_the_journal() {
     let sim = distant(3);
     sim.delay_disk(MachineId::FIRST, DiskFault::Flush, 2 * ROUND_TRIP);
     let end = sim.run(MachineId::FIRST, async |reactor| {
-        let (_directory, [log, _]) = start(&reactor, RING).await;
+        let (_directory, [log, _]) = start_with(&reactor, RING, with_route(FixedRoute::All)).await;
         for _ in 0..60 {
             (0..6).for_each(|_| _ = append_sized(&reactor, &log, 130_000));
             acknowledged(&log).await;
-            if log.inner.core.borrow().written_end <= log.durable_end() - 6 {
+            if log.inner.ends().written.end <= log.durable_end() - 6 {
                 return log.durable_end();
             }
         }

@@ -23,14 +23,14 @@ pub(super) fn config(is_power_safe: bool) -> LogConfig {
 }
 
 /// Opens the directory and reads its old journals.
-pub(super) async fn load(reactor: &Reactor, journals: &Journals) -> LogDirectory {
-    load_with_window(reactor, journals, None).await
+pub(in crate::log) async fn load(reactor: &Reactor, journals: &Journals) -> LogDirectory {
+    load_with(reactor, journals, |_| ()).await
 }
 
-pub(super) async fn load_with_window(
+pub(super) async fn load_with(
     reactor: &Reactor,
     journals: &Journals,
-    window_max: Option<usize>,
+    change: impl FnOnce(&mut DirectoryOptions),
 ) -> LogDirectory {
     let (disk, path) = (reactor.disk(), Path::new(DIRECTORY));
     disk.create_dir_all(path).await.unwrap();
@@ -49,7 +49,7 @@ pub(super) async fn load_with_window(
         disk.write_file(&properties, text).await.unwrap();
     }
     let mut options = DirectoryOptions::new(path.to_owned(), TailBudget::new(0));
-    options.write_window_max = window_max.unwrap_or(options.write_window_max);
+    change(&mut options);
     let budget = SpaceBudget::unmanaged();
     let opened = LogDirectory::open_shared(reactor, options, budget, journals.clone());
     let directory = opened.await.unwrap();
@@ -68,6 +68,12 @@ pub(in crate::log) async fn start(
     options: JournalOptions,
 ) -> (LogDirectory, [Log; 2]) {
     start_with(reactor, options, Journals::default()).await
+}
+
+pub(super) fn with_route(route: FixedRoute) -> Journals {
+    let mut journals = Journals::default();
+    journals.fixed_route = Some(route);
+    journals
 }
 
 pub(super) async fn start_with(
@@ -100,9 +106,9 @@ pub(super) async fn link(reactor: &Reactor, logs: &[Log]) {
 /// Waits until an `acks=all` request for everything in `log` would be acknowledged.
 pub(in crate::log) async fn acknowledged(log: &Log) {
     let (inner, end) = (&log.inner, log.state().log_end_offset);
-    let waiting = inner.wait_until(|core| match inner.flushes_before_ack() {
-        true => core.placement.durable.end >= end,
-        false => core.placement.written.end >= end,
+    let waiting = inner.wait_until(|ends| match inner.flushes_before_ack() {
+        true => ends.power_safe.end >= end,
+        false => ends.kill_safe.end >= end,
     });
     waiting.await.unwrap();
 }

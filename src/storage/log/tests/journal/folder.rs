@@ -30,12 +30,12 @@ fn a_failed_write_or_flush_of_the_journal_acknowledges_nothing_and_loses_nothing
         let world = Rc::clone(&sim);
         run(&sim, async move |reactor| {
             let (directory, log) = start(&reactor).await;
-            assert_eq!(log.inner.core.borrow().written_bytes, 0);
+            assert_eq!(log.inner.ends().written.bytes, 0);
             world.fail_disk(MachineId::FIRST, fault, 1, |it| {
                 it.starts_with(FOLDER_PARENT)
             });
             append_sized(&reactor, &log, 100);
-            let waiting = log.inner.wait_until(|core| core.placement.durable.end > 1);
+            let waiting = log.inner.wait_until(|ends| ends.power_safe.end > 1);
             waiting.await.unwrap_err();
             assert!(directory.is_lost());
         });

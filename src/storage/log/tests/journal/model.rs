@@ -6,7 +6,7 @@ use ringlog_base::metrics::ShardCounter;
 use ringlog_runtime::io::sim::{DiskFault, Random};
 
 use super::super::*;
-use super::fixture::{FOLDER_PARENT, load_with_window, timestamps};
+use super::fixture::{FOLDER_PARENT, load_with, timestamps};
 
 const SEED_COUNT: u64 = 12;
 /// From this seed on, batches and segments are large enough for segment writes with `RWF_DSYNC`.
@@ -46,6 +46,7 @@ struct World {
     is_behind: bool,
     is_planned: bool,
     has_folder: bool,
+    landmarks: Landmarks,
     has_rounds: Cell<bool>,
     has_grown: Cell<bool>,
     has_paced: Cell<bool>,
@@ -118,11 +119,11 @@ impl World {
         let mut builder = BatchBuilder::new(BatchOptions::default(), 0);
         builder.append(id, None, Some(&vec![7; size]), &[]);
         append_bytes(log, builder.close(), self.leader_epoch.get(), id);
-        let core = log.inner.core.borrow();
-        self.has_durable_write
-            .update(|it| it || core.plain_bytes < core.written_bytes);
-        drop(core);
+        let mut paths = self.landmarks.path_counts();
+        let has_durable_write = paths.any(|(name, count)| name.contains("RWF_DSYNC") && count > 0);
+        self.has_durable_write.set(has_durable_write);
         if self.is_behind && !self.has_paced.get() {
+            log.inner.directory.report_traffic();
             let metrics = log.inner.directory.metrics().snapshot();
             self.has_paced
                 .set(metrics.counter_value(ShardCounter::JournalPacedBytes) > 0);
@@ -131,8 +132,8 @@ impl World {
             log.hurry_write();
         }
         if let Some(journal) = log.inner.directory.journal().filter(|_| self.is_planned) {
-            let is_held = !log.inner.directory.router().held.borrow().is_empty();
-            self.has_rounds.update(|it| it || is_held);
+            let is_busy = (log.inner.directory.scheduler()).is_busy(log.inner.reactor.now());
+            self.has_rounds.update(|it| it || is_busy);
             let has_grown = !journal.ring_size().is_power_of_two();
             self.has_grown.update(|it| it || has_grown);
             if id % 50 == 0 {
@@ -144,7 +145,7 @@ impl World {
     fn journals(&self) -> Journals {
         let mut journals = Journals::default();
         journals.broken = self.broken;
-        journals.pinned_route = self.is_distant.then_some(Route::All);
+        journals.fixed_route = self.is_distant.then_some(FixedRoute::All);
         journals.stated_limits.bytes_per_second = self.is_planned.then_some(1000.0);
         journals.parent = self.has_folder.then(|| FOLDER_PARENT.into());
         journals
@@ -201,10 +202,15 @@ impl World {
             reactors[0].sleep(Duration::from_millis(20)).await;
         };
         let journals = self.journals();
-        let mut directories = Vec::new();
+        let (disk, mut directories) = (SmallWrites::default(), Vec::new());
         for reactor in &reactors {
-            let window_max = self.is_behind.then_some(1 << 20);
-            directories.push(load_with_window(reactor, &journals, window_max).await);
+            let change = |options: &mut DirectoryOptions| {
+                (options.small_writes, options.landmarks) = (disk.clone(), self.landmarks.clone());
+                if self.is_behind {
+                    options.write_window_max = 1 << 20;
+                }
+            };
+            directories.push(load_with(reactor, &journals, change).await);
         }
         let mut logs = Vec::new();
         for index in 0..TOPICS.len() {
@@ -268,6 +274,7 @@ fn run_shards(seed: u64, count: usize, broken: Option<BrokenJournal>) -> Result<
     let world = Rc::new(World {
         is_planned,
         has_folder: is_planned && seed % 8 >= 4,
+        landmarks: Landmarks::counting(),
         has_rounds: Cell::new(false),
         has_grown: Cell::new(false),
         logs: Default::default(),

@@ -3,10 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 
-use ringlog_runtime::io::sim::DiskLimits;
+use ringlog_runtime::io::sim::{DiskLimits, Drive};
 
 use super::super::*;
-use super::fixture::{FOLDER_PARENT, OPTIONS, acknowledged, config, load};
+use super::fixture::{FOLDER_PARENT, OPTIONS, acknowledged, config, load_with, with_route};
 
 const GP3: DiskLimits = DiskLimits {
     latency: Duration::from_millis(1),
@@ -21,6 +21,29 @@ const NVME: DiskLimits = DiskLimits {
     operations_per_second: 20_000,
     bytes_per_second: 100_000_000,
     ..GP3
+};
+
+/// Both are slowed to 100 MB/s, so that a simulated second stays short.
+const SATA: Drive = Drive {
+    limits: DiskLimits {
+        latency: Duration::from_micros(250),
+        operations_per_second: 16_000,
+        bytes_per_second: 100_000_000,
+        flush_time: Duration::from_millis(10),
+        burst: Duration::ZERO,
+    },
+    seek_time: Duration::ZERO,
+    flush_stalls: true,
+};
+
+const RAID: Drive = Drive {
+    limits: DiskLimits {
+        latency: Duration::from_millis(1),
+        flush_time: Duration::ZERO,
+        ..SATA.limits
+    },
+    seek_time: Duration::from_millis(10),
+    flush_stalls: false,
 };
 
 const RING_SIZE: u64 = 32 << 20;
@@ -103,11 +126,9 @@ impl Rig {
                     let chosen = (first..first + width).map(|it| &logs[it % logs.len()]);
                     let ends = chosen.map(|log| (log, append_bytes(log, batch.clone(), 0, 1) + 1));
                     for (log, end) in Vec::from_iter(ends) {
-                        let waiting = log.inner.wait_until(|core| {
-                            let placement = &core.placement;
-                            end <= [&placement.written, &placement.durable]
-                                [usize::from(load.is_power_safe)]
-                            .end
+                        let waiting = log.inner.wait_until(|it| {
+                            end <= [it.kill_safe, it.power_safe][usize::from(load.is_power_safe)]
+                                .end
                         });
                         waiting.await.unwrap();
                     }
@@ -119,14 +140,7 @@ impl Rig {
 
     fn acknowledged_size(&self) -> u64 {
         let logs = self.directories.iter().flat_map(LogDirectory::logs);
-        logs.map(|it| {
-            it.inner
-                .core
-                .borrow()
-                .placement
-                .acknowledged_bytes(&it.inner)
-        })
-        .sum()
+        logs.map(|it| it.inner.write_state().acknowledged()).sum()
     }
 
     /// Returns the acknowledged percentage of a disk's bandwidth in a span of milliseconds.
@@ -140,14 +154,15 @@ impl Rig {
 }
 
 fn on_disk<T: 'static>(
-    limits: DiskLimits,
-    journals: Journals,
+    drive: impl Into<Drive> + Copy,
+    mut journals: Journals,
     body: impl AsyncFnOnce(Rig) -> T + 'static,
 ) -> T {
+    journals.measures_disks = true;
     let sim = Rc::new(Simulation::new(SimOptions::with_seed(1)));
     sim.mount(MachineId::FIRST, Path::new(FOLDER_PARENT));
     for path in [DIRECTORY, FOLDER_PARENT] {
-        sim.limit_disk(MachineId::FIRST, Path::new(path), limits);
+        sim.use_drive(MachineId::FIRST, Path::new(path), drive.into());
     }
     let reactors = RefCell::new(Vec::new());
     sim.start(MachineId::FIRST, SHARD_COUNT, |reactor| {
@@ -157,13 +172,13 @@ fn on_disk<T: 'static>(
     let (reactors, outcome) = (reactors.take(), Rc::new(RefCell::new(None)));
     let (reactor, world, told) = (reactors[0].clone(), Rc::clone(&sim), Rc::clone(&outcome));
     let process = async move {
-        let (planner, mut directories) = (journals.planner(), Vec::new());
+        let (disk, mut directories) = (SmallWrites::default(), Vec::new());
         for reactor in &reactors {
-            directories.push(load(reactor, &journals).await);
+            let share = |options: &mut DirectoryOptions| options.small_writes = disk.clone();
+            directories.push(load_with(reactor, &journals, share).await);
         }
         journals.logs_opened();
         for directory in &directories {
-            directory.share_planner(planner.clone());
             let options = JournalOptions {
                 ring_size: RING_SIZE,
                 ring_size_max: 256 << 20,
@@ -184,14 +199,15 @@ fn on_disk<T: 'static>(
     outcome.take().expect("the body has ended")
 }
 
-fn check(limits: DiskLimits, load: Load, percent_min: u64) {
+fn check(drive: impl Into<Drive> + Copy, load: Load, percent_min: u64) {
     // Many logs have long rounds, and their checkpoints come every 5 s.
     let span = if load.log_count > 100 {
         5000..9000
     } else {
         2700..3700
     };
-    let percent = on_disk(limits, Journals::default(), async move |rig| {
+    let limits = drive.into().limits;
+    let percent = on_disk(drive, Journals::default(), async move |rig| {
         rig.produce(load).await;
         rig.percent(limits, span).await
     });
@@ -227,10 +243,54 @@ fn a_keyed_load_fills_a_cloud_volume_and_follows_its_limits() {
 }
 
 #[test]
-fn a_pinned_route_has_no_rounds_and_writes_a_keyed_load_twice() {
-    let mut journals = Journals::default();
-    journals.pinned_route = Some(Route::Medium);
-    let percent = on_disk(GP3, journals, async |rig| {
+fn the_syncs_of_a_round_share_the_flushes_that_stall_a_drive() {
+    check(SATA, KEYED_8, 65);
+}
+
+#[test]
+fn a_drive_that_seeks_gets_large_writes() {
+    check(RAID, KEYED_8, 22);
+}
+
+#[test]
+fn a_disk_whose_writes_become_slow_delays_a_batch_by_few_of_them() {
+    const WRITE_TIME: Duration = Duration::from_millis(300);
+    let mut waits = on_disk(GP3, Journals::default(), async |rig| {
+        let (mut logs, waits) = (Vec::new(), Rc::new(RefCell::new(Vec::new())));
+        for index in 0..6 {
+            logs.push(rig.open(index, true).await);
+        }
+        for (index, log) in (0..2000).zip(logs.iter().cycle()) {
+            if index == 600 {
+                rig.limit(
+                    DIRECTORY,
+                    DiskLimits {
+                        latency: WRITE_TIME,
+                        ..GP3
+                    },
+                );
+            }
+            let (log, reactor, waits) = (log.clone(), rig.reactor.clone(), Rc::clone(&waits));
+            let producing = async move {
+                let began = reactor.now();
+                append_sized(&reactor, &log, 10_000);
+                acknowledged(&log).await;
+                (waits.borrow_mut()).extend((index >= 600).then(|| reactor.now().since(began)));
+            };
+            rig.reactor.spawn(producing).detach();
+            rig.reactor.sleep(Duration::from_millis(5)).await;
+        }
+        rig.reactor.sleep(10 * WRITE_TIME).await;
+        waits.take()
+    });
+    waits.sort_unstable();
+    assert_eq!(waits.len(), 1400);
+    assert!(waits[700] <= 3 * WRITE_TIME, "{:?}", waits[700]);
+}
+
+#[test]
+fn a_fixed_route_has_no_rounds_and_writes_a_keyed_load_twice() {
+    let percent = on_disk(GP3, with_route(FixedRoute::Medium), async |rig| {
         rig.produce(KEYED).await;
         rig.percent(GP3, 800..1800).await
     });
@@ -245,9 +305,11 @@ fn a_quiet_log_passes_the_rounds_of_eight_producers() {
         rig.reactor.sleep(Duration::from_millis(1500)).await;
         let asking = async {
             let mut waits = Vec::new();
-            for _ in 0..40 {
+            for index in 0..40 {
                 let began = rig.reactor.now();
-                append_sized(&rig.reactor, &quiet, 1000);
+                // A producer that has waited once sends a larger batch.
+                let size = if index % 20 == 10 { 30_000 } else { 1000 };
+                append_sized(&rig.reactor, &quiet, size);
                 acknowledged(&quiet).await;
                 waits.push(rig.reactor.now().since(began).as_millis());
                 rig.reactor.sleep(Duration::from_millis(10)).await;

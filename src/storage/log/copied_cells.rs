@@ -24,4 +24,4 @@ macro_rules! copied_cells {
     };
 }
 
-pub(in crate::log) use copied_cells;
+pub(super) use copied_cells;

@@ -16,22 +16,23 @@ use ringlog_formats::log_state::{
 };
 use ringlog_runtime::io::{Boxed, File, IoClass};
 
-use super::checkpoint::{self, CHECKPOINT_FILE, CheckpointFile};
-use super::log_end::SegmentEnd;
-use super::open_error::OpenError;
-use super::recovery_start::{OpenCheckpoint, Start};
-use super::scan::Scan;
-use super::truncated::TruncatedFiles;
-use super::written_mark;
 use crate::log::aborts::aborted_recovery;
 use crate::log::index::entries::SegmentIndex;
 use crate::log::index::files::IndexFiles;
 use crate::log::journal::{self, claim::Claim};
 use crate::log::log::{Core, LogInner};
+use crate::log::recovery::checkpoint::{self, CHECKPOINT_FILE, CheckpointFile};
+use crate::log::recovery::log_end::SegmentEnd;
+use crate::log::recovery::open_error::OpenError;
+use crate::log::recovery::recovery_start::{OpenCheckpoint, Start};
+use crate::log::recovery::scan::Scan;
+use crate::log::recovery::truncated::TruncatedFiles;
+use crate::log::recovery::written_mark;
+use crate::log::removal::Target;
 use crate::log::replay::batches::{ScanStop, SegmentScan};
+use crate::log::replica::replication::append_batches;
 use crate::log::replica::restart;
 use crate::log::retention::log_start;
-use crate::log::retention::removal::Target;
 use crate::log::segment::{Segment, align_down, extension, parse_segment_name, segment_path};
 use crate::log::segment_files::remove_files;
 use crate::log::write::{roll, zero_ahead};
@@ -41,41 +42,41 @@ use crate::log::{
 };
 
 /// Largest small file that is read.
-pub(in crate::log) const SMALL_FILE_SIZE_MAX: usize = 64 << 20;
+pub(super) const SMALL_FILE_SIZE_MAX: usize = 64 << 20;
 
 pub const PARTITION_METADATA: &str = "partition.metadata";
 
 /// A log that is being opened.
-pub(in crate::log) struct Opening<'a> {
-    pub(in crate::log) directory: &'a LogDirectory,
-    pub(in crate::log) options: &'a OpenLog,
-    pub(in crate::log) path: PathBuf,
-    pub(in crate::log) report: RecoveryReport,
+pub(super) struct Opening<'a> {
+    pub(super) directory: &'a LogDirectory,
+    pub(super) options: &'a OpenLog,
+    pub(super) path: PathBuf,
+    pub(super) report: RecoveryReport,
     /// Sizes of the `.log` files by base offset.
-    pub(in crate::log) files: BTreeMap<Offset, u64>,
+    pub(super) files: BTreeMap<Offset, u64>,
     /// Sizes of the `.txnindex` files by base offset.
-    pub(in crate::log) txn_indexes: BTreeMap<Offset, u64>,
+    pub(super) txn_indexes: BTreeMap<Offset, u64>,
     /// Base offsets of the `.index` files.
-    pub(in crate::log) indexes: Vec<Offset>,
+    pub(super) indexes: Vec<Offset>,
     /// Offsets of the `.snapshot` files.
-    pub(in crate::log) snapshots: Vec<Offset>,
+    pub(super) snapshots: Vec<Offset>,
     /// The `.manifest` files by base offset; `None` for a corrupt one.
-    pub(in crate::log) manifests: BTreeMap<Offset, Option<SegmentManifest>>,
+    pub(super) manifests: BTreeMap<Offset, Option<SegmentManifest>>,
     /// Files that were put out of use, with their sizes.
-    pub(in crate::log) leftovers: Vec<(PathBuf, u64)>,
+    pub(super) leftovers: Vec<(PathBuf, u64)>,
     /// The offset of a restart that a crash interrupted.
-    pub(in crate::log) restart: Option<Offset>,
+    pub(super) restart: Option<Offset>,
     /// Segments below this offset were missing at an earlier startup, and are never deleted by one.
-    pub(in crate::log) missing_end: Offset,
+    pub(super) missing_end: Offset,
     /// Something on disk was changed or has to be: the checkpoint is written anew.
-    pub(in crate::log) is_changed: bool,
-    pub(in crate::log) claim: Claim,
+    pub(super) is_changed: bool,
+    pub(super) claim: Claim,
     pub(super) truncated: TruncatedFiles,
     producer_reset: Option<ProducerReset>,
 }
 
 /// See [`Log::open`].
-pub(in crate::log) async fn open(
+pub(super) async fn open(
     directory: &LogDirectory,
     options: OpenLog,
     producer_reset: Option<ProducerReset>,
@@ -87,7 +88,7 @@ pub(in crate::log) async fn open(
 }
 
 /// Opens the log in `path`, which is in `directory`.
-pub(in crate::log) fn open_at(
+pub(super) fn open_at(
     directory: &LogDirectory,
     options: OpenLog,
     path: PathBuf,
@@ -107,12 +108,7 @@ pub(in crate::log) fn open_at(
             .start(newest.map(|(checkpoint, _)| checkpoint))
             .await?;
         opening.claim_batches(file.is_some()).await?;
-        let mut before = start.checkpoint.clone();
-        if start.index.is_none() {
-            // The files are not what it says: all entries are new to them.
-            before.offset_index_entry_count = 0;
-            before.time_index_entry_count = 0;
-        }
+        let mut before = stored_checkpoint(&start);
         let (state, mut core) = opening.recover(start).await?;
         opening.record_missing().await?;
         let unused_manifests = cleaner::attach_manifests(&opening.manifests, &core.segments);
@@ -143,7 +139,8 @@ pub(in crate::log) fn open_at(
         count_landmarks(directory, &report, &state, &before);
         let (leftovers, claim, truncated) = (opening.leftovers, opening.claim, opening.truncated);
         directory.remove_later(Duration::ZERO, Target::Files(leftovers), Vec::new());
-        let log = LogInner::new(directory, options, path, (state, core), checkpoint_file);
+        let contents = (state, core);
+        let log = LogInner::new(directory, options, path, contents, checkpoint_file, None);
         log.replication.producer_reset.set(producer_reset);
         log.truncated.replace(truncated);
         let found = match slot {
@@ -153,9 +150,20 @@ pub(in crate::log) fn open_at(
             Some(_) => Found::AsStopped,
         };
         settle(&log, found, &before).await?;
-        journal::replay::replay(&log, claim, &mut report);
+        replay(&log, claim, &mut report);
         Ok((Log { inner: log }, report))
     })
+}
+
+/// Returns the checkpoint of `start` as the files bear it out.
+fn stored_checkpoint(start: &Start) -> RecoveryCheckpoint {
+    let mut checkpoint = start.checkpoint.clone();
+    if start.index.is_none() {
+        // All entries are new to the index files.
+        checkpoint.offset_index_entry_count = 0;
+        checkpoint.time_index_entry_count = 0;
+    }
+    checkpoint
 }
 
 fn count_landmarks(
@@ -316,7 +324,7 @@ impl<'a> Opening<'a> {
         written.map_err(|error| LogError::replacing(&path, error))
     }
 
-    pub(in crate::log) async fn read_text(&self, path: &Path) -> Result<String, LogError> {
+    pub(super) async fn read_text(&self, path: &Path) -> Result<String, LogError> {
         let read = self
             .directory
             .disk()
@@ -381,6 +389,20 @@ impl<'a> Opening<'a> {
             let synced = self.directory.disk().sync_dir(&self.path).await;
             synced.map_err(|error| LogError::flush(&self.path, error))?;
         }
+        self.check_start(&mut state);
+        let first = *segments.keys().next().expect("a log has a segment");
+        self.start_with(first, &mut state);
+        // The scan may have begun before the start.
+        state.epochs.truncate_from_start(state.log_start_offset);
+        let core = Core {
+            segments,
+            partial_unit: self.partial_unit(&active).await?,
+            ..Core::default()
+        };
+        Ok((state, core))
+    }
+
+    fn check_start(&self, state: &mut LogState) {
         if self.directory.breaks(BrokenRule::CutsCorruption) {
             state.log_start_offset = state.log_start_offset.min(state.log_end_offset);
         }
@@ -389,13 +411,6 @@ impl<'a> Opening<'a> {
             "{}: nothing is cut below the log's start",
             self.options.partition
         );
-        let first = *segments.keys().next().expect("a log has a segment");
-        self.start_with(first, &mut state);
-        // The scan may have begun before the start.
-        state.epochs.truncate_from_start(state.log_start_offset);
-        let mut core = Core::new(segments, state.log_end_offset);
-        core.partial_unit = self.partial_unit(&active).await?;
-        Ok((state, core))
     }
 
     /// As with Kafka a log starts with its first segment: else its start were out of range.
@@ -641,4 +656,10 @@ impl<'a> Opening<'a> {
         }
         Ok(bytes.to_vec())
     }
+}
+
+fn replay(log: &Rc<LogInner>, claim: Claim, report: &mut RecoveryReport) {
+    let now = log.reactor.wall_clock();
+    let append = |batch| append_batches(log, &batch, None, now);
+    journal::replay::replay(log, claim, report, append);
 }

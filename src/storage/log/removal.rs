@@ -35,7 +35,7 @@ const SEND_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const REMOVED_TOGETHER_MAX: usize = 16;
 
 /// What is to be removed.
-pub(in crate::log) enum Target {
+pub(super) enum Target {
     /// Files with their sizes.
     Files(Vec<(PathBuf, u64)>),
     Directory {
@@ -67,17 +67,17 @@ impl<S> Removal<S> {
 
 /// The pending removals of a log between two shards. They follow it, because its shard must cancel
 /// them before their names are used again.
-pub(in crate::log) struct DetachedRemovals(Vec<(Monotonic, Removal<usize>)>);
+pub(super) struct DetachedRemovals(Vec<(Monotonic, Removal<usize>)>);
 
 impl DetachedRemovals {
-    pub(in crate::log) fn take(log: &LogInner, segments: &mut SegmentTable) -> Self {
+    pub(super) fn take(log: &LogInner, segments: &mut SegmentTable) -> Self {
         let mut due = log.directory.removals().due.borrow_mut();
         let own = due.extract_if(.., |_, it| it.log_path() == Some(&log.path));
         let own = own.map(|((at, _), removal)| (at, removal.map(|it| segments.add(&it))));
         DetachedRemovals(own.collect())
     }
 
-    pub(in crate::log) fn attach(self, log: &Rc<LogInner>, segments: &[Rc<Segment>]) {
+    pub(super) fn attach(self, log: &Rc<LogInner>, segments: &[Rc<Segment>]) {
         for (at, removal) in self.0 {
             let removal = removal.map(|it| Rc::clone(&segments[it]));
             log.directory.removals().schedule(at, removal);
@@ -110,8 +110,8 @@ impl Removal {
 
 /// What a directory has to remove, by when.
 #[derive(Default)]
-pub(in crate::log) struct Removals {
-    pub(in crate::log) changed: Notify,
+pub(super) struct Removals {
+    pub(super) changed: Notify,
     due: RefCell<BTreeMap<(Monotonic, u64), Removal>>,
     next_number: Cell<u64>,
     running_in: RefCell<Option<PathBuf>>,
@@ -127,11 +127,11 @@ impl LogDirectory {
 }
 
 impl Removals {
-    pub(in crate::log) fn is_running_in(&self, log_path: &Path) -> bool {
+    pub(super) fn is_running_in(&self, log_path: &Path) -> bool {
         self.running_in.borrow().as_deref() == Some(log_path)
     }
 
-    pub(in crate::log) fn add(&self, at: Monotonic, target: Target, segments: Vec<Rc<Segment>>) {
+    pub(super) fn add(&self, at: Monotonic, target: Target, segments: Vec<Rc<Segment>>) {
         let removal = Removal {
             target,
             segments,
@@ -149,7 +149,7 @@ impl Removals {
 
     /// The directory `path` moves away, with all that waits for its removal in it: another one may
     /// take its place.
-    pub(in crate::log) fn forget_below(&self, path: &Path) {
+    pub(super) fn forget_below(&self, path: &Path) {
         self.due
             .borrow_mut()
             .retain(|_, removal| match &mut removal.target {
@@ -179,7 +179,7 @@ impl Removals {
 }
 
 /// A directory's task that removes.
-pub(in crate::log) async fn run(directory: LogDirectory) {
+pub(super) async fn run(directory: LogDirectory) {
     let reactor = directory.reactor().clone();
     let removals = directory.removals();
     while !directory.removes_nothing() {
@@ -261,7 +261,7 @@ async fn remove(directory: &LogDirectory, removal: Removal) {
 }
 
 /// Cuts a file in steps until at most one is left above `size`.
-pub(in crate::log) async fn shrink(
+pub(super) async fn shrink(
     directory: &LogDirectory,
     file: &File,
     size: u64,

@@ -41,7 +41,7 @@ pub async fn move_by_entry(disk: &Disk, from: &Path, to: &Path) -> Result<(), Lo
 }
 
 /// Removes the directory of a deleted partition durably, without copying any file.
-pub(in crate::log) async fn remove_in_place(disk: &Disk, path: &Path) -> Result<(), LogError> {
+pub(super) async fn remove_in_place(disk: &Disk, path: &Path) -> Result<(), LogError> {
     let entries = disk.list_dir(path).await;
     let entries = entries.map_err(|error| LogError::io(path, error))?;
     let files = entries

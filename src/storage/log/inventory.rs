@@ -6,8 +6,8 @@ use ringlog_base::types::Offset;
 use ringlog_formats::log_state::journal::UNREPLAYED_FILE;
 use ringlog_runtime::io::DirEntry;
 
-use super::open::Opening;
-use super::truncated;
+use crate::log::open::Opening;
+use crate::log::recovery::truncated;
 use crate::log::segment::{STRAY_SUFFIX, extension, parse_segment_name, segment_path};
 use crate::log::segment_files::remove_files;
 use crate::log::{LogError, cleaner};
@@ -84,7 +84,7 @@ impl Opening<'_> {
 
     /// Renames the segments after the log's end if they may have unique batches. Without their
     /// indexes, restored segments look like those of a torn roll. The caller syncs.
-    pub(super) async fn keep_unless_empty(&self, later: &[Offset]) -> Result<(), LogError> {
+    pub(in crate::log) async fn keep_unless_empty(&self, later: &[Offset]) -> Result<(), LogError> {
         let has_index = self
             .indexes
             .iter()

@@ -1,0 +1,181 @@
+//! Keeps the rounds of all schedulers of a disk in step.
+//!
+//! A request spans shards, and is acknowledged by the last of them. So files are synced when all
+//! shards have written, and the next round starts when all have been acknowledged.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ringlog_base::types::Monotonic;
+use ringlog_runtime::io::SharedNotify;
+
+/// After this time, a round holds nothing back. A stalled shard then misses the next ones.
+pub(super) const ROUND_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// A pause lasts at most this fraction of its round, or as long as one more round would idle.
+const PAUSE_DIVISOR: u32 = 5;
+
+/// The producers count as back when all but this fraction of their bytes are in flight again.
+const MISSING_DIVISOR: u64 = 16;
+
+#[derive(Clone, Copy, Default, Debug)]
+enum Phase {
+    #[default]
+    Idle,
+    /// It counts the schedulers that have not written, and not acknowledged, their part.
+    Running { writing: usize, unsettled: usize },
+    /// It waits for the producers that the round has acknowledged.
+    Paused,
+}
+
+#[derive(Default, Debug)]
+struct Round {
+    /// The first has 1.
+    number: u64,
+    phase: Phase,
+    began_at: Monotonic,
+    /// An acknowledgement waits for a segment write, which more bytes would make cheaper.
+    has_segment_writes: bool,
+    /// The bytes in flight when all had written.
+    written_size: u64,
+    /// Producers that are back before this time are prompt.
+    prompt_until: Monotonic,
+    were_prompt: bool,
+}
+
+/// A light load only reads the atomics, and changes one of them now and then.
+#[derive(Default, Debug)]
+pub(in crate::log) struct SharedRound {
+    round: Mutex<Round>,
+    /// The power-safe bytes that wait for their acknowledgement.
+    in_flight: AtomicU64,
+    /// Their value when the producers are back, or 0 once they are.
+    expected: AtomicU64,
+    /// The [`Monotonic`] deadline of the running round or pause, or 0.
+    deadline: AtomicU64,
+    /// In nanoseconds, of the first write of a round, which finds the disk idle. 0 is unknown.
+    latency: AtomicU64,
+    /// Rises whenever a wait may have ended.
+    version: AtomicU64,
+    changed: SharedNotify,
+}
+
+impl SharedRound {
+    fn locked(&self) -> MutexGuard<'_, Round> {
+        self.round.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn announce(&self, round: MutexGuard<'_, Round>) {
+        self.version.fetch_add(1, Relaxed);
+        drop(round);
+        self.changed.notify_all();
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.version.load(Relaxed)
+    }
+
+    pub(in crate::log) async fn changed_since(&self, version: u64) {
+        self.changed.until(|| self.version() != version).await;
+    }
+
+    pub(super) fn deadline(&self) -> Monotonic {
+        Monotonic(self.deadline.load(Relaxed))
+    }
+
+    pub(super) fn in_flight(&self) -> u64 {
+        self.in_flight.load(Relaxed)
+    }
+
+    pub(super) fn latency(&self) -> Option<Duration> {
+        Some(Duration::from_nanos(self.latency.load(Relaxed))).filter(|it| !it.is_zero())
+    }
+
+    pub(super) fn set_latency(&self, latency: Duration) {
+        self.latency.store(latency.as_nanos() as u64, Relaxed);
+    }
+
+    /// Replaces a scheduler's part of the bytes in flight.
+    pub(super) fn publish(&self, before: u64, after: u64, now: Monotonic) {
+        let change = after.wrapping_sub(before);
+        let total = self.in_flight.fetch_add(change, Relaxed);
+        if !(1..=total.wrapping_add(change)).contains(&self.expected.load(Relaxed)) {
+            return;
+        }
+        let mut round = self.locked();
+        self.expected.store(0, Relaxed);
+        round.were_prompt = now < round.prompt_until;
+        if let Phase::Paused = round.phase {
+            round.phase = Phase::Idle;
+            self.deadline.store(0, Relaxed);
+            self.announce(round);
+        }
+    }
+
+    /// Lets a scheduler whose last round was `last` join the running round, or start one. Large
+    /// writes start during the syncs of the previous round. Returns the round's number, and whether
+    /// it is new.
+    pub(super) fn join(&self, now: Monotonic, last: u64, is_large: bool) -> Option<(u64, bool)> {
+        let round = &mut *self.locked();
+        match &mut round.phase {
+            _ if now >= self.deadline() => {}
+            Phase::Running { writing, unsettled } if last != round.number => {
+                (*writing, *unsettled) = (*writing + 1, *unsettled + 1);
+                return Some((round.number, false));
+            }
+            Phase::Running { writing: 0, .. } | Phase::Paused if is_large => {}
+            Phase::Running { .. } | Phase::Paused | Phase::Idle => return None,
+        }
+        let (writing, unsettled) = (1, 1);
+        round.phase = Phase::Running { writing, unsettled };
+        (round.number, round.began_at) = (round.number + 1, now);
+        round.has_segment_writes = false;
+        self.deadline.store((now + ROUND_TIME_MAX).0, Relaxed);
+        Some((round.number, true))
+    }
+
+    /// Notes that a scheduler has written its part of round `number`.
+    pub(super) fn written(&self, number: u64, has_segment_writes: bool) {
+        let mut round = self.locked();
+        let is_current = round.number == number;
+        round.has_segment_writes |= is_current && has_segment_writes;
+        if is_current && let Phase::Running { writing, .. } = &mut round.phase {
+            *writing -= 1;
+            if *writing == 0 {
+                round.written_size = self.in_flight();
+                self.announce(round);
+            }
+        }
+    }
+
+    /// Returns whether all schedulers have written their part of round `number`.
+    pub(super) fn is_written(&self, number: u64) -> bool {
+        let round = self.locked();
+        round.number != number || !matches!(round.phase, Phase::Running { writing: 1.., .. })
+    }
+
+    /// Notes that a scheduler's part of round `number` is acknowledged. The last one ends the
+    /// round, with a pause if the producers came back promptly last time.
+    pub(super) fn settled(&self, number: u64, now: Monotonic, idle_time: Duration) {
+        let mut round = self.locked();
+        let is_current = round.number == number;
+        let (true, Phase::Running { unsettled, .. }) = (is_current, &mut round.phase) else {
+            return;
+        };
+        *unsettled -= 1;
+        if *unsettled > 0 {
+            return;
+        }
+        let expected = round.written_size - round.written_size / MISSING_DIVISOR;
+        let expected = u64::from(expected > self.in_flight()) * expected;
+        let were_back = self.expected.swap(expected, Relaxed) == 0;
+        round.prompt_until = now + (now.since(round.began_at) / PAUSE_DIVISOR).max(idle_time);
+        let pauses = round.has_segment_writes && round.were_prompt && were_back && expected > 0;
+        round.phase = if pauses { Phase::Paused } else { Phase::Idle };
+        let deadline = if pauses { round.prompt_until.0 } else { 0 };
+        self.deadline.store(deadline, Relaxed);
+        self.announce(round);
+    }
+}

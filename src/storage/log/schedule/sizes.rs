@@ -1,0 +1,129 @@
+//! What the scheduler knows of a disk, and the sizes that follow from that.
+
+use std::time::Duration;
+
+/// Fewer new bytes take the journal, because a segment write is padded to whole units.
+pub(super) const SMALL_SIZE_MAX: u64 = 12 << 10;
+
+/// Padding takes at most 4 % of a write of this size.
+pub(super) const EFFICIENT_SIZE_MIN: u64 = 96 << 10;
+
+/// Cloud volumes count a larger transfer as several operations.
+pub(super) const OPERATION_SIZE_MAX: u64 = 256 << 10;
+
+/// The least light size, unless the disk needs longer than this time for it.
+const LIGHT_SIZE_MIN: f64 = 250e3;
+const LIGHT_TIME_MAX: Duration = Duration::from_millis(2);
+
+/// A flush is slow from this time on. Files must then be synced together, so that they share it.
+const SLOW_FLUSH_MIN: Duration = Duration::from_micros(500);
+
+const OVERLAP_FLUSH_COUNT: u32 = 64;
+
+/// The write window holds what the disk writes in this time and in two of its round trips.
+const WINDOW_TIME: Duration = Duration::from_millis(12);
+
+/// What the configuration says about a disk.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct StatedLimits {
+    pub bytes_per_second: Option<f64>,
+    pub operations_per_second: Option<f64>,
+}
+
+/// An explicit `shard.journal.route`: the power-safe batches that the journal takes at any load.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum FixedRoute {
+    Small,
+    Medium,
+    Large,
+    All,
+}
+
+impl FixedRoute {
+    /// Returns whether it takes a batch while its log has `unflushed_size` bytes waiting.
+    pub(super) fn takes(self, batch_size: u64, unflushed_size: u64) -> bool {
+        let batch_size_max = match self {
+            FixedRoute::Small => 8 << 10,
+            FixedRoute::Medium => 64 << 10,
+            FixedRoute::Large => u64::MAX,
+            FixedRoute::All => return true,
+        };
+        batch_size < batch_size_max && unflushed_size <= OPERATION_SIZE_MAX
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(in crate::log) struct DiskSizes {
+    /// In bytes per second.
+    pub(in crate::log) bandwidth: f64,
+    /// What one more small write costs a busy disk.
+    pub(in crate::log) operation_time: Duration,
+    /// The time of a small write on an idle disk.
+    pub(in crate::log) latency: Duration,
+    pub(in crate::log) flush_time: Duration,
+    /// What a sync of a growing file takes longer than a flush.
+    pub(in crate::log) growth_time: Duration,
+}
+
+impl Default for DiskSizes {
+    /// A disk that was not measured counts as a general-purpose cloud volume.
+    fn default() -> DiskSizes {
+        DiskSizes {
+            bandwidth: 125e6,
+            operation_time: Duration::from_secs(1) / 3000,
+            latency: Duration::from_millis(1),
+            flush_time: Duration::ZERO,
+            growth_time: Duration::ZERO,
+        }
+    }
+}
+
+impl DiskSizes {
+    pub(in crate::log) fn with(mut self, stated: StatedLimits) -> DiskSizes {
+        self.bandwidth = stated.bytes_per_second.unwrap_or(self.bandwidth);
+        if let Some(count) = stated.operations_per_second {
+            self.operation_time = Duration::from_secs_f64(1.0 / count);
+        }
+        self
+    }
+
+    pub(super) fn size_in(&self, time: Duration) -> u64 {
+        (self.bandwidth * time.as_secs_f64()) as u64
+    }
+
+    /// A smaller write costs as much as one of this size.
+    pub(in crate::log) fn break_even_size(&self) -> u64 {
+        self.size_in(self.operation_time).min(1 << 30)
+    }
+
+    /// A larger write is hardly cheaper for each byte.
+    pub(super) fn efficient_size(&self) -> u64 {
+        EFFICIENT_SIZE_MIN.max(2 * self.break_even_size())
+    }
+
+    /// A smaller round does not overlap another. Slow flushes stall most drives, and each round
+    /// needs several.
+    pub(super) fn overlapping_size_min(&self) -> u64 {
+        u64::from(self.has_slow_flushes()) * self.size_in(OVERLAP_FLUSH_COUNT * self.flush_time)
+    }
+
+    /// With fewer bytes in flight, writing them twice is faster than syncing their segments.
+    pub(in crate::log) fn light_size(&self) -> u64 {
+        let least = self.size_in(LIGHT_TIME_MAX).min(LIGHT_SIZE_MIN as u64);
+        self.size_in(self.growth_time).max(least)
+    }
+
+    /// Returns how long a round transfers nothing, however large it is.
+    pub(super) fn idle_time(&self) -> Duration {
+        2 * self.latency + self.flush_time
+    }
+
+    pub(in crate::log) fn has_slow_flushes(&self) -> bool {
+        self.flush_time >= SLOW_FLUSH_MIN
+    }
+}
+
+/// Returns how long a write may stay in the window of a disk with this latency.
+pub(super) fn window_time(latency: Duration) -> Duration {
+    WINDOW_TIME + 2 * latency
+}
