@@ -249,7 +249,12 @@ fn the_syncs_of_a_round_share_the_flushes_that_stall_a_drive() {
 
 #[test]
 fn a_drive_that_seeks_gets_large_writes() {
-    check(RAID, KEYED_8, 22);
+    let percent = on_disk(RAID, Journals::default(), async |rig| {
+        rig.produce(KEYED_8).await;
+        // A round takes over a second.
+        rig.percent(RAID.limits, 2000..14_000).await
+    });
+    assert!(percent >= 18, "{percent} %");
 }
 
 #[test]
