@@ -17,7 +17,7 @@ pub(super) struct AbortCheck {
     path: PathBuf,
     /// The entries whose markers have not been reached.
     entries: VecDeque<AbortedTransaction>,
-    /// From this offset on, the file may be behind or ahead of the segment.
+    /// From this offset on, the file may lag the segment or be ahead of it.
     settled_end: Offset,
     /// The first difference; the file is rebuilt as a whole.
     fault: Option<String>,
@@ -60,8 +60,9 @@ impl AbortCheck {
         }
     }
 
-    /// Checks a control batch. Its producer `was_open` before it, and it has `aborted` that
-    /// transaction. Retention and compaction may have removed the transaction's first batches.
+    /// Checks a control batch. `was_open` is whether its producer had an open transaction, and
+    /// `aborted` describes an abort of it. Retention and compaction may have removed the
+    /// transaction's first batches.
     fn marker(&mut self, batch: &BatchHeader, was_open: bool, aborted: Option<AbortedTransaction>) {
         let (id, offset) = (batch.producer_id, batch.base_offset);
         if self.fault.is_some() || offset >= self.settled_end {

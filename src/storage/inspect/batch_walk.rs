@@ -1,4 +1,4 @@
-//! The batches of a segment, one after the other, in bounded memory.
+//! Reads the batches of a segment in order, in bounded memory.
 
 use std::io::{Error, ErrorKind, Result};
 
@@ -8,25 +8,25 @@ use ringlog_base::batch::{
 
 use super::files::ReadAt;
 
-/// One read.
+/// The size of one read.
 const READ_SIZE: usize = 1 << 20;
 
-/// The largest batch that is held in memory; of a larger one only header and CRC are looked at.
+/// The largest batch that is held in memory. Of a larger one, only the header and CRC are checked.
 const BATCH_IN_MEMORY_SIZE_MAX: usize = 256 << 20;
 
-/// A batch as it lies in a file.
+/// A batch as stored in a file.
 #[derive(Debug)]
 pub struct StoredBatch<'a> {
-    /// Where it begins.
+    /// The position of its first byte.
     pub position: u64,
     pub header: BatchHeader,
-    /// [`BatchError::Crc`] if its bytes are not those that were sealed.
+    /// [`BatchError::Crc`] if its bytes do not match its CRC.
     pub crc: std::result::Result<(), BatchError>,
-    /// With its records, unless it is too large to be held in memory.
+    /// The whole batch, unless it is too large to be held in memory.
     pub view: Option<BatchView<'a>>,
 }
 
-/// Reads batches from a position on, until the first bytes that are none.
+/// Reads batches from a position on, up to the first bytes that are not a batch.
 pub struct BatchWalk<'a> {
     file: &'a dyn ReadAt,
     /// Where the next batch begins.
@@ -48,17 +48,17 @@ impl<'a> BatchWalk<'a> {
         }
     }
 
-    /// Byte after the last batch that was returned.
+    /// Returns the position after the last batch that was returned.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Why there are no more batches; `None` while there may be.
+    /// Returns why the walk ended, or `None` if it has not.
     pub fn end(&self) -> Option<ScanEnd> {
         self.end
     }
 
-    /// The next batch. It lends the walk's memory, so it goes before the one after it comes.
+    /// Returns the next batch, which borrows the walk's buffer.
     pub fn next_batch(&mut self) -> Result<Option<StoredBatch<'_>>> {
         if self.end.is_some() {
             return Ok(None);
@@ -99,7 +99,7 @@ impl<'a> BatchWalk<'a> {
         }))
     }
 
-    /// The header at the walk's position, of a batch that is there to its end.
+    /// Reads the header at the walk's position, if the file has the complete batch.
     fn read_header(&mut self) -> Result<std::result::Result<BatchHeader, ScanEnd>> {
         let position = self.position;
         let left = self.file.size().saturating_sub(position);
@@ -121,7 +121,7 @@ impl<'a> BatchWalk<'a> {
         })
     }
 
-    /// The bytes from `position` on: `wanted` or more, fewer only where the file ends.
+    /// Returns at least `wanted` bytes from `position` on, or fewer at the end of the file.
     fn fill(&mut self, position: u64, wanted: usize) -> Result<&[u8]> {
         let buffer_end = self.buffer_position + self.buffer.len() as u64;
         if position < self.buffer_position || position + wanted as u64 > buffer_end {
@@ -130,7 +130,7 @@ impl<'a> BatchWalk<'a> {
             self.buffer.resize(size as usize, 0);
             let size = self.file.read_at(position, &mut self.buffer)?;
             self.buffer.truncate(size);
-            // What one large batch took is given back.
+            // Frees the memory that a large batch needed.
             self.buffer.shrink_to(wanted.max(READ_SIZE));
             self.buffer_position = position;
         }

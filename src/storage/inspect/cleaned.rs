@@ -1,4 +1,4 @@
-//! What compaction leaves in a partition's directory: manifests and interrupted swaps.
+//! Reads compaction's files in a partition directory: manifests and interrupted swaps.
 
 use std::collections::BTreeMap;
 use std::io::Result;

@@ -1,4 +1,4 @@
-//! A whole log directory: its own small files, then every partition.
+//! Verifies a whole log directory: its own small files, then every partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Result};
@@ -22,12 +22,12 @@ const CLEAN_SHUTDOWN_MARKER: &str = ".kafka_cleanshutdown";
 const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 const LOG_STARTS: &str = "log-start-offset-checkpoint";
 
-/// Directories that hold no live partition, by how their names end: deleted, put aside, and
-/// Kafka's moves between directories that are not complete.
+/// Suffixes of directories that hold no live partition: deleted, stray or quarantined ones, and
+/// incomplete moves between log directories.
 const OUT_OF_USE_SUFFIXES: [&str; 5] = ["-delete", "-stray", "-future", "-moved", "-corrupt"];
 
-/// Reads a whole log directory and reports what is not as it should be. An error is one of reading
-/// the directory itself.
+/// Verifies a whole log directory and reports its problems. Fails only if the directory itself
+/// cannot be read.
 pub fn verify_log_directory(
     files: &dyn Files,
     directory: &Path,
@@ -73,7 +73,7 @@ pub fn verify_log_directory(
         };
         let end = match verify(files, &path, &options, &journals, report) {
             Ok(end) => end,
-            // One that cannot be read keeps nobody from the others.
+            // An unreadable partition does not stop the verification of the others.
             Err(error) => {
                 report.problem(&path, error.to_string());
                 continue;
@@ -122,7 +122,8 @@ fn is_quorum_only(files: &dyn Files, path: &Path) -> bool {
     has_quorum && !entries.iter().any(|it| it.name.ends_with(".log"))
 }
 
-/// After a clean stop every partition that the checkpoint names has its directory.
+/// Checks that every partition in the checkpoint has its directory, as it must after a clean
+/// shutdown.
 fn check_all_there(
     directory: &Path,
     names: &BTreeSet<&str>,
@@ -160,13 +161,13 @@ fn check_identity(files: &dyn Files, directory: &Path, report: &mut Report<'_>) 
     Ok(false)
 }
 
-/// The format of a directory whose identity can be read; `None` in one of Kafka's.
+/// Returns the format of a directory with a readable identity, or `None` for one of Kafka's.
 fn read_identity(text: &str) -> std::result::Result<Option<u32>, FormatError> {
     MetaProperties::decode(text)?;
     format_version(text)
 }
 
-/// A checkpoint of the directory; one that is not there says nothing.
+/// Reads a checkpoint file of the directory. A missing file counts as empty.
 fn read_offsets(
     files: &dyn Files,
     directory: &Path,

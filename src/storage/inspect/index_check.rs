@@ -1,5 +1,5 @@
-//! The two indexes of a segment against its batches: what `--index-sanity-check` and
-//! `--verify-index-only` of Kafka's DumpLogSegments look at.
+//! Checks the two indexes of a segment against its batches, like `--index-sanity-check` and
+//! `--verify-index-only` of Kafka's DumpLogSegments.
 
 use std::path::{Path, PathBuf};
 
@@ -9,15 +9,15 @@ use ringlog_formats::log_state::{OffsetIndexEntry, TimeIndexEntry};
 
 use super::report::{Report, Severity};
 
-/// Entries of one file that are complained about, before the rest is only counted.
+/// Wrong entries that are reported per file. Further ones are only counted.
 const FINDINGS_MAX: u64 = 10;
 
-/// The entries of one index file, looked at as the batches of its segment go by.
+/// Checks the entries of one index file while its segment is scanned.
 pub(super) struct IndexCheck {
     path: PathBuf,
     base_offset: Offset,
     entries: Vec<Entry>,
-    /// The first entry that has not been met.
+    /// The first entry that the scan has not reached.
     next: usize,
     /// Largest timestamp of the batches so far.
     max_timestamp: Timestamp,
@@ -54,8 +54,8 @@ impl Entry {
 }
 
 impl IndexCheck {
-    /// The entries of a `.index` file. Zeros behind them, or entries for batches that are not
-    /// there, are wrong in a settled one; others end so while a broker runs, and after a crash.
+    /// Loads the entries of a `.index` file. Trailing zeros and entries for missing batches are
+    /// errors only in a settled file. They are normal while a broker runs and after a crash.
     pub(super) fn of_offsets(
         (path, bytes): (&Path, &[u8]),
         base_offset: Offset,
@@ -70,7 +70,7 @@ impl IndexCheck {
         check
     }
 
-    /// The entries of a `.timeindex` file.
+    /// Loads the entries of a `.timeindex` file.
     pub(super) fn of_times(
         (path, bytes): (&Path, &[u8]),
         base_offset: Offset,
@@ -85,8 +85,8 @@ impl IndexCheck {
         check
     }
 
-    /// Of a segment that takes no more batches: its last entry has the largest timestamp, and
-    /// retention by time goes by it.
+    /// Requires the last entry to have the largest timestamp, as in a sealed segment. Retention by
+    /// time relies on that entry.
     pub(super) fn ending_with_latest(mut self) -> IndexCheck {
         self.ends_with_latest = true;
         self
@@ -105,7 +105,7 @@ impl IndexCheck {
         }
     }
 
-    /// Takes entries as long as they grow.
+    /// Loads entries as long as they increase.
     fn load(&mut self, entries: impl Iterator<Item = Entry>) {
         for entry in entries {
             let grows = |&last: &Entry| entry.grows_from(last);
@@ -116,7 +116,7 @@ impl IndexCheck {
         }
     }
 
-    /// Behind the entries there may be zeros, and nothing else.
+    /// Checks that only zeros follow the entries, and nothing at all in a settled file.
     fn look_behind(&mut self, bytes: &[u8], entry_size: usize, report: &mut Report<'_>) {
         let kept_size = self.entries.len() * entry_size;
         let behind = &bytes[kept_size..];
@@ -140,7 +140,7 @@ impl IndexCheck {
         self.entries.len()
     }
 
-    /// Takes in the next batch of the segment.
+    /// Checks the entries for the segment's next batch.
     pub(super) fn batch(&mut self, position: u64, batch: &BatchHeader, report: &mut Report<'_>) {
         self.max_timestamp = self.max_timestamp.max(batch.max_timestamp);
         while let Some(&entry) = self.entries.get(self.next) {
@@ -185,7 +185,7 @@ impl IndexCheck {
         })
     }
 
-    /// There are no more batches.
+    /// Completes the check after the last batch.
     pub(super) fn finish(mut self, report: &mut Report<'_>) {
         self.check_last_time(report);
         let left = self.entries.len() - self.next;

@@ -1,10 +1,10 @@
-//! What a file is, by its name.
+//! Identifies a file's kind by its name.
 
 use ringlog_base::types::Offset;
 
 use crate::log::{CHECKPOINT_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA};
 
-/// The files of a log directory whose contents are known here.
+/// The kinds of file in a log directory that this module can decode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FileKind {
     /// Batches from this offset on: a segment, or a snapshot of Kafka's metadata.
@@ -20,14 +20,14 @@ pub enum FileKind {
     TransactionIndex,
     ProducerSnapshot,
     LeaderEpochs,
-    /// `recovery-point-offset-checkpoint` and its like.
+    /// `recovery-point-offset-checkpoint` and files of the same format.
     OffsetCheckpoint,
     RecoveryCheckpoint,
     PartitionMetadata,
     MetaProperties,
 }
 
-/// What Kafka adds to the name of a file that is on its way in or out.
+/// Suffixes that Kafka adds to a file that is being deleted or swapped in.
 const SUFFIXES: [&str; 3] = [".deleted", ".cleaned", ".swap"];
 
 const OFFSET_CHECKPOINTS: [&str; 4] = [
@@ -38,7 +38,7 @@ const OFFSET_CHECKPOINTS: [&str; 4] = [
 ];
 
 impl FileKind {
-    /// `None` for a name that is none of ours or Kafka's.
+    /// Returns `None` for a name that neither Ringlog nor Kafka uses.
     pub fn of(name: &str) -> Option<FileKind> {
         match name {
             CHECKPOINT_FILE => return Some(FileKind::RecoveryCheckpoint),

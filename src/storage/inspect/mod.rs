@@ -1,20 +1,19 @@
-//! Log files at rest: what `ringlog log dump` and `ringlog log verify` read, of ours and of
-//! Kafka's. Nothing is written, nothing is locked against a broker by this module, and no shard is
-//! needed: files are read with plain calls, through [`Files`].
+//! Reads Ringlog's and Kafka's log files at rest, for `ringlog log dump` and `ringlog log verify`.
+//! This module writes nothing, takes no lock against a broker and needs no shard: it reads with
+//! blocking calls, through [`Files`].
 //!
-//! | question | answered by |
+//! | Task | Item |
 //! |---|---|
-//! | what kind of file is this? | [`FileKind`] |
-//! | which batches are in it, and why does it end? | [`BatchWalk`] |
-//! | what do the small files say? | [`read_small_file`], then `log_state` |
-//! | would a start find it sound? | [`verify_partition`], [`verify_log_directory`] |
+//! | Identify a file | [`FileKind`] |
+//! | List a segment's batches, and why they end | [`BatchWalk`] |
+//! | Decode the small files | [`read_small_file`], then `log_state` |
+//! | Check that startup would find a log valid | [`verify_partition`], [`verify_log_directory`] |
 //!
 //! # Non-obvious
-//! - A walk goes on behind a batch with a wrong CRC, as its length says; recovery and verification
-//!   stop there.
-//! - Compaction leaves gaps between offsets. In a partition of Kafka's they may be anywhere. In one
-//!   of Ringlog's, which has a [`crate::log::CHECKPOINT_FILE`], that file and the manifests of the
-//!   cleaned segments say below which offset.
+//! - A walk skips a batch with a wrong CRC by its length. Recovery and verification stop there.
+//! - Compaction leaves gaps between offsets. In a Kafka partition they may be anywhere. In a
+//!   Ringlog partition, which has a [`crate::log::CHECKPOINT_FILE`], that file and the manifests of
+//!   the cleaned segments give the offset below which gaps may occur.
 
 mod abort_check;
 mod batch_walk;

@@ -1,4 +1,4 @@
-//! One partition's directory: what a start would find, without the start.
+//! Verifies one partition's directory as startup would, without starting a broker.
 
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Result};
@@ -25,19 +25,19 @@ use crate::log::{
     segment_path,
 };
 
-/// What is known of a partition beside its own directory.
+/// Information about a partition from outside its own directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PartitionOptions {
-    /// The broker said that it had stopped: then nothing is torn.
+    /// The broker recorded a clean shutdown, so no write may be torn.
     pub was_stopped_cleanly: bool,
-    /// Of the directory's `recovery-point-offset-checkpoint`, for partitions of Kafka.
+    /// From the log directory's `recovery-point-offset-checkpoint`, for Kafka partitions.
     pub recovery_point: Offset,
     /// Decompress and read every record.
     pub is_deep: bool,
 }
 
-/// Reads everything in a partition's directory and reports what is not as it should be. An error
-/// is one of reading the directory itself.
+/// Verifies everything in a partition's directory and reports its problems. Fails only if the
+/// directory itself cannot be read.
 pub fn verify_partition(
     files: &dyn Files,
     directory: &Path,
@@ -48,7 +48,7 @@ pub fn verify_partition(
     verify(files, directory, options, &journals, report).map(|_| ())
 }
 
-/// See [`verify_partition`]; the offset after the last valid record.
+/// See [`verify_partition`]. Returns the offset after the last valid record.
 pub(super) fn verify(
     files: &dyn Files,
     directory: &Path,
@@ -112,7 +112,7 @@ struct Partition<'a> {
     segments: BTreeMap<Offset, u64>,
     manifests: BTreeMap<Offset, SegmentManifest>,
     checkpoint: Option<RecoveryCheckpoint>,
-    /// It has our checkpoint file, good or not.
+    /// The partition has a Ringlog checkpoint file, valid or not.
     is_ours: bool,
     mixed: MixedCheck,
     watch: Watch,
@@ -155,7 +155,7 @@ impl Partition<'_> {
         Ok(())
     }
 
-    /// Our recovery point. A torn slot is usual after a crash; two are not.
+    /// Reads Ringlog's checkpoint. One torn slot is normal after a crash; two are not.
     fn read_checkpoint(&mut self, report: &mut Report<'_>) -> Result<()> {
         if !self.is_ours {
             return Ok(());
@@ -212,7 +212,7 @@ impl Partition<'_> {
     fn check_metadata(&self, report: &mut Report<'_>) -> Result<()> {
         let path = self.directory.join(PARTITION_METADATA);
         let Some(bytes) = self.read_if_there(&path)? else {
-            // No crash leaves segments without it. Kafka's metadata log has none.
+            // No crash leaves segments without a checkpoint. Kafka's metadata log has none.
             match self.is_ours && !self.segments.is_empty() {
                 true => report.problem(
                     &path,
@@ -237,7 +237,7 @@ impl Partition<'_> {
         }
     }
 
-    /// Below it everything was durable.
+    /// Returns the offset below which everything was durable.
     fn recovery_point(&self) -> Offset {
         let own = self.checkpoint.as_ref();
         own.map_or(self.options.recovery_point, |checkpoint| {
@@ -245,8 +245,8 @@ impl Partition<'_> {
         })
     }
 
-    /// Below it offsets may be missing: anywhere in a log of Kafka, otherwise as far as the log
-    /// was imported or cleaned.
+    /// Returns the offset below which gaps are allowed: anywhere in a Kafka log, otherwise as far
+    /// as the log was imported or cleaned.
     fn gaps_end(&self) -> Offset {
         match (self.is_ours, &self.checkpoint) {
             (false, _) => Offset::MAX,
@@ -290,7 +290,7 @@ impl Partition<'_> {
         own.map_or(first, |checkpoint| checkpoint.state.log_start_offset)
     }
 
-    /// All segments in order; the offset after the last valid record.
+    /// Scans all segments in order. Returns the offset after the last valid record.
     fn scan_segments(&mut self, report: &mut Report<'_>) -> Result<Offset> {
         let bases: Vec<Offset> = self.segments.keys().copied().collect();
         let start = self.log_start_offset();
@@ -356,7 +356,7 @@ impl Partition<'_> {
             is_last,
             index_missing: match (self.is_ours, is_last) {
                 (_, true) => None,
-                // No crash of ours leaves one out; Kafka makes all anew at its next start.
+                // A Ringlog crash never loses an index file. Kafka rebuilds them at startup.
                 (true, false) => is_settled.then_some(Severity::Problem),
                 (false, false) => Some(Severity::Note),
             },
@@ -389,8 +389,8 @@ impl Partition<'_> {
         Ok(scanned)
     }
 
-    /// What it means that the valid batches of a segment end where they end; `true` if the log
-    /// ends there.
+    /// Classifies and reports the end of a segment's valid batches. Returns `true` if the log ends
+    /// there.
     fn judge(
         &self,
         scanned: &ScannedSegment,
@@ -402,7 +402,7 @@ impl Partition<'_> {
         let stop = &scanned.stop;
         let path = segment_path(self.directory, base_offset, extension::LOG);
         let next = later.first().copied();
-        // Compaction may have taken the last records of a segment.
+        // Compaction may have removed the last records of a segment.
         let ends_in_gap = stop.fault.is_empty()
             && next.is_some_and(|next| (end..=self.gaps_end()).contains(&next));
         let continues = next == Some(end) || ends_in_gap;
@@ -428,7 +428,7 @@ impl Partition<'_> {
         let torn = match self.look_behind(judgement, &found.remainder, stop, behind, end)? {
             Ok(torn) => torn,
             Err(error) => {
-                // The error names file and byte itself.
+                // The error already names the file and position.
                 report.problem(self.directory, error.to_string());
                 return Ok(!continues);
             }
@@ -480,7 +480,7 @@ impl Partition<'_> {
         Ok(judged.map(|()| judgement))
     }
 
-    /// What the small files name must have been met.
+    /// Checks that the scan reached the offsets that the small files name.
     fn check_end(&self, state: &LogState, report: &mut Report<'_>) {
         let end = state.log_end_offset;
         if let Some((path, checkpoint)) = &self.watch.recovery {
@@ -514,18 +514,18 @@ impl Partition<'_> {
     }
 }
 
-/// What the small files of the partition say, checked as the batches go by.
+/// The contents of the partition's small files, which are checked during the scan.
 #[derive(Default)]
 struct Watch {
     /// The segment that is being scanned.
     segment: Offset,
     /// From this offset on, the segments have every batch that was appended.
     scanned_from: Offset,
-    /// Producers by the offset they were noted at.
+    /// Producer snapshots by offset.
     snapshots: BTreeMap<Offset, (PathBuf, ProducerState)>,
-    /// Leader epochs of `leader-epoch-checkpoint`, while they fit.
+    /// The epochs of `leader-epoch-checkpoint`, until a batch contradicts them.
     epochs: Vec<(PathBuf, LeaderEpochCache)>,
-    /// They were written at the log's end.
+    /// The epochs were written at the log end offset.
     is_current: bool,
     recovery: Option<(PathBuf, RecoveryCheckpoint)>,
     recovery_point_met: bool,
@@ -545,7 +545,7 @@ impl BatchObserver for Watch {
             let stored = &checkpoint.state.producers;
             check_producers(path, stored, &state.producers, self.scanned_from, report);
         }
-        // One complaint for a file: all batches behind it would make the same.
+        // Report a file only once: all later batches would repeat the problem.
         self.epochs.retain(|(path, epochs)| {
             let fault = wrong_epoch(epochs, &batch.header, self.is_current);
             if let Some(fault) = &fault {

@@ -1,30 +1,30 @@
-//! What a verification finds.
+//! The results of a verification.
 
 use std::path::{Path, PathBuf};
 
 use ringlog_base::types::TopicPartition;
 
-/// How bad something is.
+/// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Severity {
-    /// Usual after a crash, or without consequence.
+    /// Normal after a crash, or harmless.
     Note,
-    /// Not as it was written.
+    /// The data differs from what was written.
     Problem,
 }
 
-/// One thing that was found.
+/// One result of a verification.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
     pub severity: Severity,
     pub path: PathBuf,
-    /// The byte, of a thing that has a place in its file.
+    /// The byte position in the file, if the finding has one.
     pub position: Option<u64>,
-    /// A sentence.
+    /// The description.
     pub text: String,
 }
 
-/// What was looked at.
+/// Counts of the verified data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
     pub partition_count: u64,
@@ -37,7 +37,7 @@ pub struct Summary {
     pub note_count: u64,
 }
 
-/// Counts, and hands each finding on as it comes.
+/// Counts findings and passes each one on immediately.
 pub struct Report<'a> {
     pub summary: Summary,
     sink: &'a mut dyn FnMut(Finding),
@@ -79,7 +79,7 @@ impl<'a> Report<'a> {
     }
 }
 
-/// The partition that the name of a directory says, `<topic>-<n>`.
+/// Parses a partition directory's name, `<topic>-<n>`.
 pub(super) fn parse_directory_name(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
     let is_number = !partition.is_empty() && partition.bytes().all(|byte| byte.is_ascii_digit());

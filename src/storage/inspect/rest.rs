@@ -10,7 +10,7 @@ use super::files::ReadAt;
 use super::segment::written_at_most;
 use crate::log::{Findings, RestBounds, RestSearch, Unflushed};
 
-/// Returns what the segment at `base_offset` has from position `from` on, in a log that ends at
+/// Examines the segment at `base_offset` from position `from` on, in a log that ends at
 /// `end_offset`.
 pub(super) fn examine_rest(
     file: &dyn ReadAt,

@@ -1,4 +1,4 @@
-//! One segment: every batch against its CRC, the one before it, and the indexes.
+//! Verifies one segment: each batch against its CRC, the previous batch and the indexes.
 
 use std::io::Result;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use crate::log::{
     self, MixedCheck, ScanStop, StoredHeader, discontinuity, extension, mark_place, segment_path,
 };
 
-/// How a segment is looked at.
+/// Options for scanning a segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentOptions {
     pub(super) base_offset: Offset,
@@ -27,13 +27,13 @@ pub(super) struct SegmentOptions {
     pub(super) gaps_end: Offset,
     /// Decompress and read every record.
     pub(super) is_deep: bool,
-    /// The index files are complete and exact; otherwise they may be behind or ahead.
+    /// The index files are complete and exact; otherwise they may lag or be ahead.
     pub(super) is_settled: bool,
     /// Below it the transaction index is complete even if the segment is not settled.
     pub(super) recovery_point: Offset,
-    /// It takes the log's next batches.
+    /// This is the active segment.
     pub(super) is_last: bool,
-    /// How bad it is if there is no index file.
+    /// The severity of a missing index file.
     pub(super) index_missing: Option<Severity>,
 }
 
@@ -48,7 +48,7 @@ impl SegmentOptions {
     }
 }
 
-/// What a scan leaves behind.
+/// The result of a scan.
 pub(super) struct ScannedSegment {
     pub(super) stop: ScanStop,
     pub(super) offset_entry_count: usize,
@@ -57,13 +57,13 @@ pub(super) struct ScannedSegment {
     pub(super) digest: BatchDigest,
 }
 
-/// Who looks on while a segment is scanned.
+/// Observes the batches of a segment during a scan.
 pub(super) trait BatchObserver {
-    /// Before a valid batch is taken into `state`; its first byte is at `position`.
+    /// Called before the valid batch at `position` is applied to `state`.
     fn before(&mut self, batch: &StoredBatch<'_>, state: &LogState, report: &mut Report<'_>);
 }
 
-/// Reads the valid batches of a segment into `state`, whose end they continue, and checks them.
+/// Checks the valid batches of a segment and applies them to `state`, which they must continue.
 pub(super) fn scan(
     (files, directory): (&dyn Files, &Path),
     options: &SegmentOptions,
@@ -170,7 +170,7 @@ fn fault_of(end: Option<ScanEnd>) -> String {
     }
 }
 
-/// The checks of `.index` and `.timeindex`.
+/// Loads the checks for `.index` and `.timeindex`.
 fn load_indexes(
     files: &dyn Files,
     directory: &Path,
@@ -205,7 +205,7 @@ fn load_indexes(
     Ok([offsets, times])
 }
 
-/// Why the records of a batch are not what its header promises.
+/// Returns why a batch's records do not match its header, if they do not.
 fn wrong_records(batch: &BatchView<'_>, decompressor: &mut Decompressor) -> Option<String> {
     let records = match decompressor.records(batch, DECOMPRESSED_SIZE_MAX) {
         Ok(records) => records,

@@ -1,4 +1,4 @@
-//! What a log's files say of its producers and leader epochs, against its batches.
+//! Checks a log's stored producer state and leader epochs against its batches.
 
 use std::path::Path;
 
@@ -8,12 +8,12 @@ use ringlog_formats::log_state::{LeaderEpochCache, ProducerState};
 
 use super::report::Report;
 
-/// Producers of one snapshot that are complained about, before the rest is only counted.
+/// Wrong producers that are reported per snapshot. Further ones are only counted.
 const FINDINGS_MAX: usize = 10;
 
-/// A snapshot of the producers against those that the batches make, from `scanned_from` on to the
-/// snapshot's offset. One whose last batch is below `scanned_from` cannot be judged; one that the
-/// snapshot does not have may have expired.
+/// Compares a producer snapshot with the state replayed from `scanned_from` to the snapshot's
+/// offset. A producer whose last batch is below `scanned_from` cannot be checked, and one that the
+/// snapshot lacks may have expired.
 pub(super) fn check_producers(
     path: &Path,
     stored: &ProducerState,
@@ -74,8 +74,8 @@ pub(super) fn check_producers(
     }
 }
 
-/// Why a batch was not written in the epoch that `epochs` has for it. Unless the file `is_current`,
-/// what is newer than its last epoch is not in it yet.
+/// Returns a message if a batch's leader epoch differs from the one in `epochs`. Unless the file
+/// `is_current`, it may still lack epochs after its last one.
 pub(super) fn wrong_epoch(
     epochs: &LeaderEpochCache,
     batch: &BatchHeader,

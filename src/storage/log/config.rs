@@ -1,4 +1,4 @@
-//! What a log is configured with.
+//! The configuration of a log.
 
 use std::time::Duration;
 
@@ -13,16 +13,17 @@ pub struct LogConfig {
     pub index_interval_bytes: u64,
     /// Bytes of an index after which a segment is rolled (`segment.index.bytes`).
     pub index_size_max: usize,
-    /// Class P: every append causes a flush (`flush.before.ack`, or `flush.messages` = 1).
+    /// Power-safe mode: every append causes a flush (`flush.before.ack`, or `flush.messages` = 1).
     pub flush_before_ack: bool,
     /// Records after which a flush is made (`flush.messages`).
     pub flush_messages: i64,
     /// Time after which an append is flushed, in ms (`flush.ms`); `i64::MAX` is never.
     pub flush_ms: i64,
-    /// Class P: bytes that may be written behind the last completed flush
+    /// Power-safe mode: bytes that may be written after the last completed flush
     /// (`log.unflushed.bytes.max`). Recovery relies on it.
     pub unflushed_bytes_max: u64,
-    /// Whoever appends waits until a batch is durable before the next one. Recovery relies on it.
+    /// The writer waits until each batch is durable before it appends the next. Recovery relies on
+    /// it.
     pub waits_for_each_batch: bool,
     /// Age at which segments are dropped, in ms (`retention.ms`); `None`: never.
     pub retention_ms: Option<i64>,

@@ -1,4 +1,4 @@
-//! What can go wrong with a log.
+//! Log errors.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -7,8 +7,8 @@ use std::rc::Rc;
 use nix::libc;
 use ringlog_base::types::{KafkaErrorCode, Offset};
 
-/// Why a log cannot do what it was asked for. Cheap to clone: a failed directory gives the same
-/// error to all of its logs.
+/// Why a log operation failed. Cheap to clone: a failed directory gives the same error to all of
+/// its logs.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LogError {
     #[error("offset {offset} is out of range [{log_start_offset}, {end}]")]
@@ -17,20 +17,20 @@ pub enum LogError {
         log_start_offset: Offset,
         end: Offset,
     },
-    /// A read or a small file failed; the directory goes on.
+    /// A read or an operation on a small file failed. The directory stays online.
     #[error("{}: {error}", path.display())]
     Io {
         path: PathBuf,
         error: Rc<std::io::Error>,
     },
-    /// A flush failed: what was written since the last one may be read and yet never become
+    /// A flush failed. Data written since the previous flush may be readable, yet never become
     /// durable.
     #[error("{}: flush failed: {error}", path.display())]
     Flush {
         path: PathBuf,
         error: Rc<std::io::Error>,
     },
-    /// A flush failed here, and the machine has not been started anew since.
+    /// A flush failed in this directory, and the machine has not rebooted since.
     #[error(
         "an earlier flush failed in this directory (recorded in {}), so cached data may never \
          reach the disk; check the disk (dmesg), then reboot the machine to discard the cache. To \
@@ -54,16 +54,16 @@ pub enum LogError {
         path: PathBuf,
         error: Rc<std::io::Error>,
     },
-    /// What is on disk is not what was written. Nothing is cut: found by a start, it keeps the
-    /// partition offline; found by a read, the reader gets the error and the others go on.
+    /// The data on disk differs from what was written. Nothing is truncated. At startup, the
+    /// partition stays offline. During a read, only that reader gets the error.
     #[error("{}: corrupt at byte {position}: {fault}", path.display())]
     Corrupt {
         path: PathBuf,
         position: u64,
         fault: String,
     },
-    /// A link, or a disk that is mounted there, has taken the log out of reach of its directory's
-    /// flushes. Nothing is changed: a start keeps the partition offline.
+    /// A symbolic link or a mount has put the log where its directory's flushes do not cover it.
+    /// Startup changes nothing and keeps the partition offline.
     #[error(
         "{} is on a different file system from its log directory, so the directory's flushes do \
          not cover it; stop the broker and move it into {}, or into another log.dirs directory on \
@@ -85,8 +85,8 @@ impl LogError {
         }
     }
 
-    /// Of syncing a file or a directory. It is opened for that, or its descriptor doubled: where
-    /// there was none left nothing was flushed, and nothing is lost.
+    /// Wraps an error from syncing a file or a directory. A sync first opens or duplicates a
+    /// descriptor. If none was available, no flush ran and nothing is lost.
     pub(super) fn flush(path: &Path, error: std::io::Error) -> LogError {
         match error.raw_os_error() {
             Some(nix::libc::EMFILE | nix::libc::ENFILE) => LogError::io(path, error),
@@ -97,7 +97,8 @@ impl LogError {
         }
     }
 
-    /// Of replacing a small file, which includes flushes: a full disk is none of theirs.
+    /// Wraps an error from replacing a small file, which includes flushes. A full disk does not
+    /// count as a failed flush.
     pub(super) fn replacing(path: &Path, error: std::io::Error) -> LogError {
         match may_be_of_flush(&error) {
             true => LogError::flush(path, error),
@@ -113,8 +114,8 @@ impl LogError {
         }
     }
 
-    /// Whether there was no room for a write, be it by a quota or a limit on the size of files. Not
-    /// of a flush: what it was to make durable may be lost, whatever the reason.
+    /// Returns whether a write failed for lack of space, including quotas and file size limits.
+    /// Never true for a flush, whose data may be lost whatever the cause.
     pub fn is_no_space(&self) -> bool {
         match self {
             LogError::Full { .. } => true,
@@ -131,13 +132,13 @@ impl LogError {
             if matches!(error.raw_os_error(), Some(nix::libc::EMFILE | nix::libc::ENFILE)))
     }
 
-    /// Whether what was to be written to is gone.
+    /// Returns whether the file or directory does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, LogError::Io { error, .. } if error.kind() == ErrorKind::NotFound)
     }
 
-    /// What a client is told. Damage is CORRUPT_MESSAGE, as where Kafka finds some in its log: a
-    /// consumer tells its user, where KAFKA_STORAGE_ERROR would let it ask for ever.
+    /// Returns the error code for clients. Corruption is CORRUPT_MESSAGE, as in Kafka: a consumer
+    /// reports that to its user, whereas it would retry KAFKA_STORAGE_ERROR forever.
     #[doc(hidden)]
     pub fn kafka_code(&self) -> KafkaErrorCode {
         match self {

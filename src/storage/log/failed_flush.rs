@@ -1,6 +1,6 @@
-//! Word of a failed flush, left in its directory for the next start. The system tells of it once,
-//! and goes on showing what may never have reached the disk: only a new start of the machine tells
-//! what there is.
+//! A marker file that records a failed flush for the next startup. The kernel reports the failure
+//! only once, and keeps serving cached data that may never have reached the disk. Only a reboot
+//! shows the disk's real contents.
 
 use std::io::{Error, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -9,16 +9,16 @@ use ringlog_runtime::io::{Disk, DiskFacts, OpenOptions, UNKNOWN_BOOT_ID};
 
 use super::LogError;
 
-/// What stands in a directory in which a flush has failed: `<this>.<id of the machine's start>`.
-/// Only its name counts, which the system knows whatever the disk does, as long as it knows of the
-/// writes that never became durable.
+/// The marker of a failed flush is named `<prefix>.<boot ID>`. Only its name matters: whatever the
+/// disk does, the kernel remembers the name as long as it caches the writes that never became
+/// durable.
 pub const FLUSH_FAILED_PREFIX: &str = "ringlog-flush-failed.";
 
 fn marker(directory: &Path, boot_id: &str) -> PathBuf {
     directory.join(format!("{FLUSH_FAILED_PREFIX}{boot_id}"))
 }
 
-/// Leaves word of a failed flush; `facts` are those of the directory.
+/// Creates the marker of a failed flush. `facts` describe the directory.
 pub async fn note_failed_flush(disk: &Disk, directory: &Path, facts: &DiskFacts) {
     let marker = marker(directory, &facts.boot_id);
     let options = OpenOptions {
@@ -63,8 +63,8 @@ async fn check_marker(disk: &Disk, directory: &Path, boot_id: &str) -> Result<()
     }
 }
 
-/// Where word of a failed flush cannot be opened: its name says it all. On a disk whose flushes
-/// fail there may be no more than that.
+/// Returns the error for a marker that cannot be opened. Its name in the listing is enough, and may
+/// be all that exists on a disk whose flushes fail.
 async fn unreadable(disk: &Disk, directory: &Path, (marker, error): (PathBuf, Error)) -> LogError {
     let entries = disk.list_dir(directory).await.unwrap_or_default();
     let is_marker = |name: &str| marker.file_name().is_some_and(|own| own == name);

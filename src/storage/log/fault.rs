@@ -1,13 +1,12 @@
-//! That a log directory has failed, as all shards of the broker know it.
+//! The failure state of a log directory, shared by all shards.
 //!
-//! Every shard opens the directory for itself, with its own descriptors and its own flushes; but
-//! the device below is one. A flush that fails on one shard may have taken writes of another, whose
-//! next flush then succeeds without them. So the failure is one place in memory that every shard
-//! looks at before it believes a flush.
+//! Each shard opens the directory with its own descriptors and runs its own flushes, but they share
+//! the device. A flush that fails on one shard may discard writes of another, whose next flush then
+//! succeeds without them. Every shard therefore checks this shared state before it trusts a flush.
 //!
 //! # Non-obvious
-//! - A failed write concerns its directory, a failed flush every directory that shares a disk with
-//!   it: of a volume on several disks nobody knows which one has failed.
+//! - A failed write affects its directory. A failed flush affects every directory that shares a
+//!   disk with it, because a volume on several disks does not report which one failed.
 //! - A write that fails for lack of space is reported here only when `space_wait` does not retry
 //!   it. It has lost nothing, so the directory remains readable. Another failure may follow.
 
@@ -20,27 +19,27 @@ use ringlog_runtime::io::{DeviceSyncs, Devices};
 
 use super::LogError;
 
-/// What a directory is good for. It only gets worse, until a restart.
+/// The health of a directory. It only gets worse, until a restart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum DirectoryState {
     #[default]
     Works,
-    /// It had no room for a write: it can be read.
+    /// A write failed for lack of space. The directory remains readable.
     Full,
-    /// Another write, or a flush, has failed: nobody knows what it holds.
+    /// A flush failed, or a write failed for another reason. The contents are unknown.
     Lost,
 }
 
-/// Whether a flush of a disk has failed, for all directories on it. Clones are the same.
+/// Whether a flush of a disk has failed, for all directories on it. Clones share the state.
 #[derive(Clone, Debug, Default)]
 pub struct FlushFault(Arc<OnceLock<Cause>>, DeviceSyncs);
 
-/// Whether a directory has failed, for all shards; once failed, for good. Clones are the same.
+/// Whether a directory has failed, for all shards. A failure is permanent. Clones share the state.
 #[derive(Clone, Debug)]
 pub struct DirectoryFault {
     full: Arc<OnceLock<Cause>>,
     own: Arc<OnceLock<Cause>>,
-    /// Of the disks beneath, at least one.
+    /// One for each underlying disk, and at least one.
     flushes: Vec<FlushFault>,
 }
 
@@ -50,7 +49,7 @@ impl Default for DirectoryFault {
     }
 }
 
-/// What an error is without what only one shard may hold.
+/// A copy of an error that can be shared between shards.
 #[derive(Clone, Debug)]
 struct Cause {
     path: PathBuf,
@@ -60,7 +59,7 @@ struct Cause {
 }
 
 impl DirectoryFault {
-    /// Of a directory on these disks; on one of its own where none is known.
+    /// Creates the state of a directory on `disks`, or on a disk of its own if none is known.
     pub fn on(mut disks: Vec<FlushFault>) -> DirectoryFault {
         if disks.is_empty() {
             disks.push(FlushFault::default());
@@ -72,7 +71,7 @@ impl DirectoryFault {
         }
     }
 
-    /// Returns the syncs of the disks beneath.
+    /// Returns the syncs of the underlying disks.
     pub(super) fn devices(&self) -> Devices {
         self.flushes.iter().map(|disk| disk.1.clone()).collect()
     }
@@ -95,13 +94,13 @@ impl DirectoryFault {
         self.state() != DirectoryState::Works
     }
 
-    /// Whether a flush of a disk beneath has failed.
+    /// Returns whether a flush of an underlying disk has failed.
     pub(super) fn has_flush_failed(&self) -> bool {
         self.failed_flush().is_some()
     }
 
-    /// Tells all shards of an error that ends the directory; others say nothing. The first of its
-    /// kind counts: whether this was it.
+    /// Publishes an I/O or flush error to all shards, and ignores other errors. Only the first of
+    /// each kind is kept. Returns whether this was the first.
     pub fn report(&self, reported: &LogError) -> bool {
         let (to, path, error) = match reported {
             LogError::Io { path, error } if reported.is_no_space() => {
@@ -121,11 +120,11 @@ impl DirectoryFault {
             text: error.to_string(),
         };
         let were_first: Vec<bool> = to.iter().map(|to| to.set(cause.clone()).is_ok()).collect();
-        // Of shards that tell of the same disks together, one.
+        // If several shards report the same disks at once, only one gets `true`.
         were_first[0]
     }
 
-    /// What the logs of the directory answer, once it has failed.
+    /// Returns the error that the directory's logs return once it has failed.
     pub fn failure(&self) -> Option<LogError> {
         let lost = self.own.get().or_else(|| self.failed_flush());
         let cause = lost.or_else(|| self.full.get())?;

@@ -18,7 +18,7 @@ use super::{LogDirectory, LogError};
 const META_PROPERTIES: &str = "meta.properties";
 const TEXT_SIZE_MAX: usize = 64 << 10;
 
-/// What one shard knows about the directory's format version.
+/// One shard's view of the directory's format version.
 pub(super) struct FormatState {
     is_raised: Cell<bool>,
     raising: Semaphore,
@@ -82,7 +82,7 @@ impl LogDirectory {
     }
 
     /// Durably records whether the directory may have records in journals, which makes older
-    /// releases refuse it, and their [`journal_folder`]. No log may be open on another shard.
+    /// releases reject it, and their [`journal_folder`]. No log may be open on another shard.
     pub(super) async fn set_journal_format(
         &self,
         journal: Option<Option<&str>>,

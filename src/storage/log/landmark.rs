@@ -1,4 +1,4 @@
-//! States that are rarely reached. A simulation counts them: one that never came was not tested.
+//! Coverage points: rare states that a simulation counts, to show which ones it has tested.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,13 +29,13 @@ macro_rules! landmarks {
 }
 
 landmarks! {
-    /// Recovery dropped something behind the end of a log.
+    /// Recovery dropped something after the end of a log.
     TornTail, "torn tail";
-    /// Recovery began at a checkpoint and found records behind it.
+    /// Recovery began at a checkpoint and found records after it.
     RecoveryBehindCheckpoint, "recovery behind a checkpoint";
     /// A segment was rolled while a flush of its log was in flight.
     RollDuringFlush, "roll during a flush";
-    /// A checkpoint was asked for while a roll was not over.
+    /// A checkpoint was requested during a roll.
     CheckpointDuringRoll, "checkpoint during a roll";
     /// A log was deleted while a flush of it was in flight.
     DeletionDuringFlush, "deletion during a flush";
@@ -43,21 +43,21 @@ landmarks! {
     SegmentRecycled, "segment recycled";
     /// Never reached, because files are not recycled.
     WrittenMarkMoved, "written mark moved";
-    /// Recovery looked behind the end of a recycled segment.
+    /// Recovery searched beyond the end of a recycled segment.
     RecoveryOverRecycled, "recovery over a recycled segment";
-    /// Recovery found whole batches of a recycled segment behind its end.
+    /// Recovery found whole batches of a recycled segment after its end.
     TornTailAmongOld, "torn tail among old batches";
     /// Records were read from disk.
     ColdRead, "cold read";
-    /// At start the directory of a deleted topic was still under its name.
+    /// At startup, the directory of a deleted topic still had its original name.
     StrayDirectory, "stray directory";
     /// One of several log directories failed, and a partition with it.
     PartitionLost, "partition lost with its directory";
     /// A partition was not opened, because its directory is offline.
     PartitionOffline, "partition of an offline directory";
-    /// At start a deletion that a crash interrupted was finished.
+    /// Startup completed a deletion that a crash had interrupted.
     DeletionFinishedAtStart, "deletion finished at start";
-    /// At start a `partition.metadata` had flipped bits.
+    /// Startup found flipped bits in a `partition.metadata`.
     TopicIdMended, "topic id mended";
 }
 
@@ -96,14 +96,14 @@ impl WritePath {
     }
 }
 
-/// What was said of damage, as the log line says it.
+/// A report of corruption, with the same facts as its log message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DamageReport {
-    /// Recovery will cut the log in this directory, which ends at `end` then.
+    /// Recovery will truncate the log in this directory to `end`.
     Cut { log: PathBuf, end: Offset },
     /// The log with this file stays closed.
     Offline { file: PathBuf, position: u64 },
-    /// The log in this directory begins behind what it should have: segments are not there.
+    /// The log in this directory begins later than it should, because segments are missing.
     Missing {
         log: PathBuf,
         from: Offset,
@@ -113,15 +113,15 @@ pub enum DamageReport {
     Unreadable { file: PathBuf, position: u64 },
 }
 
-/// Reports that are kept until somebody takes them; later ones are dropped.
+/// The most reports that are kept until they are taken. Later ones are dropped.
 const REPORT_COUNT_MAX: usize = 1024;
 
-/// Counts landmarks and keeps reports, over all logs and shards that share it. The default does
-/// neither.
+/// Counts coverage points and keeps reports, over all logs and shards that share it. The default
+/// does neither.
 #[derive(Clone, Debug, Default)]
 pub struct Landmarks {
     kept: Option<Arc<Kept>>,
-    /// Nothing is told: a promise broken on purpose.
+    /// Drops all reports, to break the reporting guarantee on purpose.
     is_silent: bool,
 }
 
@@ -141,7 +141,7 @@ impl Kept {
 }
 
 impl Landmarks {
-    /// One that counts, from zero.
+    /// Creates an instance that counts, starting at zero.
     pub fn counting() -> Landmarks {
         Landmarks {
             kept: Some(Arc::default()),
@@ -149,7 +149,7 @@ impl Landmarks {
         }
     }
 
-    /// The same, to which nobody can tell anything.
+    /// Returns a clone that drops reports if `is_silent` is set.
     pub fn silenced(&self, is_silent: bool) -> Landmarks {
         let kept = self.kept.clone();
         Landmarks { kept, is_silent }

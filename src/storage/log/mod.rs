@@ -1,10 +1,10 @@
 //! A partition's log on disk.
 //!
-//! A [`Log`] lives on one shard; its handle is cheap to clone. A produce step is
+//! A [`Log`] lives on one shard; its handle is cheap to clone. A produce step calls
 //! [`Log::prepare_append`], then the partition's state machine on [`Log::state`], then
-//! [`Log::append`], without a wait in between. Records are written and flushed behind that, and
-//! [`LogProgress`] tells how far they are. The rules that this floor keeps are those of
-//! `docs/durability.md`; `docs/disk-format.md` draws the formats.
+//! [`Log::append`], without awaiting in between. Records are written and flushed afterwards, and
+//! [`LogProgress`] reports their progress. This layer implements the rules in `docs/durability.md`.
+//! `docs/disk-format.md` describes the formats.
 //!
 //! | Module | Job | Rules |
 //! |---|---|---|
@@ -21,7 +21,7 @@
 //! | `detach` | Passing an open log to another shard | 16 |
 //! | `aborts` | Aborted transactions | |
 //! | `space` | Free space and full disks | 10 |
-//! | `broken_rule`, `landmark` | What simulations break and count | |
+//! | `broken_rule`, `landmark` | Deliberate faults and coverage points for simulations | |
 
 mod aborts;
 mod broken_rule;

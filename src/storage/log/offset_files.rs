@@ -54,8 +54,8 @@ impl LogDirectory {
         written.inspect_err(|error| self.fail_if_flush(error))
     }
 
-    /// What the checkpoint files say of each log: its start and its recovery point. One that cannot
-    /// be read says nothing.
+    /// Reads each log's start offset and recovery point from the checkpoint files. An unreadable
+    /// file counts as empty.
     pub async fn read_checkpoints(&self) -> BTreeMap<TopicPartition, Range<Offset>> {
         let log_starts = self.read_offsets(LOG_START_CHECKPOINT).await;
         let recovery_points = self.read_offsets(RECOVERY_POINT_CHECKPOINT).await;

@@ -50,8 +50,8 @@ impl DiskProbe {
         }
     }
 
-    /// Overwrites `size` bytes behind that block, and returns whether that has worked. Only one
-    /// such write may run for a log directory at a time.
+    /// Overwrites `size` bytes after that block, and returns whether it succeeded. Only one such
+    /// write may run for a log directory at a time.
     pub async fn write_more(&mut self, size: usize) -> bool {
         self.write(WRITE_UNIT as u64, size).await
     }

@@ -1,12 +1,12 @@
-//! Files that are out of use go from the disk: later, one after the other, and large ones in steps.
+//! Removes unused files in the background: one at a time, and large ones in steps.
 //!
-//! Freeing blocks is disk traffic too: where the filesystem is mounted with `discard`, the removal
-//! of one segment of 1 GiB kept flushes waiting for up to 480 ms, with a 99.9th percentile of 110
-//! to 210 ms; in steps of 16 MiB with pauses that one was 35 ms, in steps of 1 MiB 5 ms (measured).
+//! Freeing blocks causes disk traffic. On a file system mounted with `discard`, removing a 1 GiB
+//! segment at once delayed flushes by up to 480 ms, with a 99.9th percentile of 110 to 210 ms. That
+//! percentile was 35 ms with steps of 16 MiB and pauses, and 5 ms with steps of 1 MiB (measured).
 //!
 //! # Non-obvious
-//! - What waits here is found by its name (`.deleted`, `-delete`) after a restart, and removed
-//!   then.
+//! - After a restart, pending removals are found by their names (`.deleted`, `-delete`) and
+//!   completed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -28,27 +28,27 @@ use crate::log::{BrokenRule, LogDirectory, LogError, zero_copy};
 /// How much longer a file stays for a response that has yet to send part of it.
 const SEND_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// How often such a file is looked at.
+/// How often such a file is checked.
 const SEND_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Files whose names go in one go: those of a few segments.
+/// Files that are unlinked in one call: those of a few segments.
 const REMOVED_TOGETHER_MAX: usize = 16;
 
-/// What is to be removed.
+/// The files or directory to remove.
 pub(super) enum Target {
     /// Files with their sizes.
     Files(Vec<(PathBuf, u64)>),
     Directory {
         path: PathBuf,
-        /// Its name was made durable. Otherwise a loss of power may give it the old one back, and
-        /// what is removed by then would be missing in a log.
+        /// The rename is durable. Otherwise a power loss may restore the old name, and the log
+        /// would lack the files removed by then.
         is_moved_durably: bool,
     },
 }
 
 struct Removal<S = Rc<Segment>> {
     target: Target,
-    /// What may still be read: a file that somebody reads is not shrunk.
+    /// Segments that may still have readers. A file is not shrunk while it is being read.
     segments: Vec<S>,
     /// From then on, responses that still need its files fail.
     deadline: Monotonic,
@@ -108,7 +108,7 @@ impl Removal {
     }
 }
 
-/// What a directory has to remove, by when.
+/// A directory's pending removals, by due time.
 #[derive(Default)]
 pub(super) struct Removals {
     pub(super) changed: Notify,
@@ -147,8 +147,8 @@ impl Removals {
         self.changed.notify_all();
     }
 
-    /// The directory `path` moves away, with all that waits for its removal in it: another one may
-    /// take its place.
+    /// Cancels the pending removals of files below `path`, which is being moved away. Another
+    /// directory may take its name.
     pub(super) fn forget_below(&self, path: &Path) {
         self.due
             .borrow_mut()
@@ -178,7 +178,7 @@ impl Removals {
     }
 }
 
-/// A directory's task that removes.
+/// The task that runs a directory's removals.
 pub(super) async fn run(directory: LogDirectory) {
     let reactor = directory.reactor().clone();
     let removals = directory.removals();
@@ -260,7 +260,7 @@ async fn remove(directory: &LogDirectory, removal: Removal) {
     }
 }
 
-/// Cuts a file in steps until at most one is left above `size`.
+/// Truncates a file in steps, until at most one step remains above `size`.
 pub(super) async fn shrink(
     directory: &LogDirectory,
     file: &File,
@@ -291,7 +291,7 @@ pub(super) async fn shrink(
     Ok(())
 }
 
-/// Removes files, large ones in steps; one that is gone is no error.
+/// Removes files, large ones in steps. Ignores missing files.
 async fn remove_files(directory: &LogDirectory, files: &[(PathBuf, u64)]) {
     let disk = directory.disk();
     let mut names = Vec::with_capacity(files.len());

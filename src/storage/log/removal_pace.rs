@@ -11,8 +11,8 @@ pub(super) const STEP_SIZE_MIN: u64 = 1 << 20;
 /// The default of `log.segment.delete.step.max.bytes`.
 const STEP_SIZE_MAX: u64 = 64 << 20;
 
-/// Between two steps at least; otherwise as long as the step before took, so that the device is
-/// left alone for half of the time.
+/// The shortest pause between two steps. Otherwise a pause is as long as the previous step, so that
+/// the device is free half of the time.
 const PAUSE_MIN: Duration = Duration::from_micros(600);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

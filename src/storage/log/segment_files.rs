@@ -6,7 +6,7 @@ use ringlog_runtime::io::Disk;
 
 use super::LogError;
 
-/// Removes files of the log in `directory`, durably; one that is gone is no error.
+/// Durably removes files of the log in `directory`. Ignores missing files.
 pub(super) async fn remove_files(
     disk: &Disk,
     directory: &Path,

@@ -1,4 +1,4 @@
-//! The end of a log: a clean stop, or deletion.
+//! Closes a log, for a clean shutdown or for deletion.
 
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use super::segment::{Segment, extension, segment_path};
 use super::write::roll;
 use super::{Landmark, LogDirectory, LogError};
 
-/// What the name of a directory ends with that a deletion has put aside.
+/// The suffix of a directory that is marked as deleted.
 pub const DELETED_SUFFIX: &str = "-delete";
 
 /// Returns whether a deletion, and not an operator, has given a directory its name.
@@ -51,7 +51,7 @@ pub(super) async fn stop(log: &Rc<LogInner>) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Waits until the rolls under way have made and sealed their segments.
+/// Waits until running rolls have created and sealed their segments.
 pub(super) async fn end_rolls(log: &LogInner) -> Result<(), LogError> {
     let segments: Vec<_> = log.core.borrow().segments.values().cloned().collect();
     for segment in segments {
@@ -68,7 +68,7 @@ pub(super) async fn end_rolls(log: &LogInner) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Kafka's files of the state at the end of the log: its producers and its leader epochs.
+/// Writes Kafka's files for the state at the log's end: its producers and its leader epochs.
 async fn write_state_files(log: &LogInner) -> Result<(), LogError> {
     let (log_end_offset, snapshot, epochs) = {
         let state = log.state.borrow();
@@ -87,11 +87,11 @@ async fn write_state_files(log: &LogInner) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Closes the files when nothing of the log is under way any more.
+/// Closes the files once the log has no operation in flight.
 async fn close(log: &Rc<LogInner>) {
     let _cleaning = log.cleaner.pause().await;
     let _running = log.checkpoint.pause().await;
-    // On a full disk nobody has waited for it.
+    // On a full disk, the caller has not waited for sealing.
     let _sealing = log.sealing.acquire(1).await;
     let _names = log.names.acquire(1).await;
     log.checkpoint.close();
@@ -111,9 +111,9 @@ pub(super) async fn delete(log: &Rc<LogInner>) -> Result<(), LogError> {
     if log.write_state().is_syncing() {
         log.directory.reached(Landmark::DeletionDuringFlush);
     }
-    // What was submitted runs to its end before the names move.
+    // Submitted operations must finish before the rename.
     match end_work(log).await {
-        // It never will: nothing more is begun there. What there is goes, which makes room.
+        // The work will never finish, and no more starts. Deleting the log frees space.
         Err(LogError::Full { .. }) => {}
         ended => ended?,
     }
@@ -138,7 +138,7 @@ async fn end_work(log: &Rc<LogInner>) -> Result<(), LogError> {
     end_rolls(log).await
 }
 
-/// Renames a partition's directory out of use, and removes it once nobody reads `segments`.
+/// Renames a partition's directory out of use, and removes it once `segments` have no readers.
 async fn put_aside(
     directory: &LogDirectory,
     partition: &TopicPartition,
@@ -170,9 +170,9 @@ async fn put_aside(
 }
 
 impl LogDirectory {
-    /// Where a partition's directory called `name` goes that is put out of use: a path that is
-    /// free, also where the end of a long name makes place for what is added, and two partitions
-    /// differ there alone.
+    /// Returns an unused path for the partition directory `name` when it is taken out of use. It is
+    /// unique even if long names are shortened to fit the suffix and differ only in the removed
+    /// part.
     pub fn path_aside(&self, name: &str, suffix: &str) -> PathBuf {
         let reactor = self.reactor();
         let id = (u128::from(reactor.random()) << 64) | u128::from(reactor.random());

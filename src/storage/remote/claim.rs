@@ -204,7 +204,7 @@ impl Claim {
         ManifestName { term, sequence }
     }
 
-    /// Fails if another writer has taken the partition, or the store has lost what this one wrote.
+    /// Fails if another writer has taken the partition, or the store has lost this claim's objects.
     pub async fn check(&self) -> Result<Listing, RemoteError> {
         let (store, keys, confirmed) = (&self.store, &self.keys, self.confirmed.get());
         let listing = Listing::read(store, keys).await?;

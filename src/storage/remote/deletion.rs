@@ -34,7 +34,7 @@ pub async fn hold_topics(
     Ok(())
 }
 
-/// What a node knows about the origin of a deleted topic's objects.
+/// A node's evidence for the origin of a deleted topic's objects.
 pub struct Evidence<'a> {
     /// When this process started. Later manifests are those of the cluster's current leaders.
     pub started_at: Timestamp,

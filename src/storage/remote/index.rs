@@ -11,7 +11,7 @@ use super::manifest::RemoteSegment;
 
 const MAGIC: &[u8; 8] = b"RINGLOGI";
 
-/// The largest index object, in bytes. It has room for two million aborted transactions.
+/// The largest index object, in bytes. It fits two million aborted transactions.
 pub const INDEX_SIZE_MAX: usize = 64 << 20;
 
 /// Consecutive whole batches, which are downloaded and verified together.

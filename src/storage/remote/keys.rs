@@ -139,18 +139,18 @@ impl PartitionKeys {
         }
     }
 
-    /// An empty object, which says that a leader's log lacks records of the manifest.
+    /// An empty object, which records that a leader's log lacks records of the manifest.
     pub fn dispute(&self) -> String {
         format!("{}disputed", self.manifests())
     }
 
-    /// An empty object, which says that a backup of a node has started, and that no leader has
+    /// An empty object, which records that a backup of a node has started, and that no leader has
     /// confirmed a manifest since.
     pub(super) fn unverified(&self) -> String {
         format!("{}unverified", self.manifests())
     }
 
-    /// An empty object, which says that a leader found `offsets` neither in the store nor in its
+    /// An empty object, which records that a leader found `offsets` neither in the store nor in its
     /// log. A manifest's start does not prove that they were deleted.
     pub fn gap(&self, offsets: Range<Offset>) -> String {
         format!("{}gap-{}-{}", self.manifests(), offsets.start, offsets.end)

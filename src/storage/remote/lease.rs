@@ -1,4 +1,4 @@
-//! Tells a node from a copy of its log directories that runs at the same time.
+//! Distinguishes a node from a copy of its log directories that runs at the same time.
 //!
 //! The two have the same IDs, and may have the same records. So a node keeps replacing an empty
 //! object, `ringlog-leases/DIRECTORY_ID/LOCATION-LIFETIME_MS-RANDOM`. A process that finds one from

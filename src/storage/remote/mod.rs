@@ -9,7 +9,7 @@
 //! | `manifest`, `index`, `envelope` | The formats |
 //! | `retention` | Which segments a limit removes |
 //! | `claim` | Fencing, and writing manifests |
-//! | `lease`, `location` | Telling a node from a running copy of it |
+//! | `lease`, `location` | Distinguishing a node from a running copy of it |
 //! | `roster` | Which new nodes may take a lease |
 //! | `inventory` | Checking that a segment's objects exist |
 //! | `orphans` | Deleting the segments that no manifest lists |

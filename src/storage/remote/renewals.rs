@@ -1,4 +1,5 @@
-//! What the renewals of a [lease](super::lease) say about its holder. There is no I/O and no clock.
+//! Infers the state of a [lease](super::lease)'s holder from its renewals. There is no I/O and no
+//! clock.
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use ringlog_runtime::io::store::KeyPage;
 use super::keys::{ManifestName, SegmentId, Term};
 use super::manifest::Manifest;
 
-/// What becomes of an unlisted segment that is not in quarantine.
+/// The action for an unlisted segment that is not in quarantine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
     Deleted,

@@ -1,8 +1,8 @@
 //! The aborted transactions of a log, which `read_committed` consumers skip.
 //!
-//! Each segment lists those whose markers it contains. The checkpoint's [`AbortSummary`] says what
-//! the list is, and the `.txnindex` file only saves reading the segment: one that does not match
-//! is rebuilt. Checkpoints write the files, so no commit waits for them.
+//! Each segment lists those whose markers it contains. The checkpoint's [`AbortSummary`] identifies
+//! that list, and the `.txnindex` file only saves reading the segment: one that does not match is
+//! rebuilt. Checkpoints write the files, so no commit waits for them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -126,7 +126,7 @@ impl AbortCache {
     }
 }
 
-/// What an open log keeps for its transactions, beside its producer state.
+/// An open log's transaction state, apart from its producer state.
 pub(in crate::log) struct TransactionState {
     /// No abort marker is at or after this offset.
     pub(in crate::log) aborted_end: Cell<Offset>,

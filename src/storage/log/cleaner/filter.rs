@@ -12,10 +12,10 @@ use super::key_map::KeyMap;
 use super::markers::Markers;
 use super::transactions::Transactions;
 
-/// The position of a corrupt batch within its slice, and what is wrong with it.
+/// The position of a corrupt batch within its slice, and its error.
 pub(super) type Fault = (usize, BatchError);
 
-/// What a pass knows about its log.
+/// A pass's information about its log.
 pub(super) struct Filter {
     pub(super) map: KeyMap,
     /// Present once the dirty range is known to contain transactional batches.
@@ -29,7 +29,8 @@ pub(super) struct Filter {
     /// The last offset of each active producer. Its batch stays, if necessary without records.
     pub(super) producer_ends: BTreeSet<Offset>,
     /// The first offset of each leader epoch above the log start. A batch stays there too, because
-    /// a new replica learns the epochs from the batches, and as a leader tells others where to cut.
+    /// a new replica learns the epochs from the batches, and as a leader tells followers where to
+    /// truncate.
     pub(super) epoch_starts: BTreeSet<Offset>,
     /// See [`CleanRequest::now`](super::CleanRequest::now).
     pub(super) now: Option<Timestamp>,
@@ -39,7 +40,7 @@ pub(super) struct Filter {
     pub(super) keeps_first_values: bool,
 }
 
-/// What remains of a slice.
+/// The retained part of a slice.
 #[derive(Default)]
 pub(super) struct Retained {
     pub(super) bytes: Vec<u8>,

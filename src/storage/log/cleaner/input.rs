@@ -15,7 +15,7 @@ use crate::log::read::continuity::Continuity;
 use crate::log::read::reader;
 use crate::log::segment::{Segment, extension, segment_path};
 
-/// One read, unless a batch is larger. A flush never waits long behind it.
+/// The size of one read, unless a batch is larger. It is small, so as not to delay a flush.
 const READ_SIZE: usize = 256 << 10;
 
 /// The bytes of uncompressed batches that the shard processes before it yields.
@@ -36,7 +36,7 @@ pub(super) struct Input<'a> {
     file: File,
     path: PathBuf,
     continuity: Continuity,
-    /// Of the batches returned so far; its size is the position in the file.
+    /// The digest of the batches returned so far. Its size is the position in the file.
     pub(super) digest: BatchDigest,
     /// The bytes from that position on that have been read.
     buffer: Bytes,

@@ -97,7 +97,7 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// Waits until the pass can have the largest key map, or those ahead of it hang.
+    /// Waits until the pass can have the largest key map, or the passes ahead of it hang.
     pub(super) async fn wait_for_turn(&self) -> Result<Turn, LogError> {
         let (reactor, turn) = (&self.log.reactor, self.request.resources.take_turn());
         let (mut progress, mut seen_at) = (turn.progress(), reactor.now());

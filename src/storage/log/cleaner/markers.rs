@@ -31,7 +31,7 @@ impl Markers {
         }
     }
 
-    /// Notes the snapshot at the start of a new segment, from which recovery may replay the log.
+    /// Records the snapshot at the start of a new segment, from which recovery may replay the log.
     pub(super) fn add_snapshot(&mut self, producers: &ProducerState) {
         let open = producers
             .iter()
@@ -39,14 +39,14 @@ impl Markers {
         self.awaited.extend(open.map(|it| it.producer_id));
     }
 
-    /// Notes a batch of records that stays in the log, even without records.
+    /// Records a data batch that stays in the log, even if it is emptied.
     pub(super) fn add_retained(&mut self, batch: &BatchHeader) {
         if batch.is_transactional() {
             self.awaited.insert(batch.producer_id);
         }
     }
 
-    /// Notes the next control batch, and returns whether it is needed.
+    /// Records the next control batch, and returns whether it is needed.
     pub(super) fn is_needed(&mut self, batch: &BatchHeader) -> bool {
         let (id, epoch) = (batch.producer_id, batch.producer_epoch);
         !batch.is_transactional()

@@ -14,7 +14,7 @@
 //! | `input`, `filter`, `output` | reading segments, choosing records, writing the new segment |
 //! | `swap`, `swap_recovery` | replacing segments at run time, and after a crash |
 //! | `unchanged` | keeping a segment that loses nothing |
-//! | `state` | what an open log remembers |
+//! | `state` | the cleaning state of an open log |
 //!
 //! # Non-obvious
 //! - Only sealed segments enter the key map, so a record is replaced only by a durable one.

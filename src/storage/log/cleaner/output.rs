@@ -20,7 +20,7 @@ use crate::log::aborts::aborted::{ABORTED_PER_SEGMENT_MAX, Entries};
 use crate::log::index::entries::{NO_TIMESTAMP, SegmentIndex};
 use crate::log::segment::{Segment, extension, segment_path};
 
-/// One write. A flush never waits long behind it.
+/// The size of one write. It is small, so as not to delay a flush.
 const WRITE_SIZE: usize = 256 << 10;
 
 /// Segments that one swap replaces. A roll of the log waits while their files are renamed.
@@ -60,7 +60,8 @@ pub(super) fn temporary_path(job: &Job<'_>, base_offset: Offset, extension: &str
     segment_path(&job.log.path, base_offset, extension).with_added_extension(CLEANED)
 }
 
-/// Removes the temporary files of a segment that will not be swapped in. Startup removes any rest.
+/// Removes the temporary files of a segment that will not be swapped in. Startup removes any
+/// leftovers.
 pub(super) async fn discard(job: &Job<'_>, base_offset: Offset) {
     let extensions = extension::CONTENTS.into_iter().chain([extension::MANIFEST]);
     let paths = extensions.map(|extension| temporary_path(job, base_offset, extension));

@@ -23,7 +23,7 @@ use crate::log::recovery::checkpoint;
 use crate::log::segment::Segment;
 use crate::log::{Log, LogError};
 
-/// What a pass did.
+/// The result of a pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct CleanReport {
     /// No key occurs twice below this offset.
@@ -74,7 +74,7 @@ async fn run(job: &Job<'_>) -> Result<Option<CleanReport>, LogError> {
     outcome
 }
 
-/// `turn` is present if the pass has waited, with the time that it took.
+/// `turn` is present if the pass has queued for memory, and includes the wait time.
 fn new_filter(
     job: &Job<'_>,
     plan: &Plan,
@@ -106,7 +106,7 @@ fn new_filter(
     })
 }
 
-/// What a pass has made of one or more segments.
+/// The result of cleaning one or more segments.
 enum Outcome {
     Rewritten(Box<Cleaned>),
     Unchanged(SegmentManifest),
@@ -115,9 +115,9 @@ enum Outcome {
 /// A segment that was read up to its first change.
 struct Examined<'a> {
     input: Input<'a>,
-    /// Of the slices before that change.
+    /// The digest of the slices before that change.
     unchanged: BatchDigest,
-    /// What remains of the slice with the change. It has the delete horizon of the earlier ones.
+    /// The retained part of the changed slice. It has the delete horizon of the earlier ones.
     retained: Retained,
 }
 
@@ -147,7 +147,7 @@ impl<'a> Pass<'a> {
         outcome.map_err(|(at, error)| input.corrupt(slice.position + at as u64, error))
     }
 
-    /// Maps the keys, and does so again in its turn if other passes have kept the map small.
+    /// Maps the keys. If other passes kept the map small, queues for memory and maps them again.
     async fn build_map(&mut self, plan: &Plan) -> Result<(), LogError> {
         let (job, began) = (self.job, self.job.log.reactor.now());
         self.filter = Some(Box::new(new_filter(job, plan, None)?));
@@ -323,8 +323,8 @@ impl<'a> Pass<'a> {
         Ok(examined)
     }
 
-    /// Writes what was examined, and returns the rest. The filter must see each batch only once, so
-    /// the unchanged ones are read again and copied.
+    /// Writes the examined batches, and returns the rest. The filter must see each batch only once,
+    /// so the unchanged ones are read again and copied.
     async fn catch_up<'s>(
         &mut self,
         segment: &Rc<Segment>,

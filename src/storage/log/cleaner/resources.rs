@@ -1,8 +1,8 @@
-//! What the cleanings of all shards and log directories share.
+//! Budgets shared by the cleaners of all shards and log directories.
 //!
 //! Each shard cleans one log per directory at a time, so that a hung disk stops no other. An eighth
 //! of the key map budget is divided evenly among these cleaners, and they borrow from the rest. A
-//! smaller map costs further passes, so a pass that others crowd out waits for a turn instead.
+//! smaller map costs further passes, so a pass that others crowd out queues for memory instead.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
@@ -42,7 +42,7 @@ struct Usage {
 #[derive(Debug, Default)]
 struct Loans {
     borrowed_size: usize,
-    /// The numbers of the turns, at most one for each cleaner. Only their passes may borrow.
+    /// The queued tickets, at most one for each cleaner. Only their passes may borrow.
     queue: BTreeSet<u64>,
     next_number: u64,
 }
@@ -96,7 +96,7 @@ impl CleanerResources {
     }
 }
 
-/// A place in the queue, until it is dropped.
+/// A position in the queue, held until this is dropped.
 pub(super) struct Turn {
     usage: Arc<Usage>,
     number: u64,
@@ -128,7 +128,7 @@ pub(super) struct PassShare {
     used_size: usize,
     borrowed_size: usize,
     has_turn: bool,
-    /// It was refused bytes that it would have got alone.
+    /// The pass was denied memory that it would have got if it ran alone.
     pub(super) is_crowded: bool,
 }
 
@@ -155,7 +155,7 @@ impl PassShare {
         true
     }
 
-    /// Tells the queue that this pass does not hang.
+    /// Signals to queued passes that this pass is making progress.
     pub(super) fn note_progress(&self) {
         if self.borrowed_size > 0 {
             self.usage.progress.fetch_add(1, Relaxed);

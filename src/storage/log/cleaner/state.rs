@@ -1,4 +1,4 @@
-//! What an open log remembers about its cleaning. Progress is persisted in the segments' manifests.
+//! The cleaning state of an open log. Progress is persisted in the segments' manifests.
 
 use std::cell::Cell;
 

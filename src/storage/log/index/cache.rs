@@ -11,10 +11,11 @@ use crate::log::segment::Segment;
 /// The memory of all blocks. It has the offset indexes of at least 4 GiB of records.
 const SIZE_MAX: usize = 8 << 20;
 
-/// What a block costs beside its entries.
+/// The memory that a block takes in addition to its entries.
 const BLOCK_OVERHEAD: usize = 160;
 
-/// What is known about the index files of a segment. The default forgets its blocks.
+/// Cached information about a segment's index files. Resetting it to the default invalidates the
+/// cached blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(in crate::log) struct FileFacts {
     /// Names these files in the cache, once it is not 0.
@@ -39,7 +40,7 @@ struct Cached {
 
 pub(in crate::log) struct IndexCache {
     blocks: RefCell<BTreeMap<Key, Cached>>,
-    /// The next block to be evicted is the first, unless it was used since its last turn.
+    /// The next block to be evicted is the first, unless it was used since it was last queued.
     queue: RefCell<VecDeque<Key>>,
     size: Cell<usize>,
     /// The size of all caches of the shard.
@@ -114,8 +115,8 @@ impl IndexCache {
         queue.push_back(key);
     }
 
-    /// Replaces what is known of a sealed segment's files by `index`, and caches at most the last
-    /// `block_count_max` blocks of each.
+    /// Replaces the information about a sealed segment's files by `index`, and caches at most the
+    /// last `block_count_max` blocks of each.
     pub(in crate::log) fn adopt(
         &self,
         segment: &Segment,

@@ -16,7 +16,7 @@ pub(in crate::log) const BLOCK_LENGTH: usize = 1024;
 
 /// An entry of either index.
 pub(in crate::log) trait Entry: Copy + 'static {
-    /// Its place in arrays that have an element for each index.
+    /// Its position in arrays that have an element for each index.
     const KIND: usize;
     const EXTENSION: &'static str;
     const ENCODED_SIZE: usize;
@@ -85,8 +85,8 @@ pub(in crate::log) fn before_last_block(count: usize) -> usize {
     count.saturating_sub(1) / BLOCK_LENGTH * BLOCK_LENGTH
 }
 
-/// Offset index, time index, and what decides about their next entries. As Kafka's `LogSegment`
-/// keeps them, so that the files come out the same for the same batches.
+/// The offset index, the time index, and the state that determines their next entries. It follows
+/// Kafka's `LogSegment`, so that the same batches produce the same files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::log) struct SegmentIndex {
     pub(in crate::log) base_offset: Offset,
@@ -124,7 +124,7 @@ impl IndexedTime {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::log) struct IndexStart {
     pub(in crate::log) position: u64,
-    /// Of the batch that begins there; `None` at the segment's start.
+    /// The last offset of the batch at that position; `None` at the segment's start.
     pub(in crate::log) last_offset: Option<Offset>,
 }
 
@@ -152,8 +152,8 @@ impl SegmentIndex {
         }
     }
 
-    /// The index of a segment from the bytes of its files. Entries that do not grow, which are
-    /// damaged, end it.
+    /// Decodes a segment's index files, each up to the first entry that does not increase, which is
+    /// corrupt.
     pub(in crate::log) fn decode(
         base_offset: Offset,
         offsets: &[u8],
@@ -196,8 +196,8 @@ impl SegmentIndex {
         forget_in(&mut self.times, times, durable_counts[1]);
     }
 
-    /// What a checkpoint says of the segment and its index, all of which the files have; the rest
-    /// is the caller's.
+    /// Returns a checkpoint with the fields for the segment and its index, assuming that the files
+    /// have all entries. The caller fills in the rest.
     pub(in crate::log) fn checkpoint(&self) -> RecoveryCheckpoint {
         let [offset_count, time_count] = self.counts();
         RecoveryCheckpoint {
@@ -212,7 +212,7 @@ impl SegmentIndex {
         }
     }
 
-    /// Takes in a batch of `size` bytes that begins at `position`.
+    /// Adds a batch of `size` bytes that begins at `position`.
     pub(in crate::log) fn add_batch(
         &mut self,
         last_offset: Offset,
@@ -239,7 +239,8 @@ impl SegmentIndex {
         self.bytes_since_entry += size;
     }
 
-    /// Why a batch at `position` cannot be in this segment; none of ours is such.
+    /// Returns why a batch at `position` cannot be indexed in this segment. Ringlog writes no such
+    /// batch.
     pub(in crate::log) fn misfit(&self, batch: &BatchHeader, position: u64) -> Option<String> {
         let relative = batch.last_offset().checked_sub(self.base_offset);
         let is_near = relative.is_some_and(|relative| u32::try_from(relative).is_ok());
@@ -272,7 +273,7 @@ impl SegmentIndex {
         index
     }
 
-    /// The segment takes no more batches: the time index ends with the largest timestamp.
+    /// Ends the time index with the largest timestamp, once the segment takes no more batches.
     pub(in crate::log) fn seal(&mut self) {
         self.add_time_entry();
     }

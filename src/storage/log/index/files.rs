@@ -13,7 +13,7 @@ use crate::log::segment::{extension, segment_path};
 use crate::log::segment_files::remove_files;
 use crate::log::{LogDirectory, LogError};
 
-/// The largest index file that is read: that of `segment.index.bytes` and more.
+/// The largest index file that is read.
 pub(in crate::log) const FILE_SIZE_MAX: usize = 256 << 20;
 
 /// The entries of one read.
@@ -46,7 +46,7 @@ pub(in crate::log) struct FileEnd {
 }
 
 impl FileEnd {
-    /// Writes it durably, and cuts off what the file has after it.
+    /// Writes these bytes durably, and truncates the file after them.
     async fn write(&self, disk: &Disk, path: &Path) -> Result<(), LogError> {
         let failed = |error| LogError::io(path, error);
         let mut whole = Vec::new();
@@ -78,7 +78,7 @@ impl FileEnd {
     }
 }
 
-/// What a segment's index has in memory, as the ends of both files.
+/// The in-memory entries of a segment's index, encoded as the ends of both files.
 pub(in crate::log) struct IndexFiles {
     base_offset: Offset,
     pub(in crate::log) ends: [FileEnd; 2],

@@ -17,7 +17,7 @@ use crate::log::segment::align_down;
 /// Sequential readers of one log whose position is remembered.
 const READER_COUNT_MAX: usize = 64;
 
-/// Chunks of one reader that are given to the disk at a time, so that other readers get between.
+/// Chunks of one reader that are in flight at a time, so that other readers are not starved.
 const IN_FLIGHT_COUNT_MAX: usize = 2;
 
 /// A read that runs or has ended. It is empty once the memory has gone to another reader.
@@ -47,7 +47,7 @@ impl ReadAhead {
 
 struct Chunk {
     position: u64,
-    /// Where the next chunk begins, if the index says so.
+    /// Where the next chunk begins, if the index has that position.
     end: Option<u64>,
     data: Rc<AheadData>,
 }

@@ -1,4 +1,4 @@
-//! What a shard reads from the disk of one log directory, and whether anything comes.
+//! Tracks one shard's disk reads in one log directory, and detects when they stall.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -27,7 +27,7 @@ const READ_AHEAD_KEPT_TIME: Duration = Duration::from_secs(30);
 
 pub(in crate::log) struct ColdReads {
     reactor: Reactor,
-    /// Says when it last gave something, which may be a part of a read.
+    /// Reports when the last disk read completed, which may be one part of a larger read.
     disk: Disk,
     turns: Semaphore,
     large_searches: Semaphore,
@@ -38,7 +38,7 @@ pub(in crate::log) struct ColdReads {
     under_way: Cell<usize>,
     /// When the first of them began.
     began_at: Cell<Monotonic>,
-    /// When one last began though they were stuck.
+    /// When a read was last admitted during a stall.
     tried_at: Cell<Monotonic>,
 }
 
@@ -58,7 +58,7 @@ impl ColdReads {
         }
     }
 
-    /// The bytes that may still be read for clients.
+    /// Returns the budget of bytes in flight for clients' reads.
     pub(in crate::log) fn turns(&self) -> &Semaphore {
         &self.turns
     }
@@ -88,7 +88,7 @@ impl ColdReads {
         Some(data)
     }
 
-    /// A read begins. It ends when this is dropped; one may be part of another.
+    /// Registers a read until the result is dropped. Reads may nest.
     pub(in crate::log) fn begin(&self) -> ColdRead<'_> {
         if self.under_way.get() == 0 {
             self.began_at.set(self.reactor.now());
@@ -97,14 +97,14 @@ impl ColdReads {
         ColdRead(self)
     }
 
-    /// Whether reads are under way, and nothing has come for so long.
+    /// Returns whether reads are in flight and none has made progress for `time`.
     pub(in crate::log) fn are_stuck(&self, time: Duration) -> bool {
         let moved_at = self.began_at.get().max(self.disk.last_read_at());
         self.under_way.get() > 0 && self.reactor.now().since(moved_at) > time
     }
 
-    /// Whether one more read may begin. Where they stay stuck one may in each such time: the disk
-    /// may give all but what somebody has asked for.
+    /// Returns whether another read may begin. During a lasting stall, one is admitted per `time`,
+    /// because the disk may hang only on the data that was requested earlier.
     pub(in crate::log) fn may_begin(&self, time: Duration) -> bool {
         if !self.are_stuck(time) {
             return true;
@@ -118,7 +118,7 @@ impl ColdReads {
     }
 }
 
-/// A read that is under way.
+/// A read in flight.
 pub(in crate::log) struct ColdRead<'a>(&'a ColdReads);
 
 impl Drop for ColdRead<'_> {

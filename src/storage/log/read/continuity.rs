@@ -1,8 +1,8 @@
-//! Whether the batches that lie in a segment are those that were written there.
+//! Checks that the batches in a segment are those that were written there.
 //!
-//! The CRC of a batch covers neither its offset nor its length, and says nothing of batches that
-//! are missing: a write that was lost or went elsewhere leaves old batches that are whole. So each
-//! must begin where the one before it ends, and all must lie within the segment's offsets.
+//! A batch's CRC covers neither its offset nor its length, and cannot reveal missing batches: a
+//! lost or misdirected write leaves intact old batches. So each batch must begin where the previous
+//! one ends, and all must lie within the segment's offsets.
 //!
 //! A cleaned segment has gaps. There the batch after a gap counts only once the next header shows
 //! that it ends in time, so that a corrupt base offset cannot make a consumer skip records.
@@ -16,12 +16,12 @@ use crate::log::index::entries::IndexStart;
 use crate::log::log::LogInner;
 use crate::log::segment::Segment;
 
-/// What is known of the next batch in a segment, going forward.
+/// The expectations for the next batch in a forward scan of a segment.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Continuity {
     /// Its base offset, unless it is found through the index.
     expected: Option<Offset>,
-    /// Its last offset, if it is.
+    /// Its last offset, if it is found through the index.
     indexed_last_offset: Option<Offset>,
     /// Below this offset others may be missing (`RecoveryCheckpoint::gaps_end`).
     gaps_end: Offset,
@@ -36,7 +36,7 @@ pub(in crate::log) struct Continuity {
 }
 
 impl Continuity {
-    /// Where the index leads; the segment's first batch begins with the segment's offset.
+    /// Starts at an index entry. The segment's first batch must begin at the segment's base offset.
     pub(in crate::log) fn at_index(
         log: &LogInner,
         segment: &Segment,
@@ -49,7 +49,7 @@ impl Continuity {
         }
     }
 
-    /// Where a batch begins whose base offset is known.
+    /// Starts at a batch whose base offset is known.
     pub(in crate::log) fn at(log: &LogInner, segment: &Segment, expected: Offset) -> Continuity {
         Continuity {
             expected: Some(expected),
@@ -63,13 +63,13 @@ impl Continuity {
         }
     }
 
-    /// The segment may have got more batches.
+    /// Updates the end offset of a segment that may have grown.
     pub(in crate::log) fn extend_to(&mut self, end_offset: Offset) {
         self.end_offset = end_offset;
     }
 
-    /// Takes in the next header; what is wrong with it. Of a batch that is not wanted the CRC need
-    /// not be looked at: had its length or last offset changed, the next one would not fit.
+    /// Checks the next header and advances past it. A skipped batch needs no CRC check: if its
+    /// length or last offset were corrupt, the next header would not match.
     pub(in crate::log) fn follow(&mut self, header: &BatchHeader) -> Result<(), String> {
         if self.believes_all {
             return Ok(());
@@ -123,7 +123,7 @@ impl Continuity {
         }
     }
 
-    /// No batch follows in a segment that takes no more; what is wrong with that.
+    /// Checks that a sealed segment may end here.
     pub(in crate::log) fn end(&self) -> Result<(), String> {
         if self.believes_all {
             return Ok(());
@@ -146,7 +146,7 @@ impl Continuity {
         }
     }
 
-    /// What is wrong with the bytes of a batch whose header is sound, and with its lookahead.
+    /// Checks the bytes of a batch whose header is valid, and its lookahead.
     pub(in crate::log) fn check_bytes(&self, bytes: &[u8]) -> Result<(), String> {
         if self.believes_all {
             return Ok(());

@@ -1,5 +1,5 @@
-//! What was found damaged in the files of a directory: each place is told and counted once, however
-//! often it is read.
+//! Tracks corruption in a directory's files, so that each position is logged and counted once,
+//! however often it is read.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -9,18 +9,18 @@ use ringlog_base::metrics::{ShardCounter, ShardMetrics};
 
 use crate::log::LogError;
 
-/// Places that are remembered, per directory and shard. A disk that has more of them is lost, and
-/// its log need not grow for it.
+/// Corrupt positions that are remembered, per directory and shard. A disk with more has failed, and
+/// logging them adds nothing.
 const PLACES_MAX: usize = 1_000;
 
-/// The damaged places of one directory, of the logs of one shard.
+/// The corrupt positions in one shard's logs in one directory.
 #[derive(Default)]
 pub(in crate::log) struct Corruptions {
     places: RefCell<BTreeSet<(PathBuf, u64)>>,
 }
 
 impl Corruptions {
-    /// Tells and counts a [`LogError::Corrupt`] of a place that was not known.
+    /// Logs and counts a [`LogError::Corrupt`], unless its position is already known.
     pub(in crate::log) fn note(&self, error: &LogError, metrics: &ShardMetrics) {
         let LogError::Corrupt {
             path,

@@ -38,7 +38,7 @@ struct Retired {
     offsets: Range<Offset>,
     size: u64,
     manifest: Option<SegmentManifest>,
-    /// What was added to the names of its files.
+    /// The suffix that was added to the names of its files.
     suffix: String,
     /// When their removal is due.
     removed_at: Monotonic,

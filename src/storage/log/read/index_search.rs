@@ -241,8 +241,8 @@ pub(super) async fn repair<E: Entry>(log: &LogInner, segment: &Rc<Segment>, faul
     }
 }
 
-/// Returns `None` if the segment is corrupt too. Its sound entries then still lead to the batches
-/// that are whole.
+/// Returns `None` if the segment is corrupt too. Its valid entries then still lead to the intact
+/// batches.
 async fn rebuild<E: Entry>(
     log: &LogInner,
     segment: &Rc<Segment>,
@@ -354,7 +354,7 @@ pub(in crate::log) async fn read_whole(
     Ok((is_whole && index.is_growing()).then_some(index))
 }
 
-/// Puts the first `count` entries of the file before `entries`. Returns whether they are sound.
+/// Puts the first `count` entries of the file before `entries`. Returns whether they are valid.
 async fn prepend<E: Entry>(
     log: &LogInner,
     segment: &Segment,

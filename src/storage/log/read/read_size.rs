@@ -20,7 +20,7 @@ use crate::log::segment::Segment;
 
 const SIZE_MAX: u64 = COLD_READ_SIZE as u64;
 
-/// An index with a larger interval says too little about batches.
+/// An index with a larger interval is too sparse to locate batches.
 const INTERVAL_MAX: u64 = 64 << 10;
 
 /// The cached part of a segment's index, as a list of batch positions.
@@ -115,7 +115,7 @@ pub(super) fn at_entry(
 }
 
 impl Log {
-    /// Estimates what a read from disk returns, without waiting.
+    /// Estimates the size of a read from disk, without waiting.
     #[doc(hidden)]
     pub fn estimate_read(&self, request: &ReadRequest) -> ReadEstimate {
         let segment = self.inner.core.borrow().segment_of(request.offset);

@@ -1,4 +1,4 @@
-//! What readers ask for and get.
+//! Read requests and their results.
 
 use bytes::Bytes;
 use ringlog_base::types::{LeaderEpoch, Offset, Timestamp};
@@ -24,7 +24,7 @@ impl ReadRequest {
         }
     }
 
-    /// Returns what is left of it after `size` bytes, which end before `offset`.
+    /// Returns the remaining request after `size` bytes, which end before `offset`.
     #[doc(hidden)]
     pub fn after(self, size: usize, offset: Offset) -> ReadRequest {
         ReadRequest {
@@ -35,7 +35,7 @@ impl ReadRequest {
     }
 }
 
-/// What a call of [`Log::read_direct`](crate::log::Log::read_direct) is for.
+/// The purpose of a call to [`Log::read_direct`](crate::log::Log::read_direct).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DirectMode {
     Once,
@@ -46,29 +46,30 @@ pub enum DirectMode {
     AsOf(u64),
 }
 
-/// Upper estimates of what a read from disk returns, in bytes; never 0.
+/// Upper estimates of the size of a read from disk, in bytes; never 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReadEstimate {
-    /// Of the first chunk. Its first batch can be larger if that part of the index is not cached.
+    /// The size of the first chunk. Its first batch can be larger if that part of the index is not
+    /// cached.
     pub first_size: usize,
-    /// Of all chunks, up to the request's size or the end of the segment.
+    /// The size of all chunks, up to the request's size or the end of the segment.
     pub size: usize,
 }
 
-/// Where batches were read from; which path served how many bytes is a metric.
+/// Where batches were read from. A metric counts the bytes of each path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReadSource {
     Memory,
     Disk,
 }
 
-/// Whole batches, one after the other, byte for byte as on disk. Pieces may cross shards.
+/// Consecutive whole batches, byte for byte as on disk. The buffers may cross shards.
 #[derive(Clone, Debug)]
 pub struct ReadBatches {
     pub pieces: Vec<Bytes>,
-    /// Bytes of all batches, of `rest` too.
+    /// Bytes of all batches, including `rest`.
     pub size: usize,
-    /// Batches behind the pieces that were only measured: read them from this offset on, up to
+    /// Batches after `pieces` that were only measured. Read them from their offset up to
     /// `next_offset`.
     pub rest: Option<Rest>,
     pub source: ReadSource,
@@ -89,21 +90,21 @@ impl ReadBatches {
     }
 }
 
-/// Whole batches that a read has measured and not taken.
+/// Whole batches that a read has measured but not returned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rest {
-    /// Of the first batch.
+    /// The offset of the first batch.
     pub offset: Offset,
-    /// Of all batches, bytes.
+    /// The size of all batches in bytes.
     pub size: usize,
 }
 
-/// What [`Log::read`](crate::log::Log::read) could do without waiting.
+/// The result of [`Log::read`](crate::log::Log::read), which never waits.
 #[derive(Debug)]
 pub enum ReadOutcome {
-    /// From memory; empty when nothing is there below the bound.
+    /// Batches from memory; empty if there are none below the bound.
     Batches(ReadBatches),
-    /// It is on disk: call [`Log::read_cold`](crate::log::Log::read_cold).
+    /// The batches are on disk: call [`Log::read_cold`](crate::log::Log::read_cold).
     Cold,
 }
 

@@ -1,12 +1,12 @@
-//! Reading whole batches: from the tail, or from disk through the offset index.
+//! Reads whole batches from the tail, or from disk through the offset index.
 //!
 //! # Non-obvious
-//! - Nothing is read from disk that is not written: what is not, is in the tail.
-//! - Every batch that is returned from disk has a good CRC and continues the one before it: a
+//! - Only completely written data is read from disk. The rest is in the tail.
+//! - Every batch that is returned from disk has a valid CRC and continues the one before it: a
 //!   client cannot see that the bytes before the CRC (offset, length) have changed, nor that
-//!   records are missing ([`Continuity`]). Kafka leaves it all to clients.
-//! - An index entry that does not lead to its batch is no corruption of the log. If an earlier
-//!   entry leads there, the index is at fault and is rebuilt.
+//!   records are missing ([`Continuity`]). Kafka leaves all checks to clients.
+//! - An index entry that does not lead to its batch does not prove that the segment is corrupt. If
+//!   an earlier entry leads there, the index is at fault and is rebuilt.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -25,17 +25,18 @@ use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::{Landmark, Log, LogError};
 
-/// Bytes that [`Log::read_cold`](crate::log::Log::read_cold) returns at most, but for a first
-/// batch that is larger.
+/// Bytes that [`Log::read_cold`](crate::log::Log::read_cold) returns at most, unless the first
+/// batch is larger.
 pub const COLD_READ_SIZE: usize = 1 << 20;
 
-/// Bytes that it reads at least while it searches for a batch: what it returns keeps them all.
+/// The smallest read while searching for a batch. The returned batches keep the whole buffer alive.
 pub const COLD_READ_SIZE_MIN: usize = 128 << 10;
 
-/// One read of the disk, at most.
+/// The largest single disk read.
 const READ_SIZE: u64 = COLD_READ_SIZE as u64;
 
-/// After this time, a response takes what has been read, so that a busy disk causes no timeouts.
+/// After this time, a response uses the batches read so far, so that a busy disk causes no
+/// timeouts.
 pub const FILL_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// Wrong index entries in a row that a read passes one by one. Further steps double in length.
@@ -77,14 +78,14 @@ fn out_of_range(log: &LogInner, request: &ReadRequest) -> LogError {
     }
 }
 
-/// What a read holds of the bytes that several reads may hold together.
+/// One read's permit from the byte budget that concurrent reads share.
 pub struct Turn<'a> {
     turns: Option<&'a Semaphore>,
     pub(in crate::log) permit: Option<Permit>,
 }
 
 impl<'a> Turn<'a> {
-    /// Of a read that nothing bounds.
+    /// Returns a permit for a read that no budget limits.
     pub(in crate::log) fn unbounded() -> Turn<'a> {
         Turn {
             turns: None,
@@ -102,12 +103,12 @@ impl<'a> Turn<'a> {
         turn
     }
 
-    /// Waits until so many bytes may be read, while nothing is held.
+    /// Waits until `size` bytes may be read, holding no permit meanwhile.
     async fn grow_to(&mut self, size: usize) {
         let Some(turns) = self.turns else { return };
         let wanted = size.min(turns.capacity());
         if self.permit.as_ref().is_none_or(|it| it.amount() < wanted) {
-            // First given back: two that wait for each other would wait for ever.
+            // Release first, or two growing reads could deadlock.
             self.permit = None;
             self.permit = Some(turns.acquire(wanted).await);
         }
@@ -216,11 +217,11 @@ pub(super) struct Source<'a> {
     pub(super) ahead_size: usize,
 }
 
-/// Where a read is in its segment.
+/// A read's position in its segment.
 struct Place {
     position: u64,
     read_size: u64,
-    /// The reader goes on where a read before ended.
+    /// The reader continues where an earlier read ended.
     is_sequential: bool,
     continuity: Continuity,
     ahead: Chunks,
@@ -299,8 +300,8 @@ async fn read_from(
     let file = &source.file;
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);
     loop {
-        // Only what is written: whole batches if the segment takes no more, or up to the end of
-        // what is written of the log.
+        // Read only written bytes. They hold whole batches if the segment is sealed, or up to the
+        // log's written end offset.
         let end = segment.written_position.get();
         let is_whole = segment.is_sealed() || request.offset < log.ends().written.end;
         place.continuity.extend_to(segment.end_offset.get());
@@ -341,8 +342,8 @@ async fn read_from(
             Selection::More { at, needed } => (at, needed),
         };
         place.position += at as u64;
-        // A file that ends before the segment does has been truncated, too. What was read ahead may
-        // be less than what is wanted now.
+        // A file that is shorter than its segment has also been truncated. A read-ahead, however,
+        // may be shorter than the current request.
         let is_all = (chunk.len() < size && !is_ahead)
             || chunk.len() as u64 >= (end - position).min(needed as u64);
         let is_cut_off = at == 0 && is_all;
@@ -361,8 +362,8 @@ async fn read_from(
     }
 }
 
-/// Whether a batch of this size, all of which is written, would reach into the next one: its length
-/// has changed. Nothing is reserved for it.
+/// Returns whether a completely written batch of this size would overlap the next one, which means
+/// that its length is corrupt. No memory is then reserved for it.
 pub(in crate::log) async fn is_too_long(
     log: &LogInner,
     (segment, file): (&Rc<Segment>, &File),
@@ -392,21 +393,21 @@ pub(super) async fn header_at(file: &File, entry: IndexStart) -> Option<BatchHea
     (Some(header.last_offset()) == entry.last_offset).then_some(header)
 }
 
-/// What a piece of a segment has for a request.
+/// The result of searching a chunk of a segment for a request's batches.
 enum Selection {
     /// Whole batches.
     Batches {
         bytes: std::ops::Range<usize>,
         next_offset: Offset,
     },
-    /// The first batch for the request ends behind its bound.
+    /// The first batch for the request ends after its bound.
     BeyondBound { next_offset: Offset },
-    /// Go on at byte `at`, with at least `needed` bytes.
+    /// Continue at byte `at`, with at least `needed` bytes.
     More { at: usize, needed: usize },
 }
 
-/// Looks for the request's batches in `chunk`, which begins with a batch. Ends before the first
-/// that is not sound; when that is the first of all, the error is its byte and what is wrong.
+/// Finds the request's batches in `chunk`, which begins with a batch. Stops before the first
+/// invalid batch. If none was selected by then, fails with its position and fault.
 fn select(
     chunk: &[u8],
     request: &ReadRequest,
@@ -415,7 +416,7 @@ fn select(
     let mut at = 0;
     let mut found: Option<(usize, Offset)> = None;
     while let Some(rest) = chunk.get(at..).filter(|rest| rest.len() >= HEADER_SIZE) {
-        // It counts once the batch is passed: one that is not all there is looked at again.
+        // Advance a copy, because an incomplete batch is checked again later.
         let mut behind = *continuity;
         let header = BatchHeader::parse(rest).map_err(|error| error.to_string());
         let header = match header.and_then(|it| behind.follow(&it).map(|()| it)) {
@@ -468,14 +469,14 @@ fn select(
     }
 }
 
-/// The segment's file; sealed ones are opened when they are read.
+/// Returns the segment's file. Sealed segments are opened on demand.
 pub(super) async fn open(log: &LogInner, segment: &Rc<Segment>) -> Result<File, LogError> {
     loop {
         let changed = segment.changed.notified();
         if let Some(file) = segment.open_file() {
             return Ok(file);
         }
-        // A truncation may still replace the file of the segment that it cuts.
+        // A truncation may still replace the file of the segment that it shortens.
         if !log.is_truncating.get() || segment.is_sealed() || segment.is_dropped() {
             break;
         }
@@ -495,8 +496,7 @@ pub(super) async fn open(log: &LogInner, segment: &Rc<Segment>) -> Result<File, 
     Ok(file)
 }
 
-/// The file of a sealed segment, opened for this caller alone: the files that readers want stay
-/// open.
+/// Opens a sealed segment's file for this caller only, so that the readers' files stay open.
 pub(in crate::log) async fn open_apart(
     log: &LogInner,
     segment: &Rc<Segment>,
@@ -506,7 +506,7 @@ pub(in crate::log) async fn open_apart(
     open_by_name(log, segment).await
 }
 
-/// While names cannot change.
+/// Opens a segment's file. The caller must keep file names from changing.
 async fn open_by_name(log: &LogInner, segment: &Segment) -> Result<File, LogError> {
     let path = segment_path(&log.path, segment.base_offset, extension::LOG);
     check_in_use(segment, &path)?;
@@ -516,14 +516,14 @@ async fn open_by_name(log: &LogInner, segment: &Segment) -> Result<File, LogErro
     let is_gone = is_missing && disk.list_dir(&log.path).await.is_ok();
     segment.change(|it| it.set_missing(is_gone));
     if is_gone {
-        // Somebody has removed it, and not the whole log: damage as any other, so that retention
-        // and readers get past it.
+        // The file was removed externally, but not the whole log. Report corruption, so that
+        // retention and readers can get past it.
         return Err(LogError::corrupt(&path, 0, "the segment file is missing"));
     }
     opened.map_err(|error| LogError::io(&path, error))
 }
 
-/// A dropped segment's name may be another file's by now.
+/// Fails for a dropped segment, whose name may belong to another file by now.
 pub(in crate::log) fn check_in_use(
     segment: &Segment,
     path: &std::path::Path,

@@ -18,7 +18,8 @@ use crate::log::log::LogInner;
 use crate::log::replay::batches::SegmentScan;
 use crate::log::segment::{Segment, extension, segment_path};
 
-/// Whether the batch with this offset has this time; one that cannot be read does not deny it.
+/// Returns whether the batch at the indexed offset has the indexed timestamp. A corrupt batch does
+/// not contradict the index.
 pub(in crate::log) async fn is_true(
     log: &Rc<LogInner>,
     segment: &Rc<Segment>,
@@ -75,8 +76,8 @@ async fn header_of(
     Ok(read.and_then(|batches| BatchHeader::parse(batches.pieces.first()?).ok()))
 }
 
-/// Makes both indexes anew from the segment, since the file with `extension` is damaged, and writes
-/// them. An error is [`LogError::Corrupt`] if the segment cannot be read to its end.
+/// Rebuilds and writes both indexes, because the file with `extension` is corrupt. Fails with
+/// [`LogError::Corrupt`] if the segment cannot be read to its end.
 pub(in crate::log) async fn make_anew(
     log: &LogInner,
     segment: &Rc<Segment>,
@@ -108,7 +109,7 @@ pub(in crate::log) async fn make_anew(
     Ok(index)
 }
 
-/// The index of a sealed segment as its batches say.
+/// Builds the index of a sealed segment from its batches.
 pub(in crate::log) async fn scan(
     log: &LogInner,
     segment: &Rc<Segment>,
@@ -120,7 +121,7 @@ pub(in crate::log) async fn scan(
     let scan = SegmentScan::of(log, segment, (&file, &path), end_offset);
     let mut index = SegmentIndex::new(segment.base_offset);
     let mut state = LogState::default();
-    // Nothing goes into the state.
+    // Only the index is built; the state is not updated.
     let stop = scan.replay(&mut state, &mut index, 0, u64::MAX, segment.base_offset);
     let stop = stop.await?;
     if stop.position < scan.size {

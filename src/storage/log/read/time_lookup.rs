@@ -1,4 +1,4 @@
-//! From a time to an offset.
+//! Finds offsets by timestamp.
 
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -27,8 +27,8 @@ const INLINE_SEARCH_SIZE_MAX: usize = 1 << 20;
 const WRONG_TIME: &str = "a time index entry does not match its batch";
 const MISSING_TIMES: &str = "the last time index entries are missing";
 
-/// See [`Log::offset_for_timestamp`](crate::log::Log::offset_for_timestamp). As Kafka: through
-/// the time index to a batch whose largest timestamp is late enough, then record by record.
+/// See [`Log::offset_for_timestamp`](crate::log::Log::offset_for_timestamp). Like Kafka, it uses
+/// the time index to find a batch whose largest timestamp is late enough, then checks each record.
 pub(in crate::log) async fn offset_for_timestamp(
     log: &Rc<LogInner>,
     timestamp: Timestamp,
@@ -61,15 +61,15 @@ async fn first_in_segment(
     {
         return Ok(None);
     }
-    // The first record that is not earlier lies there or behind.
+    // The first record at or after `timestamp` cannot precede this offset.
     let start = search_start(log, segment, &|it| it.timestamp < timestamp).await?;
     let end = segment.end_offset.get().min(end_bound);
     let is_late = move |record_time: Timestamp| record_time >= timestamp;
     first_record(log, start, end, is_late).await
 }
 
-/// Where a search in a segment begins: at the last entry of its time index that `is_early`, if the
-/// batch there says the same.
+/// Returns where a search in a segment begins: at the last time index entry that `is_early`, if its
+/// batch confirms it.
 async fn search_start(
     log: &Rc<LogInner>,
     segment: &Rc<Segment>,
@@ -94,7 +94,7 @@ pub(in crate::log) async fn max_timestamp(
         log.check_readable()?;
         let generation = log.generation.get();
         let mut latest: Option<TimestampOffset> = None;
-        // From the end on: times mostly grow, and then only one segment is read.
+        // Newest first: timestamps usually increase, so only one segment is read.
         for segment in segments(log).iter().rev() {
             let known = latest.map_or(NO_TIMESTAMP, |found| found.timestamp);
             match latest_in_segment(log, segment, end_bound, known).await {
@@ -108,9 +108,9 @@ pub(in crate::log) async fn max_timestamp(
     }
 }
 
-/// The record of a segment with the largest timestamp below `end_bound`, the first of several;
-/// `None` if it is earlier than `known`. What the index says of the whole segment is right if that
-/// record is in the log and below the bound; otherwise the batches are looked through.
+/// Returns a segment's first record with the largest timestamp below `end_bound`, or `None` if it
+/// is earlier than `known`. The index's maximum is used if its record is in the log and below the
+/// bound. Otherwise the batches are scanned.
 async fn latest_in_segment(
     log: &Rc<LogInner>,
     segment: &Rc<Segment>,
@@ -162,13 +162,13 @@ async fn latest_in_segment(
     Ok(latest.filter(|found| found.timestamp >= known))
 }
 
-/// Whether a segment has nothing to find: the log has dropped it meanwhile, or somebody has removed
-/// its file. What is behind it is there all the same.
+/// Returns whether a segment was dropped meanwhile, or its file was removed externally. Later
+/// segments can still be searched.
 fn is_lost(segment: &Segment) -> bool {
     !segment.is_present()
 }
 
-/// Returns whether another segment may have taken over this one's records since `generation`.
+/// Returns whether another segment may have replaced this one since `generation`.
 fn may_be_replaced(log: &LogInner, segment: &Segment, generation: u64) -> bool {
     segment.is_dropped() && log.generation.get() != generation
 }
@@ -194,7 +194,7 @@ pub(in crate::log) async fn segment_max_timestamp(
     }
     let latest = index_search::last_time(log, segment, &|_| true).await?;
     let is_true = match latest {
-        // Rarely so: then no record has a time.
+        // An empty index is rare, and correct only if no record has a timestamp.
         None => sealed_index::scan(log, segment).await?.max_timestamp == NO_TIMESTAMP,
         Some(latest) => sealed_index::is_true(log, segment, latest).await?,
     };
@@ -207,7 +207,7 @@ pub(in crate::log) async fn segment_max_timestamp(
         return make_times_anew(log, segment, MISSING_TIMES).await;
     }
     let known = latest.map_or((NO_TIMESTAMP, -1), |it| (it.timestamp, it.offset));
-    // A rebuild meanwhile knows better.
+    // A concurrent rebuild takes precedence.
     Ok(segment.max_timestamp.get().unwrap_or_else(|| {
         segment.max_timestamp.set(Some(known));
         known
@@ -296,8 +296,8 @@ async fn first_record(
     Ok(first)
 }
 
-/// Shows the batches from the one that contains `start` up to `end`, with the log's start at that
-/// time, until `visit` breaks.
+/// Passes the batches from the one that contains `start` up to `end` to `visit`, with the current
+/// log start offset, until it breaks.
 async fn scan(
     log: &Rc<LogInner>,
     start: Offset,
@@ -311,7 +311,7 @@ async fn scan(
     let mut decompressor = Decompressor::new();
     let mut offset = start;
     while offset < end {
-        // It may move while this goes on.
+        // The log start offset may move during the scan.
         let log_start_offset = log.state.borrow().log_start_offset;
         offset = offset.max(log_start_offset);
         let request = ReadRequest {
@@ -350,7 +350,8 @@ async fn scan(
     Ok(())
 }
 
-/// Whether the batch may have such a record: its largest timestamp is that of one of its records.
+/// Returns whether the batch may have a wanted record. Its largest timestamp is that of one of its
+/// records.
 fn is_possible(batch: &BatchView<'_>, is_wanted: impl Fn(Timestamp) -> bool) -> bool {
     is_wanted(batch.max_timestamp)
 }
@@ -400,7 +401,7 @@ pub fn first_of_batch(
     Ok(None)
 }
 
-/// The record with the largest timestamp, the first of several; none of them has none.
+/// Returns the first record with the largest timestamp, or `None` if no record has a timestamp.
 pub fn latest_of_batch(
     batch: &BatchView<'_>,
     records: &[u8],

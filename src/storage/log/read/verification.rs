@@ -28,7 +28,7 @@ use crate::log::log::LogInner;
 use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::{Log, LogError};
 
-/// One read, but for a batch that is larger: little enough that no flush waits long behind it.
+/// The size of one read, unless a batch is larger. It is small, so as not to delay a flush.
 const READ_SIZE: u64 = 128 << 10;
 
 /// A step ends with the batch in which it reaches this size.
@@ -315,24 +315,25 @@ struct Walk {
     next_offset: Offset,
     continuity: Continuity,
     sound_count: u64,
-    /// The last batch was damaged and stepped over by its length, which may be what is wrong.
+    /// The last batch was corrupt and was skipped by its length, which may itself be corrupt.
     is_behind_damage: bool,
-    /// Of the sound batches.
+    /// The largest timestamp of the valid batches.
     max_timestamp: Timestamp,
     /// `None` if the walk did not begin at the segment's start.
     digest: Option<BatchDigest>,
     has_damage: bool,
 }
 
-/// What a walk comes to.
+/// Why a walk through a chunk stopped.
 enum Step {
-    /// At most this many bytes more are in a batch that is not all there.
+    /// The next batch is incomplete, and needs `needed` bytes.
     Read { needed: u64 },
-    /// The batch at the walk's position is damaged; the next begins there, if its header is right.
+    /// The batch at the walk's position is corrupt. If its header is valid, the following batch
+    /// begins at `next`.
     Damage { next: Option<u64>, fault: String },
 }
 
-/// Reads while the segment cannot go; `None` if it has gone.
+/// Reads under a lease on the segment. Returns `None` if the segment is gone.
 async fn read(
     segment: &Rc<Segment>,
     file: &File,
@@ -394,7 +395,8 @@ impl Walk {
         both.map_or(Ok(()), |(manifest, digest)| manifest.check(&digest))
     }
 
-    /// Goes over the sound batches at the start of `chunk`, which begins where the walk is.
+    /// Advances over the valid batches at the start of `chunk`, which begins at the walk's
+    /// position.
     fn through(&mut self, chunk: &[u8]) -> Step {
         let mut rest = chunk;
         loop {
@@ -434,8 +436,8 @@ impl Walk {
         }
     }
 
-    /// Notes damage where the walk is and goes behind it: to the next batch, if it is known where
-    /// that begins, else to the next that is indexed.
+    /// Records corruption at the walk's position and skips it: to the next batch if its position is
+    /// known, otherwise to the next index entry.
     async fn damaged(
         &mut self,
         log: &Rc<LogInner>,
@@ -455,7 +457,7 @@ impl Walk {
             return Ok(());
         }
         let next = index_search::start_after(log, segment, self.position).await?;
-        // Behind the last entry nothing more can be found.
+        // No batch can be located after the last index entry.
         self.position = next.map_or(end + 1, |next| next.position);
         if let Some(next) = next {
             self.continuity = Continuity::at_index(log, segment, next);

@@ -1,7 +1,7 @@
-//! A log that Kafka wrote and stopped cleanly: what our checkpoint says of it.
+//! Imports a log that Kafka wrote and shut down cleanly, by creating a Ringlog checkpoint for it.
 //!
-//! With that checkpoint beside the segments the log opens as one of ours that was stopped cleanly:
-//! nothing is scanned, nothing cut, and what compaction has taken may be missing
+//! With that checkpoint, the log opens like a Ringlog log after a clean shutdown: nothing is
+//! scanned or truncated, and offsets that compaction removed may be missing
 //! (`RecoveryCheckpoint::gaps_end`).
 
 use std::cell::RefCell;
@@ -28,31 +28,31 @@ use crate::log::stop::LEADER_EPOCH_CHECKPOINT;
 /// Largest index, snapshot or small file that is read.
 const FILE_SIZE_MAX: usize = 256 << 20;
 
-/// What Kafka leaves behind of a compaction, a split or a deletion that was cut short.
+/// Suffixes of the files that Kafka leaves after an interrupted compaction, split or deletion.
 const UNFINISHED_SUFFIXES: [&str; 2] = [".cleaned", ".swap"];
 
-/// A log of Kafka's, and what stands around it.
+/// A Kafka log, and its entries in the log directory's checkpoint files.
 pub struct KafkasLog {
     pub path: PathBuf,
     pub topic_id: TopicId,
-    /// Of `recovery-point-offset-checkpoint`; after a clean stop that is the log's end.
+    /// From `recovery-point-offset-checkpoint`. After a clean shutdown, it is the log end offset.
     pub recovery_point: Offset,
-    /// Of `log-start-offset-checkpoint`, which leaves out logs that start with their first segment.
+    /// From `log-start-offset-checkpoint`, which omits logs that start with their first segment.
     pub log_start_offset: Offset,
 }
 
-/// Why a log cannot be taken over.
+/// Why a log cannot be imported.
 #[derive(Debug, thiserror::Error)]
 pub enum AdoptionError {
-    /// Something in it would not be carried over, or is not as a clean stop leaves it: what, and
-    /// what to do.
+    /// The import would lose data, or the log was not shut down cleanly. The text has the problem
+    /// and the remedy.
     #[error("{0}")]
     Unfit(String),
     #[error(transparent)]
     Disk(#[from] LogError),
 }
 
-/// What is in a log's directory.
+/// The files in a log's directory.
 #[derive(Default)]
 struct Listing {
     /// Base offsets of the `.log` files, in order.
@@ -60,8 +60,8 @@ struct Listing {
     names: BTreeMap<String, u64>,
 }
 
-/// The checkpoint of a log whose records go to its recovery point, valid to the last byte. Reads
-/// the end of the active segment; changes nothing.
+/// Returns the checkpoint for a log that ends at its recovery point and is valid to the last byte.
+/// Reads the end of the active segment and changes nothing.
 pub async fn examine(
     reactor: &Reactor,
     log: &KafkasLog,
@@ -111,14 +111,14 @@ pub async fn examine(
     })
 }
 
-/// Writes the checkpoint that [`examine`] gave, durably and after all that it names. Kafka passes
-/// over the file.
+/// Durably writes the checkpoint from [`examine`], after syncing the files that it refers to. Kafka
+/// ignores the checkpoint file.
 pub async fn adopt(
     reactor: &Reactor,
     path: &Path,
     checkpoint: &RecoveryCheckpoint,
 ) -> Result<(), LogError> {
-    // Kafka ends the indexes of the active segment after its last flush.
+    // Kafka finalizes the indexes of the active segment after its last flush.
     for extension in extension::REQUIRED {
         let file = segment_path(path, checkpoint.segment_base_offset, extension);
         let synced = open(reactor, &file).await?.sync_all().await;
@@ -130,7 +130,7 @@ pub async fn adopt(
     written.map_err(|error| LogError::replacing(&file, error))
 }
 
-/// What to do about most of what a clean stop does not leave.
+/// The remedy for most signs of an unclean shutdown.
 const STOP_AGAIN: &str = "start Kafka on this directory and shut it down cleanly";
 
 fn unfit(what: impl Into<String>) -> AdoptionError {
@@ -190,8 +190,8 @@ async fn open(reactor: &Reactor, path: &Path) -> Result<File, LogError> {
     opened.map_err(|error| LogError::io(path, error))
 }
 
-/// The index of the active segment as Kafka left it, the offset after its last record, its size.
-/// What is behind the last entry of the index is read and must be whole.
+/// Returns the active segment's index as Kafka left it, its end offset and its size. The batches
+/// after the last index entry are read and must be intact.
 async fn read_active(
     reactor: &Reactor,
     log: &KafkasLog,
@@ -219,7 +219,7 @@ async fn read_active(
         written_at_most: None,
         mixed: None,
         end_offset: Offset::MAX,
-        // The entries are Kafka's: none is added.
+        // Keep Kafka's entries and add none.
         index_interval_bytes: u64::MAX,
         gaps_end: Offset::MAX,
         producer_reset: None,

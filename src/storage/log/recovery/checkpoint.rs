@@ -1,5 +1,5 @@
-//! The recovery point: how far recovery need not read. It advances behind the flushes, and names
-//! only what was made durable before it (rule 9).
+//! Checkpoints of the recovery point, below which recovery reads nothing. It trails the flushes,
+//! and refers only to data that was made durable before it (rule 9).
 
 mod detach;
 mod link;
@@ -27,8 +27,8 @@ pub(in crate::log) use schedule::{IN_FLIGHT_MAX, Schedule, run};
 /// Name of a log's checkpoint file.
 pub const CHECKPOINT_FILE: &str = "ringlog-checkpoint";
 
-/// Bytes of index entries that a checkpoint holds itself at most. More go to the index files, which
-/// costs opening, writing and syncing two of them: with 1,000 partitions the most of a checkpoint.
+/// The most bytes of index entries that a checkpoint stores itself. More go to the index files, and
+/// opening, writing and syncing those two dominates the cost of checkpoints with 1,000 partitions.
 const INDEX_TAILS_SIZE_MAX: usize = 12 << 10;
 
 /// Makes a checkpoint; one that cannot be written fails the directory.
@@ -39,7 +39,7 @@ pub(in crate::log) async fn advance(log: &Rc<LogInner>) -> Result<(), LogError> 
 
 /// Writes the log's state to both slots, and allows gaps below `end` in them.
 pub(in crate::log) async fn promise_gaps(log: &Rc<LogInner>, end: Offset) -> Result<(), LogError> {
-    // A truncation in between would lower what the first slot has.
+    // A truncation in between would lower the first slot's limit.
     let _turn = log.replication.rewinding.acquire(1).await;
     let own = &log.checkpoint;
     own.wanted_gaps_end.update(|wanted| wanted.max(end));
@@ -52,30 +52,30 @@ pub(in crate::log) async fn promise_gaps(log: &Rc<LogInner>, end: Offset) -> Res
 /// A log's checkpoint file. It is locked while the log is open.
 pub(in crate::log) struct CheckpointFile {
     file: RefCell<Option<File>>,
-    /// Its blocks are known to be no other file's: a copy of the log directory may share those of a
-    /// file that was there, and what is written then goes to new ones (rule 5).
+    /// The file is known to share no blocks. An existing file may share them with a copy of the log
+    /// directory, and a write then allocates new ones (rule 5).
     has_own_blocks: Cell<bool>,
     slot_size: Cell<usize>,
     next_slot: Cell<usize>,
     number: Cell<u64>,
     recovery_point: Cell<Offset>,
-    /// What the newest checkpoint of this process has, which is durable; 0 before the first one:
-    /// the log's start, and the segment at which recovery would begin.
+    /// The log start offset and the segment at which recovery would begin, from this process's
+    /// newest durable checkpoint; 0 before the first one.
     log_start_offset: Cell<Offset>,
     segment_base_offset: Cell<Offset>,
     /// The same segment for the checkpoint in the other slot.
     older_segment_base_offset: Cell<Offset>,
     /// Where the log starts, or will from the next checkpoint on.
     wanted_start: Cell<Offset>,
-    /// What the newest durable checkpoint promises; the writer keeps it.
+    /// The limit in the newest durable checkpoint, which the writer must respect.
     unflushed_bytes_max: Cell<u64>,
     /// See [`RecoveryCheckpoint::gaps_end`]. Checkpoints record it up to the log's end.
     gaps_end: Cell<Offset>,
     /// What checkpoints record beyond the log's end, for gaps that a follower is about to append.
     wanted_gaps_end: Cell<Offset>,
-    /// How much of that both slots have.
+    /// The part of `wanted_gaps_end` that both slots have.
     promised_gaps_end: Cell<Offset>,
-    /// Bytes of the log (since it was opened) behind the recovery point.
+    /// Bytes appended since the log was opened that the recovery point covers.
     covered_bytes: Cell<u64>,
     /// The same for the newest checkpoint that was begun.
     captured_bytes: Cell<u64>,
@@ -85,8 +85,8 @@ pub(in crate::log) struct CheckpointFile {
     /// Entries of the active segment's index files that are durable.
     index_synced: Cell<IndexSynced>,
     running: Semaphore,
-    /// Checkpoints of this process that have looked at the log, and the last of them that is
-    /// durable.
+    /// The number of checkpoints that this process has begun, and the number of the last durable
+    /// one.
     begun_count: Cell<u64>,
     last_done: Cell<u64>,
     pub(in crate::log) link: LinkState,
@@ -100,7 +100,7 @@ struct IndexSynced {
 }
 
 impl CheckpointFile {
-    /// The open file, and the newest checkpoint in it with its slot.
+    /// Takes the open file, its newest checkpoint and that checkpoint's slot.
     pub(in crate::log) fn new(
         file: File,
         checkpoint: &RecoveryCheckpoint,
@@ -142,12 +142,13 @@ impl CheckpointFile {
         self.recovery_point.get()
     }
 
-    /// Where the log starts whatever happens.
+    /// Returns the durable log start offset.
     pub(in crate::log) fn log_start_offset(&self) -> Offset {
         self.log_start_offset.get()
     }
 
-    /// The log is to start at `offset` as soon as a checkpoint says so. Whether that is news.
+    /// Requests `offset` as the log start offset from the next checkpoint on. Returns whether that
+    /// raises it.
     pub(in crate::log) fn want_start(&self, offset: Offset) -> bool {
         let before = self.wanted_start.get();
         self.wanted_start.set(before.max(offset));
@@ -159,7 +160,7 @@ impl CheckpointFile {
         self.wanted_start.get()
     }
 
-    /// The log's end goes back to `end`: no start was wanted behind it.
+    /// Limits the requested log start offset and the gaps to `end`, after a truncation.
     pub(in crate::log) fn truncated_to(&self, end: Offset) {
         self.wanted_start.set(self.wanted_start.get().min(end));
         self.limit_gaps(end);
@@ -176,7 +177,7 @@ impl CheckpointFile {
         }
     }
 
-    /// The log is empty, and starts at `offset`.
+    /// Resets the state for an empty log that starts at `offset`.
     pub(in crate::log) fn restarted_at(&self, offset: Offset) {
         self.wanted_start.set(offset);
         self.limit_gaps(0);
@@ -194,7 +195,7 @@ impl CheckpointFile {
         self.written(checkpoint);
     }
 
-    /// Notes a checkpoint that has become durable.
+    /// Records a checkpoint that has become durable.
     fn written(&self, checkpoint: &RecoveryCheckpoint) {
         self.number.set(checkpoint.number);
         self.recovery_point.set(checkpoint.state.log_end_offset);
@@ -211,8 +212,8 @@ impl CheckpointFile {
         self.promised_gaps_end.get()
     }
 
-    /// Whether nobody needs a segment any more: no reader, and no recovery, which may begin in one
-    /// that is wholly below the log's start.
+    /// Returns whether neither readers nor recovery need a segment. Recovery may begin in a segment
+    /// that is entirely below the log start offset.
     pub(in crate::log) fn is_done_with(&self, segment: &Segment) -> bool {
         segment.end_offset.get() <= self.log_start_offset.get()
             && segment.base_offset < self.segment_base_offset.get()
@@ -238,8 +239,9 @@ impl CheckpointFile {
         older.min(self.segment_base_offset.get())
     }
 
-    /// The writer keeps a new, lower limit from now on: the slot that promises it may be on the
-    /// disk long before anybody knows. What was written until now is durable before that.
+    /// Applies a lower limit to the writer at once, because the slot that records it may reach the
+    /// disk long before its write completes. Earlier appends are durable before that slot is
+    /// written.
     fn tighten(&self, unflushed_bytes_max: u64) {
         let before = self.unflushed_bytes_max.get();
         if unflushed_bytes_max > 0 && (before == 0 || unflushed_bytes_max < before) {
@@ -252,7 +254,7 @@ impl CheckpointFile {
         self.file.replace(None);
     }
 
-    /// The index files durably hold all entries of the segment.
+    /// Records that the index files durably hold all entries of the segment.
     pub(in crate::log) fn indexes_written(&self, segment: &Segment) {
         let index = segment.loaded_index().expect("it was just written");
         let mut index = index.borrow_mut();
@@ -265,8 +267,8 @@ impl CheckpointFile {
         });
     }
 
-    /// The index files have what the checkpoint says with which the log was opened, if it is of
-    /// this segment.
+    /// Records the index entries that are durable according to the checkpoint with which the log
+    /// was opened, if it refers to this segment.
     pub(in crate::log) fn indexes_found(&self, segment: &Segment, checkpoint: &RecoveryCheckpoint) {
         let is_of_it = checkpoint.segment_base_offset == segment.base_offset;
         let count = |count: u32| if is_of_it { count as usize } else { 0 };
@@ -283,8 +285,8 @@ impl CheckpointFile {
     }
 }
 
-/// Makes a checkpoint of the log as it is now or later, as soon as that is durable. All who wait
-/// for one that is being made share the next.
+/// Checkpoints the log's current or a later state, once that is durable. All callers that wait for
+/// a running checkpoint share the next one.
 pub(in crate::log) fn make(log: &Rc<LogInner>) -> Boxed<'_, Result<(), LogError>> {
     Box::pin(async move {
         let begun_before = log.checkpoint.begun_count.get();
@@ -297,8 +299,8 @@ pub(in crate::log) fn make(log: &Rc<LogInner>) -> Boxed<'_, Result<(), LogError>
         }
         let this = log.checkpoint.begun_count.get() + 1;
         log.checkpoint.begun_count.set(this);
-        // Another shard may have seen the failure first, between the step of this log's state
-        // machine and its append: the state is ahead of the log for good then.
+        // Another shard may have seen a failure between this log's state machine step and its
+        // append. The state then stays ahead of the log permanently.
         log.directory.check_works()?;
         let (mut checkpoint, segment, bytes) = capture(log);
         log.checkpoint.captured_bytes.set(bytes);
@@ -338,7 +340,8 @@ pub(in crate::log) fn make(log: &Rc<LogInner>) -> Boxed<'_, Result<(), LogError>
     })
 }
 
-/// What a log with these settings promises from its next checkpoint on.
+/// Returns the limit on unflushed bytes that a log with these settings guarantees from its next
+/// checkpoint on.
 pub(in crate::log) fn unflushed_bytes_max(config: &LogConfig) -> u64 {
     let is_power_safe = config.flush_before_ack || config.flush_messages == 1;
     if is_power_safe {
@@ -357,8 +360,8 @@ fn capture(log: &LogInner) -> (RecoveryCheckpoint, Rc<Segment>, u64) {
     let config = log.config.borrow();
     let unflushed_bytes_max = unflushed_bytes_max(&config);
     let mut state = log.state.borrow().clone();
-    // Between the state machine's step and the append the state is ahead of the log; nothing
-    // waits in between, so it cannot be seen here while the directory works.
+    // The state is ahead of the log between the state machine's step and the append. Nothing awaits
+    // in between, so that is not visible here while the directory works.
     assert_eq!(
         state.log_end_offset,
         segment.end_offset.get(),
@@ -388,8 +391,8 @@ fn capture(log: &LogInner) -> (RecoveryCheckpoint, Rc<Segment>, u64) {
     (checkpoint, Rc::clone(&segment), log.ends().appended.bytes)
 }
 
-/// Brings the index files of the active segment up to the checkpoint, or has the checkpoint hold
-/// what they lack when that is little.
+/// Writes the active segment's index entries up to the checkpoint. If only a few are missing from
+/// the files, stores them in the checkpoint instead.
 async fn write_new_entries(
     log: &Rc<LogInner>,
     segment: &Rc<Segment>,
@@ -447,7 +450,7 @@ fn hold_new_entries(
     let index = index.borrow();
     let offset_count = checkpoint.offset_index_entry_count as usize;
     let time_count = checkpoint.time_index_entry_count as usize;
-    // The one file may have got further than the other, in a stop.
+    // A shutdown may have written one file further than the other.
     let offsets_from = synced.offset_count.min(offset_count);
     let times_from = synced.time_count.min(time_count);
     let in_memory = |from: usize, to: usize, stored_count| match from < to {
@@ -511,14 +514,14 @@ async fn write_padded(
     log.space_wait().retry(write).await.map(drop)
 }
 
-/// Writes the next slot and makes it durable; from then on it counts.
-/// The caller has the turn ([`CheckpointFile::pause`]).
+/// Writes the next slot and makes it durable, which makes it the current checkpoint. The caller
+/// holds the permit from [`CheckpointFile::pause`].
 pub(in crate::log) async fn write_slot(
     log: &Rc<LogInner>,
     checkpoint: &RecoveryCheckpoint,
 ) -> Result<(), LogError> {
-    // What it promises was flushed before, and another flush may have failed before that one: then
-    // it is not known what the disk has kept, and nothing may say so.
+    // The checkpoint's data has been flushed, but an earlier flush may have failed. The disk's
+    // contents are then unknown, and no checkpoint may claim that they are durable.
     log.directory.check_works()?;
     let own = &log.checkpoint;
     let path = log.path.join(CHECKPOINT_FILE);
@@ -532,7 +535,7 @@ pub(in crate::log) async fn write_slot(
             !log.directory.flushes_by_device() || file.has_own_blocks().await.unwrap_or(false);
         own.has_own_blocks.set(is_own);
     }
-    // A copy of hard links is this very file.
+    // A backup made of hard links shares this file.
     let is_copied = !own.has_own_blocks.get() || !file.has_one_name().unwrap_or(false);
     if bytes.len() > own.slot_size.get() || is_copied {
         replace_file(log, &bytes).await?;
@@ -542,7 +545,7 @@ pub(in crate::log) async fn write_slot(
         let written = write_padded(log, &file, &bytes, position).await;
         written.map_err(failed)?;
         make_durable(&log.directory, &file).await?;
-        // Another flush may have failed in the meantime: what this one has kept is not known.
+        // If another flush failed meanwhile, this slot may not be durable.
         log.directory.check_works()?;
         own.next_slot.set(1 - slot);
     }
@@ -553,11 +556,12 @@ pub(in crate::log) async fn write_slot(
     Ok(())
 }
 
-/// Makes what was written to a checkpoint file durable: its blocks and size are, since it was made.
+/// Makes the writes to a checkpoint file durable. Its blocks and size have been durable since its
+/// creation.
 ///
-/// Also what a start has read: a dead process may not have come to this. Otherwise a log would
-/// begin with what a loss of power takes back, and its next checkpoint overwrite the one that is
-/// durable.
+/// Startup also calls this for the checkpoint that it has read, which a killed process may not have
+/// synced. Otherwise the log would start from a state that a power loss can undo, and its next
+/// checkpoint would overwrite the only durable one.
 pub(in crate::log) async fn make_durable(
     directory: &LogDirectory,
     file: &File,
@@ -587,7 +591,7 @@ async fn replace_file(log: &Rc<LogInner>, bytes: &[u8]) -> Result<(), LogError> 
     Ok(())
 }
 
-/// Makes the first checkpoint of a log, or one in place of a file that is gone.
+/// Creates the first checkpoint of a log, or replaces a missing file.
 pub(in crate::log) async fn first(
     directory: &LogDirectory,
     path: PathBuf,
@@ -598,7 +602,7 @@ pub(in crate::log) async fn first(
     Ok(CheckpointFile::new(file, checkpoint, 0))
 }
 
-/// Makes a checkpoint file whose first slot holds `bytes`; gives it open and locked.
+/// Creates a checkpoint file whose first slot holds `bytes`, and returns it open and locked.
 async fn new_file(
     directory: &LogDirectory,
     path: PathBuf,

@@ -1,5 +1,4 @@
-//! Taking back the end of a log's files: for recovery, which cuts what a crash has torn, and for
-//! truncation (rule 7).
+//! Truncates a log's files, for recovery of torn writes and for log truncation (rule 7).
 
 use std::path::Path;
 
@@ -9,8 +8,8 @@ use crate::log::LogError;
 use crate::log::error::is_out_of_space;
 use crate::log::segment::{align_down, align_up};
 
-/// Cuts a file at `position`, durably: zeros up to byte `end`, the last one that may not be zero,
-/// so that nothing behind the cut can come back to life, then the size.
+/// Durably truncates a file at `position`. It first writes zeros up to `end`, the end of any
+/// nonzero data, so that truncated bytes cannot reappear, and then sets the size.
 pub(in crate::log) async fn cut_file(
     disk: &Disk,
     (file, path): (&File, &Path),
@@ -28,9 +27,10 @@ pub(in crate::log) async fn cut_file(
     synced.map_err(|error| LogError::flush(path, error))
 }
 
-/// Zeros from `position` to `end`: the two units in which the first torn batch begins come last,
-/// when the rest is durable. As long as anything is left behind it, its length must say how far the
-/// last flush may have come, or the next recovery would take the rest for corruption.
+/// Writes zeros from `position` to `end`. The two units in which the first torn batch begins are
+/// zeroed last, once the rest is durable. While any data remains after that batch, its length must
+/// show how far the last flush can have reached, or the next recovery would mistake the rest for
+/// corruption.
 pub(in crate::log) async fn zero_behind(
     disk: &Disk,
     (file, path): (&File, &Path),

@@ -133,7 +133,7 @@ impl Opening<'_> {
         })
     }
 
-    /// Returns what a segment has from position `from` on.
+    /// Examines a segment from position `from` on.
     async fn examine(
         &self,
         scan: &SegmentScan<'_>,

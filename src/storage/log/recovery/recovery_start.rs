@@ -17,7 +17,7 @@ use crate::log::open::{Opening, SMALL_FILE_SIZE_MAX};
 use crate::log::segment::{extension, segment_path};
 use crate::log::{LogDirectory, LogError};
 
-/// Both slots of a checkpoint file are read in one go up to this size of the file: nearly always.
+/// Both slots of a checkpoint file up to this size, which is nearly every one, take a single read.
 const READ_TOGETHER_MAX: u64 = 1 << 20;
 
 /// A locked checkpoint file, and the newest checkpoint in it with its slot.
@@ -26,13 +26,13 @@ pub(in crate::log) type OpenCheckpoint = (File, Option<(RecoveryCheckpoint, usiz
 /// Where the scan starts.
 pub(in crate::log) struct Start {
     pub(in crate::log) checkpoint: RecoveryCheckpoint,
-    /// Offset below which nothing is ever cut (rule 8).
+    /// Offset below which nothing is ever truncated (rule 8).
     pub(in crate::log) recovery_point: Offset,
     pub(in crate::log) index: Option<SegmentIndex>,
     pub(in crate::log) has_checkpoint: bool,
 }
 
-/// What is in a checkpoint file, however large its writer has made it.
+/// Reads both slots of a checkpoint file of any size.
 async fn read_slots(file: &File) -> std::io::Result<(FoundCheckpoints, JournalLink)> {
     let (size, middle) = (file.size(), file.size() / 2);
     let read = |from, end| file.read_at(from, (end - from) as usize, IoClass::Background);
@@ -64,7 +64,7 @@ impl LogDirectory {
 }
 
 impl Opening<'_> {
-    /// The checkpoint file, locked, and the newest checkpoint in it.
+    /// Returns the locked checkpoint file and its newest checkpoint.
     pub(in crate::log) async fn open_checkpoint(
         &mut self,
     ) -> Result<Option<OpenCheckpoint>, LogError> {
@@ -94,9 +94,9 @@ impl Opening<'_> {
         Ok(Some((file, found.newest)))
     }
 
-    /// Whether the log has moved on since a checkpoint, which is the newest that can be read: its
-    /// segment was dropped, and the other slot is damaged. A checkpoint from a backup may also name
-    /// a position that compaction has moved.
+    /// Returns whether the newest readable checkpoint is outdated: its segment was dropped, and the
+    /// other slot is corrupt. A checkpoint from a backup may also name a position that compaction
+    /// has moved.
     pub(in crate::log) fn is_outdated(&self, checkpoint: &RecoveryCheckpoint) -> bool {
         let (first, base_offset) = (self.files.keys().next(), checkpoint.segment_base_offset);
         let is_dropped = first.is_some_and(|&first| first > base_offset);
@@ -106,9 +106,9 @@ impl Opening<'_> {
             || (base_offset < self.cleaned_end() && !is_at_start)
     }
 
-    /// Decides where the scan starts: at our checkpoint, or without one at the first segment, with
-    /// the snapshot of its producers. The epochs are those of the batches: the file that has them
-    /// has no checksum, and one that is too large would end the log.
+    /// Decides where the scan starts: at Ringlog's checkpoint, or without one at the first segment,
+    /// with its producer snapshot. Leader epochs come from the batches, because their file has no
+    /// checksum and an epoch that is too large would end the log.
     pub(in crate::log) async fn start(
         &mut self,
         newest: Option<RecoveryCheckpoint>,
@@ -116,7 +116,8 @@ impl Opening<'_> {
         if let Some(mut checkpoint) = newest {
             checkpoint.gaps_end = checkpoint.gaps_end.max(self.cleaned_end());
             let index = self.checkpointed_index(&checkpoint).await;
-            // What the index files lack is in the next checkpoint again, or written before it.
+            // Entries that the index files lack must go into the next checkpoint again, or be
+            // written before it.
             self.is_changed |=
                 !checkpoint.offset_index_tail.is_empty() || !checkpoint.time_index_tail.is_empty();
             return Ok(Start {
@@ -179,8 +180,8 @@ impl Opening<'_> {
                 && base_offset + i64::from(entry.relative_offset) < checkpoint.state.log_end_offset
         };
         if !index.is_growing() || !index.offsets.last().is_none_or(is_before_scan) {
-            // The last entry of a file is damaged: a search would pass what it looks for, or what
-            // the scan adds behind it.
+            // The last entry of a file is corrupt. A search would skip its target, or the entries
+            // that the scan appends.
             return None;
         }
         index.bytes_since_entry = checkpoint.bytes_since_index_entry;
@@ -190,7 +191,7 @@ impl Opening<'_> {
         Some(index)
     }
 
-    /// Returns the last block of the first `count` entries in an index file, if it is sound.
+    /// Returns the last block of the first `count` entries in an index file, if it is valid.
     async fn last_index_block<E: Entry>(&self, base: Offset, count: usize) -> Option<Vec<E>> {
         if count == 0 {
             return Some(Vec::new());

@@ -1,26 +1,28 @@
-//! What lies behind the end of a segment's valid batches: torn writes, and in a recycled file the
-//! batches of the segment that had it before.
+//! Examines the bytes after a segment's valid batches: torn writes and, in a recycled file, the
+//! batches of the segment that used it before.
 
 use ringlog_base::batch::BatchHeader;
 use ringlog_base::types::Offset;
 
-/// Bytes of a header up to and with the magic.
+/// Bytes of a header up to and including the magic.
 pub const MAGIC_END: usize = 17;
 
-/// What may lie behind the end of a log, in one of its segments.
+/// Bounds for the batches that may follow the log's end in one of its segments.
 #[derive(Clone, Copy, Debug)]
 pub struct RestBounds {
-    /// Of the segment. A batch that is wholly below it is an old one: it was there before.
+    /// The segment's base offset. A batch entirely below it is old: it predates the file's reuse.
     pub base_offset: Offset,
-    /// The log's end: a batch that begins there or behind was written and not wholly kept.
+    /// The log end offset. A batch that begins at or after it belongs to a write that survived only
+    /// in part.
     pub end_offset: Offset,
-    /// The file is recycled: behind this byte nothing was written since, and old batches are no
-    /// sign of anything ([`crate::log::written_at_most`]).
+    /// Set for a recycled file: nothing was written from this position on since its reuse, and old
+    /// batches prove nothing ([`crate::log::written_at_most`]).
     pub written_at_most: Option<u64>,
 }
 
 impl RestBounds {
-    /// A cheap look before the CRC: magic 2, an offset that may come or an old one.
+    /// A cheap check before the CRC: magic 2, and an offset that is old or could follow the log's
+    /// end.
     pub(super) fn may_be_header(&self, bytes: &[u8]) -> bool {
         let Some(header) = bytes.first_chunk::<MAGIC_END>() else {
             return false;
@@ -31,9 +33,9 @@ impl RestBounds {
         magic == 2 && (may_come || (0..self.base_offset).contains(&offset))
     }
 
-    /// A second look before the CRC, which needs the whole batch: where the bytes are those of
-    /// records, their length may be anything. An old batch that compaction has thinned out is
-    /// looked through like any other bytes.
+    /// A second check before the CRC, which needs the whole batch: record bytes that resemble a
+    /// header may claim any length. An old batch from which compaction has removed records is
+    /// searched like any other bytes.
     pub fn may_be_batch(&self, header: &BatchHeader) -> bool {
         let offset_count = i64::from(header.last_offset_delta) + 1;
         let record_count = i64::from(header.record_count);
@@ -52,31 +54,31 @@ impl RestBounds {
     }
 }
 
-/// What lies behind the valid batches of a segment.
+/// A summary of the bytes after a segment's valid batches.
 #[derive(Default)]
 pub struct Remainder {
-    /// Byte after the last one that is neither zero nor of an old batch in a recycled file; the
-    /// scan's stop if there is none.
+    /// The position after the last byte that is neither zero nor part of an old batch in a recycled
+    /// file; the scan's stop if there is none.
     pub nonzero_end: u64,
-    /// Where what was written ends, as far as can be told: in a recycled file that is known of
-    /// whole batches only, so it may be too low there, never too high.
+    /// The known end of the written data. In a recycled file only whole batches count, so it may be
+    /// too low there, but never too high.
     pub live_end: u64,
     /// Whole, valid batches of the log, and where the first and the last one begin.
     pub batch_count: u64,
     pub first_batch: Option<u64>,
     pub last_batch: Option<u64>,
-    /// Whole batches that were there before.
+    /// Whole batches from before the file's reuse.
     pub old_batch_count: u64,
 }
 
-/// Bytes that are looked at together: zeros are most of what there is.
+/// Bytes that are checked at a time. Most of the data is zeros.
 const LOOK_SIZE: usize = 256;
 
-/// The index behind the last byte that is not zero; 0 if there is none.
+/// Returns the index after the last nonzero byte, or 0 if there is none.
 pub fn end_of_nonzero(bytes: &[u8]) -> usize {
     let mut end = bytes.len();
     for chunk in bytes.rchunks(LOOK_SIZE) {
-        // Without a way out of the loop it is a few wide instructions.
+        // Without an early exit, this compiles to a few vector instructions.
         if chunk.iter().fold(0, |all, byte| all | byte) != 0 {
             let last = chunk.iter().rposition(|&byte| byte != 0);
             return end - chunk.len() + last.map_or(0, |last| last + 1);
@@ -86,16 +88,15 @@ pub fn end_of_nonzero(bytes: &[u8]) -> usize {
     0
 }
 
-/// Looks through a remainder, a piece of the file after the other. The caller reads the pieces and
-/// checks the batches.
+/// Searches a remainder chunk by chunk. The caller reads the chunks and checks the batches.
 ///
-/// Nothing inside of a whole batch is looked at: a record may hold anything.
+/// The inside of a valid batch is not searched, because a record may hold anything.
 pub struct RestWalk {
     bounds: RestBounds,
     rest: Remainder,
-    /// The next byte to be looked at as a batch's first.
+    /// The next position to try as the start of a batch.
     next: u64,
-    /// The next byte of which nothing is known.
+    /// The first position that has not been examined.
     unknown: u64,
 }
 
@@ -114,8 +115,8 @@ impl RestWalk {
         }
     }
 
-    /// The next place in a piece at which a batch may begin: to be answered with [`Self::found`].
-    /// `piece` begins at byte `at`; a batch that begins in its first `size` bytes is looked for.
+    /// Returns the next position in the first `size` bytes of `piece` at which a batch may begin.
+    /// `piece` starts at position `at`. The caller checks the candidate and calls [`Self::found`].
     pub fn candidate(&mut self, at: u64, piece: &[u8], size: usize) -> Option<u64> {
         let size = size.min(piece.len());
         let end = at + size as u64;
@@ -139,7 +140,7 @@ impl RestWalk {
         found.map(|_| position)
     }
 
-    /// The candidate is a whole, valid batch with this header, or it is none.
+    /// Takes the candidate's header if it is a whole, valid batch, and `None` otherwise.
     pub fn found(&mut self, header: Option<&BatchHeader>) {
         let (position, rest) = (self.next, &mut self.rest);
         let size = header.map_or(1, |header| header.size_in_bytes() as u64);

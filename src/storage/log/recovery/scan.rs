@@ -12,7 +12,7 @@ use crate::log::index::entries::SegmentIndex;
 use crate::log::replay::batches::ScanStop;
 use crate::log::replay::mixed::MixedCheck;
 
-/// Where the scan is, and what it may not cut.
+/// The scan's position, and the limits of truncation.
 pub(in crate::log) struct Scan {
     pub(in crate::log) index: Option<SegmentIndex>,
     pub(in crate::log) position: u64,
@@ -35,8 +35,8 @@ impl Scan {
         self.state_from = 0;
     }
 
-    /// Below the recovery point nothing is ever cut (rule 8), nor below the log's start: that only
-    /// moves to what is durable, and a truncation lowers the recovery point alone.
+    /// Checks that nothing is truncated below the recovery point (rule 8) or the log start offset.
+    /// The start only advances to durable offsets, and a truncation lowers only the recovery point.
     pub(in crate::log) fn check_recovery_point(
         &self,
         path: &Path,
@@ -61,8 +61,9 @@ impl Scan {
         Err(LogError::corrupt(path, stop.position, fault))
     }
 
-    /// Without a checkpoint nobody knows whether compaction has left a gap: what is behind it may
-    /// be most of the log, and is not cut. No crash leaves a log without its checkpoint.
+    /// Fails at a gap if there is no checkpoint to show whether compaction left it. The data after
+    /// the gap may be most of the log, so it is not truncated. No crash leaves a log without its
+    /// checkpoint.
     pub(in crate::log) fn check_gap(
         &self,
         path: &Path,

@@ -82,7 +82,7 @@ pub(in crate::log) async fn read_outside_batches(
         return Ok(None);
     };
     let (mut state, mut index) = (LogState::default(), SegmentIndex::new(base_offset));
-    // Nothing goes into the state.
+    // Only the stop position is needed; the state is not updated.
     let stop = scan.replay(&mut state, &mut index, from, u64::MAX, first_offset);
     Ok((Some(stop.await?.position) <= mark_place(scan.size)).then_some(end))
 }

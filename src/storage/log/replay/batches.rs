@@ -1,4 +1,4 @@
-//! From the batches on disk back to what the log knows: the scan of recovery.
+//! Recovery's scan, which rebuilds a log's state from the batches on disk.
 
 use std::cell::RefCell;
 use std::path::Path;
@@ -20,15 +20,15 @@ use crate::log::segment::Segment;
 /// A longer batch has a corrupt length.
 pub(in crate::log) const BATCH_SIZE_MAX: usize = 1 << 30;
 
-/// One read of the scan.
+/// The size of one read of the scan.
 const SCAN_READ_SIZE: u64 = 1 << 20;
 
 /// Where the valid batches of a segment end.
 pub struct ScanStop {
     pub position: u64,
-    /// Why the next bytes are no batch of this log; empty when there are none.
+    /// Why the next bytes are not a batch of this log; empty if no bytes follow.
     pub fault: String,
-    /// The next batch is one, but for the offsets that are missing before it.
+    /// The next batch is valid, except that offsets are missing before it.
     pub is_gap: bool,
 }
 
@@ -63,7 +63,7 @@ pub(in crate::log) struct SegmentScan<'a> {
 }
 
 impl<'a> SegmentScan<'a> {
-    /// Of a segment of an open log, all of which is written, up to `end_offset`.
+    /// Creates a scan up to `end_offset` of a completely written segment of an open log.
     pub(in crate::log) fn of(
         log: &'a LogInner,
         segment: &Segment,
@@ -85,7 +85,7 @@ impl<'a> SegmentScan<'a> {
     }
 
     /// Replays the batches from `position` on into `state` and `index`, as long as each is valid
-    /// and continues the one before: offsets without a gap (but below `gaps_end`), leader epochs
+    /// and continues the one before: offsets without a gap (except below `gaps_end`), leader epochs
     /// that do not decrease (rule 7). Batches before `state_from` only go into the index.
     pub(in crate::log) async fn replay(
         &self,
@@ -229,7 +229,7 @@ pub fn discontinuity(batch: &BatchHeader, expected: Offset, state: &LogState) ->
         .then(|| format!("leader epoch {epoch} follows the higher epoch {latest}"))
 }
 
-/// Takes a batch into the state, as if it were appended now.
+/// Applies a batch to the state, as if it were appended now.
 pub fn replay_batch(decompressor: &mut Decompressor, batch: &BatchView<'_>, state: &mut LogState) {
     replay_with_aborts(decompressor, batch, state);
 }

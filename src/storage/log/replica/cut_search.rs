@@ -1,4 +1,4 @@
-//! Finds where a truncation cuts a log, and the log's state and index at that point.
+//! Finds where a truncation ends a log, and the log's state and index at that point.
 //!
 //! A follower that truncates holds back its leader's high watermark, so the search reads as little
 //! as it can. Producers that lose no batch keep their state. For the others it replays growing
@@ -34,15 +34,15 @@ const STRETCH_SIZE_MIN: u64 = 64 << 10;
 /// Bytes that are read for the older batches of producers whose last batch is known.
 const HISTORY_SIZE_MAX: u64 = 16 << 20;
 
-/// The result of a replay up to the cut.
+/// The result of a replay up to the truncation point.
 struct Replayed {
     state: LogState,
     index: SegmentIndex,
     position: u64,
 }
 
-/// Returns the cut before the batch that contains `offset`, and a checkpoint from which recovery
-/// reaches the same state.
+/// Returns the truncation point before the batch that contains `offset`, and a checkpoint from
+/// which recovery reaches the same state.
 pub(in crate::log) async fn find_cut(
     log: &Rc<LogInner>,
     offset: Offset,
@@ -108,7 +108,7 @@ pub(in crate::log) async fn find_cut(
     Ok((lowered, cut))
 }
 
-/// Returns the index of a segment that is cut at `end`.
+/// Returns the abort index of a segment that is truncated at `end`.
 async fn aborts_before(
     log: &Rc<LogInner>,
     segment: &Rc<Segment>,
@@ -120,8 +120,9 @@ async fn aborts_before(
     Ok(AbortIndex::in_memory(segment.base_offset, kept, has_file))
 }
 
-/// Replays stretches of the active segment before the cut. Returns `None` if none of them tells
-/// enough about the producers `ids`, of which `kept` has the remaining batches.
+/// Replays stretches of the active segment before the truncation point. Returns `None` if none of
+/// them has enough information about the producers `ids`, of which `kept` has the remaining
+/// batches.
 async fn replay_stretches(
     log: &Rc<LogInner>,
     segment: &Rc<Segment>,

@@ -62,7 +62,7 @@ impl FutureLog {
         let opened = opened.map_err(|failure| failure.error().clone());
         let opened = opened.inspect_err(|error| target.fail_if_flush(error));
         if opened.is_err() && !target.removes_nothing() {
-            // The first error is reported, and the next startup deletes what is left.
+            // The first error is reported, and the next startup deletes any leftovers.
             let _ = target.discard(&name).await;
         }
         let (copy, _) = opened?;
@@ -89,7 +89,7 @@ impl FutureLog {
         self.copy.state().log_end_offset
     }
 
-    /// Returns by how many offsets the copy is behind.
+    /// Returns by how many offsets the copy lags.
     pub fn offset_lag(&self) -> Offset {
         (self.source.state().log_end_offset - self.end()).max(0)
     }
@@ -176,7 +176,7 @@ impl FutureLog {
         Ok(Bytes::copy_from_slice(&batch))
     }
 
-    /// Appends what [`FutureLog::read`] returned last, unless the source was truncated since.
+    /// Appends the last result of [`FutureLog::read`], unless the source was truncated since.
     pub async fn append(&self, records: Bytes) -> Result<(), ReplicateError> {
         let copy = &self.copy.inner;
         if records.is_empty() || self.is_source_truncated() {

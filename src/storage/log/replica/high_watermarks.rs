@@ -38,7 +38,7 @@ impl HighWatermark {
 /// High watermarks by partition.
 pub type ReplicationOffsets = BTreeMap<TopicPartition, HighWatermark>;
 
-/// What one shard knows about the file.
+/// One shard's view of the file.
 #[derive(Default)]
 pub(in crate::log) struct HighWatermarkFile {
     /// As read at startup, for the logs that have not been opened since.

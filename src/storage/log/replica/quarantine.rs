@@ -55,7 +55,8 @@ fn parse_copy_name(name: &str) -> Option<(TopicIdPartition, u32)> {
 }
 
 impl LogDirectory {
-    /// Finds the copies that earlier processes left. The survey reports an unreadable directory.
+    /// Finds the copies that earlier processes left. The directory scan reports an unreadable
+    /// directory.
     pub(in crate::log) async fn find_quarantines(&self) {
         let entries = self.disk().list_dir(self.path()).await.unwrap_or_default();
         let mut quarantines = self.quarantines().borrow_mut();

@@ -1,4 +1,4 @@
-//! Appends batches that another log has already placed: a follower's, a mirror's or a moving
+//! Appends batches whose offsets another log has assigned: a follower's, a mirror's or a moving
 //! replica's.
 //!
 //! A segment always begins where the one before it ends, so a gap from a compacted leader lies
@@ -52,7 +52,7 @@ pub enum ReplicateError {
     Log(#[from] LogError),
 }
 
-/// What an open log keeps for replication.
+/// The replication state of an open log.
 pub(in crate::log) struct ReplicationState {
     /// Held by a truncation or a restart. A stop or a deletion waits for it.
     pub(in crate::log) rewinding: Semaphore,
@@ -87,7 +87,7 @@ impl Default for ReplicationState {
 }
 
 impl ReplicationState {
-    /// Notes the log's new end.
+    /// Records the log's new end.
     pub(in crate::log) fn truncated_to(&self, end: Offset) {
         self.lowest_cut
             .update(|it| Some(it.map_or(end, |it| it.min(end))));

@@ -1,5 +1,5 @@
-//! Empties a log and restarts it at any offset, as a follower does that its leader's log start
-//! offset has passed.
+//! Empties a log and restarts it at any offset, as a follower must when the leader's log start
+//! offset has passed its end.
 //!
 //! The file `OFFSET.restart` commits the restart. Then all segment files are renamed out of use, an
 //! empty segment and a new checkpoint are created, and the file is removed. Recovery repeats these

@@ -1,13 +1,14 @@
-//! Taking back the end of a log, as a follower does that has what its leader has not (KIP-101,
+//! Truncates a log, as a follower must when it has records that its leader lacks (KIP-101,
 //! KIP-279).
 //!
-//! First a checkpoint is made durable whose recovery point lies before the cut and that promises
-//! nothing of what follows it. Then the later segments go, then the segment with the cut is zeroed
-//! behind it, to the highest byte ever written, and made shorter (rule 7). A crash in between
-//! leaves the log as it was, or a part of it that is not shorter than was asked for.
+//! First, a checkpoint is made durable whose recovery point precedes the truncation point and that
+//! guarantees nothing about later data. Then the later segments are removed. Finally, the segment
+//! with the truncation point is zeroed from there to the highest byte ever written, and shortened
+//! (rule 7). A crash in between leaves the whole log, or a prefix that is at least as long as
+//! requested.
 //!
 //! # Non-obvious
-//! - Readers that have a segment open which is cut end before it is touched.
+//! - Reads of the truncated segment finish before its file changes.
 
 use std::rc::Rc;
 
@@ -32,13 +33,14 @@ const COPY_EXTENSION: &str = "copy.deleted";
 /// Bytes that are copied at a time.
 const COPY_SIZE: u64 = 1 << 20;
 
-/// Where a log is cut, and what it is then.
+/// A truncation point, and the log's state there.
 pub(in crate::log) struct Cut {
-    /// The segment in which it is, with its remaining size: at most all of it goes, its file stays.
+    /// The segment that contains it, with its remaining size. Its file stays even if it becomes
+    /// empty.
     pub(in crate::log) segment: Rc<Segment>,
     pub(in crate::log) state: LogState,
     pub(in crate::log) index: SegmentIndex,
-    /// Bytes of the unit in which the cut is, before it.
+    /// The bytes of the last write unit that precede the truncation point.
     pub(in crate::log) partial_unit: Vec<u8>,
 }
 
@@ -134,7 +136,7 @@ fn truncate(log: &Rc<LogInner>, offset: Offset) -> Boxed<'_, Result<Offset, LogE
     })
 }
 
-/// Nothing was appended: what is under way of flushes and zeros ends.
+/// Waits for running flushes and writes of zeros. No append may be pending.
 async fn settle(log: &LogInner) -> Result<(), LogError> {
     loop {
         let progressed = log.progressed.notified();
@@ -150,9 +152,9 @@ async fn settle(log: &LogInner) -> Result<(), LogError> {
     Ok(())
 }
 
-/// From here on the log ends at the cut, in an active segment that has no file yet. Returns the
-/// segments from `first` on, which readers may still have, and the first one's file if it is open
-/// for writing.
+/// Makes the log end at the truncation point, in an active segment that has no file yet. Returns
+/// the segments from `first` on, which readers may still have, and the first one's file if it is
+/// open for writing.
 pub(in crate::log) fn take_back(
     log: &LogInner,
     cut: Cut,
@@ -185,8 +187,8 @@ pub(in crate::log) fn take_back(
     (dropped, file)
 }
 
-/// Removes the segments after the cut, the newest first, and the snapshots after it. The first of
-/// `dropped` contains the cut and loses only its manifest.
+/// Removes the segments and snapshots after the truncation point, the newest segment first. The
+/// first of `dropped` contains that point and loses only its manifest.
 async fn remove_behind(
     log: &LogInner,
     dropped: &[Rc<Segment>],
@@ -209,7 +211,7 @@ async fn remove_behind(
     }
     let listed = disk.list_dir(&log.path).await;
     for entry in listed.map_err(|error| LogError::io(&log.path, error))? {
-        // Also those of clean stops.
+        // Including the snapshots of clean shutdowns.
         if let Some((offset, extension::SNAPSHOT)) = parse_segment_name(&entry.name)
             && offset > end
         {
@@ -219,7 +221,7 @@ async fn remove_behind(
     remove_files(disk, &log.path, paths).await
 }
 
-/// Zeros a segment from the cut to the highest byte ever written, makes it shorter, and gives it
+/// Zeroes a segment from `position` to the highest byte ever written, shortens it, and returns it
 /// open for writing.
 async fn cut_segment(
     log: &LogInner,

@@ -1,16 +1,16 @@
-//! What a log need not keep: first its start moves, durably, then the segments below it go.
+//! Applies retention: durably advances the log start offset, then deletes the segments below it.
 //!
-//! Which segments may go is as in Kafka's `UnifiedLog.deleteOldSegments`: from the oldest one on,
-//! as long as each is too old or too much, and never what is not below the high watermark. When all
-//! of a log is too old, its active segment is rolled and goes too.
+//! Segments are selected as in Kafka's `UnifiedLog.deleteOldSegments`: oldest first, while each
+//! exceeds the time or size limit, and only below the high watermark. If the whole log has expired,
+//! the active segment is rolled and deleted too.
 //!
 //! # Non-obvious
-//! - Only the log's start decides: retention by time and by size move it to the base of a segment,
-//!   and what is wholly below goes, whoever moved it. So a crash in between leaves nothing to
-//!   guess: recovery drops what lies below the start that it finds.
-//! - Nobody is told of a start before it is durable, so that none ever goes back.
-//! - No segment goes behind one that cannot: damage to the checkpoint brings back what is left, and
-//!   that must have no hole.
+//! - Only the log start offset decides. Retention by time or size moves it to a segment's base
+//!   offset, and segments entirely below it are deleted, whatever moved it. After a crash in
+//!   between, recovery simply deletes the segments below the start that it finds.
+//! - A log start offset is published only once it is durable, so it never decreases.
+//! - If a segment cannot be deleted, no later one is: a corrupt checkpoint brings back the
+//!   remaining segments, and they must have no gap.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -27,10 +27,10 @@ use crate::log::segment::{Segment, extension, segment_path};
 use crate::log::write::roll;
 use crate::log::{BrokenRule, LogDirectory, LogError, ReadRequest};
 
-/// Segments whose files are renamed in one go.
+/// Segments whose files are renamed in one call.
 const RENAMED_TOGETHER_MAX: usize = 16;
 
-/// A segment, and the offset behind it.
+/// A segment and its end offset.
 type Bounded = (Rc<Segment>, Offset);
 
 /// `None` is unlimited.
@@ -40,7 +40,7 @@ pub(super) struct Limits {
     pub(super) retention_size: Option<u64>,
 }
 
-/// What retention asks of a log.
+/// The result of applying the retention limits to a log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Expiry {
     /// The end of the last segment to remove.
@@ -117,7 +117,7 @@ async fn prepare_removal(
     let active = Rc::clone(log.core.borrow().active());
     if Rc::ptr_eq(last, &active) {
         if active.end_offset.get() != *end {
-            // It was appended to while the others were looked at: those go the next time.
+            // The active segment grew during the checks. The next round deletes the segments.
             return Ok(None);
         }
         roll::roll(log, &active, log.reactor.wall_clock());
@@ -143,13 +143,13 @@ fn live_segments(log: &LogInner) -> Vec<Bounded> {
         .collect()
 }
 
-/// Whether a segment may go if it is too old or too much: never beyond the high watermark, and not
-/// the active one when it has nothing.
+/// Returns whether retention may delete a segment: not beyond the high watermark, and not an empty
+/// active segment.
 fn is_deletable((segment, end): &Bounded, high_watermark: Offset) -> bool {
     high_watermark >= *end && segment.size.get() > 0
 }
 
-/// How many of the oldest segments the log can be without and still not be below its size.
+/// Counts the oldest segments that can be deleted without taking the log below its size limit.
 fn count_too_much(limits: Limits, segments: &[Bounded], high_watermark: Offset) -> usize {
     let Some(retention_size) = limits.retention_size else {
         return 0;
@@ -219,7 +219,7 @@ async fn count_too_old(
 }
 
 /// Fails with [`LogError::Corrupt`] if the next segment was absent at startup. This one then spans
-/// its offsets, but says nothing about their age.
+/// its offsets, but does not show their age.
 async fn check_end(log: &Rc<LogInner>, (segment, end): &Bounded) -> Result<(), LogError> {
     let was_active = segment.created_at.get() != 0;
     if was_active {
@@ -248,15 +248,15 @@ async fn check_end(log: &Rc<LogInner>, (segment, end): &Bounded) -> Result<(), L
     }
 }
 
-/// What a segment's age counts from, by the largest timestamp that was found.
+/// Returns the time from which a segment's age counts, given its largest timestamp.
 pub(super) fn latest_time(
     segment: &Segment,
     found: Result<Timestamp, LogError>,
 ) -> Result<Timestamp, LogError> {
     match found {
-        // Kafka: the file's time.
+        // Without a timestamp, Kafka uses the file's modification time.
         Ok(..0) => Ok(segment.modified_at.get()),
-        // Both the index and the segment: it has been here since then.
+        // Both the index and the segment are corrupt. The data is at least this old.
         Err(LogError::Corrupt { .. }) => Ok(segment.modified_at.get()),
         found => found,
     }
@@ -276,7 +276,7 @@ pub(in crate::log) async fn raise_log_start(
         return Ok(moved);
     }
     let moved = log.checkpoint.want_start(offset);
-    // Somebody else may be moving it, and not be done.
+    // A concurrent call may have raised it without completing its checkpoint yet.
     if offset > log.checkpoint.log_start_offset() {
         checkpoint::advance(log).await?;
     }
@@ -335,7 +335,7 @@ fn take_out(log: &LogInner, below: Offset) -> Vec<Rc<Segment>> {
     dropped
 }
 
-/// What a test breaks.
+/// Returns whether a test's broken rule drops the segment before the start is durable.
 fn drops_ahead(log: &LogInner, segment: &Segment) -> bool {
     log.directory.breaks(BrokenRule::DropsAheadOfTheStart)
         && segment.end_offset.get() <= log.state.borrow().log_start_offset
@@ -358,7 +358,7 @@ pub(in crate::log) async fn rename_each(
     outcomes
 }
 
-/// Renames the files of segments out of use; the new names and sizes of each segment's.
+/// Renames the files of segments out of use. Returns the new names and sizes for each segment.
 pub(in crate::log) async fn rename_files(
     directory: &LogDirectory,
     log_path: &Path,

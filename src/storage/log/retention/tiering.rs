@@ -1,4 +1,4 @@
-//! What tiered storage needs to know about a log's segments in order to upload them.
+//! The segment information that tiered storage needs for uploads.
 
 use std::rc::Rc;
 

@@ -83,7 +83,7 @@ impl LogDirectory {
         let Err(error) = allocated else {
             return;
         };
-        // Frees what was allocated before the failure. The file may not exist.
+        // Frees the blocks allocated before the failure. The file may not exist.
         let _ = self.disk().remove_file(&path).await;
         match error.kind() {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {

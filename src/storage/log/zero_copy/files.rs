@@ -170,7 +170,7 @@ pub(super) async fn open(log: &LogInner, segment: &Rc<Segment>) -> Option<Rc<Cac
     }
     let files = log.directory.cached_files();
     let is_readable = log.check_readable().is_ok() && !segment.is_dropped();
-    // A truncation may still replace the file of the segment that it cuts.
+    // A truncation may still replace the file of the segment that it shortens.
     if !is_readable || log.is_truncating.get() || !files.make_room(log.reactor.now()) {
         return None;
     }

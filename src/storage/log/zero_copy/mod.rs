@@ -1,5 +1,5 @@
 //! Reads that return a range of a segment file instead of bytes. A connection sends it with
-//! sendfile or splice, or copies it piece by piece for TLS.
+//! sendfile or splice, or copies it in chunks for TLS.
 //!
 //! Batches are verified when they are loaded into the page cache. While their pages stay resident,
 //! later reads need neither I/O nor a checksum.

@@ -147,7 +147,8 @@ impl Source {
         })
     }
 
-    /// Loads step by step until the request is full. Other readers of the file get turns between.
+    /// Loads step by step until the request is full. Other readers of the file can run between the
+    /// steps.
     async fn fill(&self, request: &ReadRequest) -> Option<FileRecords> {
         let (reactor, mut size_before) = (&self.log.reactor, 0);
         let deadline = reactor.now() + FILL_TIME_MAX;
@@ -358,8 +359,8 @@ impl Source {
         }
     }
 
-    /// Notes that `run` goes to a reader. For a sequential reader, starts loading the next batches
-    /// so that the disk works while the client receives these.
+    /// Records that `run` goes to a reader. For a sequential reader, starts loading the next
+    /// batches so that the disk works while the client receives these.
     fn served(&self, run: &Run, request: &ReadRequest, is_sequential: bool) {
         let (position, is_sealed) = (run.end_position(), self.segment.is_sealed());
         let left = self.settled_end().saturating_sub(position);

@@ -7,16 +7,16 @@ use ringlog_formats::log_state::journal_link::JournalLink;
 /// The link of an open log.
 #[derive(Default)]
 pub(in crate::log) struct LinkState {
-    /// What the next checkpoint records.
+    /// The link for the next checkpoint.
     pub(in crate::log) wanted: Cell<JournalLink>,
-    /// What the newest durable checkpoint has.
+    /// The link in the newest durable checkpoint.
     pub(in crate::log) durable: Cell<JournalLink>,
     /// The log still depends on batches of an earlier process, and must keep its link.
     pub(in crate::log) is_replaying: Cell<bool>,
 }
 
 impl LinkState {
-    /// Notes that the checkpoint file has `link`.
+    /// Records that the checkpoint file has `link`.
     pub(in crate::log) fn reset(&self, link: JournalLink) {
         self.wanted.set(link);
         self.durable.set(link);

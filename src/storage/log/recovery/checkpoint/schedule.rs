@@ -13,10 +13,11 @@ use super::advance;
 use crate::log::LogDirectory;
 use crate::log::log::LogInner;
 
-/// Every log with new records gets a checkpoint so often.
+/// Every log with new records gets a checkpoint at this interval.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Beyond this many quiet logs, they take turns over up to [`QUIET_ROUNDS_MAX`] rounds.
+/// Beyond this many quiet logs, their checkpoints are spread over up to [`QUIET_ROUNDS_MAX`]
+/// rounds.
 const QUIET_LOGS_MAX: usize = 32;
 const QUIET_ROUNDS_MAX: usize = 10;
 
@@ -29,7 +30,7 @@ const POSTPONED_MAX: Duration = Duration::from_secs(44);
 const ROUND_STEPS_MAX: usize = 64;
 const ROUND_STEP_TIME: Duration = Duration::from_millis(60);
 
-/// A log gets one at once when so many bytes are behind its last one.
+/// A log gets a checkpoint at once when it has written this many bytes since its last one.
 const BYTES_BEHIND_MAX: u64 = 64 << 20;
 
 /// All logs of a directory and shard get one when they have written this many bytes since the last
@@ -191,7 +192,7 @@ fn is_overdue(log: &LogInner) -> bool {
     since.is_some_and(|it| log.reactor.now().since(it) >= POSTPONED_MAX)
 }
 
-/// Makes the checkpoint of a log whose turn it is.
+/// Makes the checkpoint of a log that is due.
 async fn serve(log: &Rc<LogInner>) {
     let is_wanted = log.checkpoint.is_wanted.replace(false);
     if log.is_closed.get() || log.is_leaving.get() || !(is_wanted || is_behind(log)) {
