@@ -1,14 +1,14 @@
-//! HTTP/1.1 on the shard's own reactor, as much as the broker's local pages need: one small request
-//! a connection, one answer, closed. Framing is the `httparse` crate's.
+//! A minimal HTTP/1.1 server for the broker's local pages, on the shard's reactor. Each connection
+//! carries one small request and one response. The `httparse` crate does the framing.
 //!
-//! - [`serve`]: accepts and answers until it is dropped; every bound has a name in `server.rs`.
-//! - [`Request`], [`Response`]: what a page sees and gives.
+//! - [`serve`]: accepts and serves connections until it is dropped. Its limits are in `server.rs`.
+//! - [`Request`], [`Response`]: a handler's input and output.
 //! - `Url::get`: the blocking client that commands use to read these pages.
 //!
 //! # Non-obvious
-//! - It runs beside requests of clients on shard 0. Nothing here waits without a limit, and at most
+//! - It shares shard 0 with client requests. Every wait has a time limit, and at most
 //!   [`CONNECTIONS_MAX`] connections are open: more wait in the kernel's queue.
-//! - There is no authentication: it listens on the loopback interface unless told otherwise.
+//! - There is no authentication: it listens on the loopback interface by default.
 
 mod client;
 mod request;

@@ -5,11 +5,11 @@ use super::response::Status;
 /// Header lines of one request.
 const HEADER_COUNT_MAX: usize = 64;
 
-/// What may be done with a page.
+/// The supported HTTP methods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Method {
     Get,
-    /// As GET, and only the head of the answer is sent.
+    /// Like GET, but only the head of the response is sent.
     Head,
 }
 
@@ -28,8 +28,8 @@ pub(super) fn query(head: &[u8]) -> String {
     target.split_once('?').map_or("", |it| it.1).to_owned()
 }
 
-/// Parses what has arrived; `None` as long as the head is not whole. The error is what the client
-/// is answered.
+/// Parses the bytes received so far. Returns `None` while the head is incomplete. The error is the
+/// status to respond with.
 pub(super) fn parse(bytes: &[u8]) -> Result<Option<Request>, Status> {
     let mut headers = [httparse::EMPTY_HEADER; HEADER_COUNT_MAX];
     let mut parsed = httparse::Request::new(&mut headers);

@@ -1,8 +1,8 @@
-//! An answer.
+//! An HTTP response.
 
 use bytes::Bytes;
 
-/// How it went.
+/// The status of a response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Status {
     Ok,
@@ -15,7 +15,7 @@ pub enum Status {
 }
 
 impl Status {
-    /// Code and reason, as in the first line of an answer.
+    /// Returns the code and reason phrase for the status line.
     pub fn line(self) -> &'static str {
         match self {
             Status::Ok => "200 OK",
@@ -28,7 +28,7 @@ impl Status {
     }
 }
 
-/// A whole answer.
+/// A complete response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Response {
     pub status: Status,
@@ -37,7 +37,7 @@ pub struct Response {
 }
 
 impl Response {
-    /// A page.
+    /// Creates a successful response.
     pub fn ok(content_type: &'static str, body: impl Into<Bytes>) -> Response {
         Response {
             status: Status::Ok,
@@ -46,7 +46,7 @@ impl Response {
         }
     }
 
-    /// A refusal, with a sentence for whoever reads it.
+    /// Creates an error response with a plain-text explanation.
     pub fn refused(status: Status, sentence: &str) -> Response {
         Response {
             status,
@@ -55,7 +55,7 @@ impl Response {
         }
     }
 
-    /// The answer as sent, in two pieces: head, body.
+    /// Encodes the response as two buffers: head and body.
     pub(super) fn encode(self) -> [Bytes; 2] {
         let allow = match self.status {
             Status::MethodNotAllowed => "Allow: GET, HEAD\r\n",

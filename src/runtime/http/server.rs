@@ -1,4 +1,4 @@
-//! Accepting and answering.
+//! Accepts connections and serves their requests.
 
 use std::future::Future;
 use std::io::ErrorKind;
@@ -22,16 +22,16 @@ pub const HEAD_SIZE_MAX: usize = 8 << 10;
 /// How long one connection may take from its acceptance to its last byte.
 pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Read at once.
+/// The size of one read.
 const READ_SIZE: usize = 2 << 10;
 
 /// How long accepting pauses after an error that will not go away at once (EMFILE, ENFILE, ...).
 const ACCEPT_ERROR_PAUSE: Duration = Duration::from_millis(100);
 
-/// Gives the page for a request. It must not wait for the disk: its future may be dropped.
+/// Returns the page for a request. It must not wait for the disk: its future may be dropped.
 pub type Handler = Rc<dyn Fn(Request) -> Pin<Box<dyn Future<Output = Response>>>>;
 
-/// Serves what comes on `listener` until it is dropped.
+/// Serves the connections of `listener` until the future is dropped.
 pub async fn serve(reactor: Reactor, listener: Listener, handler: Handler) {
     serve_by_peer(
         reactor,
@@ -41,11 +41,11 @@ pub async fn serve(reactor: Reactor, listener: Listener, handler: Handler) {
     .await;
 }
 
-/// A [`Handler`] that is also told the query and the client's address.
+/// A [`Handler`] that also receives the query and the client's address.
 type PeerHandler =
     Rc<dyn Fn(Request, String, Option<SocketAddr>) -> Pin<Box<dyn Future<Output = Response>>>>;
 
-/// As [`serve`], for pages that depend on who asks.
+/// As [`serve`], for pages that depend on the client.
 pub async fn serve_by_peer(reactor: Reactor, listener: Listener, handler: PeerHandler) {
     let places = Semaphore::new(CONNECTIONS_MAX);
     loop {
@@ -71,7 +71,7 @@ pub async fn serve_by_peer(reactor: Reactor, listener: Listener, handler: PeerHa
     }
 }
 
-/// Reads one request and answers it.
+/// Reads one request and responds.
 async fn answer(
     reactor: &Reactor,
     accepted: Accepted,
@@ -104,7 +104,7 @@ pub fn respond_at_once(head: &[u8], page: fn(&Request) -> Response) -> Option<Ve
     Some([head, if is_head { Bytes::new() } else { body }].concat())
 }
 
-/// The request, or how its client is refused.
+/// Returns the request, or the status with which to reject it.
 async fn read_request(
     reader: &mut Reader,
     head: &mut BytesMut,

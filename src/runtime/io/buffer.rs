@@ -1,4 +1,4 @@
-//! Memory that can be handed to the disk.
+//! Buffers for disk writes.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -14,14 +14,14 @@ const SHARED_SIZE_MIN: usize = 16 << 10;
 /// One that was not [filled](BufferFiller) starts as zeros (fresh DMA memory is not zeroed by
 /// itself).
 ///
-/// The write takes it by value and gives it back: while a write is in flight nobody can change it.
+/// A write takes ownership and returns the buffer afterwards, so it cannot change while in flight.
 pub struct WriteBuffer {
     pub(in crate::io) side: BufferSide,
 }
 
 pub(in crate::io) enum BufferSide {
     Uring(uring::DmaMemory),
-    /// Borrowed: zeros into which nobody has written yet.
+    /// Borrows shared zeros until it is first modified.
     Sim(Cow<'static, [u8]>),
 }
 
@@ -101,15 +101,15 @@ impl BufferFiller {
         self.side.size()
     }
 
-    /// Bytes that were put in.
+    /// Returns the number of bytes appended so far.
     pub fn filled(&self) -> usize {
         self.filled
     }
 
-    /// Puts bytes behind those that are there.
+    /// Appends bytes.
     ///
     /// # Panics
-    /// They do not fit.
+    /// The bytes do not fit.
     pub fn extend(&mut self, bytes: &[u8]) {
         let end = self.filled + bytes.len();
         assert!(end <= self.size(), "more bytes than the buffer holds");
@@ -120,7 +120,7 @@ impl BufferFiller {
         self.filled = end;
     }
 
-    /// Appends a range of `bytes`. If it has the same place within a unit as in the buffer, its
+    /// Appends a range of `bytes`. If it has the same position within a unit as in the buffer, its
     /// whole units are written from where they are. Such a buffer cannot be read or filled again.
     #[doc(hidden)]
     pub fn extend_shared(&mut self, bytes: &Bytes, mut range: Range<usize>) {
@@ -138,7 +138,7 @@ impl BufferFiller {
         self.extend(&bytes[range]);
     }
 
-    /// The buffer, zeros behind what was put in.
+    /// Returns the buffer, with its unfilled rest zeroed.
     pub fn finish(mut self) -> WriteBuffer {
         let filled = self.filled;
         match &mut self.side {

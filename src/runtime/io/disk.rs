@@ -46,9 +46,9 @@ const ZERO_WRITE_SIZE: usize = 256 << 10;
 /// Buffers of zeros kept for the next writes of zeros, per shard.
 const ZERO_BUFFERS_MAX: usize = 8;
 
-/// What disk traffic is for. The device serves in order of arrival, so that a commit waits behind
-/// whatever was submitted before it: background bytes in flight are bounded, per shard and log
-/// directory.
+/// The purpose of a disk operation. The device serves operations in order of arrival, so a commit
+/// waits for everything submitted before it. Background bytes in flight are therefore limited, per
+/// shard and log directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IoClass {
     /// Commits and reads of the tail: never wait for the budget.
@@ -62,10 +62,10 @@ pub enum IoClass {
 pub struct OpenOptions {
     /// Open for writing too.
     pub write: bool,
-    /// Make the file if it is not there. Its name is durable only after [`Disk::sync_dir`].
+    /// Create the file if it does not exist. Its name is durable only after [`Disk::sync_dir`].
     pub create: bool,
-    /// Take an exclusive flock on the very descriptor that writes, waiting at most so long. The
-    /// writes of a killed process can land after its death; its locks go only after them.
+    /// Take an exclusive flock on the descriptor that writes, waiting at most this long. A killed
+    /// process's writes can land after its death, and its locks are released only after them.
     pub lock_within: Option<Duration>,
 }
 
@@ -97,7 +97,7 @@ impl FileSystem {
     }
 }
 
-/// What the block device says of its volatile cache (`queue/write_cache`).
+/// The mode of the block device's volatile cache (`queue/write_cache`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteCache {
     WriteBack,
@@ -105,21 +105,21 @@ pub enum WriteCache {
     Unknown,
 }
 
-/// What can be found out about the disk under a directory; logged at start.
+/// Properties of the disk under a directory, which are logged at startup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DiskFacts {
-    /// The disks beneath, whichever part of them, at least one: what a failed flush may have taken
-    /// writes from.
+    /// The underlying whole disks, at least one. A failed flush may have discarded writes on any of
+    /// them.
     pub disks: BTreeSet<u64>,
-    /// The directory itself, on its file system: two names with the same numbers are one directory.
+    /// Identifies the directory on its file system. Paths with the same numbers are one directory.
     pub directory: (u64, u64),
     pub file_system: FileSystem,
-    /// Whether the filesystem has a journal; `None` if it cannot be told.
+    /// Whether the filesystem has a journal; `None` if unknown.
     pub journal: Option<bool>,
     /// Mounted with `barrier=0` or `nobarrier`: a flush would flush nothing.
     pub barriers_off: bool,
-    /// Whether direct IO goes to the device. What ext4 journals beside its metadata, or encrypts,
-    /// it keeps in the system's memory, from where only a sync of the same file writes it.
+    /// Whether direct IO goes to the device. ext4 keeps journaled or encrypted file data in the
+    /// page cache, and only a sync of the same file writes that.
     pub is_direct: bool,
     /// Whether the sync of a file that has nothing to sync flushes the device.
     pub clean_sync_flushes: bool,
@@ -128,12 +128,12 @@ pub struct DiskFacts {
     pub physical_block_size: u32,
     pub free_bytes: u64,
     pub total_bytes: u64,
-    /// Another after each start of the machine: what the system has of the disk in memory lasts as
-    /// long. Fit for a file's name. It is `unknown` where a reboot cannot be detected.
+    /// Changes with each boot, so it lasts as long as the page cache. It is valid in a file name,
+    /// and is `unknown` where a reboot cannot be detected.
     pub boot_id: String,
 }
 
-/// What may change of a directory's facts while a broker runs.
+/// The facts about a directory that can change while a broker runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSpace {
     /// As [`DiskFacts::directory`].
@@ -171,10 +171,10 @@ pub struct Disk {
     /// Limits the background bytes of all shards together.
     shared_background: Rc<OnceCell<SharedSemaphore>>,
     devices: Devices,
-    /// Tells its events from those of other disks.
+    /// Distinguishes its events from those of other disks.
     device: u32,
     metrics: ShardMetrics,
-    /// Of zeros, as large as [`ZERO_WRITE_SIZE`].
+    /// Zeroed buffers of [`ZERO_WRITE_SIZE`] bytes.
     zero_buffers: Rc<RefCell<Vec<WriteBuffer>>>,
     last_changed_at: Rc<Cell<Monotonic>>,
     last_read_at: Rc<Cell<Monotonic>>,
@@ -206,9 +206,9 @@ impl Disk {
         }
     }
 
-    /// The disk of one log directory: its reads, writes and flushes of files are counted in
-    /// `metrics`, and where it hangs others do not wait for it: its background traffic has a budget
-    /// of its own.
+    /// Returns the disk of one log directory. Its reads, writes and flushes are counted in
+    /// `metrics`. Its background traffic has its own budget, so a hang does not block other
+    /// directories.
     pub fn for_directory(self, metrics: ShardMetrics) -> Disk {
         Disk {
             reactor: self.reactor.for_directory(),
@@ -280,14 +280,15 @@ impl Disk {
         })
     }
 
-    /// Makes a directory, unless it is there, in one that is. Its name is durable after
-    /// [`Disk::sync_dir`] of that.
+    /// Creates a directory in an existing parent, unless it exists. Its name is durable after
+    /// [`Disk::sync_dir`] of the parent.
     pub fn create_dir(&self, path: &Path) -> Task<Result<()>> {
         let (disk, path) = (self.clone(), path.to_owned());
         self.change(async move { on_disk!(disk, handle => handle.create_dir(&path).await) })
     }
 
-    /// Makes a directory and its parents. Names are durable after [`Disk::sync_dir`] of the parent.
+    /// Creates a directory and its parents. Names are durable after [`Disk::sync_dir`] of the
+    /// parent.
     pub fn create_dir_all(&self, path: &Path) -> Task<Result<()>> {
         let (disk, path) = (self.clone(), path.to_owned());
         self.change(async move { on_disk!(disk, handle => handle.create_dir_all(&path).await) })
@@ -317,15 +318,15 @@ impl Disk {
         self.change(async move { on_disk!(disk, handle => handle.rename(&from, &to).await) })
     }
 
-    /// [`Disk::rename`] of several, one after the other; the outcome of each, up to the first that
-    /// is there and cannot be renamed: those behind it keep their names. On the real disk one trip
-    /// to a thread that may block, and not one for each.
+    /// Runs [`Disk::rename`] on several paths in order and returns each result. It stops at the
+    /// first existing path that cannot be renamed, and later ones keep their names. On a real disk,
+    /// all share one call on a blocking thread.
     pub fn rename_each(&self, names: Vec<(PathBuf, PathBuf)>) -> Task<Vec<Result<()>>> {
         let disk = self.clone();
         self.change(async move { on_disk!(disk, handle => handle.rename_each(names).await) })
     }
 
-    /// [`Disk::remove_file`] of several in one such trip; the outcome of each.
+    /// Runs [`Disk::remove_file`] on several paths in one blocking call and returns each result.
     pub fn remove_each(&self, paths: Vec<PathBuf>) -> Task<Vec<Result<()>>> {
         let disk = self.clone();
         self.delete(async move { on_disk!(disk, handle => handle.remove_each(paths).await) })
@@ -349,7 +350,7 @@ impl Disk {
             .spawn(async move { on_disk!(disk, handle => handle.list_dir(&path).await) })
     }
 
-    /// A whole small file; an error if it is larger than `size_max`.
+    /// Reads a whole small file. Fails if it is larger than `size_max`.
     pub fn read_file(&self, path: &Path, size_max: usize) -> Task<Result<Vec<u8>>> {
         let (disk, path) = (self.clone(), path.to_owned());
         self.reactor.spawn(async move {
@@ -359,8 +360,8 @@ impl Disk {
         })
     }
 
-    /// Replaces a whole small file so that after a crash either the old or the new contents are
-    /// there: written aside, synced, renamed, directory synced. Durable when it returns.
+    /// Atomically and durably replaces a small file: writes and syncs a temporary file, renames it
+    /// and syncs the directory. A crash leaves either the old or the new contents.
     pub fn write_file(&self, path: &Path, contents: Vec<u8>) -> Task<Result<()>> {
         let (disk, path) = (self.clone(), path.to_owned());
         self.change(async move {
@@ -398,7 +399,7 @@ impl Disk {
         })
     }
 
-    /// What can be found out about the disk under `path`.
+    /// Returns the properties of the disk under `path`.
     pub fn facts(&self, path: &Path) -> Task<Result<DiskFacts>> {
         let (disk, path) = (self.clone(), path.to_owned());
         self.reactor
@@ -423,7 +424,7 @@ impl Disk {
         }
     }
 
-    /// Of [`Disk::facts`] what may change, for less.
+    /// Returns the changing part of [`Disk::facts`], at a lower cost.
     pub fn space(&self, path: &Path) -> Task<Result<DiskSpace>> {
         let (disk, path) = (self.clone(), path.to_owned());
         self.reactor
@@ -436,9 +437,9 @@ impl Disk {
         on_disk!(self, handle => handle.reserved_size(path).await)
     }
 
-    /// Opens a file for flushes of the device. It was made by [`Disk::write_file`] and is never
-    /// written in place: only of a file that has nothing to sync is the sync one of the whole
-    /// device, and the write of a process that was killed would land at any time.
+    /// Opens a file for device flushes. It must have been created by [`Disk::write_file`] and never
+    /// be written in place: only the sync of a clean file flushes the whole device, and a killed
+    /// process's write could land at any time.
     pub fn device_flush(&self, path: &Path) -> Task<Result<DeviceFlush>> {
         let (disk, path) = (self.clone(), path.to_owned());
         self.reactor.spawn(async move {
@@ -451,7 +452,7 @@ impl Disk {
         })
     }
 
-    /// When something that changes the disk last ended: a write, a flush, a new name.
+    /// Returns when the last write, flush or name change ended.
     pub fn last_changed_at(&self) -> Monotonic {
         self.last_changed_at.get()
     }
@@ -502,14 +503,15 @@ impl File {
         &self.path
     }
 
-    /// Size in bytes as this handle knows it: at open, then by its own writes and cuts.
+    /// Returns the size in bytes when the file was opened, updated by this handle's writes and
+    /// truncations.
     pub fn size(&self) -> u64 {
         on_file!(&self.side, file => file.size())
     }
 
-    /// Writes a whole buffer; `position` is a multiple of [`WRITE_UNIT`]. Submitted at once. Gives
-    /// the buffer back when every byte has been taken by the device: safe against the death of this
-    /// process, not yet against a power cut. After an error the file's contents are unknown.
+    /// Writes a whole buffer; `position` is a multiple of [`WRITE_UNIT`]. Submitted at once.
+    /// Returns the buffer once the device has accepted every byte. The data then survives a kill of
+    /// this process, but not yet a power loss. After an error the file's contents are unknown.
     pub fn write_at(
         &self,
         buffer: WriteBuffer,
@@ -664,8 +666,8 @@ impl File {
         on_file!(&self.side, file => file.has_one_name())
     }
 
-    /// Whether all its blocks were written, and are no other file's: a copy may share them until
-    /// either is written to. Only then a flush of the device is enough for what is written there.
+    /// Returns whether all its blocks are written and unshared. A copy may share them until either
+    /// file is written. Only such blocks can be made durable by a device flush alone.
     pub async fn has_own_blocks(&self) -> Result<bool> {
         on_file!(&self.side, file => file.has_own_blocks().await)
     }
@@ -678,7 +680,8 @@ impl File {
         on_file!(&self.side, file => file.allocate(position, size).await)
     }
 
-    /// Cuts or extends (with a hole) to `size` bytes, any number. Durable after [`File::sync_all`].
+    /// Truncates the file, or extends it with a hole, to `size` bytes, which need not be aligned.
+    /// Durable after [`File::sync_all`].
     pub fn set_size(&self, size: u64) -> Task<Result<()>> {
         let file = self.clone();
         self.disk
@@ -719,7 +722,7 @@ impl Disk {
         spare.unwrap_or_else(|| self.buffer(size))
     }
 
-    /// Nobody has changed it: it was only written.
+    /// Keeps a buffer of zeros for reuse. Writing it to disk has not changed it.
     fn keep_zeros(&self, buffer: WriteBuffer) {
         let mut spare = self.zero_buffers.borrow_mut();
         if buffer.size() == ZERO_WRITE_SIZE && spare.len() < ZERO_BUFFERS_MAX {
@@ -728,8 +731,8 @@ impl Disk {
     }
 }
 
-/// One flush of the device for the completed writes of many files: an fdatasync of a file that
-/// nobody writes. What it makes durable, and where it may be used: the rules of durability, 5.
+/// One device flush for the completed writes of many files: an fdatasync of a file that is never
+/// written. Durability rule 5 defines what it covers and where it may be used.
 #[derive(Clone)]
 pub struct DeviceFlush {
     file: File,
@@ -743,7 +746,7 @@ impl DeviceFlush {
     }
 }
 
-/// Whether [`Disk::rename_each`] goes on behind these outcomes.
+/// Returns whether [`Disk::rename_each`] continues after these results.
 pub(in crate::io) fn renames_on(outcomes: &[Result<()>]) -> bool {
     match outcomes.last() {
         Some(Err(error)) => error.kind() == std::io::ErrorKind::NotFound,

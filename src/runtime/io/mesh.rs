@@ -5,7 +5,8 @@ use ringlog_base::types::ShardId;
 use super::reactor::Side;
 use super::{Reactor, sim, uring};
 
-/// Makes the mesh of one message type: created once, cloned to each shard, joined there.
+/// Builds the mesh for one message type. It is created once, then cloned to each shard, which joins
+/// it.
 pub struct MeshBuilder<M: Send + 'static> {
     uring: uring::UringMeshBuilder<M>,
     sim: sim::SimMeshBuilder<M>,
@@ -40,7 +41,7 @@ impl<M: Send + 'static> MeshBuilder<M> {
 
 /// One shard's end of the mesh. FIFO for each pair of shards; nothing is lost while both run.
 ///
-/// There is no answer in it: who wants one puts an id into the message.
+/// It has no responses. A sender that needs one puts an ID into its message.
 pub struct Mesh<M: Send + 'static> {
     side: MeshSide<M>,
 }
@@ -60,7 +61,8 @@ impl<M: Send + 'static> Mesh<M> {
         }
     }
 
-    /// The next message from any shard, and who sent it. Fair between senders. One task receives.
+    /// Returns the next message from any shard, and its sender. It is fair between senders. Only
+    /// one task may receive.
     pub async fn receive(&self) -> (ShardId, M) {
         match &self.side {
             MeshSide::Uring(mesh) => mesh.receive().await,

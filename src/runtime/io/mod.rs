@@ -1,12 +1,14 @@
-//! The only door to the outside: disk, network, messages between shards, clocks, tasks, randomness.
+//! The only interface to the outside world: disk, network, messages between shards, clocks, tasks
+//! and randomness.
 //!
-//! There are two sides behind it, and nothing outside this module may ask which one it is on:
-//! [`uring`] drives the real machine with io_uring or epoll, [`sim`] is a seeded world in memory
-//! (disk, network, clock and executor) in which every interleaving can be replayed from its seed.
-//! One conformance suite runs unchanged on both.
+//! It has two backends, and no code outside this module may depend on which one runs. [`uring`]
+//! drives the real machine with io_uring or epoll, [`sim`] is a seeded world in memory (disk,
+//! network, clock and executor) in which every interleaving can be replayed from its seed. One
+//! conformance suite runs unchanged on both.
 //!
-//! Everything here is per shard: a [`Reactor`] and what it hands out stay on their thread. What may
-//! cross shards is `Send`: [`Accepted`], [`MeshBuilder`], [`StopSignal`] and messages.
+//! Everything here is per shard: a [`Reactor`] and the objects that it creates stay on their
+//! thread. These are `Send` and may cross shards: [`Accepted`], [`MeshBuilder`], [`StopSignal`] and
+//! messages.
 //!
 //! # Non-obvious
 //! - **A disk operation, once called, runs to its end** whether or not its future is polled or
@@ -14,7 +16,7 @@
 //!   disk, so pretending that it was cancelled loses data.
 //! - A file is written in whole units of [`WRITE_UNIT`] bytes, and two writes that cover the same
 //!   unit must never be in flight together: the device would rewrite acknowledged neighbours.
-//! - Long work on the CPU calls [`Reactor::yield_now`], which lets completions in.
+//! - Long CPU work must call [`Reactor::yield_now`], so that completions are processed.
 
 mod buffer;
 mod cpu_share;

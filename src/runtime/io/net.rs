@@ -16,7 +16,7 @@ pub use self::receive_buffer::ReceiveBuffer;
 use super::tls::{Established, TlsCloser, TlsReader, TlsWriter};
 use super::{FileSlice, sim, uring};
 
-/// A listening socket; lives on the shard that made it.
+/// A listening socket. It stays on the shard that created it.
 pub struct Listener {
     pub(in crate::io) side: ListenerSide,
 }
@@ -37,7 +37,7 @@ impl Listener {
         Ok(())
     }
 
-    /// The next connection. Errors (EMFILE, ECONNABORTED, ...) are the caller's to survive.
+    /// Accepts the next connection. The caller must handle errors (EMFILE, ECONNABORTED, ...).
     pub async fn accept(&self) -> Result<Accepted> {
         match &self.side {
             ListenerSide::Uring(listener) => Ok(Accepted::Uring(listener.accept().await?)),
@@ -62,7 +62,7 @@ pub enum Accepted {
 }
 
 impl Accepted {
-    /// Who has connected; `None` when the connection has gone already.
+    /// Returns the peer's address, or `None` if the connection is already gone.
     pub fn peer_address(&self) -> Option<SocketAddr> {
         match self {
             Accepted::Uring(socket) => Some(socket.peer_address()),
@@ -101,8 +101,8 @@ impl Stream {
         }
     }
 
-    /// Reading, writing and closing, each for a task of its own. The connection is closed when the
-    /// reader and the writer are both gone.
+    /// Splits the stream into a reader, a writer and a closer, for separate tasks. The connection
+    /// is closed when the reader and the writer are both gone.
     pub fn split(self) -> Result<(Reader, Writer, Closer)> {
         let (reader, writer, closer) = match self.side {
             StreamSide::Uring(stream) => {
@@ -167,9 +167,8 @@ impl ReaderSide {
 }
 
 impl Reader {
-    /// Appends what has arrived to `into`, waiting for at least one byte, taking at most
-    /// `size_max` (which must not be 0). Returns how many bytes; 0 is the end of the stream.
-    /// Dropping the future loses no bytes.
+    /// Waits for data, and appends at most `size_max` bytes (which must not be 0) to `into`.
+    /// Returns their number; 0 is the end of the stream. Dropping the future loses no bytes.
     pub async fn read(&mut self, into: &mut BytesMut, size_max: usize) -> Result<usize> {
         assert!(
             size_max > 0,
@@ -182,8 +181,8 @@ impl Reader {
         }
     }
 
-    /// Says that the caller can do nothing until `missing_size` more bytes have been read, and that
-    /// the peer sends them unasked. Reads may then wait briefly for many of them at once.
+    /// Declares that the caller can do nothing until `missing_size` more bytes have been read, and
+    /// that the peer sends them unasked. Reads may then wait briefly for many of them at once.
     #[doc(hidden)]
     #[inline]
     pub fn expect(&mut self, missing_size: usize) {
@@ -212,7 +211,7 @@ impl Reader {
     }
 }
 
-/// How many bytes of a connection its socket has taken: whether a peer reads at all.
+/// Counts the bytes that a connection's socket has accepted, which shows whether the peer reads.
 #[derive(Clone, Default)]
 pub struct SentBytes(Rc<Cell<u64>>);
 
@@ -277,8 +276,8 @@ impl Drop for Writer {
 }
 
 impl Writer {
-    /// Sends all pieces in order, as few large vectored writes. Waits for room as long as the peer
-    /// lets it; after an error nothing more can be sent.
+    /// Sends all buffers in order, in few large vectored writes. Waits for buffer space without a
+    /// time limit. After an error, nothing more can be sent.
     pub async fn send(&mut self, pieces: &[Bytes]) -> Result<()> {
         match (&self.tls, &mut self.side) {
             (Some(tls), socket) => tls.send(socket, pieces).await,
@@ -288,7 +287,7 @@ impl Writer {
     }
 
     /// Sends `before`, then takes bytes from `slice` and sends them: without a copy, or in small
-    /// pieces with TLS. It stops before pages that have left the cache, which stay in the slice.
+    /// chunks with TLS. It stops before pages that have left the cache, which stay in the slice.
     /// Fails if the slice is revoked; nothing more may be sent after an error.
     #[doc(hidden)]
     pub async fn send_file(
@@ -312,7 +311,8 @@ impl Writer {
         }
     }
 
-    /// Counts what the socket has taken, also while a send waits for room.
+    /// Returns a counter of the bytes that the socket has accepted. It also advances during a
+    /// blocked send.
     pub fn sent_bytes(&self) -> SentBytes {
         match &self.side {
             WriterSide::Uring(writer) => writer.sent_bytes(),
@@ -320,7 +320,7 @@ impl Writer {
         }
     }
 
-    /// Tells the peer that nothing more will come.
+    /// Closes the sending direction, so that the peer sees the end of the stream.
     pub fn finish(&mut self) -> Result<()> {
         if let Some(tls) = &self.tls {
             tls.close(&mut self.side);
@@ -397,8 +397,8 @@ impl Closer {
         }
     }
 
-    /// As [`Closer::close`], and takes back what the peer has not received, which would otherwise
-    /// still be delivered whenever the network lets it. The peer sees a reset.
+    /// Like [`Closer::close`], but discards undelivered data, which could otherwise still arrive at
+    /// any later time. The peer sees a reset.
     pub fn abort(&self) {
         match &self.side {
             CloserSide::Uring(closer) => closer.abort(),

@@ -1,4 +1,4 @@
-//! How reactors are started and told to stop.
+//! Options for starting reactors, and the signal that stops them.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// What a set of reactors is started with.
+/// The options for starting a set of reactors.
 #[derive(Clone, Debug)]
 pub struct ReactorOptions {
     /// Name of the threads, followed by the shard's number.
@@ -19,7 +19,7 @@ pub struct ReactorOptions {
     /// How long an idle reactor polls before it sleeps. Zero on an over-committed machine.
     pub spin_before_park: Duration,
     /// Bytes of background disk traffic that one shard may have in flight in each log directory
-    /// (see [`IoClass::Background`](super::IoClass)): who commits waits behind them, twice.
+    /// (see [`IoClass::Background`](super::IoClass)). A commit waits for them twice.
     pub background_bytes_in_flight_max: usize,
     /// Log directories that the shards open: the disk of each may hang without holding up the
     /// others.
@@ -39,14 +39,14 @@ impl Default for ReactorOptions {
     }
 }
 
-/// Files keep this part of the descriptors that the process may have: one of so many.
+/// One in this many of the process's descriptors is reserved for files.
 const FILES_SHARE: u64 = 4;
 
 /// Beyond this count, files keep only the limit divided by [`LARGE_FILES_SHARE`].
 const FILES_COUNT_USUAL: u64 = 4096;
 const LARGE_FILES_SHARE: u64 = 16;
 
-/// They need no more than this however many there may be.
+/// The most descriptors that are reserved for files, however high the limit is.
 const FILES_COUNT_MAX: u64 = 32_768;
 
 /// Open descriptors of this process, and how many it may have (RLIMIT_NOFILE).
@@ -57,7 +57,8 @@ pub struct Descriptors {
 }
 
 impl Descriptors {
-    /// How many connections leave to files: a quarter, and no more than they need.
+    /// Returns how many descriptors connections must leave for files: a quarter, but no more than
+    /// files need.
     pub fn for_files(&self) -> u64 {
         let needed = (self.limit / LARGE_FILES_SHARE).clamp(FILES_COUNT_USUAL, FILES_COUNT_MAX);
         (self.limit / FILES_SHARE).min(needed)
@@ -80,7 +81,7 @@ impl Waiters {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Ready with what `look` finds; looked for again when there is news.
+    /// Polls `look`, and registers the task to be woken after a change if it finds nothing.
     pub(super) fn poll<T>(&self, cx: &mut Context<'_>, look: &impl Fn() -> Option<T>) -> Poll<T> {
         if let Some(found) = look() {
             return Poll::Ready(found);
@@ -128,9 +129,8 @@ impl Drop for Registration<'_> {
     }
 }
 
-/// Hands values from any thread to a task of a reactor. It takes a lock, so it is for questions
-/// about a running broker, not for the broker's work. See
-/// [`Reactor::next_mail`](super::Reactor::next_mail).
+/// Hands values from any thread to a task of a reactor. It takes a lock, so it is for inspecting a
+/// running broker, not for the request path. See [`Reactor::next_mail`](super::Reactor::next_mail).
 #[derive(Debug)]
 pub struct Mailbox<T> {
     letters: Arc<Mutex<VecDeque<T>>>,
@@ -170,8 +170,8 @@ impl<T: Send> Mailbox<T> {
     }
 }
 
-/// Tells reactors from any thread (a signal handler's, for example) that they should stop.
-/// Set once, never cleared. See [`Reactor::stopped`](super::Reactor::stopped).
+/// Stops reactors from any thread, or from a signal handler. Set once, never cleared. See
+/// [`Reactor::stopped`](super::Reactor::stopped).
 #[derive(Clone, Debug, Default)]
 pub struct StopSignal {
     flag: Arc<AtomicBool>,

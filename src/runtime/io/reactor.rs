@@ -17,8 +17,8 @@ use super::{
 /// How often a flag that a signal handler may set is read.
 const FLAG_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A shard's reactor: what its tasks use to reach anything outside. Cheap to clone, never leaves
-/// its shard.
+/// A shard's reactor, through which its tasks do all I/O. It is cheap to clone and never leaves its
+/// shard.
 #[derive(Clone)]
 pub struct Reactor {
     pub(in crate::io) side: Side,
@@ -30,7 +30,7 @@ pub(in crate::io) enum Side {
     Sim(sim::Handle),
 }
 
-/// What a shard's reactor has under way.
+/// The pending work of a shard's reactor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ReactorLoad {
     /// Tasks that have not ended.
@@ -108,7 +108,7 @@ impl Reactor {
         }
     }
 
-    /// What is under way; `None` in a simulation, which does not count it.
+    /// Returns the pending work, or `None` in a simulation, which does not count it.
     pub fn load(&self) -> Option<ReactorLoad> {
         match &self.side {
             Side::Uring(handle) => Some(handle.load()),
@@ -116,8 +116,8 @@ impl Reactor {
         }
     }
 
-    /// Returns what this shard's thread has used; `None` in a simulation, which must not depend on
-    /// the host.
+    /// Returns the resource usage of this shard's thread; `None` in a simulation, which must not
+    /// depend on the host.
     #[doc(hidden)]
     pub fn thread_usage(&self) -> Option<uring::ThreadUsage> {
         match &self.side {
@@ -203,7 +203,7 @@ impl Reactor {
         interval - Duration::from_nanos(passed as u64)
     }
 
-    /// Lets other tasks and completions in; for long work on the CPU.
+    /// Lets other tasks and completions run, during long CPU work.
     pub async fn yield_now(&self) {
         on_side!(self, handle => handle.yield_now().await)
     }
@@ -228,8 +228,8 @@ impl Reactor {
         }))
     }
 
-    /// Keeps a value until this shard has ended with all that it has begun; in a simulation, until
-    /// its process has.
+    /// Keeps a value until this shard has ended and its operations have finished; in a simulation,
+    /// until its process has.
     pub fn keep_until_end(&self, value: impl Any) {
         on_side!(self, handle => handle.keep_until_end(Box::new(value)));
     }
@@ -240,7 +240,7 @@ impl Reactor {
         let Side::Uring(handle) = &self.side else {
             return poll_fn(|cx| waiters.poll(cx, &look)).await;
         };
-        // A signal handler sets the flag without waking anybody. Each beat polls both futures.
+        // A signal handler sets the flag without waking any task. Each tick polls both futures.
         let beats = async {
             loop {
                 handle.sleep(FLAG_POLL_INTERVAL).await;
@@ -276,7 +276,7 @@ impl Reactor {
         )
     }
 
-    /// The same reactor, on which what hangs in a log directory holds up nobody else.
+    /// Returns the same reactor for one log directory, so that a hang there blocks no other work.
     pub(in crate::io) fn for_directory(&self) -> Reactor {
         let side = match &self.side {
             Side::Uring(handle) => Side::Uring(handle.for_directory()),
@@ -322,7 +322,7 @@ impl Reactor {
         Ok(Listener { side })
     }
 
-    /// Makes an accepted connection, perhaps accepted on another shard, one of this shard's.
+    /// Registers an accepted connection with this shard. Another shard may have accepted it.
     pub fn adopt(&self, accepted: Accepted) -> std::io::Result<Stream> {
         let side = match (&self.side, accepted) {
             (Side::Uring(handle), Accepted::Uring(socket)) => {
@@ -343,8 +343,8 @@ impl Reactor {
         Ok(Stream { side })
     }
 
-    /// Long work on the CPU, on a thread of its own beside this shard's; it runs to its end even
-    /// when nobody waits. In the simulation it takes no time.
+    /// Runs long CPU work on another thread. It runs to its end even if the future is dropped. In a
+    /// simulation it takes no time.
     pub async fn beside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
         on_side!(self, handle => handle.beside(work).await)
     }
@@ -366,8 +366,8 @@ impl Reactor {
         on_side!(self, handle => handle.host_name())
     }
 
-    /// How many descriptors there are, and may be; `None` where nothing limits them, as in the
-    /// simulation, or the system does not say.
+    /// Returns the number of open descriptors and their limit, or `None` if there is no limit, as
+    /// in a simulation, or the system does not report them.
     pub fn descriptors(&self) -> Option<Descriptors> {
         on_side!(self, handle => handle.descriptors())
     }

@@ -1,4 +1,4 @@
-//! Waiting within one shard. Nothing here knows which executor it runs on.
+//! Synchronization within one shard, independent of the executor.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -32,7 +32,7 @@ struct Wakers {
 }
 
 impl Wakers {
-    /// A ticket that is not there must be the newest.
+    /// A new ticket must be newer than all existing ones.
     fn set(&mut self, ticket: u64, waker: &Waker) {
         match &mut self.first {
             Some((first, known)) if *first == ticket => known.clone_from(waker),
@@ -88,7 +88,7 @@ impl Notify {
     }
 }
 
-/// See [`Notify::notified`]. Leaves nothing behind when it is dropped.
+/// See [`Notify::notified`]. Dropping it removes its waker.
 pub struct Notified {
     inner: Rc<NotifyInner>,
     since: u64,
@@ -121,7 +121,7 @@ impl Drop for Notified {
             .filter(|_| self.inner.generation.get() == self.since)
         {
             let waker = self.inner.waiters.borrow_mut().remove(ticket);
-            // Dropping it can drop a task: not while the map is borrowed.
+            // Dropping a waker can drop a task, which must not happen while the map is borrowed.
             drop(waker);
         }
     }
@@ -170,7 +170,7 @@ impl Semaphore {
         }
     }
 
-    /// Takes `amount` if it is there and nobody waits.
+    /// Takes `amount` if it is available and no task waits.
     pub fn try_acquire(&self, amount: usize) -> Option<Permit> {
         let amount = amount.min(self.inner.capacity);
         if !self.inner.waiters.borrow().is_empty() || self.inner.available.get() < amount {
@@ -197,7 +197,7 @@ impl Semaphore {
         self.inner.waiters.borrow().len()
     }
 
-    /// How much more must be there for the first who waits; `None` if nobody does.
+    /// Returns how much the first waiter lacks, or `None` if there is no waiter.
     pub fn shortage(&self) -> Option<usize> {
         let waiters = self.inner.waiters.borrow();
         let wanted = waiters.front()?.amount;
@@ -282,7 +282,7 @@ impl Drop for Acquire {
     }
 }
 
-/// What was acquired; given back when dropped.
+/// An acquired amount, which is released on drop.
 pub struct Permit {
     inner: Rc<SemaphoreInner>,
     amount: usize,
@@ -293,7 +293,7 @@ impl Permit {
         self.amount
     }
 
-    /// Gives back all but `amount`.
+    /// Releases all but `amount`.
     pub fn shrink_to(&mut self, amount: usize) {
         let surplus = self.amount.saturating_sub(amount);
         self.amount -= surplus;

@@ -1,4 +1,4 @@
-//! A task on its own: the handle of something that was spawned.
+//! The handle of a spawned task.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -29,8 +29,8 @@ enum State<T> {
 }
 
 pin_project! {
-    /// What an executor runs. An `async` block would hold the future twice and copy it, and some
-    /// have kilobytes.
+    /// The future that an executor runs. An `async` block would hold the future twice and copy it,
+    /// and some have kilobytes.
     struct Body<F: Future> {
         #[pin]
         future: Option<F>,
@@ -45,7 +45,7 @@ impl<F: Future> Future for Body<F> {
         let mut body = self.project();
         let future = body.future.as_mut().as_pin_mut();
         let value = ready!(future.expect("a task ends once").poll(cx));
-        // What it holds is free before anybody hears of its end.
+        // Free the future's resources before its completion is visible.
         body.future.set(None);
         body.slot.complete(value);
         Poll::Ready(())
@@ -53,7 +53,7 @@ impl<F: Future> Future for Body<F> {
 }
 
 impl<T> Task<T> {
-    /// The handle of a future, and what an executor has to run for it.
+    /// Returns a future's handle, and the body that an executor must run for it.
     pub(in crate::io) fn of(
         future: impl Future<Output = T>,
     ) -> (Task<T>, Pin<Box<impl Future<Output = ()>>>) {

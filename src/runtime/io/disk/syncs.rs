@@ -166,9 +166,9 @@ impl Disk {
     }
 }
 
-/// Whether an operation that includes flushes may have failed in one of them. A device has numbers
-/// of its own for that beside EIO (ENODATA, EREMOTEIO, ETIMEDOUT: `blk_errors` in Linux's
-/// `block/blk-core.c`), so that only what names, room, rights and limits give is none.
+/// Returns whether an operation that includes flushes may have failed in one of them. Devices
+/// report other codes than EIO too (ENODATA, EREMOTEIO, ETIMEDOUT: `blk_errors` in Linux's
+/// `block/blk-core.c`), so only errors about names, space, permissions and limits are ruled out.
 pub fn may_be_of_flush(error: &Error) -> bool {
     use nix::libc;
     let Some(code) = error.raw_os_error() else {

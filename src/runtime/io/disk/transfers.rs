@@ -1,4 +1,4 @@
-//! What a shard's reads and writes show about their disk.
+//! Measures a disk from a shard's reads and writes.
 
 use std::cell::Cell;
 use std::ops::AddAssign;

@@ -13,7 +13,7 @@ use crate::io::{Reactor, WRITE_UNIT};
 /// Whole units would waste too much of a smaller buffer.
 const ALIGNED_SIZE_MIN: usize = 32 << 10;
 
-/// A buffer of a fixed size that starts at a chosen place within a [`WRITE_UNIT`].
+/// A buffer of a fixed size that starts at a chosen position within a [`WRITE_UNIT`].
 pub struct ReceiveBuffer {
     /// Beyond `filled`, it may have the bytes of earlier requests.
     memory: Memory,

@@ -30,7 +30,7 @@ impl Cpus {
             .unwrap_or_default()
     }
 
-    /// Keeps a shard's tasks from running for `time`, after what occupies it already.
+    /// Keeps a shard's tasks from running for `time`, after its current busy period.
     pub(super) fn occupy(&mut self, process: ProcessId, shard: ShardId, now: u64, time: u64) {
         let cpu = self.shards.entry((process.0, shard)).or_default();
         cpu.busy_until = cpu.busy_until.max(now) + time;

@@ -1,4 +1,4 @@
-//! What will happen at a known time.
+//! The queue of scheduled events.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -18,7 +18,7 @@ pub(super) enum Event {
         id: u64,
     },
     Network(NetworkEvent),
-    /// A message between shards is there: wake its receiver. Runs with the world locked.
+    /// A message between shards has arrived: wake its receiver. Runs with the world locked.
     Mesh(Box<dyn FnOnce() + Send>),
 }
 
@@ -36,7 +36,7 @@ struct TimerSlot {
 
 struct Scheduled {
     at: u64,
-    /// Drawn, so that what is due at one time comes in any order.
+    /// Random, so that simultaneous events run in any order.
     tie: u64,
     event: Event,
 }
@@ -62,7 +62,7 @@ impl Ord for Scheduled {
     }
 }
 
-/// All that is to come, earliest first.
+/// All pending events, earliest first.
 pub(super) struct Events {
     heap: BinaryHeap<Scheduled>,
     timers: Vec<TimerSlot>,
@@ -105,7 +105,7 @@ impl Events {
         key
     }
 
-    /// Takes over the waker of a timer that is still to come.
+    /// Replaces the waker of a pending timer.
     pub(super) fn set_timer_waker(&mut self, key: TimerKey, waker: &Waker) {
         if self.is_live(key)
             && let Some(known) = &mut self.timers[key.slot as usize].waker
@@ -114,7 +114,7 @@ impl Events {
         }
     }
 
-    /// Removes a timer, if it is still to come.
+    /// Removes a timer, if it is pending.
     pub(super) fn cancel_timer(&mut self, key: TimerKey) {
         if self.take_timer(key).is_some() {
             self.stale_count += 1;
@@ -135,7 +135,7 @@ impl Events {
         entry.waker.take()
     }
 
-    /// When the next thing happens; `None` when nothing is to come.
+    /// Returns the time of the next event, or `None` if there is none.
     pub(super) fn next_at(&mut self) -> Option<u64> {
         while let Some(next) = self.heap.peek() {
             match next.event {
@@ -149,7 +149,7 @@ impl Events {
         None
     }
 
-    /// The next thing, to be called after [`Events::next_at`] said that there is one.
+    /// Removes the next event. [`Events::next_at`] must have shown that there is one.
     pub(super) fn pop(&mut self) -> Event {
         self.heap.pop().expect("there is a next event").event
     }

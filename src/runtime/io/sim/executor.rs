@@ -22,7 +22,7 @@ pub(super) struct TaskKey {
     generation: u32,
 }
 
-/// Whose task it is.
+/// The shard that owns a task.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TaskOwner {
     pub(super) process: ProcessId,
@@ -33,8 +33,8 @@ pub(super) struct TaskOwner {
     pub(super) is_body: bool,
 }
 
-/// The ready tasks of one shard of one process. Which one runs is drawn, but in rounds: all of
-/// `current` run before any of `next`, so that who yields lets in whoever was ready.
+/// The ready tasks of one shard of one process. They run in random order, but in rounds: all of
+/// `current` run before any of `next`, so that a task that yields runs after all that were ready.
 #[derive(Default)]
 struct ShardQueue {
     current: Vec<TaskKey>,
@@ -49,7 +49,7 @@ impl ShardQueue {
 
 struct Queues {
     queues: Vec<ShardQueue>,
-    /// The queues that have something, in no order.
+    /// The nonempty queues, in no order.
     busy: Vec<u32>,
     /// The task that is woken now has yielded.
     is_yielding: bool,
@@ -125,7 +125,7 @@ impl Wake for TaskWaker {
 
 struct TaskEntry {
     owner: TaskOwner,
-    /// Away while it is polled.
+    /// `None` while the task is being polled.
     future: Option<(TaskFuture, Waker)>,
     state: Arc<TaskWaker>,
 }
@@ -267,7 +267,7 @@ impl Executor {
         }
     }
 
-    /// Drops every task of which `doomed` says so, futures and all.
+    /// Drops every task that `doomed` selects, including its future.
     pub(super) fn drop_tasks(&self, doomed: impl Fn(TaskOwner) -> bool) {
         let mut dropped = Vec::new();
         {
@@ -283,7 +283,7 @@ impl Executor {
                 }
             }
         }
-        // Outside the borrow: what a future owns may spawn, wake or close when it goes.
+        // Outside the borrow, because dropping a future may spawn, wake or close.
         drop(dropped);
     }
 
@@ -292,7 +292,7 @@ impl Executor {
         self.kept.borrow_mut().push((process, value));
     }
 
-    /// Drops what was kept for a process.
+    /// Drops the values kept for a process.
     pub(super) fn let_go(&self, process: ProcessId) {
         let is_its = |(of, _): &mut (ProcessId, _)| *of == process;
         let dropped: Vec<_> = self.kept.borrow_mut().extract_if(.., is_its).collect();
@@ -307,7 +307,7 @@ impl Executor {
         drop(kept);
     }
 
-    /// How many tasks live, for messages about a world that stands still.
+    /// Returns the number of live tasks, for messages about a stalled simulation.
     pub(super) fn task_count(&self) -> usize {
         let slab = self.slab.borrow();
         slab.slots.iter().filter(|slot| slot.task.is_some()).count()

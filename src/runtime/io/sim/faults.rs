@@ -1,13 +1,12 @@
-//! What goes wrong, and how often it did.
+//! Fault probabilities and fault counters.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::random::Random;
 
-/// Probabilities of the faults that come by themselves. All zero by default. What needs a moment
-/// and a target (power cut, kill, pause, partition) is a call on
-/// [`Simulation`](super::Simulation).
+/// Probabilities of random faults, all zero by default. Faults that need a time and a target (power
+/// cut, kill, pause, partition) are methods of [`Simulation`](super::Simulation).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FaultPlan {
     /// A read fails with EIO, per operation.
@@ -17,7 +16,7 @@ pub struct FaultPlan {
     /// A sync fails with EIO, per operation; any unflushed write may be lost by it for ever.
     pub flush_error: f64,
     /// An operation on names or sizes ([`DiskFault::Name`]) fails with EIO, per operation. On a
-    /// full disk, those that make a file may find no room, too.
+    /// full disk, creating a file may also fail for lack of space.
     pub name_error: f64,
     /// An operation takes [`SLOW_DISK_FACTOR`] times as long.
     pub slow_disk: f64,
@@ -27,11 +26,11 @@ pub struct FaultPlan {
     pub disk_errors_below: Option<PathBuf>,
     /// A connection is reset when something is sent on it.
     pub connection_reset: f64,
-    /// A connection is refused although somebody listens.
+    /// A connection is refused although the port has a listener.
     pub connection_refused: f64,
-    /// A packet comes up to [`PACKET_DELAY_MAX`] late, and what was sent behind it too.
+    /// A packet, and all that follow it, arrives up to [`PACKET_DELAY_MAX`] late.
     pub packet_delay: f64,
-    /// A connection is half open after its machine has lost the power: its peer is not told. Per
+    /// A connection is half open after its machine loses power: its peer is not notified. Per
     /// connection.
     pub half_open: f64,
 }
@@ -39,26 +38,26 @@ pub struct FaultPlan {
 /// How many times longer a slow operation takes.
 pub const SLOW_DISK_FACTOR: u64 = 200;
 
-/// How long an operation is stuck at most: what Linux gives a device before it resets it.
+/// The longest time that an operation is stuck: Linux's timeout before it resets a device.
 pub const STUCK_DISK_DURATION_MAX: Duration = Duration::from_secs(30);
 
 /// How late a packet comes at most.
 pub const PACKET_DELAY_MAX: Duration = Duration::from_secs(3);
 
 impl FaultPlan {
-    /// Nothing goes wrong by itself.
+    /// Returns a plan without random faults.
     pub fn none() -> FaultPlan {
         FaultPlan::default()
     }
 
-    /// Whether nothing fails by itself on a path.
+    /// Returns whether a path is exempt from random faults.
     pub(super) fn spares(&self, path: &Path) -> bool {
         let below = self.disk_errors_below.as_deref();
         below.is_some_and(|below| !path.starts_with(below))
     }
 
-    /// A mix of its own for each seed: each fault is off in half of the seeds, so that no fault
-    /// hides what another one would show.
+    /// Draws a different mix for each seed. Each fault is off in half of the seeds, so that no
+    /// fault hides the bugs that another would reveal.
     pub fn swarm(random: &mut Random) -> FaultPlan {
         let mut draw = |most: f64| match random.coin() {
             true => random.fraction() * most,
@@ -90,9 +89,9 @@ pub struct FaultCounts {
     pub late_writes: u64,
     /// Writes in flight of which a power cut left some units and not others.
     pub torn_writes: u64,
-    /// Units whose newest contents a power cut took.
+    /// Units whose newest contents were lost in a power cut.
     pub lost_units: u64,
-    /// Files whose size or extents a power cut took back.
+    /// Files whose size or extents a power cut reverted.
     pub lost_inodes: u64,
     /// Creations, removals and renames that a power cut undid.
     pub lost_names: u64,
@@ -108,12 +107,12 @@ pub struct FaultCounts {
     pub bare_directory_syncs: u64,
     /// Bytes whose bits were flipped.
     pub corruptions: u64,
-    /// Writes of which nothing came to the medium although they had succeeded.
+    /// Successful writes that never reached the medium.
     pub lost_writes: u64,
-    /// Writes that went to another place than they should have.
+    /// Writes that went to the wrong position.
     pub misdirected_writes: u64,
     pub connection_resets: u64,
-    /// Resets at the moment in which the accepting side answers.
+    /// Resets during a send by the accepting side.
     pub answers_reset: u64,
     pub delayed_packets: u64,
     pub half_open_connections: u64,
@@ -124,14 +123,14 @@ pub struct FaultCounts {
     pub wall_clock_drifts: u64,
 }
 
-/// What [`Simulation::fail_disk`](super::Simulation::fail_disk) can make fail.
+/// The kinds of operation that [`Simulation::fail_disk`](super::Simulation::fail_disk) can fail.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFault {
     Read,
     Write,
     /// `sync_data`, `sync_all`, a device flush, and the syncs inside `write_file` and `sync_dir`.
     Flush,
-    /// Opening, making, removing, renaming and listing, and a change of a file's size.
+    /// Opening, creating, removing, renaming and listing, and a change of a file's size.
     Name,
 }
 
@@ -145,7 +144,7 @@ pub(super) struct FailRule {
 }
 
 impl FailRule {
-    /// Whether this operation fails by this rule, which is then used up by one.
+    /// Returns whether this rule fails the operation, and if so decrements its count.
     pub(super) fn fires(&mut self, fault: DiskFault, path: &Path) -> bool {
         let fires = self.count_left > 0 && self.fault == fault && (self.path)(path);
         self.count_left -= u64::from(fires);

@@ -1,4 +1,4 @@
-//! A shard's handle: what the front calls.
+//! A shard's handle, which the public I/O API calls.
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -17,7 +17,7 @@ use super::world::SharedWorld;
 use super::{MachineId, ProcessId};
 use crate::io::{Descriptors, Semaphore};
 
-/// The simulated side of a [`Reactor`](crate::io::Reactor).
+/// The simulated backend of a [`Reactor`](crate::io::Reactor).
 #[derive(Clone)]
 pub struct Handle {
     inner: Rc<Inner>,

@@ -1,4 +1,4 @@
-//! Names of what is in a world.
+//! IDs of simulated machines and processes.
 
 use std::net::{IpAddr, Ipv4Addr};
 

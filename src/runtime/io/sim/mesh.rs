@@ -98,7 +98,7 @@ impl<M: Send + 'static> SimMesh<M> {
         }
     }
 
-    /// Wakes the receiver of a shard then, if it waits then.
+    /// Wakes a shard's receiver at the given time, if it is waiting then.
     fn wake_at(&self, world: &mut World, to: ShardId, at: u64) {
         // Weak: a message may own a socket, which must not be dropped with the world locked.
         let shared = Arc::downgrade(&self.shared);

@@ -1,24 +1,25 @@
-//! The seeded side: a world in memory in which every interleaving can be replayed from its seed.
+//! The simulated backend: a world in memory in which every interleaving can be replayed from its
+//! seed.
 //!
-//! [`Simulation`] is the world from outside, for tests: machines with disks, a network, processes
-//! of several shards, one virtual clock, faults. What runs inside sees only [`io`](crate::io) and
-//! cannot tell.
+//! [`Simulation`] is the interface for tests: machines with disks, a network, processes of several
+//! shards, one virtual clock, faults. Code inside it sees only [`io`](crate::io), as on a real
+//! machine.
 //!
-//! | file | what is in it |
+//! | file | contents |
 //! |---|---|
-//! | `simulation` | the run loop, processes, the calls that make faults |
-//! | `world`, `events` | everything but the tasks; what is to come |
-//! | `executor`, `handle` | tasks of all shards; what the front calls |
+//! | `simulation` | the run loop, processes, fault injection |
+//! | `world`, `events` | everything but the tasks; scheduled events |
+//! | `executor`, `handle` | tasks of all shards; the handle that the public API calls |
 //! | `cpu` | the CPU time of shards |
-//! | `disk/` | files and names with what survives a power cut kept apart |
+//! | `disk/` | files and names with their durable and volatile state |
 //! | `network/` | connections and listeners |
 //! | `mesh` | messages between shards |
-//! | `faults`, `options` | what may go wrong, what a world is made with |
-//! | `random`, `trace` | the only source of chance; what happened, in order |
+//! | `faults`, `options` | fault plans and simulation options |
+//! | `random`, `trace` | the only source of randomness; the ordered trace |
 //!
 //! # Non-obvious
 //! - Nothing here may depend on an address, a hash map's order or a real clock: two runs with one
-//!   seed give the same trace byte for byte, and a test says so.
+//!   seed give the same trace byte for byte, and a test checks that.
 //! - A task's poll takes virtual time, so that completions come between polls.
 
 mod cpu;

@@ -1,11 +1,11 @@
-//! What a world is made with.
+//! The options of a simulation.
 
 use super::FaultPlan;
 
 /// See [`Simulation::new`](super::Simulation::new). `SimOptions { seed, ..Default::default() }`.
 #[derive(Clone, Debug)]
 pub struct SimOptions {
-    /// Decides everything that is left to chance.
+    /// Determines every random choice.
     pub seed: u64,
     /// Keep the trace as text, for comparison of two runs. Its hash is always there.
     pub keep_trace: bool,
@@ -17,7 +17,7 @@ pub struct SimOptions {
     pub socket_buffer_size: usize,
     /// As in [`ReactorOptions`](crate::io::ReactorOptions), for each shard.
     pub background_bytes_in_flight_max: usize,
-    /// The faults that come by themselves.
+    /// The random faults.
     pub faults: FaultPlan,
 }
 

@@ -1,4 +1,4 @@
-//! The simulator's only source of chance.
+//! The simulator's only source of randomness.
 
 /// A seeded generator (xoshiro256++). The same seed and purpose give the same numbers for ever;
 /// each purpose has a stream of its own, so that drawing a fault does not change the scheduling.
@@ -8,8 +8,8 @@ pub struct Random {
 }
 
 impl Random {
-    /// The stream of a purpose under a seed. `index` tells streams of one purpose apart (machines,
-    /// shards).
+    /// The stream of a purpose under a seed. `index` distinguishes the streams of one purpose
+    /// (machines, shards).
     pub fn stream(seed: u64, purpose: &str, index: u64) -> Random {
         let mut mixer = seed;
         for byte in purpose.bytes() {
@@ -62,8 +62,8 @@ impl Random {
         (self.next_u64() >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// How long something takes that usually takes `usual` nanoseconds: half to one and a half of
-    /// it, and one time in 32 much longer, so that what started later often ends earlier.
+    /// Draws a duration around `usual` nanoseconds: half to one and a half times that, and one time
+    /// in 32 much longer, so that operations often complete out of order.
     pub fn latency(&mut self, usual: u64) -> u64 {
         let base = usual / 2 + self.below(usual.max(1));
         match self.below(32) {

@@ -1,4 +1,4 @@
-//! The world from outside: what tests use.
+//! The interface through which tests control a simulation.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -33,8 +33,8 @@ const SLEEP_MIN: u64 = 100_000;
 ///
 /// A process is some shards, each running `body(reactor)`; it ends when all bodies have returned,
 /// and a shard's other tasks end with its body. One [`step`](Simulation::step) polls one task or
-/// lets one thing happen (a timer, the end of a disk operation, an arrival); which one is drawn
-/// from the seed. When nothing is ready the clock jumps to what comes next.
+/// runs one event (a timer, the end of a disk operation, an arrival); which one is drawn from the
+/// seed. When nothing is ready the clock jumps to the next event.
 ///
 /// ```
 /// # use ringlog_runtime as ringlog;
@@ -78,12 +78,12 @@ impl Simulation {
         self.world.lock().add_machine()
     }
 
-    /// A stream of chance for the test itself, apart from the world's.
+    /// Returns a random stream for the test itself, independent of the simulation's.
     pub fn random(&self, purpose: &str) -> Random {
         Random::stream(self.seed(), purpose, u64::MAX)
     }
 
-    /// Puts what is below `path` on a device of its own, with flushes and flush errors of its own.
+    /// Puts everything below `path` on its own device, with separate flushes and flush errors.
     pub fn mount(&self, machine: MachineId, path: &Path) {
         let mut world = self.world.lock();
         world.machine(machine).disk.mounts.push(path.to_owned());
@@ -163,7 +163,7 @@ impl Simulation {
         self.world.lock().process(process).state == ProcessState::Finished
     }
 
-    /// Does one thing; false when there is nothing to do, now or later.
+    /// Runs one task poll or event. Returns false if nothing is left to do, now or later.
     pub fn step(&self) -> bool {
         self.step_within(u64::MAX)
     }
@@ -259,7 +259,7 @@ impl Simulation {
             );
         }
         let on_panic = SeedOnPanic(self);
-        // Tells the log lines of different machines apart. Nothing is evaluated without a log.
+        // Distinguishes the log lines of different machines. Nothing is evaluated without a log.
         let _span = logging::error_span!(
             "sim",
             at = %format_args!("{:.6}", self.now().0 as f64 / 1e9),
@@ -286,7 +286,7 @@ impl Simulation {
         entry.running_shard_count -= 1;
         if entry.running_shard_count == 0 {
             entry.state = ProcessState::Finished;
-            // What the process has not closed its end does, as that of any process.
+            // As with any process, exiting closes its remaining files and connections.
             let machine = entry.machine;
             world.machine(machine).disk.kill(process, now);
             Network::kill(&mut world, process, false);
@@ -331,9 +331,9 @@ impl Simulation {
     }
 }
 
-/// Faults, from here on or now.
+/// Fault injection.
 impl Simulation {
-    /// Replaces the faults that come by themselves.
+    /// Replaces the plan of random faults.
     pub fn set_faults(&self, plan: FaultPlan) {
         self.world.lock().plan = plan;
     }
@@ -404,8 +404,8 @@ impl Simulation {
         });
     }
 
-    /// The machine loses its power and has it back at once: its processes are dead, and of what was
-    /// not durable (see the module `disk`) a drawn part is left. Start new processes to go on.
+    /// Cuts a machine's power and restores it at once. Its processes are dead, and a random part of
+    /// the unsynced state survives (see the module `disk`). Start new processes to continue.
     pub fn power_cut(&self, machine: MachineId) {
         let processes: Vec<ProcessId> = {
             let world = self.world.lock();
@@ -440,7 +440,7 @@ impl Simulation {
         self.world.lock().survival = Some(0.0);
     }
 
-    /// Fails the next `count` operations of a kind on paths that `path` holds for, with EIO.
+    /// Fails the next `count` operations of a kind on the paths that `path` selects, with EIO.
     pub fn fail_disk(
         &self,
         machine: MachineId,
@@ -461,7 +461,7 @@ impl Simulation {
             .push(rule);
     }
 
-    /// Gives a disk a serial number, by which a broker can tell it from a copy.
+    /// Gives a disk a serial number, by which a broker can distinguish it from a copy.
     #[doc(hidden)]
     pub fn set_disk_serial_number(&self, machine: MachineId, number: &str) {
         self.world.lock().machine(machine).disk.serial_number = Some(number.to_owned());
@@ -472,14 +472,14 @@ impl Simulation {
         self.world.lock().machine(machine).disk.slow_factor = factor;
     }
 
-    /// Makes a disk one on which the sync of a file brings only that file to the medium, whichever
-    /// it is; `tell` changes its facts to those of such a disk.
+    /// Makes every sync on a disk cover only its own file. `tell` changes the disk's facts to
+    /// match.
     pub fn sync_files_alone(&self, machine: MachineId, tell: fn(&mut DiskFacts)) {
         self.world.lock().machine(machine).disk.syncs_alone = Some(tell);
     }
 
-    /// Makes a disk one as ext4 before Linux 6.14, where the sync of a file that was not changed
-    /// for very long flushes nothing and reports success: here after so many changes of the disk.
+    /// Makes a disk behave like ext4 before Linux 6.14, where syncing a long-unchanged file flushes
+    /// nothing and reports success. Here, that happens after the given number of disk changes.
     pub fn forget_old_syncs(&self, machine: MachineId, change_count: u64) {
         self.world.lock().machine(machine).disk.sync_age_max = Some(change_count);
     }
@@ -523,7 +523,7 @@ impl Simulation {
         world.machine(machine).disk.stuck_renames.push(stuck);
     }
 
-    /// Has every operation below a path hang for so long, those under way too.
+    /// Makes every operation below a path hang for the given time, including those in flight.
     pub fn hang_disk(&self, machine: MachineId, below: &Path, duration: Duration) {
         let mut world = self.world.lock();
         let until = world.now + nanos(duration);
@@ -573,7 +573,7 @@ impl Simulation {
         self.world.lock().machine(machine).disk.usage(path)
     }
 
-    /// Flips bits of one byte of a file, as a disk does that rots; false when there is no such
+    /// Flips bits of one byte of a file, to simulate bit rot. Returns false if there is no such
     /// byte.
     pub fn corrupt(&self, machine: MachineId, path: &Path, position: u64) -> bool {
         let mut world = self.world.lock();
@@ -582,9 +582,8 @@ impl Simulation {
         is_there
     }
 
-    /// Takes back a write that had succeeded: the bytes of a unit of a file from `kept_size` on
-    /// are those that it held `before`, a whole unit. `unit` counts from 0; false when there is no
-    /// such unit.
+    /// Undoes a successful write: a unit's bytes from `kept_size` on revert to those in `before`,
+    /// which is a whole unit. `unit` counts from 0. Returns false if the unit does not exist.
     pub fn lose_write(
         &self,
         machine: MachineId,
@@ -600,8 +599,8 @@ impl Simulation {
         is_there
     }
 
-    /// Lets a write that had succeeded have gone to another unit of its file: that has its
-    /// contents, and its own loses them as in [`Simulation::lose_write`].
+    /// Redirects a successful write to another unit of its file. That unit gets the contents, and
+    /// the original one loses them as in [`Simulation::lose_write`].
     pub fn misdirect_write(
         &self,
         machine: MachineId,
@@ -654,13 +653,13 @@ impl Simulation {
             .put_file(path, contents)
     }
 
-    /// Gives a file another name beside its own, as a copy made of hard links does.
+    /// Creates a hard link, as a backup may.
     pub fn link_file(&self, machine: MachineId, from: &Path, to: &Path) -> std::io::Result<()> {
         self.world.lock().machine(machine).disk.link(from, to)
     }
 
-    /// Lets a copy have a file's blocks, as `cp --reflink` makes one: what is written to the file
-    /// from now on goes to new blocks.
+    /// Shares a file's blocks with a copy, as `cp --reflink` does. Later writes to the file go to
+    /// new blocks.
     pub fn share_blocks(&self, machine: MachineId, path: &Path) -> std::io::Result<()> {
         self.world.lock().machine(machine).disk.share(path)
     }
@@ -682,13 +681,12 @@ impl Simulation {
         world.counts.wall_clock_drifts += 1;
     }
 
-    /// Lets a drawn connection of a process be half open from now on: what either end sends is
-    /// lost, and neither is told.
+    /// Makes a random connection of a process half open: data from either end is silently lost.
     pub fn forget_a_connection(&self, process: ProcessId) {
         Network::forget_a_connection(&mut self.world.lock(), process);
     }
 
-    /// Resets every connection of a process now: what is in transit is lost.
+    /// Resets every connection of a process now: data in transit is lost.
     pub fn reset_connections(&self, process: ProcessId) {
         Network::reset_connections(&mut self.world.lock(), process);
     }
@@ -722,7 +720,7 @@ impl Simulation {
         self.world.lock().network.set_blocked(from, to, false);
     }
 
-    /// Ends a partition of two machines; what was held back comes.
+    /// Ends a partition of two machines, and delivers the delayed packets.
     pub fn heal(&self, a: MachineId, b: MachineId) {
         let mut world = self.world.lock();
         world.network.set_blocked(a, b, false);

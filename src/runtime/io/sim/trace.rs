@@ -1,4 +1,4 @@
-//! What happened, in order: a running hash always, text on request.
+//! The ordered trace of a simulation: always a running hash, and text on request.
 
 use std::fmt::Write;
 
@@ -13,7 +13,8 @@ pub(super) enum Step {
         task: u32,
     },
     Timer,
-    /// A disk operation was submitted; what distinguishes it (position and checksum of a write).
+    /// A disk operation was submitted. `detail` identifies it, for a write by position and
+    /// checksum.
     DiskSubmit {
         machine: u32,
         id: u64,

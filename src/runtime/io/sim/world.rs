@@ -16,14 +16,15 @@ use super::random::Random;
 use super::trace::{Step, Trace};
 use super::{MachineId, ProcessId};
 
-/// What the wall clock says when a world begins: 2023-11-14T22:13:20Z.
+/// The initial wall clock time: 2023-11-14T22:13:20Z.
 pub(super) const WALL_CLOCK_BASE: Timestamp = 1_700_000_000_000;
 
 /// The usual time that a message between shards takes, in nanoseconds.
 const MESH_LATENCY: u64 = 2_000;
 
-/// The shared world. Lockable from what may be dropped on any thread's stack (sockets in messages);
-/// never contended. **Invariant:** no future, socket or file is dropped while it is locked.
+/// The shared world. It has a lock because `Send` values, such as sockets in messages, use it when
+/// dropped. The lock is never contended. **Invariant:** no future, socket or file is dropped while
+/// it is locked.
 #[derive(Clone)]
 pub(super) struct SharedWorld(Arc<Mutex<World>>);
 
@@ -39,7 +40,7 @@ impl SharedWorld {
 
 pub(super) struct Machine {
     pub(super) disk: DiskState,
-    /// What its wall clock is ahead of the others, in milliseconds.
+    /// How far its wall clock is ahead of the others, in milliseconds.
     pub(super) wall_clock_offset: i64,
     pub(super) drift: Drift,
 }
@@ -54,7 +55,7 @@ pub(super) struct Drift {
 }
 
 impl Drift {
-    /// What it has made of a wall clock, in milliseconds.
+    /// Returns the accumulated drift in milliseconds.
     pub(super) fn offset(self, now: u64) -> i64 {
         let elapsed_us = ((now - self.since) / 1_000) as i64;
         elapsed_us / 1_000 * self.ppm / 1_000_000
@@ -204,7 +205,8 @@ impl World {
         }
     }
 
-    /// Gives an operation to the disk of a process's machine. The error says which rule it breaks.
+    /// Submits an operation to the disk of a process's machine. The error names the rule that it
+    /// breaks.
     pub(super) fn submit_disk(
         &mut self,
         process: ProcessId,
@@ -241,7 +243,7 @@ impl World {
     fn complete_disk(&mut self, machine: usize, id: u64) {
         let disk = &mut self.machines[machine].disk;
         match disk.not_before(id) {
-            // A power cut took it.
+            // A power cut discarded it.
             None => return,
             Some(not_before) if not_before > self.now => {
                 self.events

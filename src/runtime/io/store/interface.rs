@@ -1,4 +1,4 @@
-//! What tiered storage needs from an object store.
+//! The object store interface for tiered storage.
 //!
 //! A key is a relative path with `/` as its separator. A store must be strongly consistent: once a
 //! put or a deletion has returned, every later get and listing reflects it. A put is atomic and

@@ -44,7 +44,7 @@ impl Stream {
     }
 
     /// Like [`Stream::accept_tls`], but awaits `pace` between each read and the work on its bytes.
-    /// The argument of `pace` says whether the server has sent anything yet.
+    /// The argument of `pace` is whether the server has sent anything yet.
     #[doc(hidden)]
     pub async fn accept_tls_paced<F: Future<Output = Result<()>>>(
         self,

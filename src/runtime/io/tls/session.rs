@@ -140,7 +140,7 @@ impl Session {
     }
 }
 
-/// The destinations of what rustls produces.
+/// The destinations of rustls's output.
 struct Sinks<'a, 'b> {
     plaintext: &'a mut BytesMut,
     outgoing: &'a mut Outgoing,

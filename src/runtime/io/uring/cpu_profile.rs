@@ -131,7 +131,7 @@ fn leave_the_shards_cpu() {
     }
 }
 
-/// Finds a place for pprof's temporary file. If pprof fails to create its first one, it never
+/// Finds a directory for pprof's temporary file. If pprof fails to create its first one, it never
 /// tries again.
 fn choose_temporary_directory() -> Result<()> {
     let Err(error) = tempfile::NamedTempFile::new() else {

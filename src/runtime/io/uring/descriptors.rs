@@ -1,4 +1,4 @@
-//! Descriptors: how many this process has, and may have.
+//! Counts this process's descriptors and reads their limit.
 
 use std::fs;
 use std::io::Result;
@@ -12,7 +12,7 @@ use crate::io::Descriptors;
 const OPEN_DESCRIPTORS: &str = "/proc/self/fd";
 
 impl Handle {
-    /// `None` where the system does not say.
+    /// Returns `None` if the system does not report them.
     pub(in crate::io) fn descriptors(&self) -> Option<Descriptors> {
         let (limit, _) = getrlimit(Resource::RLIMIT_NOFILE).ok()?;
         let open = open_count().ok()?;

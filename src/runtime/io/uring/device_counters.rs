@@ -1,4 +1,4 @@
-//! What the kernel has counted for a block device.
+//! The kernel's counters for a block device.
 
 use std::fs;
 

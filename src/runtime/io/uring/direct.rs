@@ -20,8 +20,8 @@ use super::memory::DmaMemory;
 use super::worker_share::Route;
 use crate::io::Permit;
 
-/// How often a read or write is submitted again that the kernel has not taken, and after which
-/// pause: in 10 s any queue has moved.
+/// The retry limit and pause for a read or write that the kernel has not accepted. Any queue makes
+/// progress within 10 s.
 const REFUSALS_MAX: usize = 10_000;
 const REFUSAL_PAUSE: Duration = Duration::from_millis(1);
 
@@ -210,9 +210,9 @@ impl Handle {
     }
 }
 
-/// Submits a read or write, and the same again as long as the kernel only says that it could not
-/// have it now (EAGAIN) or that a signal came (EINTR): io_uring leaves that to us where it has
-/// parted a large one. Nothing has failed then. Not for a flush, which may have lost something.
+/// Submits a read or write, and retries on EAGAIN or EINTR, which io_uring passes on if it has
+/// split a large transfer. Nothing has failed then. Never use it for a flush, which may have lost
+/// data.
 async fn until_taken<T, F>(handle: &Handle, submit: impl Fn() -> F) -> Result<T>
 where
     F: Future<Output = Result<T>>,
@@ -264,7 +264,7 @@ mod tests {
     use crate::io::reactor::Side;
     use crate::io::{ReactorOptions, start};
 
-    /// How often it was submitted, and the number of the error that it ended with.
+    /// Returns the number of submissions and the final error code.
     fn submitted(answers: &'static [i32]) -> (usize, Option<i32>) {
         let started = start(ReactorOptions::default(), move |reactor| async move {
             let Side::Uring(handle) = &reactor.side else {

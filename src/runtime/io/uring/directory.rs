@@ -14,8 +14,8 @@ use super::handle::Handle;
 use crate::io::disk::renames_on;
 use crate::io::{Devices, DirEntry};
 
-/// What a file's new contents are called until they are complete; the next replacement of the same
-/// file overwrites one that a crash has left.
+/// The suffix of the temporary file that holds a file's new contents. The next replacement of the
+/// same file overwrites one that a crash has left.
 const ASIDE_SUFFIX: &str = ".tmp";
 
 /// A lock file, locked as long as this lives.
@@ -114,7 +114,7 @@ impl Handle {
         devices: Devices,
     ) -> Result<()> {
         let path = path.to_owned();
-        // Two at once would write into the same file aside.
+        // Two concurrent replacements would write to the same temporary file.
         let _turn = self.replace_turn(path.clone()).await;
         self.blocking(move || replace(&path, &contents, &devices))
             .await
@@ -161,8 +161,8 @@ impl Handle {
     }
 }
 
-/// Takes the lock by fcntl as well: Kafka's (`FileLock.java`) knows no flock. It belongs to the
-/// open file, as a flock does. `false` when another process has it.
+/// Also takes an fcntl lock, because Kafka's `FileLock.java` ignores flock. Like a flock, it
+/// belongs to the open file. Returns `false` if another process holds it.
 fn lock_against_kafka(file: &File) -> Result<bool> {
     match fcntl(file, FcntlArg::F_OFD_SETLK(&whole_file(libc::F_WRLCK))) {
         Ok(_) => Ok(true),

@@ -1,7 +1,8 @@
 //! The task that enters the ring for all others, and sleeps there when none of them can run.
 //!
 //! It is always runnable, and the executor's queue is FIFO. So if no task was scheduled between two
-//! of its turns, the queue is empty. One system call then submits, sleeps and collects completions.
+//! of its iterations, the queue is empty. One system call then submits, sleeps and collects
+//! completions.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::io::Result;
@@ -33,7 +34,7 @@ pub(super) struct Driver {
     pub(super) timers: Timers,
     /// One for all shards that were started together, so that their times compare.
     epoch: Instant,
-    /// The last reading of the clock. Each turn of the driver takes one.
+    /// The last reading of the clock. Each iteration of the driver takes one.
     pub(super) recent: Cell<Monotonic>,
     /// The time of all polls that found no work.
     pub(super) spin_time: Cell<Duration>,
@@ -48,7 +49,7 @@ pub(super) struct Driver {
     postponed: RefCell<Vec<Waker>>,
 }
 
-/// What ends a sleep, besides the operations of tasks.
+/// The events that end a sleep, besides the operations of tasks.
 #[derive(Default)]
 struct Alarms {
     /// Each is earlier than those before it. One stays across many sleeps, because setting a

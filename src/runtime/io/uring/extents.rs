@@ -1,4 +1,4 @@
-//! Which blocks a file has, as the file system says (FIEMAP).
+//! Queries a file's blocks with FIEMAP.
 
 use std::fs::File;
 use std::io::{Error, Result};
@@ -10,17 +10,17 @@ use nix::libc;
 /// `FS_IOC_FIEMAP`, `_IOWR('f', 11, struct fiemap)`.
 const FIEMAP: libc::Ioctl = 0xc020_660b_u32 as libc::Ioctl;
 
-/// `FIEMAP_FLAG_SYNC`: what the system has in memory of the file is written before.
+/// `FIEMAP_FLAG_SYNC`: the file's dirty pages are written first.
 const SYNC: u32 = 1;
 
 /// Extents that are asked for at a time.
 const EXTENTS_MAX: usize = 64;
 
-/// `FIEMAP_EXTENT_UNKNOWN`, `_DELALLOC`, `_UNWRITTEN`, `_SHARED`: writing there changes what the
-/// file system has to remember of the file, and a flush of the device does not make that durable.
+/// `FIEMAP_EXTENT_UNKNOWN`, `_DELALLOC`, `_UNWRITTEN`, `_SHARED`: writing there changes the file's
+/// metadata, and a flush of the device does not make that durable.
 const NOT_OWN: u32 = 0x2 | 0x4 | 0x800 | 0x2000;
 
-/// `struct fiemap`, with room for the answer.
+/// `struct fiemap`, with space for the result.
 #[repr(C)]
 struct Request {
     start: u64,
@@ -46,7 +46,7 @@ struct Extent {
 
 const _: () = assert!(size_of::<Extent>() == 56 && size_of::<Request>() == 32 + 56 * EXTENTS_MAX);
 
-/// Whether all bytes up to `size` lie in blocks that were written and are no other file's.
+/// Whether all bytes up to `size` lie in blocks that were written and are not shared.
 pub(super) fn are_own(file: &File, size: u64) -> Result<bool> {
     let mut at = 0;
     while at < size {
@@ -59,8 +59,8 @@ pub(super) fn are_own(file: &File, size: u64) -> Result<bool> {
             reserved: 0,
             extents: [Extent::default(); EXTENTS_MAX],
         };
-        // SAFETY: the kernel reads the head of the request and writes at most as many extents as it
-        // says that there is room for.
+        // SAFETY: the kernel reads the request's header and writes at most `extent_count_max`
+        // extents.
         let asked = unsafe { libc::ioctl(file.as_raw_fd(), FIEMAP, &raw mut request) };
         if asked != 0 {
             let error = Error::last_os_error();

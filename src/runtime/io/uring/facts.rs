@@ -1,4 +1,4 @@
-//! What can be found out about a disk: statfs, the mount's options, the device's queue.
+//! Reads a disk's properties from statfs, the mount options and the device's queue.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,7 +15,7 @@ use crate::io::{
     Caveat, DiskFacts, DiskSpace, FileSystem, FileSystemSetup, WRITE_UNIT, WriteCache,
 };
 
-/// Block size where no device says one (tmpfs, network).
+/// Block size where no device reports one (tmpfs, network).
 const BLOCK_SIZE_UNKNOWN: u32 = WRITE_UNIT as u32;
 
 /// `RAMFS_MAGIC`. ramfs is treated as tmpfs.
@@ -174,15 +174,15 @@ pub fn device_name(device: u64) -> Option<String> {
     Some(target.file_name()?.to_string_lossy().into_owned())
 }
 
-/// The disk that a device is, or is a part of, as directories of sysfs: a partition has no queue of
-/// its own, its disk is one directory up.
+/// Returns the sysfs directory of the disk that a device is, or is part of. A partition has no
+/// queue of its own, and its disk is the parent directory.
 pub(super) fn disk_of(device: &Path) -> Option<PathBuf> {
     let mut places = [device, device.parent()?].into_iter();
     let disk = places.find(|place| place.join("queue").is_dir())?;
     Some(disk.to_owned())
 }
 
-/// What a logical volume or an array lies on; a disk itself.
+/// Returns the disks under a logical volume or an array, or else the disk itself.
 pub(super) fn lowest_disks(disk: PathBuf) -> BTreeSet<PathBuf> {
     let slaves = fs::read_dir(disk.join("slaves")).into_iter().flatten();
     let slaves = slaves.flatten().map(|slave| slave.path());

@@ -17,7 +17,7 @@ use super::{extents, file_system};
 use super::{page_cache, primer};
 use crate::io::{Devices, OpenOptions, WRITE_UNIT};
 
-/// How often a lock that somebody else holds is tried again.
+/// The retry interval for a lock that is held.
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Reads of at least this size run on a thread, straight into memory that may cross shards. For
@@ -28,7 +28,7 @@ const UNCOPIED_READ_SIZE_MIN: usize = 512 << 10;
 pub struct UringFile {
     handle: Handle,
     file: Rc<File>,
-    /// What this handle knows: at open, then by its own writes and cuts.
+    /// The size when the file was opened, updated by this handle's writes and truncations.
     size: Cell<u64>,
     /// It was opened through a symbolic link.
     is_link_target: bool,
@@ -81,7 +81,7 @@ impl Handle {
     }
 }
 
-/// The directory that a file's name stands in.
+/// Returns the directory that contains a file.
 pub(super) fn parent_of(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,

@@ -1,4 +1,4 @@
-//! What a shard's tasks hold of their executor.
+//! The handle through which a shard's tasks use their executor.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
@@ -29,9 +29,9 @@ use super::threads::Threads;
 use super::worker_share::WorkerShare;
 use crate::io::{Notify, ReactorLoad, ReactorOptions, Semaphore, SharedSemaphore};
 
-/// How often an ending shard looks whether its last operations are over.
+/// How often an ending shard checks whether its last operations have finished.
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_micros(100);
-/// How often tasks that were started by the end of others are ended too.
+/// The most rounds of cancellation at shutdown. Dropping a task may start others.
 const WIND_UP_ROUNDS_MAX: usize = 10;
 
 /// Blocking calls of one log directory at a time.
@@ -82,7 +82,7 @@ struct HandleInner {
     disk_threads: Vec<Rc<DiskThreads>>,
     pool: Rc<Pool>,
     receive_pool: Arc<Mutex<ReceivePool>>,
-    /// What all connections receive into when their own buffers have no space.
+    /// The buffer that all connections receive into when their own have no space.
     scratch: RefCell<Vec<u8>>,
     background: Semaphore,
     tasks: Tasks,
@@ -94,7 +94,7 @@ struct HandleInner {
     kept: RefCell<Vec<Box<dyn Any>>>,
 }
 
-/// Something that must have ended before the executor may: counts itself.
+/// Counts an operation that must finish before the executor may end.
 pub(super) struct InFlight {
     count: Rc<Cell<usize>>,
 }
@@ -244,8 +244,8 @@ impl Handle {
 
     pub(in crate::io) fn random(&self) -> u64 {
         let mut bytes = [0u8; 8];
-        // SAFETY: the buffer is ours and as long as said. The call cannot fail for so few bytes
-        // once the system's pool is initialised, which it waits for.
+        // SAFETY: the buffer is local and has the given length. The call cannot fail for so few
+        // bytes once the system's pool is initialised, which it waits for.
         let filled = unsafe { libc::getrandom(bytes.as_mut_ptr().cast(), bytes.len(), 0) };
         assert_eq!(filled, bytes.len() as isize, "getrandom gives 8 bytes");
         u64::from_ne_bytes(bytes)
@@ -318,7 +318,7 @@ impl Handle {
         name.unwrap_or_else(|_| "localhost".to_owned())
     }
 
-    /// Runs a blocking call on the shard's pool; it runs to its end even when nobody waits.
+    /// Runs a blocking call on the shard's pool; it runs to its end even if the future is dropped.
     pub(super) async fn blocking<T: Send + 'static>(
         &self,
         call: impl FnOnce() -> Result<T> + Send + 'static,
@@ -326,7 +326,7 @@ impl Handle {
         self.blocking_each(call).await
     }
 
-    /// [`Handle::blocking`] of several calls with an outcome each.
+    /// Like [`Handle::blocking`], for several calls with a result each.
     pub(super) async fn blocking_each<T: Send + 'static>(
         &self,
         calls: impl FnOnce() -> T + Send + 'static,
@@ -369,27 +369,27 @@ impl Handle {
         self.inner.kept.borrow_mut().push(value);
     }
 
-    /// Drops what was kept until the end.
+    /// Drops the values kept until the end.
     pub(super) fn let_go(&self) {
         let kept = self.inner.kept.take();
         drop(kept);
     }
 
-    /// Holds the end of the executor back while it lives.
+    /// Returns a guard that keeps the executor from ending.
     pub(super) fn in_flight(&self) -> InFlight {
         InFlight::new(&self.inner.in_flight)
     }
 
-    /// Brings the shard to its end: waits until nothing is in flight any more (the kernel must not
-    /// write into memory of an executor that has gone), then drops the tasks that are left.
+    /// Shuts the shard down. Waits until nothing is in flight, because the kernel must not write
+    /// into the memory of an executor that is gone, then drops the remaining tasks.
     pub(super) async fn wind_up(&self) {
-        // What was called last is a task that has not run yet.
+        // The latest operation may be a task that has not run yet.
         self.sleep(SETTLE_POLL_INTERVAL).await;
         for _ in 0..WIND_UP_ROUNDS_MAX {
             while self.inner.in_flight.get() > 0 {
                 self.sleep(SETTLE_POLL_INTERVAL).await;
             }
-            // In the same turn: no task can begin anything in between.
+            // Without yielding, so that no task can start an operation in between.
             if !self.inner.tasks.give_up() {
                 break;
             }
@@ -406,12 +406,13 @@ impl Handle {
         self.inner.primed_devices.borrow_mut().insert(device);
     }
 
-    /// One task at a time primes.
+    /// Admits one device self-test at a time.
     pub(super) fn priming(&self) -> &Semaphore {
         &self.inner.priming
     }
 
-    /// Waits until no other task of this shard replaces this file, and takes its turn.
+    /// Waits until no other task of this shard replaces this file, and returns a guard for doing
+    /// so.
     pub(super) async fn replace_turn(&self, path: PathBuf) -> ReplaceTurn {
         loop {
             let released = self.inner.path_released.notified();

@@ -1,4 +1,4 @@
-//! Observes from outside what a shard cannot tell about its own stalls.
+//! Observes from outside the causes of stalls that a shard cannot see itself.
 //!
 //! No shard does this, because reading the files of a cgroup can block.
 
@@ -74,7 +74,7 @@ struct Entry {
     tick: HostTick,
 }
 
-/// What one cgroup's quota has done.
+/// The throttling by one cgroup's quota.
 #[derive(Default)]
 struct Throttling {
     total: Duration,

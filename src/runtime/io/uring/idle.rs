@@ -1,4 +1,4 @@
-//! Tells an idle shard from a loaded one by how often it sleeps.
+//! Distinguishes an idle shard from a loaded one by how often it sleeps.
 
 use std::time::Duration;
 

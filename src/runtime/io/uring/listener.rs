@@ -78,7 +78,7 @@ impl Handle {
 }
 
 /// Whether only this one connection has failed: its peer reset it before it was accepted. The next
-/// one may be sound.
+/// one may be fine.
 fn is_of_peer(error: &Error) -> bool {
     matches!(
         error.kind(),

@@ -47,7 +47,8 @@ const UNREGISTERS_SINCE: (u32, u32) = (6, 0);
 const RETRY_COUNT_MAX: u32 = 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Held while this process creates rings, so that new rings can be told from existing ones.
+/// Held while this process creates rings, so that new rings can be distinguished from existing
+/// ones.
 static RING_SETUP: Mutex<()> = Mutex::new(());
 
 fn lock_setup() -> MutexGuard<'static, ()> {

@@ -171,7 +171,7 @@ impl UringMappedFile {
                 allocate(&mapping.file, &range)?;
             } else {
                 // Walking pages that are still writable costs a quarter as much as filling them.
-                // Writeback takes a file in order, so the two ends tell whether it has been here.
+                // Writeback takes a file in order, so the two ends show whether it has been here.
                 let (before, last) = (fault_count()?, (range.end - 1) & !(PAGE_ALIGNMENT - 1));
                 mapping.populate(start..start + 1)?;
                 mapping.populate(last..range.end)?;

@@ -22,12 +22,12 @@ const BLOCK_SIZE: usize = AREA_SIZE / u64::BITS as usize;
 /// With space to align the areas.
 const MAPPING_SIZE: NonZeroUsize = NonZeroUsize::new((AREA_COUNT + 1) * AREA_SIZE).unwrap();
 
-/// Blocks from this size on, bytes, are mapped by themselves and go back to the system when they
-/// are freed.
+/// Allocations of at least this many bytes get their own mapping, which is returned to the system
+/// when they are freed.
 #[cfg(target_env = "gnu")]
 const MAPPED_SIZE_MIN: libc::c_int = 4 << 20;
 
-/// Freed memory at the end of a thread's heap beyond this, bytes, goes back to the system.
+/// Freed memory at the end of a thread's heap beyond this many bytes is returned to the system.
 #[cfg(target_env = "gnu")]
 const KEPT_SIZE_MAX: libc::c_int = 8 << 20;
 
@@ -37,9 +37,9 @@ pub fn uses_huge_pages_of(size: u64) -> bool {
     size <= AREA_SIZE as u64
 }
 
-/// Bounds the memory that is freed and not given back. Left alone, glibc raises both limits by the
-/// largest block that was ever freed, up to 64 MiB for each thread: one large answer, and the
-/// process stays larger by as much.
+/// Limits the freed memory that the allocator keeps. By default, glibc raises both limits with the
+/// largest block ever freed, up to 64 MiB per thread, so one large response would enlarge the
+/// process permanently.
 pub(super) fn bound_kept_memory() {
     #[cfg(target_env = "gnu")]
     // SAFETY: it changes two numbers of the allocator, under the allocator's own lock.
@@ -165,8 +165,8 @@ impl DmaMemory {
     /// Sets the bytes from `at` on.
     pub(in crate::io) fn put(&mut self, at: usize, bytes: &[u8]) {
         assert!((self.shared_end()..=self.size).contains(&at) && bytes.len() <= self.size() - at);
-        // SAFETY: the range is inside the buffer, which nobody else can see. No reference to bytes
-        // that are not set is made.
+        // SAFETY: the range is inside the buffer, which is borrowed exclusively. No reference to
+        // uninitialised bytes is made.
         unsafe {
             let target = self.address.as_ptr().add(at);
             target.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len());

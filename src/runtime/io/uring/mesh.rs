@@ -170,10 +170,10 @@ impl<M: Send + 'static> Drop for UringMesh<M> {
     }
 }
 
-/// What has come in, by sender.
+/// Received messages, by sender.
 struct Inbox<M> {
     queues: Vec<RefCell<VecDeque<M>>>,
-    /// The senders whose queues are not empty, in the order of their turns.
+    /// The senders whose queues are not empty, in round-robin order.
     turns: RefCell<VecDeque<usize>>,
     /// The task that receives.
     receiver: RefCell<Option<Waker>>,

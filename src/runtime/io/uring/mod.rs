@@ -1,7 +1,7 @@
-//! The side of the real machine: one glommio executor and one io_uring for each shard, or epoll and
-//! disk threads where io_uring is unavailable.
+//! The backend for the real machine: one glommio executor and one io_uring for each shard, or epoll
+//! and disk threads where io_uring is unavailable.
 //!
-//! | file | what is in it |
+//! | file | contents |
 //! |---|---|
 //! | `preflight` | what the kernel and the limits must allow, checked before anything starts |
 //! | `fast_paths` | warnings about optional kernel features that are unavailable |
@@ -20,12 +20,12 @@
 //! | `page_cache` | files read through the page cache, for sendfile and splice |
 //! | `mapped` | files written through a shared mapping |
 //! | `cgroups`, `memory_limit` | the process's cgroups; RAM and their memory limit |
-//! | `directory`, `facts` | names, small files, locks, what the disk says of itself |
+//! | `directory`, `facts` | names, small files, locks, disk properties |
 //! | `file_system` | how a file system is formatted and mounted |
 //! | `origin` | the identity of a directory's disk and machine |
 //! | `polling` | whether to poll before a sleep |
 //! | `topology` | physical cores and NUMA nodes |
-//! | `descriptors` | how many there are |
+//! | `descriptors` | the count and limit of descriptors |
 //! | `listener`, `stream`, `socket_options` | connections |
 //! | `host_watch`, `socket_times`, `device_counters` | evidence for the profile |
 //! | `watchdog` | health checks and disconnects while a shard is blocked |
@@ -38,7 +38,8 @@
 //!   and `spawn_blocking` therefore never complete. Every task must be spawned through `tasks`.
 //! - `spawn_local` polls the new task inside the call. Tasks are spawned through the queue instead:
 //!   a caller may hold a `RefCell` that its new task wants, as in the simulation.
-//! - A task that waits when its executor ends is never dropped; ours are, with what they hold.
+//! - glommio never drops a task that is waiting when its executor ends. This module does, which
+//!   frees the task's resources.
 
 #![allow(
     clippy::disallowed_methods,

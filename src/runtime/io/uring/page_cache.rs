@@ -89,7 +89,7 @@ impl UringSlice {
 
     /// Takes a copy of up to `size_max` bytes from the start, or returns `None` after an eviction.
     pub(in crate::io) fn take_copy(&mut self, size_max: usize) -> Result<Option<Bytes>> {
-        // A read of a missing page would start to load it, and nobody would verify it.
+        // A read of a missing page would start to load it, without verification.
         let Some(range) = self.resident_start(size_max as u64)? else {
             return Ok(None);
         };
@@ -272,7 +272,7 @@ fn append_with(
     };
     let (descriptor, position) = (file.as_raw_fd(), position as libc::off_t);
     loop {
-        // SAFETY: `target` has room for `size` bytes.
+        // SAFETY: `target` has space for `size` bytes.
         let count = unsafe {
             match flags {
                 0 => libc::pread(descriptor, target.iov_base, size, position),

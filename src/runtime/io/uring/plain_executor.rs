@@ -12,7 +12,7 @@ use super::wakes::locked;
 /// The index of the main future, which has no slot because it outlives the tasks.
 const MAIN: usize = usize::MAX;
 
-/// Stays on its thread. So do its wakers, behind those of [`Wakes`](super::wakes::Wakes).
+/// Stays on its thread. So do its wakers, wrapped in those of [`Wakes`](super::wakes::Wakes).
 #[derive(Default)]
 pub(super) struct PlainExecutor {
     slots: RefCell<Slots>,

@@ -1,4 +1,4 @@
-//! What must be right before a reactor can start, each fault in one sentence with its remedy.
+//! Checks the requirements for starting a reactor. Each error states the fault and its remedy.
 
 use std::fs;
 use std::num::NonZeroUsize;
@@ -15,11 +15,11 @@ use super::sandbox::is_gvisor;
 /// glommio does not start below this limit, even as root. The rings may need more: see
 /// `locked_memory`.
 const MEMLOCK_MIN: u64 = 512 << 10;
-/// Open files below which not even a small broker gets anywhere.
+/// The open file limit that even a small broker needs.
 const OPEN_FILES_MIN: u64 = 1024;
-/// The first kernel with all that is used. The operations are there since 5.8; files are opened
-/// through `/proc/self/fd`, which the threads of an io_uring know since 5.12, where they are the
-/// process's own. 5.10.162 has that io_uring, too; 5.11 never got it.
+/// The oldest kernel with all required features. The operations exist since 5.8, but files are
+/// opened through `/proc/self/fd`, which io_uring's workers can use only since 5.12, where they are
+/// threads of the process. 5.10.162 has that io_uring too; 5.11 never got it.
 const KERNEL_MIN: (u32, u32, u32) = (5, 10, 162);
 const FOLLOWING_KERNEL_MIN: (u32, u32) = (5, 12);
 
@@ -129,7 +129,7 @@ pub fn check_io_uring() -> Result<(), PreflightError> {
     try_ring()
 }
 
-/// Raises the soft limit to the hard one; returns what holds now.
+/// Raises the soft limit to the hard one, and returns the limit in effect.
 pub(super) fn raise_limit(resource: Resource) -> u64 {
     let Ok((soft, hard)) = getrlimit(resource) else {
         return u64::MAX;
@@ -156,8 +156,8 @@ fn try_ring() -> Result<(), PreflightError> {
     })
 }
 
-/// Whether a kernel is known to lack something. Distributions may call all of theirs 5.10.0 and say
-/// in the version which one it is, or nowhere.
+/// Returns whether a kernel is known to be too old. A distribution may name all its kernels 5.10.0,
+/// and give the real patch level in the version string or nowhere.
 fn is_too_old(release: &str, version: &str) -> bool {
     let (major, minor, patch_min) = KERNEL_MIN;
     match kernel_version(release) {
@@ -188,7 +188,7 @@ pub(super) fn kernel_version(release: &str) -> Option<(u32, u32)> {
     Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
-/// The cores that this process may use: its affinity mask, cut to what the cgroup's quota pays for
+/// The cores that this process may use: its affinity mask, limited to the cgroup's CPU quota
 /// (rounded down, at least one). Their number is the default shard count.
 pub fn available_cpus() -> Vec<usize> {
     let mut cpus = allowed_cpus();

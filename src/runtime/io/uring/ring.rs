@@ -56,7 +56,7 @@ struct State {
     serial: u32,
 }
 
-/// What completes an operation.
+/// The event that completes an operation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Awaited {
     Disk,

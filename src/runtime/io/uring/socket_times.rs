@@ -1,4 +1,4 @@
-//! What the kernel knows about the delays of a TCP connection.
+//! The kernel's measurements of a TCP connection's delays.
 
 use std::io::{Error, Result};
 use std::mem::MaybeUninit;

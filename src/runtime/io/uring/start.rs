@@ -82,7 +82,7 @@ type Outcomes = mpsc::Receiver<(ShardId, Result<Output, ShardError>)>;
 type Started = (Vec<JoinHandle<()>>, Outcomes);
 type Body = Box<dyn Fn(Reactor) -> BoxedLocal<Output> + Send>;
 
-/// What a shard's thread is told when all reactors are there.
+/// The signal to a shard's thread that all reactors exist.
 struct Go;
 
 #[derive(Clone, Copy)]
@@ -229,8 +229,8 @@ fn start_threads(
     Ok((threads, outcomes))
 }
 
-/// Threads of a shard for blocking calls: fsync, names, small files. Those of every log directory
-/// may hang, and what belongs to none has some left.
+/// Threads of a shard for blocking calls: fsync, names, small files. Even if those of every log
+/// directory hang, some remain for other work.
 pub(super) fn blocking_thread_count(directory_count: usize) -> usize {
     (directory_count + 1) * BLOCKING_CALLS_MAX
 }
@@ -332,7 +332,7 @@ fn run(
         }
     }));
     ended.map_err(|panic| {
-        // What the panic has left of the executor is not touched again.
+        // After a panic, the executor's state is not safe to touch.
         std::mem::forget(executor);
         ShardError::Panicked {
             shard,
@@ -384,7 +384,8 @@ impl<T> Shards<T> {
         ended
             .map(|(index, (result, thread))| match result {
                 Some(result) => {
-                    // It only drops its executor by now. Its own panic is in the result.
+                    // The thread is only dropping its executor by now. Any panic is already in the
+                    // result.
                     let _ = thread.join();
                     result
                 }

@@ -35,7 +35,7 @@ const SCRATCH_SIZE: usize = 64 << 10;
 /// After a read of bulk data, only this much goes through the scratch memory: enough for the caller
 /// to learn the next frame's size and provide a buffer.
 const BULK_HEAD_SIZE: usize = 2 << 10;
-/// Pieces in one vectored write (IOV_MAX).
+/// Buffers in one vectored write (IOV_MAX).
 const PIECES_PER_SEND_MAX: usize = 1024;
 /// Bytes that the kernel accepts for a slow peer beyond those in flight. Without a limit it takes
 /// several MB, which may be read from disk for a client that never wants them.
@@ -44,12 +44,12 @@ const UNSENT_SIZE_MAX: u32 = 512 << 10;
 /// them are sent, so a larger limit saves wake-ups.
 const BULK_UNSENT_SIZE_MAX: u32 = 2 << 20;
 const BULK_SIZE_MIN: u64 = 64 << 20;
-/// Bytes that are read before completions and other tasks are let in, and at most at once: the
-/// kernel copies as much as the socket holds, which are up to 30 MB and 20 ms.
+/// The most bytes that are read at once, and before other tasks and completions run. The kernel
+/// would copy all that the socket holds: up to 30 MB, which takes 20 ms.
 const BYTES_READ_PER_TURN_MAX: usize = 256 << 10;
-/// Bytes after which a writer lets completions and other tasks in, although the peer takes more.
+/// Bytes after which a writer yields to completions and other tasks, even if the peer accepts more.
 const BYTES_PER_TURN_MAX: usize = 2 << 20;
-/// How often a full socket is tried again whose peer has closed its side.
+/// The retry interval for a full socket whose peer has closed its side.
 const HALF_CLOSED_PAUSE: Duration = Duration::from_millis(5);
 
 /// A connection of this shard.
@@ -75,9 +75,9 @@ struct Connection {
 /// The reading half.
 pub struct UringReader {
     connection: Rc<Connection>,
-    /// Bytes read since others were let in.
+    /// Bytes read since the last yield.
     read_in_turn: usize,
-    /// The last read took all there was: wait before the next.
+    /// The last read drained the socket, so the next one waits first.
     is_drained: bool,
     /// The wait for more bytes. It outlives a dropped read, so that the next one can continue it.
     readable: Option<Operation<()>>,
@@ -88,7 +88,7 @@ pub struct UringReader {
 pub struct UringWriter {
     connection: Rc<Connection>,
     sent: SentBytes,
-    /// A send was given up in the middle or failed: what the peer would see next is not a boundary.
+    /// A send failed or was dropped halfway, so the stream is no longer at a message boundary.
     is_broken: bool,
     is_bulk: bool,
     is_zero_copy_ready: bool,
@@ -96,7 +96,7 @@ pub struct UringWriter {
     file_bytes_in_turn: usize,
 }
 
-/// Ends the connection, as long as it is there.
+/// Closes the connection, if it still exists.
 #[derive(Clone)]
 pub struct UringCloser {
     connection: Weak<Connection>,
@@ -108,7 +108,7 @@ impl Handle {
         let socket = &stream.connection.socket;
         socket.set_tcp_nodelay(true)?;
         socket.set_tcp_notsent_lowat(UNSENT_SIZE_MAX)?;
-        // As Kafka does: a peer may vanish without a word.
+        // As in Kafka, because a peer may vanish without closing the connection.
         socket.set_keepalive(true)?;
         Ok(stream)
     }
@@ -190,7 +190,7 @@ impl UringStream {
 }
 
 impl Connection {
-    /// Appends what is there without waiting; `None` when nothing is.
+    /// Appends the available bytes without waiting. Returns `None` if there are none.
     fn receive(&self, into: &mut impl ReadTarget, size_max: usize) -> Result<Option<Received>> {
         if into.spare_size() >= size_max.min(DIRECT_READ_SIZE_MIN) {
             // SAFETY: only the kernel writes to it.
@@ -248,7 +248,7 @@ impl Connection {
         Ok(size)
     }
 
-    /// Hands over as much as the socket takes now; `None` when it takes nothing.
+    /// Sends as much as the socket accepts now. Returns `None` if it accepts nothing.
     fn send(&self, pieces: &[IoSlice<'_>], flags: libc::c_int) -> Result<Option<usize>> {
         let flags = flags | libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
         loop {
@@ -266,10 +266,10 @@ impl Connection {
         }
     }
 
-    /// The kernel sends no more once the socket is closed: its reader and writer do that as soon as
-    /// it is shut down.
+    /// Makes the kernel discard unsent data when the socket is closed. The reader and writer close
+    /// it as soon as it is shut down.
     fn drop_unsent(&self) {
-        // It fails for no socket that is open.
+        // This cannot fail on an open socket.
         let _ = self.socket.set_linger(Some(Duration::ZERO));
     }
 
@@ -297,15 +297,15 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        // The peer is told now, and what still waits in the ring ends by it. A connection that the
-        // peer has already reset cannot be shut down, nor need it be.
+        // This notifies the peer at once and ends any wait in the ring. It fails harmlessly if the
+        // peer has already reset the connection.
         let _ = self.shut_down(Shutdown::Both);
     }
 }
 
 struct Received {
     size: usize,
-    /// Fewer bytes came than there was room for.
+    /// The read did not fill the buffer.
     was_all: bool,
 }
 
@@ -392,7 +392,7 @@ impl UringWriter {
         self.send_with(pieces, 0).await
     }
 
-    /// Sends all pieces, with additional flags of sendmsg(2).
+    /// Sends all buffers, with additional flags of sendmsg(2).
     async fn send_with(&mut self, pieces: &[Bytes], flags: libc::c_int) -> Result<()> {
         if self.is_broken {
             return Err(Error::new(
@@ -455,7 +455,7 @@ impl UringWriter {
     }
 }
 
-/// What of the pieces has not been sent. The first piece is never empty.
+/// The unsent part of the buffers. The first buffer is never empty.
 struct Unsent<'a> {
     pieces: &'a [Bytes],
     sent_of_first: usize,
@@ -520,7 +520,7 @@ impl UringCloser {
 
     pub(in crate::io) fn close(&self) {
         if let Some(connection) = self.connection.upgrade() {
-            // One that the peer has already reset is as closed as it can be.
+            // This fails harmlessly if the peer has already reset the connection.
             let _ = connection.shut_down(Shutdown::Both);
         }
     }

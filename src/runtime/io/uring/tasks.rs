@@ -1,5 +1,5 @@
-//! The tasks of a shard that have not ended. glommio leaves a task that waits when its executor
-//! goes: with its files open, its locks held, its sockets bound. So who spawns is remembered.
+//! Tracks a shard's unfinished tasks. glommio leaks a task that is waiting when its executor ends,
+//! with its open files, locks and bound sockets, so every spawned task is registered here.
 
 use std::cell::RefCell;
 use std::future::Future;

@@ -21,7 +21,7 @@ const SHARD_THREAD_COUNT: usize = 3;
 /// A shard's kernel workers for files. Before Linux 5.15 it always has this limit.
 const WORKERS_MIN: u64 = 2;
 
-/// What decides the number of a broker's threads.
+/// The inputs that determine a broker's thread count.
 pub struct ThreadDemand {
     pub shard_count: usize,
     pub directory_count: usize,
@@ -35,8 +35,8 @@ pub struct WorkerLimits {
     pub running: u32,
 }
 
-/// Checks that this process may have the threads of so many shards with so many log directories.
-/// What else the user or the cgroup runs counts, too, and is not known here.
+/// Checks that this process may have the threads of this many shards and log directories. Other
+/// processes of the user or cgroup also count against the limit, but are not known here.
 pub fn preflight_threads(shard_count: usize, directory_count: usize) -> Result<(), PreflightError> {
     let demand = ThreadDemand {
         shard_count,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 
-/// What a thread has used since it started.
+/// A thread's resource usage since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ThreadUsage {
     /// User and system time.

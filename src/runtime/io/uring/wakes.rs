@@ -1,4 +1,4 @@
-//! Wakers that tell the driver about runnable tasks, and that end its sleep from other threads.
+//! Wakers that notify the driver of runnable tasks, and that end its sleep from other threads.
 
 use std::future::poll_fn;
 use std::io::Result;
@@ -20,7 +20,7 @@ use super::ring::{Awaited, Operation, Ring};
 /// Takes the counts of all eventfds. Nothing reads it, and it outlives every ring.
 static DISCARDED_COUNT: AtomicU64 = AtomicU64::new(0);
 
-/// What the wakers of one shard share with its driver.
+/// The state that one shard's wakers share with its driver.
 pub(super) struct Wakes {
     thread: usize,
     /// A task was scheduled since the driver last looked. Only the shard's thread uses it.
@@ -92,7 +92,7 @@ impl Wakes {
         self.is_asleep.load(Relaxed) && !self.has_remote.load(Relaxed)
     }
 
-    /// Notes that the executor has a task to run.
+    /// Records that the executor has a task to run.
     pub(super) fn scheduled(&self) {
         self.has_scheduled.store(true, Relaxed);
     }

@@ -1,11 +1,11 @@
-//! The kernel's threads that carry out what a ring cannot do without waiting: syncs of files,
-//! writes that extend one.
+//! The kernel's worker threads, which run the ring operations that would block: file syncs, and
+//! writes that extend a file.
 //!
 //! # Non-obvious
-//! - How many a thread gets is settled by the first ring that it has, and that is a small one of
-//!   glommio's: two (`io_init_wq_offload` in Linux's `io_uring/tctx.c`: the entries of that ring,
-//!   at most four a processor). All others of its syncs and writes then wait in the kernel, where
-//!   nothing of ours sees them.
+//! - A thread's first ring determines its worker limit. That is a small ring of glommio's, which
+//!   gives two (`io_init_wq_offload` in Linux's `io_uring/tctx.c`: the ring's entries, at most four
+//!   per processor). Further syncs and writes would then queue in the kernel, invisible to the
+//!   broker.
 
 use std::fs;
 use std::os::fd::RawFd;
@@ -14,8 +14,8 @@ use nix::libc;
 
 use super::ring::Ring;
 
-/// Of each kind, for a shard: as many syncs of files as a directory has under way, and as many
-/// writes beside them.
+/// A shard's workers of each kind: enough for a directory's concurrent file syncs, and as many
+/// writes.
 pub(super) const WORKERS_MAX: u32 = 32;
 
 /// `IORING_REGISTER_IOWQ_MAX_WORKERS`, since Linux 5.15.
@@ -53,12 +53,13 @@ pub(super) fn rings() -> Vec<RawFd> {
         .collect()
 }
 
-/// Sets the limit for workers that are bounded, or with 0 only asks; the one before.
+/// Sets the limit for bounded workers, or only queries it if `limit` is 0. Returns the previous
+/// limit.
 fn register(ring: RawFd, limit: u32) -> Option<u32> {
     let mut limits = [limit, 0];
     let (call, count) = (libc::SYS_io_uring_register, limits.len());
-    // SAFETY: the kernel reads and writes two numbers of 32 bits. Of a descriptor that is no ring,
-    // or no more, it says so and does nothing.
+    // SAFETY: the kernel reads and writes two numbers of 32 bits. If the descriptor is not a ring,
+    // or no longer one, the call fails without effect.
     let result =
         unsafe { libc::syscall(call, ring, REGISTER_MAX_WORKERS, limits.as_mut_ptr(), count) };
     (result == 0).then_some(limits[0])
@@ -85,7 +86,7 @@ mod tests {
         for limits in start(options, limits).unwrap().join() {
             let limits = limits.unwrap();
             assert!(limits.len() > 1, "each shard has rings");
-            // Before Linux 5.15 there is no answer.
+            // Before Linux 5.15 the limit cannot be queried.
             let is_raised = |limit: &Option<u32>| limit.is_none_or(|limit| limit == WORKERS_MAX);
             assert!(limits.iter().all(is_raised), "{limits:?}");
         }

@@ -1,4 +1,4 @@
-//! A look at files from outside, and what a disk does to them that rots or lies.
+//! Access to simulated files from outside, and injection of corruption and lost writes.
 
 use std::io::Result;
 use std::path::Path;
@@ -44,7 +44,7 @@ impl DiskState {
         }
     }
 
-    /// Puts a durable file there, with the directories above it.
+    /// Creates a durable file and its parent directories.
     pub(in crate::io::sim) fn put_file(&mut self, path: &Path, contents: &[u8]) -> Result<()> {
         if let Some(parent) = path.parent() {
             self.begin(DiskOperation::CreateDirAll {
@@ -56,7 +56,7 @@ impl DiskState {
         Ok(())
     }
 
-    /// Lets another file have the same blocks.
+    /// Marks a file's blocks as shared with another file.
     pub(in crate::io::sim) fn share(&mut self, path: &Path) -> Result<()> {
         let inode = self.names.find_file(path)?;
         let inode = self.inodes.get_mut(&inode);
@@ -64,7 +64,7 @@ impl DiskState {
         Ok(())
     }
 
-    /// Gives a file another name beside its own.
+    /// Creates a hard link.
     pub(in crate::io::sim) fn link(&mut self, from: &Path, to: &Path) -> Result<()> {
         let inode = self.names.find_file(from)?;
         let sequence = self.tick();
@@ -77,7 +77,8 @@ impl DiskState {
             .is_some_and(|inode| inode.corrupt(position))
     }
 
-    /// A unit holds what it held `before` from `kept_size` on; false when there is no such unit.
+    /// Restores a unit's bytes from `kept_size` on to those in `before`. Returns false if the unit
+    /// does not exist.
     pub(in crate::io::sim) fn lose_write(
         &mut self,
         path: &Path,
@@ -92,7 +93,7 @@ impl DiskState {
         })
     }
 
-    /// A unit gets the contents of another one of the same file; false when one is not there.
+    /// Overwrites a unit with another one of the same file. Returns false if either does not exist.
     pub(in crate::io::sim) fn copy_unit(&mut self, path: &Path, from: u64, to: u64) -> bool {
         self.named_file(path).is_some_and(|inode| {
             inode.unit_contents(from).is_some_and(|copied| {

@@ -12,7 +12,7 @@ const OPERATION_SIZE_MAX: u64 = 256 << 10;
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-/// What a device can do. Transfers are served in order, within both limits.
+/// The performance of a device. Transfers are served in order, within both limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskLimits {
     /// Added to each transfer.
@@ -25,7 +25,7 @@ pub struct DiskLimits {
     pub burst: Duration,
 }
 
-/// A device with what [`DiskLimits`] leaves out.
+/// A device with properties beyond [`DiskLimits`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Drive {
     pub limits: DiskLimits,

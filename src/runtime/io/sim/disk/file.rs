@@ -1,4 +1,4 @@
-//! Files as the front sees them: each call is one operation given to the machine's disk.
+//! The simulated file API. Each call submits one operation to the machine's disk.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -16,7 +16,7 @@ use super::operation::{Completion, DiskOperation, DiskOutput};
 use crate::io::disk::renames_on;
 use crate::io::{DirEntry, DiskFacts, DiskSpace, FileSystem, OpenOptions, WRITE_UNIT, WriteCache};
 
-/// How often a lock that somebody has is asked for again: from the first, doubling to the last.
+/// The retry interval for a lock that is held. It doubles from the minimum to the maximum.
 const LOCK_RETRY_INTERVAL_MIN: Duration = Duration::from_micros(500);
 const LOCK_RETRY_INTERVAL_MAX: Duration = Duration::from_millis(16);
 
@@ -66,7 +66,7 @@ impl Handle {
         };
         if let Some(wait_max) = options.lock_within {
             file.lock(path, wait_max).await?;
-            // The dead may have extended it while this waited for their lock.
+            // A killed process may have extended the file during the wait for its lock.
             file.size.set(
                 self.world()
                     .lock()
@@ -383,7 +383,7 @@ impl SimFile {
         act(disk.inode_of(self.opened.descriptor))
     }
 
-    /// Takes the flock of this descriptor, waiting at most so long.
+    /// Takes the flock of this descriptor, waiting at most `wait_max`.
     async fn lock(&self, path: &Path, wait_max: Duration) -> Result<()> {
         let deadline = self.handle.now() + wait_max;
         let mut interval = LOCK_RETRY_INTERVAL_MIN;

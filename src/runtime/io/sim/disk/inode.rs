@@ -1,4 +1,4 @@
-//! A file's contents, with what is in the device's volatile cache kept apart from what survives.
+//! A file's contents, with the device's volatile cache tracked separately from the durable data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,13 +15,13 @@ use crate::io::{SECTOR_SIZE, WRITE_UNIT};
 /// Bytes of a write unit, as they are kept here.
 pub(super) const UNIT: u64 = WRITE_UNIT as u64;
 
-/// Versions of one unit that the device's cache keeps: past it the oldest goes to the medium.
+/// Versions of one unit that the device's cache keeps. Beyond that, the oldest becomes durable.
 const CACHED_VERSION_COUNT_MAX: usize = 8;
 
 /// On a disk that tears units, a power cut tears one unflushed unit in this many.
 const TORN_EVERY: u64 = 4;
 
-/// The version of a unit that a failed flush took: no later flush makes it durable.
+/// The version of a unit that a failed flush discarded. No later flush makes it durable.
 const LOST: u64 = u64::MAX;
 
 /// The write that brought a new unit has not completed.
@@ -45,7 +45,7 @@ impl Unit {
             .map_or(&self.durable, |(_, contents)| contents)
     }
 
-    /// Moves to the medium what had landed by `sequence`.
+    /// Makes the versions durable that had landed by `sequence`.
     fn flush(&mut self, sequence: u64) {
         let flushed = self
             .cached
@@ -106,13 +106,13 @@ fn whole(contents: &[u8]) -> Vec<u8> {
 }
 
 /// A write that was submitted and has not completed. Its units land one by one, seen by reads and
-/// power cuts in between; [`Inode::land_some`] draws which, when somebody looks.
+/// power cuts in between; [`Inode::land_some`] draws whichwhen the file is next observed.
 pub(super) struct WriteInFlight {
     pub(super) id: u64,
     pub(super) first_unit: u64,
     pub(super) data: Bytes,
     landed: Vec<bool>,
-    /// Its process is alive. The writes of the dead may overlap with those of the living.
+    /// Its process is alive. A killed process's writes may overlap those of a live one.
     pub(super) live: bool,
 }
 
@@ -133,7 +133,7 @@ impl WriteInFlight {
     }
 }
 
-/// What a sync promises: the state when it was submitted.
+/// The state that a sync makes durable: the file as it was at submission.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SyncPoint {
     pub(super) sequence: u64,
@@ -143,7 +143,7 @@ pub(super) struct SyncPoint {
 }
 
 impl SyncPoint {
-    /// Of an operation on no open file.
+    /// Returns the sync point for an operation without an open file.
     pub(super) fn of_names(sequence: u64) -> SyncPoint {
         SyncPoint {
             sequence,
@@ -167,7 +167,7 @@ pub(super) struct Inode {
     size: u64,
     synced_size: u64,
     units: Units<Unit>,
-    /// Mapped units behind a cut that is not synced: they come back if the cut is lost.
+    /// Mapped units beyond an unsynced truncation. They reappear if the truncation is lost.
     cut_units: BTreeMap<u64, Unit>,
     /// Units that another file has too: a write there takes a new block.
     shared_units: BTreeSet<u64>,
@@ -193,7 +193,7 @@ impl Inode {
         }
     }
 
-    /// A file that is on the medium as it stands.
+    /// Creates a file whose contents are already durable.
     pub(super) fn durable(contents: &Bytes, device: u64) -> Inode {
         let mut inode = Inode {
             size: contents.len() as u64,
@@ -226,8 +226,8 @@ impl Inode {
         units.end - units.start - self.units.count_in(units)
     }
 
-    /// What a sync promises that is submitted now; none of a file made before `age_max` changes of
-    /// the disk flushes the device.
+    /// Returns the sync point for a sync submitted now. It does not flush the device if the file
+    /// was created more than `age_max` disk changes ago.
     pub(super) fn sync_point(&self, sequence: u64, age_max: Option<u64>) -> SyncPoint {
         let is_too_old = age_max.is_some_and(|most| sequence - self.made_at > most);
         SyncPoint {
@@ -258,12 +258,12 @@ impl Inode {
         })
     }
 
-    /// Another file has the same blocks from now on.
+    /// Marks all blocks as shared with another file.
     pub(super) fn share(&mut self) {
         self.shared_units = self.units.indexes().collect();
     }
 
-    /// Whether all of it was written, and is in no other file.
+    /// Returns whether all units are written and unshared.
     pub(super) fn has_own_units(&self) -> bool {
         let units = 0..self.size.div_ceil(UNIT);
         self.shared_units.range(units.clone()).next().is_none()
@@ -274,7 +274,7 @@ impl Inode {
         if self.shared_units.remove(&index)
             && let Some(shared) = self.units.remove(index)
         {
-            // As long as the file is not synced, a power cut brings it back.
+            // Until the file is synced, a power cut restores the shared block.
             self.cut_units.entry(index).or_insert(shared);
         }
         // Zeros written ahead take no memory.
@@ -305,7 +305,7 @@ impl Inode {
     }
 
     /// Lets units of writes in flight land, each with this probability, and returns how many writes
-    /// are now there in part. `units` limits it to writes that touch those.
+    /// have now landed in part. `units` limits it to writes that touch those.
     pub(super) fn land_some(
         &mut self,
         units: Range<u64>,
@@ -356,8 +356,8 @@ impl Inode {
         self.size = self.size.max(write.units().end * UNIT);
     }
 
-    /// The write failed; what has landed of it stays, and is as that of any write: what a sync
-    /// that begins now covers, a loss of power does not take.
+    /// Ends a failed write. Units that have landed stay and behave like those of any write: a sync
+    /// that begins now makes them durable.
     pub(super) fn abandon_write(&mut self, id: u64, sequence: u64) {
         let Some(index) = self.in_flight.iter().position(|write| write.id == id) else {
             return;
@@ -399,7 +399,8 @@ impl Inode {
         bytes.into()
     }
 
-    /// Cuts or extends; the bytes between the new end and the end of its unit become zeros.
+    /// Truncates or extends the file. The bytes between the new end and the end of its unit become
+    /// zeros.
     pub(super) fn set_size(&mut self, size: u64, sequence: u64) {
         let kept_units = size.div_ceil(UNIT);
         let edge = size.min(self.size);
@@ -428,7 +429,7 @@ impl Inode {
         self.size = self.size.max(size);
     }
 
-    /// Moves to the medium what had landed by `sequence`.
+    /// Makes the data durable that had landed by `sequence`.
     pub(super) fn flush_data(&mut self, sequence: u64) {
         self.flush_units(&(0..u64::MAX), sequence);
     }
@@ -474,7 +475,7 @@ impl Inode {
     }
 
     /// Makes size and extents durable as they were at the sync's submission. With `all` unset
-    /// (fdatasync) only if reading the data needs it: a mere cut stays undone.
+    /// (fdatasync) only if reading the data needs it: a truncation alone does not become durable.
     pub(super) fn sync_metadata(&mut self, point: SyncPoint, all: bool) {
         let cut_since = self.cut_sequence > point.sequence;
         if cut_since || !(all || self.has_metadata_to_sync()) {
@@ -494,14 +495,14 @@ impl Inode {
             !is_synced
         });
         self.cut_units.clear();
-        // Of two syncs the later submitted one may end first.
+        // Syncs may complete out of order.
         if point.sequence >= self.size_synced_at {
             self.size_synced_at = point.sequence;
             self.synced_size = point.size;
         }
     }
 
-    /// The machine lost its power: what is on the medium is all there is.
+    /// Simulates a power loss, after which only the data on the medium remains.
     pub(super) fn power_cut(
         &mut self,
         random: &mut Random,
@@ -549,7 +550,7 @@ impl Inode {
         counts.lost_inodes += 1;
         let grew_only = self.cut_units.is_empty() && self.size >= self.synced_size;
         if grew_only && survival.keeps(random) {
-            // Some of the extents and of the growth were written back by themselves.
+            // Some of the extents and of the growth were written back without a sync.
             self.units
                 .retain(|unit| unit.new_since.is_none() || random.coin());
             let grown_units = (self.size - self.synced_size).div_ceil(UNIT);
@@ -570,13 +571,12 @@ impl Inode {
         self.replace_unit(position / UNIT, |contents| contents[at] ^= 0x5a)
     }
 
-    /// What a unit holds, as a read would see it.
+    /// Returns a unit's contents as a read would see them.
     pub(super) fn unit_contents(&self, index: u64) -> Option<Vec<u8>> {
         self.units.get(index).map(|unit| whole(unit.contents()))
     }
 
-    /// Changes a unit behind everybody's back, on the medium and in the cache; false when there is
-    /// no such unit.
+    /// Silently changes a unit, on the medium and in the cache. Returns false if it does not exist.
     pub(super) fn replace_unit(&mut self, index: u64, change: impl Fn(&mut [u8])) -> bool {
         let Some(unit) = self.units.get_mut(index) else {
             return false;

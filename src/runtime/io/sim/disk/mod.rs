@@ -1,6 +1,6 @@
 //! A machine's disk in memory.
 //!
-//! What a power cut takes depends on which of four states something is in:
+//! Whether data survives a power cut depends on which of four states it is in:
 //! - *in flight*: a write that was submitted; any subset of its units may have landed.
 //! - *written*: it has completed and is in the device's volatile cache; any subset survives.
 //! - *flushed*: a sync of a file that had nothing of its own to sync has completed since (a device
@@ -13,8 +13,8 @@
 //! # Non-obvious
 //! - A sync of a file that was itself written covers only that file (rule 5 of durability),
 //!   although many real devices flush everything.
-//! - `sync_data` does not make a mere cut durable; `sync_all` does.
-//! - Units of a write in flight land when somebody looks: at a read, a kill or a power cut.
+//! - `sync_data` does not make a truncation alone durable; `sync_all` does.
+//! - Units of a write in flight land when they are observed: at a read, a kill or a power cut.
 
 mod allocation;
 mod damage;

@@ -1,4 +1,4 @@
-//! The tree of names, with what a power cut may take kept apart.
+//! The directory tree, with unsynced changes tracked separately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, Result};
@@ -9,7 +9,7 @@ use nix::libc;
 use super::super::random::Random;
 use super::Survival;
 
-/// What a name stands for.
+/// The file or directory that a name refers to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Node {
     File(u64),
@@ -29,12 +29,12 @@ struct Change {
     sequence: u64,
     set: Option<(u64, String, Node)>,
     unset: Option<(u64, String)>,
-    /// The directory that goes with the name: what had changed in it goes first.
+    /// The directory that this change removes. Its own pending changes are applied first.
     removed: Option<u64>,
 }
 
 impl Change {
-    /// What gets a name.
+    /// Returns the node that gets a name.
     fn node(&self) -> Option<Node> {
         self.set.as_ref().map(|(.., node)| *node)
     }
@@ -59,7 +59,7 @@ pub(super) struct Names {
     uses: BTreeMap<u64, usize>,
     /// How many of them it has now.
     counts: BTreeMap<u64, usize>,
-    /// Files that have lost their last name since somebody asked.
+    /// Files that have lost their last name since they were last collected.
     unnamed: Vec<u64>,
 }
 
@@ -80,7 +80,7 @@ impl Names {
         }
     }
 
-    /// What a path stands for.
+    /// Resolves a path.
     pub(super) fn find(&self, path: &Path) -> Result<Node> {
         self.follow(names_of(path))
     }
@@ -273,7 +273,7 @@ impl Names {
         self.unnamed.extend(count_down(&mut self.uses, node));
     }
 
-    /// Returns what has lost a name by it.
+    /// Applies a change, and returns the nodes that lost a name.
     fn apply(
         &mut self,
         change: &Change,
@@ -296,8 +296,8 @@ impl Names {
         [gone, replaced]
     }
 
-    /// Makes durable what had changed in a directory by `sequence`. A rename from or to another
-    /// directory takes with it what had happened there before.
+    /// Makes a directory's changes up to `sequence` durable. A rename from or to another directory
+    /// also makes that directory's earlier changes durable.
     pub(super) fn sync(&mut self, directory: u64, sequence: u64) {
         let mut touched = BTreeSet::from([directory]);
         let mut applied = Vec::new();
@@ -314,7 +314,7 @@ impl Names {
         }
     }
 
-    /// Everything so far is on the medium.
+    /// Makes all changes durable.
     pub(super) fn sync_everything(&mut self) {
         for change in std::mem::take(&mut self.pending) {
             self.apply(&change, |directory| &mut directory.durable);

@@ -1,4 +1,4 @@
-//! What is asked of a disk, and how its answer comes back.
+//! Disk operations and their results.
 
 use std::io::Result;
 use std::ops::Range;
@@ -21,8 +21,8 @@ const READ_LATENCY: u64 = 30_000;
 const FLUSH_LATENCY: u64 = 80_000;
 const NAME_LATENCY: u64 = 10_000;
 
-/// How likely what is not durable survives a power cut; drawn once for each cut, since the extremes
-/// find other bugs than the middle.
+/// The probability that unsynced data survives a power cut. It is drawn once per power cut, because
+/// the extremes find different bugs than the middle.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Survival {
     Nothing,
@@ -135,7 +135,7 @@ impl DiskOperation {
         }
     }
 
-    /// What it is about; `opened` knows that of a descriptor.
+    /// Returns the operation's path. `opened` gives the path of a descriptor.
     pub(super) fn path<'a>(&'a self, opened: impl FnOnce(u64) -> &'a Path) -> &'a Path {
         match self {
             DiskOperation::Rename { from: path, .. }
@@ -175,8 +175,8 @@ impl DiskOperation {
         }
     }
 
-    /// What it fails with when the device does: its own number comes where the file system need not
-    /// write its journal for it.
+    /// Returns the error code for a device failure. The device's own code is passed on where the
+    /// file system need not write its journal.
     pub(super) fn error_of_device(&self) -> i32 {
         match self {
             DiskOperation::WriteFile { .. } => libc::EREMOTEIO,
@@ -198,7 +198,7 @@ impl DiskOperation {
         }
     }
 
-    /// What tells it from others in the trace.
+    /// Returns a value that distinguishes the operation in the trace.
     pub(in crate::io::sim) fn trace_detail(&self) -> u64 {
         let of_path =
             |path: &PathBuf| u64::from(crc32c::crc32c(path.as_os_str().as_encoded_bytes()));
@@ -232,7 +232,7 @@ impl DiskOperation {
     }
 }
 
-/// What an operation gives.
+/// The result of an operation.
 #[derive(Debug)]
 pub(super) enum DiskOutput {
     Done,

@@ -82,7 +82,7 @@ pub(crate) struct SimCachedFile {
 /// Bytes of a cached file.
 pub struct SimSlice {
     bytes: Bytes,
-    /// The bytes at its end that are no longer resident when their turn comes.
+    /// The bytes at its end that are no longer resident when they are sent.
     evicted_size: usize,
     is_revoked: Arc<AtomicBool>,
 }

@@ -23,14 +23,14 @@ use crate::io::{DirEntry, DiskFacts};
 /// (measured: 0.4 to 53 ms).
 const LATE_WRITE_DELAY_MAX: u64 = 60_000_000;
 
-/// No operation takes longer, however slow the disk is made, in nanoseconds: below what a start
-/// waits for the locks of the dead. What is stuck takes longer.
+/// The longest operation in nanoseconds, however slow the disk is made. It is below startup's wait
+/// for a killed process's locks. Stuck operations take longer.
 const DURATION_MAX: u64 = 1_000_000_000;
 
-/// What a small file's new contents are called until they are complete, as on the real machine.
+/// The suffix of the temporary file that replaces a small file, as on a real machine.
 const ASIDE_SUFFIX: &str = ".tmp";
 
-/// What the world adds to an operation: what may go wrong, and where it is counted.
+/// The fault plan and fault counters that apply to an operation.
 pub(in crate::io::sim) struct Conditions<'a> {
     pub(in crate::io::sim) plan: &'a FaultPlan,
     pub(in crate::io::sim) counts: &'a mut FaultCounts,
@@ -49,10 +49,10 @@ struct Submitted {
     process: ProcessId,
     operation: DiskOperation,
     point: SyncPoint,
-    /// Killed: it goes on, but not before this.
+    /// If its process was killed, the operation completes no earlier than this.
     not_before: u64,
     is_orphan: bool,
-    /// A flush, and the device dropped what it should have kept: it fails.
+    /// This flush will fail, because the device has dropped cached data.
     is_doomed: bool,
     completion: Completion,
 }
@@ -68,29 +68,30 @@ pub(in crate::io::sim) struct DiskState {
     descriptors: BTreeMap<u64, Descriptor>,
     submitted: BTreeMap<u64, Box<Submitted>>,
     next_id: u64,
-    /// Counts what lands, completes or changes: what a sync covers is a comparison of it.
+    /// Counts landings, completions and changes. A sync covers those with lower numbers.
     sequence: u64,
     pub(in crate::io::sim) capacity_size: u64,
     pub(super) used_unit_count: u64,
     /// The bytes of other programs, by device. Such a device has the capacity to itself.
     pub(super) ballast: BTreeMap<u64, u64>,
     power_cut_count: u64,
-    /// What is below each is on a device of its own. The capacity and the power they share.
+    /// Each path has its own device. The devices share the capacity and the power supply.
     pub(in crate::io::sim) mounts: Vec<PathBuf>,
     pub(in crate::io::sim) fail_rules: Vec<FailRule>,
     pub(in crate::io::sim) slow_factor: u64,
     /// By device.
     pub(super) limiters: BTreeMap<u64, super::devices::Limiter>,
     pub(in crate::io::sim) serial_number: Option<String>,
-    /// No sync flushes the device; how its facts tell so.
+    /// If set, no sync flushes the device, and this function changes the disk's facts to match.
     pub(in crate::io::sim) syncs_alone: Option<fn(&mut DiskFacts)>,
-    /// The sync of a file that was made before so many changes of the disk flushes no device.
+    /// Syncing a file that was created more than this many disk changes ago does not flush the
+    /// device.
     pub(in crate::io::sim) sync_age_max: Option<u64>,
     /// Nanoseconds that every operation of a kind takes longer.
     pub(in crate::io::sim) delays: Vec<(DiskFault, u64)>,
-    /// Names whose renaming takes so many nanoseconds.
+    /// Paths whose rename takes the given nanoseconds.
     pub(in crate::io::sim) stuck_renames: Vec<(PathBuf, u64)>,
-    /// What is below each hangs until then.
+    /// Operations below each path hang until the given time.
     pub(in crate::io::sim) hanging: Vec<(PathBuf, u64)>,
     latency: Random,
     chance: Random,
@@ -136,7 +137,7 @@ impl DiskState {
         self.sequence
     }
 
-    /// Takes an operation; returns its id and how long it will take, or what rule it breaks.
+    /// Submits an operation. Returns its ID and duration, or the rule that it breaks.
     pub(in crate::io::sim) fn submit(
         &mut self,
         process: ProcessId,
@@ -206,7 +207,7 @@ impl DiskState {
         Ok((id, duration))
     }
 
-    /// When an operation may complete at the earliest; `None` when a power cut took it.
+    /// When an operation may complete at the earliest; `None` when a power cut discarded it.
     pub(in crate::io::sim) fn not_before(&self, id: u64) -> Option<u64> {
         let submitted = self.submitted.get(&id)?;
         let mut not_before = submitted.not_before;
@@ -218,7 +219,7 @@ impl DiskState {
         Some(not_before)
     }
 
-    /// Carries an operation out, at its end; whether it failed. Returns the fault that hit it.
+    /// Performs an operation when it completes. Returns the fault that hit it, if any.
     pub(in crate::io::sim) fn complete(
         &mut self,
         id: u64,
@@ -228,8 +229,8 @@ impl DiskState {
             .submitted
             .remove(&id)
             .expect("an operation completes once");
-        // A flush that fails when nobody is left to note it is a second fault: it is not survived
-        // (docs/durability.md).
+        // A killed process cannot record a failed flush. That would be a second fault, which the
+        // broker does not survive (docs/durability.md).
         let is_drawn = !(submitted.is_orphan && submitted.operation.fault() == DiskFault::Flush);
         let drawn = is_drawn
             .then(|| self.draw_fault(&submitted.operation, &mut conditions))
@@ -311,8 +312,8 @@ impl DiskState {
         fires.then_some(fault)
     }
 
-    /// Whether a new file or directory finds no room for its name. That it does not on every full
-    /// disk is how file systems are.
+    /// Returns whether creating a file or directory fails for lack of space. As on real file
+    /// systems, that does not always happen on a full disk.
     fn finds_no_room(&mut self, operation: &DiskOperation, plan: &FaultPlan) -> bool {
         let is_new = match operation {
             DiskOperation::Open { path, create, .. } => {
@@ -329,7 +330,7 @@ impl DiskState {
         operation.path(|descriptor| &self.descriptors[&descriptor].path)
     }
 
-    /// What an operation that fails leaves behind.
+    /// Applies the partial effects of a failed operation.
     fn fail(&mut self, id: u64, submitted: &Submitted, fault: DiskFault) {
         match &submitted.operation {
             DiskOperation::Write { descriptor, .. } => {
@@ -354,8 +355,8 @@ impl DiskState {
                 self.collect_unnamed();
             }
             _ if fault == DiskFault::Flush && !submitted.is_doomed => {
-                // All who wait for a flush are told, which is more than Linux does
-                // (docs/durability.md), and only they.
+                // All flushes in flight on the device fail, which is more than Linux reports
+                // (docs/durability.md). Later ones do not.
                 let device = self.device_of(self.path_of(&submitted.operation));
                 let flushes = self.submitted.iter().filter(|(_, other)| {
                     other.operation.fault() == DiskFault::Flush
@@ -391,7 +392,7 @@ impl DiskState {
             DiskOperation::CreateDirAll { path } => self.create_dir_all(path, sequence)?,
             DiskOperation::RemoveDir { path } => self.names.remove_dir(path, sequence)?,
             DiskOperation::RemoveDirAll { path } => {
-                // A killed process may have come only a part of the way.
+                // A killed process may have done only part of it.
                 let count_max = if submitted.is_orphan {
                     self.chance.below(4)
                 } else {
@@ -592,7 +593,7 @@ impl DiskState {
         Ok(())
     }
 
-    /// What an interrupted replacement of a small file leaves: a part of the new contents, aside.
+    /// May leave a partial temporary file, as an interrupted replacement of a small file does.
     fn leave_aside(&mut self, operation: &DiskOperation) {
         if let DiskOperation::WriteFile { path, contents } = operation
             && self.chance.coin()
@@ -605,7 +606,7 @@ impl DiskState {
         }
     }
 
-    /// Forgets files without a name, a reader or a way back.
+    /// Forgets files that have no name, are not open and cannot reappear after a power cut.
     fn collect_unnamed(&mut self) {
         self.unnamed.extend(self.names.take_unnamed());
         self.unnamed.retain(|id| {
@@ -645,7 +646,7 @@ impl DiskState {
     }
 
     /// The last handle of a descriptor is gone. The file is closed, and its lock released, after
-    /// its operations in flight. Unknown descriptors went with a power cut.
+    /// its operations in flight. Unknown descriptors were lost in a power cut.
     pub(in crate::io::sim) fn close(&mut self, descriptor: u64) {
         if let Some(entry) = self.descriptors.get_mut(&descriptor) {
             entry.is_closed = true;
@@ -718,8 +719,8 @@ impl DiskState {
             .for_each(|descriptor| self.close(descriptor));
     }
 
-    /// The power is gone: a drawn part of what was not durable survives. The machine's processes
-    /// are dead already.
+    /// Simulates a power loss: a random part of the unsynced state survives. The machine's
+    /// processes are dead already.
     pub(in crate::io::sim) fn power_cut(
         &mut self,
         counts: &mut FaultCounts,
@@ -765,7 +766,7 @@ impl DiskState {
         })
     }
 
-    /// What an operation on names has done of itself when the power goes: it is not synced.
+    /// Applies, without a sync, a name operation that is in flight at a power cut.
     pub(super) fn begin(&mut self, operation: DiskOperation) {
         let sequence = self.tick();
         // An operation that would have failed changes nothing.
@@ -783,7 +784,7 @@ impl DiskState {
         };
     }
 
-    /// Bytes that are used and that there are.
+    /// Returns the used and the total bytes.
     pub(in crate::io::sim) fn usage(&self, path: &Path) -> (u64, u64) {
         (self.used_size(path), self.capacity_size)
     }

@@ -1,8 +1,8 @@
-//! What a file holds, by the index of the unit.
+//! A file's units, by index.
 
 use std::ops::Range;
 
-/// A map for keys that are nearly all there, from 0 on.
+/// A map for dense keys that start at 0.
 pub(super) struct Units<T> {
     slots: Vec<Option<T>>,
     count: u64,
@@ -22,7 +22,7 @@ impl<T> Units<T> {
         self.count
     }
 
-    /// How many of these are there.
+    /// Counts the units that exist in this range.
     pub(super) fn count_in(&self, indexes: Range<u64>) -> u64 {
         let slots = self.slots.iter().take(indexes.end as usize);
         slots.skip(indexes.start as usize).flatten().count() as u64
@@ -56,7 +56,7 @@ impl<T> Units<T> {
         Some(unit)
     }
 
-    /// Takes away all from `first` on.
+    /// Removes all units from `first` on.
     pub(super) fn split_off(&mut self, first: u64) -> impl Iterator<Item = (u64, T)> {
         self.count -= self.count_in(first..u64::MAX);
         let slots = self.slots.drain(self.slots.len().min(first as usize)..);

@@ -1,14 +1,14 @@
-//! Zeros that are written ahead are most of what is written: they take no memory, and nobody looks
-//! through them.
+//! Shared zeros. Most written data is zeros ahead of appends, which then need no memory and no
+//! scan.
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
 
-/// As many as one write of zeros has.
+/// The size of one write of zeros.
 pub(super) static ZEROS: [u8; 256 << 10] = [0; 256 << 10];
 
-/// So many zeros.
+/// Returns `size` zeros.
 pub(in crate::io) fn zeros(size: usize) -> Cow<'static, [u8]> {
     match ZEROS.get(..size) {
         Some(zeros) => Cow::Borrowed(zeros),

@@ -5,10 +5,10 @@
 //! and a loopback of its own.
 //!
 //! # Non-obvious
-//! - What is between two machines that are partitioned is not lost: TCP sends it again, so it comes
-//!   after the partition has healed.
-//! - A connection whose process was killed ends either in order or by a reset, as it does in a
-//!   kernel that finds unread bytes or not.
+//! - Data between partitioned machines is not lost: TCP retransmits it, so it arrives after the
+//!   partition has healed.
+//! - A connection whose process was killed ends either in order or by a reset, as in a kernel,
+//!   where that depends on unread bytes.
 
 mod links;
 mod ports;

@@ -19,7 +19,7 @@ use super::ports::{PortFault, PortFaults};
 /// Connections that a listener holds until they are accepted; more are refused.
 const ACCEPT_BACKLOG_COUNT_MAX: usize = 1024;
 
-/// The first port given to who asks for none, as in Linux.
+/// The first ephemeral port, as in Linux.
 const FIRST_EPHEMERAL_PORT: u16 = 32768;
 
 /// Usual time from one end to the other in nanoseconds, on one machine and between two.
@@ -37,7 +37,7 @@ pub(in crate::io::sim) struct EndId {
 }
 
 impl EndId {
-    /// The side that was listened on.
+    /// Returns whether this is the accepting end.
     fn is_accepted(self) -> bool {
         self.side == 1
     }
@@ -50,7 +50,7 @@ impl EndId {
     }
 }
 
-/// What travels towards an end.
+/// A packet in transit to an end.
 enum Packet {
     Data(Bytes),
     Finish,
@@ -64,7 +64,7 @@ struct End {
     in_transit: VecDeque<Packet>,
     last_arrival: u64,
     received: VecDeque<Bytes>,
-    /// Bytes in transit and received: what the peer's window is charged with.
+    /// Bytes in transit or received but unread, which count against the peer's window.
     unread_size: usize,
     /// The peer sends no more.
     is_finished_by_peer: bool,
@@ -74,9 +74,9 @@ struct End {
     /// Shut down from this side: reads end.
     is_shut: bool,
     is_closed: bool,
-    /// What is sent to it is lost, and nobody is told.
+    /// Packets to this end are silently dropped.
     is_deaf: bool,
-    /// Its peer has gone without a word.
+    /// Its peer has disappeared without closing the connection.
     is_left_alone: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -110,12 +110,12 @@ struct ListenerState {
     is_listening: bool,
 }
 
-/// How an end goes.
+/// How an end closes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Parting {
     InOrder,
     Reset,
-    /// Its peer is not told, and learns of it when it sends something.
+    /// Its peer is not notified, and finds out only when it sends.
     Silence,
 }
 
@@ -256,7 +256,7 @@ impl Network {
         self.random.chance(probability)
     }
 
-    /// Makes a connection to whoever listens on an address.
+    /// Connects to the listener on an address.
     pub(super) fn connect(
         &mut self,
         process: ProcessId,
@@ -314,7 +314,7 @@ impl Network {
         }
     }
 
-    /// Stops listening; connections that nobody accepted are reset.
+    /// Stops listening; unaccepted connections are reset.
     pub(super) fn close_listener(world: &mut World, listener: u64) {
         let Some(listener) = world.network.listeners.remove(&listener) else {
             return;
@@ -470,7 +470,7 @@ impl Network {
 
     /// Shuts both directions down from this end.
     pub(super) fn shut(world: &mut World, at: EndId) {
-        // A connection that is reset already is as shut as can be.
+        // A connection that is already reset needs no shutdown.
         let _ = Network::finish(world, at);
         if let Some(end) = world.network.end(at) {
             end.is_shut = true;
@@ -478,8 +478,8 @@ impl Network {
         }
     }
 
-    /// Ends the connection from this end. What has not arrived by now had to be sent again, which
-    /// nobody does any more.
+    /// Aborts the connection from this end. Data in transit is lost, as if it needed a
+    /// retransmission.
     pub(super) fn abort(world: &mut World, at: EndId) {
         let Some(end) = world.network.end(at) else {
             return;
@@ -524,8 +524,8 @@ impl Network {
         world.network.forget_if_done(at.connection);
     }
 
-    /// Lets a drawn connection of a process be forgotten on its way, as by a translator of
-    /// addresses: neither end hears of the other again.
+    /// Silently drops a random connection of a process, as a NAT may: neither end receives anything
+    /// again.
     pub(in crate::io::sim) fn forget_a_connection(world: &mut World, process: ProcessId) {
         let ends = world.network.connections_of(process);
         if ends.is_empty() {
@@ -565,7 +565,7 @@ impl Network {
             return;
         }
         let end = world.network.end(to).expect("just seen");
-        // A reset takes what is in transit with it.
+        // A reset discards the packets in transit.
         let Some(packet) = end.in_transit.pop_front() else {
             return;
         };
@@ -595,7 +595,7 @@ impl Network {
         );
     }
 
-    /// Resets a connection on both ends now: what is in transit is lost.
+    /// Resets a connection on both ends now: data in transit is lost.
     fn reset_connection(world: &mut World, connection: u64) {
         if let Some(ends) = world.network.connections.get_mut(&connection) {
             ends.iter_mut().for_each(End::reset);
@@ -604,7 +604,7 @@ impl Network {
         }
     }
 
-    /// Resets every connection of a process, but for those whose other end can tell nobody.
+    /// Resets every connection of a process, except those whose peer has disappeared.
     pub(in crate::io::sim) fn reset_connections(world: &mut World, process: ProcessId) {
         for at in world.network.connections_of(process) {
             if world.network.end(at).is_some_and(|end| !end.is_left_alone) {
@@ -630,8 +630,8 @@ impl Network {
             .collect()
     }
 
-    /// A process was killed: its connections end in order or by a reset, or, when its machine lost
-    /// the power, always by one; or the peer is not told, where the plan says so.
+    /// Ends the connections of a killed process: in order or by a reset, and always by a reset
+    /// after a power cut. The fault plan may instead leave the peer unnotified.
     pub(in crate::io::sim) fn kill(world: &mut World, process: ProcessId, is_power_cut: bool) {
         let listeners = world.network.listeners.iter();
         let listeners = listeners.filter(|(_, listener)| listener.process == process);

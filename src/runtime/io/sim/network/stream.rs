@@ -1,4 +1,4 @@
-//! Connections as the front sees them.
+//! The simulated connection API.
 
 use std::future::poll_fn;
 use std::io::{Error, ErrorKind, Result};
@@ -14,7 +14,7 @@ use super::super::world::SharedWorld;
 use super::state::{EndId, Network, Parting};
 use crate::io::SentBytes;
 
-/// Pieces up to this size in all travel as one packet.
+/// Buffers up to this total size travel as one packet.
 const GATHERED_SIZE_MAX: usize = 16 << 10;
 
 impl Handle {

@@ -2,7 +2,7 @@
 //!
 //! The mark affects only waits: a non-blocking read takes whatever has arrived.
 //!
-//! **Invariant:** no wait has a mark above the bytes that the peer still owes.
+//! **Invariant:** no wait has a mark above the bytes that the peer has yet to send.
 
 use std::io::Result;
 use std::time::Duration;
