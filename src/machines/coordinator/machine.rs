@@ -1,4 +1,4 @@
-//! What a coordinator's state machine and its loader implement.
+//! The traits of a coordinator's state machine and its loader.
 
 use std::sync::Arc;
 
@@ -202,7 +202,7 @@ pub trait StateMachine: Send + 'static {
     /// Returns the estimated memory of the state in bytes.
     fn memory_size(&self) -> usize;
 
-    /// Asserts what must hold between any two steps. Only simulations call it.
+    /// Asserts the invariants that hold between any two steps. Only simulations call it.
     fn check_invariants(&self);
 }
 

@@ -121,7 +121,7 @@ impl<M: StateMachine> Runtime<M> {
                 || self.backlog_batch <= self.committed)
     }
 
-    /// Asserts what must hold between any two steps, here and in the state machine.
+    /// Asserts the invariants that hold between any two steps, here and in the state machine.
     pub fn check_invariants(&self) {
         let last = self.committed + self.uncommitted.len();
         assert_eq!(
@@ -332,7 +332,8 @@ impl<M: StateMachine> Runtime<M> {
         self.write_of_producer(now, marker.batch(now.wall), status);
     }
 
-    /// Queues a producer's batch after all earlier records. `status` is what it gives the producer.
+    /// Queues a producer's batch after all earlier records. `status` is the producer's resulting
+    /// status.
     fn write_of_producer(
         &mut self,
         now: Now,

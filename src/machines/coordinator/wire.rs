@@ -129,7 +129,7 @@ impl Writer {
     }
 }
 
-/// Reads fields. It allocates nothing for a length before the bytes behind it are there.
+/// Reads fields. It allocates nothing for a length until it has checked that the bytes exist.
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
     is_flexible: bool,

@@ -1,4 +1,4 @@
-//! The sessions of one shard: who gets one, and who loses one for it.
+//! The fetch sessions of one shard, and their admission and eviction.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +12,8 @@ use ringlog_base::types::{KafkaErrorCode, Lease, Monotonic, TOPIC_NAME_SIZE_MAX}
 
 use super::session::{FetchSession, PartitionAnswer, next_epoch};
 
-/// A session that was not used for so long goes for any new one, and one that is not as old never
-/// goes for a larger one (Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
+/// A session that was unused for this long may be evicted for any new one. A session younger than
+/// this is never evicted for a larger one (Kafka's `MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`).
 pub const EVICTION_AGE_MIN: Duration = Duration::from_secs(120);
 
 /// The most partitions in all sessions of a shard. Each takes about 200 bytes and a topic name.
@@ -32,18 +32,18 @@ const NO_SESSION: i32 = 0;
 /// From this version on topics are named by id.
 const TOPIC_ID_VERSION_MIN: i16 = 13;
 
-/// The sessions of one shard. Which sessions go for a new one is as in Kafka's
-/// `FetchSessionCacheShard.tryEvict`. Followers have a cache of their own.
+/// The sessions of one shard. Eviction follows Kafka's `FetchSessionCacheShard.tryEvict`. Followers
+/// have a cache of their own.
 #[derive(Debug)]
 pub struct SessionCache {
     /// Covers all of `sessions`.
     slots: Lease,
     partitions_max: usize,
-    /// Those that this shard gives out; no other does.
+    /// The session IDs that only this shard assigns.
     ids: Range<i32>,
     sessions: BTreeMap<i32, Entry>,
     by_last_use: BTreeSet<(Monotonic, i32)>,
-    /// By size: those that were used when they were older than [`EVICTION_AGE_MIN`].
+    /// Ordered by size: the sessions that were used at an age above [`EVICTION_AGE_MIN`].
     evictable: BTreeSet<(usize, i32)>,
     partition_count: usize,
     eviction_count: u64,
@@ -54,27 +54,27 @@ struct Entry {
     session: Rc<RefCell<FetchSession>>,
     created_at: Monotonic,
     last_used_at: Monotonic,
-    /// As it is counted.
+    /// The session's size as included in the cache's total.
     partition_count: usize,
 }
 
-/// What a Fetch request is to its shard's sessions.
+/// How a Fetch request relates to its shard's sessions.
 #[derive(Debug)]
 pub enum FetchContext {
-    /// The whole request is answered, with session id 0.
+    /// The response is complete and has session ID 0.
     Sessionless,
-    /// The whole request is answered, and a session made of it if there is room
+    /// The response is complete, and a session is created if the cache has capacity
     /// ([`SessionCache::open`]).
     Full,
     /// The request continues a session.
     Incremental(IncrementalFetch),
 }
 
-/// A request of a session, until it is answered.
+/// A request in a session, until its response.
 #[derive(Debug)]
 pub struct IncrementalFetch {
     id: i32,
-    /// Of the session, unless somebody else has gone on with it.
+    /// The session's epoch, unless another request has advanced it.
     epoch: i32,
     session: Rc<RefCell<FetchSession>>,
 }
@@ -135,7 +135,7 @@ impl IncrementalFetch {
 }
 
 impl SessionCache {
-    /// Room for `slots` sessions with ids from `ids`, which no other shard has.
+    /// Creates a cache for `slots` sessions. No other shard may use the IDs in `ids`.
     pub fn new(slots: usize, ids: Range<i32>) -> SessionCache {
         assert!(ids.start > NO_SESSION && ids.len() > slots, "too few ids");
         SessionCache {
@@ -150,12 +150,12 @@ impl SessionCache {
         }
     }
 
-    /// The share of `shard` in `slots` and in the ids of a broker.
+    /// Creates a cache with `shard`'s share of a broker's `slots` and session IDs.
     pub fn of_shard(slots: usize, shard: usize, shard_count: usize) -> SessionCache {
         let own = slots / shard_count + usize::from(shard < slots % shard_count);
         let count = i32::MAX / i32::try_from(shard_count).expect("not that many shards");
         let start = count * i32::try_from(shard).expect("below their count");
-        // However many are allowed, a free id is found at once.
+        // At most half of the IDs are in use, so a free one is found quickly.
         let slots = own.min(count as usize / 2);
         SessionCache::new(slots, start.max(1)..start + count)
     }
@@ -190,27 +190,26 @@ impl SessionCache {
         self.sessions.len()
     }
 
-    /// Of all sessions.
+    /// Returns the number of partitions in all sessions.
     pub fn partition_count(&self) -> usize {
         self.partition_count
     }
 
-    /// Sessions that had to go for others since this was last asked.
+    /// Returns the number of evictions since the last call.
     pub fn take_evictions(&mut self) -> u64 {
         std::mem::take(&mut self.eviction_count)
     }
 
-    /// Whether a request names a session that is not here: then it may be on another shard.
+    /// Returns whether a request names a session that this cache lacks. It may be on another shard.
     pub fn lacks(&self, request: &FetchRequest) -> bool {
         request.session_id != NO_SESSION && !self.sessions.contains_key(&request.session_id)
     }
 
-    /// Begins a request of `api_version`: one that opens a session or has none is left as it is,
-    /// and a session that it names is closed; one within a session updates it.
+    /// Begins a request of `api_version`. A full or sessionless request is left unchanged, and
+    /// closes any session that it names. An incremental request updates its session.
     ///
     /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH`, or
-    /// `FETCH_SESSION_TOPIC_ID_ERROR` when the session's topics go by id and the request's by name,
-    /// or the other way round.
+    /// `FETCH_SESSION_TOPIC_ID_ERROR` if only one of the session and the request uses topic IDs.
     #[doc(hidden)]
     pub fn begin_request(
         &mut self,
@@ -263,9 +262,9 @@ impl SessionCache {
         }))
     }
 
-    /// Makes a session of a full request that was answered, if there is room: its id, or 0. A new
-    /// session takes the place of one that was not used for [`EVICTION_AGE_MIN`], or of the
-    /// smallest that is older than that and has fewer partitions. `random` chooses the id.
+    /// Creates a session from a full request and its response. Returns the session ID, or 0 if
+    /// there is no capacity. A new session evicts one that was unused for [`EVICTION_AGE_MIN`], or
+    /// the smallest that is older than that and has fewer partitions. `random` chooses the ID.
     pub fn open(
         &mut self,
         now: Monotonic,
@@ -284,8 +283,8 @@ impl SessionCache {
         id
     }
 
-    /// Gives a session to another shard. Whoever uses it now is told at its end that somebody else
-    /// went on with it.
+    /// Removes a session for transfer to another shard. A request that is still using it fails at
+    /// its end, as if another request had advanced the epoch.
     pub fn give_away(&mut self, id: i32) -> Option<FetchSession> {
         let session = self.remove(id)?;
         let given = session.borrow().clone();
@@ -293,7 +292,7 @@ impl SessionCache {
         Some(given)
     }
 
-    /// Takes in a session of another shard, under the same id, if there is room for it.
+    /// Adds a session from another shard under the same ID, if there is capacity.
     pub fn take_in(&mut self, now: Monotonic, id: i32, session: FetchSession) {
         if !self.sessions.contains_key(&id) && self.make_room(now, session.partition_count()) {
             self.insert(now, id, session);
@@ -352,7 +351,7 @@ impl SessionCache {
         true
     }
 
-    /// Closes a session for want of room.
+    /// Closes a session to free capacity.
     pub fn evict(&mut self, id: i32) {
         self.remove(id);
         self.eviction_count += 1;
@@ -384,8 +383,8 @@ impl SessionCache {
     }
 }
 
-/// Whether there can be a topic of this name. A session that keeps longer ones would be as large as
-/// its client likes.
+/// Returns whether a topic could have this name. Storing longer names would let a client make its
+/// session arbitrarily large.
 fn may_exist(topic: &FetchTopic) -> bool {
     topic.topic.len() <= TOPIC_NAME_SIZE_MAX
 }

@@ -1,16 +1,16 @@
-//! Incremental fetch sessions (KIP-227): a client names its partitions once and then only what
-//! changes; the broker answers only for those that have something to say.
+//! Incremental fetch sessions (KIP-227): a client names its partitions once and then sends only
+//! changes. A response includes only the partitions with new data or state.
 //!
-//! A [`SessionCache`] is one shard's: it decides who gets a session and who loses one.
+//! A [`SessionCache`] belongs to one shard, and creates and evicts its sessions.
 //! [`IncrementalFetch::topics`] lists the partitions to read, and
-//! [`IncrementalFetch::finish_request`] says which of them the client must see. A partition that is
-//! watched and has no news is *parked*, and costs a request nothing.
+//! [`IncrementalFetch::finish_request`] returns which of them the client must see. A partition that
+//! is watched and has no news is *parked*, and costs a request nothing.
 //!
 //! # Non-obvious
-//! - A session's epoch moves on when a request begins, so that a repeated request is seen to be
-//!   one; it is looked at again at the end, when another connection may have been faster.
-//! - The order of a session's partitions is the order in which they are read: one that brought
-//!   records goes to the end, so that the first do not starve the others.
+//! - A session's epoch advances when a request begins, so that a repeated request is detected. It
+//!   is checked again at the end, because another connection may have advanced it meanwhile.
+//! - The order of a session's partitions is the order in which they are read: one that returned
+//!   records moves to the end, so that the first do not starve the others.
 
 mod cache;
 mod released;

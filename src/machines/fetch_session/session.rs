@@ -1,4 +1,4 @@
-//! One session: its partitions, and what the client was told of each.
+//! One session: its partitions, and the state that the client last received for each.
 
 use std::collections::BTreeMap;
 
@@ -31,17 +31,17 @@ struct CachedPartition {
     last_fetched_epoch: i32,
     /// The start of a follower's own log.
     follower_start_offset: Offset,
-    /// What the client was told last; -1 for nothing, or an error.
+    /// The value last sent to the client; -1 if none was, or after an error.
     high_watermark: Offset,
     log_start_offset: Offset,
 }
 
-/// What an answer has to say of one partition.
+/// A summary of one partition's response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PartitionAnswer {
     pub has_records: bool,
     pub is_error: bool,
-    /// The client's log parts from the leader's, which it must hear.
+    /// The client's log diverges from the leader's, which the response must report.
     pub is_diverging: bool,
     /// -1 with an error.
     pub high_watermark: Offset,
@@ -52,7 +52,7 @@ pub struct PartitionAnswer {
 /// A session. Lives on the shard whose connection used it last.
 #[derive(Clone, Debug)]
 pub struct FetchSession {
-    /// What the next request must say.
+    /// The epoch that the next request must have.
     pub(super) epoch: i32,
     /// Whether its requests name topics by id.
     pub(super) uses_topic_ids: bool,
@@ -68,8 +68,8 @@ pub struct FetchSession {
 }
 
 impl FetchSession {
-    /// Of a full request, each of whose partitions has its answer; a partition that is named twice
-    /// is there once, as it was asked for last.
+    /// Creates a session from a full request and a response for each partition. If a partition is
+    /// named twice, its last entry applies.
     pub(super) fn new(
         topics: &[FetchTopic],
         uses_topic_ids: bool,
@@ -102,7 +102,7 @@ impl FetchSession {
         self.partitions.len()
     }
 
-    /// Takes in what a request adds, changes and forgets.
+    /// Applies a request's added, changed and forgotten partitions.
     pub(super) fn update(&mut self, topics: &[FetchTopic], forgotten: &[ForgottenTopic]) {
         for topic in topics {
             let name = SessionTopic::new(from_uuid(topic.topic_id), &topic.topic);
@@ -130,7 +130,7 @@ impl FetchSession {
         }
     }
 
-    /// Moves the last partition into the place of `key`. The caller must correct `listed`.
+    /// Moves the last partition into the position of `key`. The caller must correct `listed`.
     fn remove(&mut self, key: &PartitionKey) {
         let Some(index) = self.indexes.remove(key) else {
             return;
@@ -246,7 +246,7 @@ impl FetchSession {
                 || cached.log_start_offset != answer.log_start_offset;
             selected.push(is_news || answer.has_records || answer.is_error || answer.is_diverging);
             cached.log_start_offset = answer.log_start_offset;
-            // When an error goes away, the client must hear of that.
+            // When an error ends, the client must get an update.
             cached.high_watermark = if answer.is_error {
                 -1
             } else {

@@ -31,7 +31,7 @@ const FRAME_VERSION: u8 = 1;
 /// and its topics.
 const RECORD_VERSION: u64 = 0;
 
-/// Of a partition with directories.
+/// The version of a partition record with directories.
 const PARTITION_VERSION_DIRECTORIES: u64 = 1;
 
 /// Returns the version of a feature record that finalizes `release`. All have the same fields. An
@@ -56,7 +56,7 @@ const PRODUCER_IDS: u64 = 5;
 const REGISTER_BROKER: u64 = 6;
 const FEATURE: u64 = 7;
 const GROUP_CONFIG: u64 = 8;
-/// Leaves room for the consecutive types of mirrors.
+/// Leaves numbers free for the consecutive types of mirrors.
 const CLIENT_METRICS: u64 = 40;
 
 /// Why bytes are not a metadata record of this release.
@@ -403,7 +403,8 @@ impl Reader<'_> {
         T::try_from(value).map_err(|_| RecordError::Invalid(field))
     }
 
-    /// How many elements follow; each takes a byte at least, so more than are left is a lie.
+    /// Reads an element count. Each element takes at least a byte, so a count above the remaining
+    /// bytes is invalid.
     fn count(&mut self) -> Result<usize, RecordError> {
         let count = self.unsigned()?;
         match usize::try_from(count) {

@@ -1,4 +1,4 @@
-//! What a group of records changed.
+//! The changes made by a group of records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,16 +8,17 @@ use ringlog_base::types::{NodeId, TopicId, TopicIdPartition};
 use super::image::TopicImage;
 use super::record::ConfigResource;
 
-/// What changed since the delta was empty: what a shard needs to open, close and reconfigure what
-/// it owns. The image applied to has the new state.
+/// The changes since the delta was empty, which a shard needs in order to open, close and
+/// reconfigure its partitions. The image has the new state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MetadataDelta {
     pub topics_created: BTreeSet<TopicId>,
-    /// As they were before. A topic that was created and deleted within the delta is in neither.
+    /// Deleted topics in their last state. A topic that was created and deleted within the delta is
+    /// in neither.
     pub topics_deleted: BTreeMap<TopicId, Arc<TopicImage>>,
-    /// New ones and changed ones, of topics that exist in the image.
+    /// New and changed partitions of topics that exist in the image.
     pub partitions_changed: BTreeSet<TopicIdPartition>,
-    /// Not those that went with their topic.
+    /// Excludes the configurations of deleted topics.
     pub configs_changed: BTreeSet<ConfigResource>,
     pub brokers_changed: BTreeSet<NodeId>,
     pub features_changed: bool,

@@ -59,7 +59,7 @@ pub struct MetadataImage {
 pub struct TopicImage {
     pub topic_id: TopicId,
     pub name: Arc<str>,
-    /// By their number.
+    /// Indexed by partition number.
     pub partitions: Vec<PartitionImage>,
 }
 
@@ -127,7 +127,7 @@ impl MetadataImage {
         self.topics.get(&of.topic_id)?.partitions.get(index)
     }
 
-    /// What was set for `resource`, as `config::TopicConfig::resolve` takes it.
+    /// Returns the overrides of `resource`, in the form that `config::TopicConfig::resolve` takes.
     pub fn config(&self, resource: &ConfigResource) -> Option<&Arc<BTreeMap<String, String>>> {
         self.configs.get(resource)
     }
@@ -175,7 +175,7 @@ impl MetadataImage {
         &self.security.quotas
     }
 
-    /// What was set for all brokers, and for this one alone.
+    /// Returns the overrides for all brokers, and those for this broker.
     pub fn broker_configs(&self, node_id: NodeId) -> (Arc<Overrides>, Arc<Overrides>) {
         let set = |resource| self.config(&resource).cloned().unwrap_or_default();
         (
@@ -203,8 +203,8 @@ impl MetadataImage {
         self.next_producer_id
     }
 
-    /// Replays one record and notes in `delta` what it changed. After an error the image must not
-    /// be used any more.
+    /// Replays one record and adds its changes to `delta`. After an error the image must not be
+    /// used any more.
     pub fn apply(
         &mut self,
         record: &MetadataRecord,
@@ -519,8 +519,8 @@ impl PartitionImage {
         }
     }
 
-    /// In which directory a node keeps its replica; [`DirectoryId::UNASSIGNED`] too when it has
-    /// none.
+    /// Returns the directory of a node's replica, or [`DirectoryId::UNASSIGNED`] if it is
+    /// unassigned or the node has no replica.
     pub fn directory_of(&self, node_id: NodeId) -> DirectoryId {
         let replicas = self.replicas.iter().zip(&self.directories);
         let mut own = replicas.filter(|(replica, _)| **replica == node_id);

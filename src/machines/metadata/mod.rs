@@ -1,5 +1,5 @@
-//! What the cluster knows: metadata records, the image they are replayed into, and what a batch of
-//! them changed.
+//! Cluster metadata: metadata records, the image they are replayed into, and the delta of each
+//! batch.
 //!
 //! Shard 0 owns the log of these records (`__cluster_metadata-0`); every shard holds an
 //! `Arc<MetadataImage>` that is replaced when something changes. Sans-IO.
@@ -9,8 +9,8 @@
 //!
 //! # Non-obvious
 //!
-//! - Only [`MetadataImage::apply`] changes an image, at start as in service; a record that does not
-//!   fit the image is corruption, and the process must stop rather than guess (KAFKA-14275).
+//! - Only [`MetadataImage::apply`] changes an image, both at startup and later. A record that does
+//!   not fit the image is corruption, and the process must stop rather than guess (KAFKA-14275).
 //! - A single node's [`RegisterBroker`] bumps the leader epoch of every partition that the broker
 //!   leads, because the process that led them is gone. A cluster writes partition records instead.
 //! - A cloned image shares everything with the original; a change copies one topic and the path to

@@ -5,10 +5,10 @@ use ringlog_base::types::{PartitionIndex, ShardId, TopicId};
 /// Returns the shard that first owns a partition on a single node with one log directory. Other
 /// nodes place replicas by role and directory, and load moves partitions, so ask `Shard::owner`.
 ///
-/// A pure function of its arguments, so that every core knows without asking. Consecutive
+/// A pure function of its arguments, so every shard computes the same result. Consecutive
 /// partitions of a topic go to consecutive shards, so they spread as evenly as they can; where a
 /// topic begins depends on a hash of its id (FNV-1a), so that single-partition topics spread too.
-/// Nothing on disk depends on it: `shard_count` may change between two starts.
+/// Nothing on disk depends on it: `shard_count` may change across restarts.
 pub fn owner_shard(topic_id: TopicId, partition: PartitionIndex, shard_count: u16) -> ShardId {
     assert!(shard_count > 0, "a node has at least one shard");
     assert!(partition >= 0, "partition {partition} is not a partition");

@@ -65,7 +65,7 @@ pub struct ClientMetricsRecord {
     pub value: Option<String>,
 }
 
-/// A topic comes into being. Its partitions follow in the same atomic batch.
+/// Creates a topic. Its partitions follow in the same atomic batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TopicRecord {
     pub topic_id: TopicId,
@@ -77,27 +77,26 @@ pub struct TopicRecord {
 pub struct PartitionRecord {
     pub topic_id: TopicId,
     pub partition: PartitionIndex,
-    /// Who holds a replica; the first is the preferred leader.
+    /// The brokers with a replica; the first is the preferred leader.
     pub replicas: Vec<NodeId>,
-    /// Who is in sync, a subset of `replicas`.
+    /// The in-sync replicas, a subset of `replicas`.
     pub isr: Vec<NodeId>,
     /// -1 is "none".
     pub leader: NodeId,
     pub leader_epoch: LeaderEpoch,
     /// Counts the changes of this partition, leader or not (`partitionEpoch` of KIP-497).
     pub partition_epoch: i32,
-    /// In which of its log directories each of `replicas` keeps the partition, in their order
-    /// (KIP-858).
+    /// The log directory of each of `replicas`, in the same order (KIP-858).
     pub directories: Vec<DirectoryId>,
 }
 
-/// A topic goes, with its partitions and its configuration.
+/// Deletes a topic with its partitions and its configuration.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RemoveTopicRecord {
     pub topic_id: TopicId,
 }
 
-/// What a configuration belongs to (`ConfigResource.Type`: the numbers are Kafka's).
+/// The type of a configuration's resource (`ConfigResource.Type`: the numbers are Kafka's).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[repr(u8)]
 pub enum ConfigResourceType {
@@ -141,7 +140,7 @@ impl ConfigResource {
     }
 }
 
-/// A key is set, or with `None` falls back to its default.
+/// Sets a key or, with `None`, restores its default.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ConfigRecord {
     pub resource: ConfigResource,
@@ -168,12 +167,12 @@ pub struct Endpoint {
     pub security_protocol: i16,
 }
 
-/// A broker process starts. Replaces what was known of an earlier one with the same id, and bumps
-/// the leader epoch of every partition that this broker leads.
+/// Registers a starting broker process. Replaces any earlier registration with the same ID, and
+/// bumps the leader epoch of every partition that this broker leads.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RegisterBroker {
     pub node_id: NodeId,
-    /// Random, drawn by the process at its start.
+    /// Random, chosen by the process at startup.
     #[serde(with = "serialization::id")]
     pub incarnation_id: [u8; 16],
     /// The offset of this record in the metadata log: it grows with each registration.
@@ -183,7 +182,7 @@ pub struct RegisterBroker {
     pub rack: Option<Arc<str>>,
 }
 
-/// A feature's finalized level; 0 takes it away.
+/// A feature's finalized level; 0 removes the feature.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FeatureRecord {
     pub name: Arc<str>,

@@ -1,4 +1,4 @@
-//! What a topic may be called (org.apache.kafka.common.internals.Topic).
+//! The rules for topic names (org.apache.kafka.common.internals.Topic).
 
 use ringlog_base::types::TOPIC_NAME_SIZE_MAX;
 pub use ringlog_formats::log_state::CLUSTER_METADATA_TOPIC;
@@ -20,7 +20,7 @@ pub fn is_internal_topic(name: &str) -> bool {
     )
 }
 
-/// Checks a name for a new topic; the error is the sentence that the client gets with
+/// Checks a name for a new topic; the error is the message that the client gets with
 /// `INVALID_TOPIC_EXCEPTION`.
 pub fn validate_topic_name(name: &str) -> Result<(), String> {
     let reason = if name.is_empty() {

@@ -18,7 +18,7 @@ pub struct TopicCursor {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TopicPage {
     pub topics: Vec<PagedTopic>,
-    /// `None`: there is nothing behind this page.
+    /// `None` on the last page.
     pub next: Option<TopicCursor>,
 }
 
@@ -32,7 +32,7 @@ pub struct PagedTopic {
     pub partitions: Range<usize>,
 }
 
-/// Why a cursor is refused: the client gets INVALID_REQUEST.
+/// Why a cursor is rejected: the client gets INVALID_REQUEST.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CursorError {
     #[error("the cursor's topic is not one of the requested topics")]
@@ -42,12 +42,12 @@ pub enum CursorError {
 }
 
 impl MetadataImage {
-    /// The page that begins at `cursor`, of all topics (`names` is empty) or of these. A page has
-    /// at least one partition and at most `partition_limit`, if there are any; a topic that does
-    /// not exist counts as none.
+    /// Returns the page that begins at `cursor`, of the topics in `names`, or of all topics if that
+    /// is empty. A page has at least one partition, if there are any, and at most
+    /// `partition_limit`. A topic that does not exist counts as no partition.
     ///
-    /// A topic of the cursor that is gone is passed over; a partition behind the topic's last is
-    /// none.
+    /// A cursor's topic that no longer exists is skipped. A cursor beyond a topic's last partition
+    /// yields no partitions of it.
     pub fn topic_page(
         &self,
         names: &[String],

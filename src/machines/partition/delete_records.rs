@@ -13,8 +13,8 @@ impl Leader {
     /// nothing and is no error.
     ///
     /// `POLICY_VIOLATION` where `cleanup.policy` has no `delete` (`is_deletable`),
-    /// `OFFSET_OUT_OF_RANGE` for another negative offset and beyond the high watermark, or what the
-    /// partition answers while it does not lead.
+    /// `OFFSET_OUT_OF_RANGE` for another negative offset and beyond the high watermark, or the
+    /// partition's error while it does not lead.
     #[doc(hidden)]
     pub fn check_delete_records(
         &self,

@@ -1,17 +1,17 @@
-//! What a leader is told, and what it wants done.
+//! The events that a leader receives, and the effects that it requests.
 
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Monotonic, NodeId, Offset, Timestamp};
 use ringlog_formats::log_state::ProducerBatch;
 use ringlog_settings::config::AckClass;
 
-/// The driver's name for a produce request to one partition; unique among those unanswered.
+/// The driver's ID for a produce request to one partition, unique among the pending ones.
 pub type Ticket = u64;
 
 /// What a producer waits for (`acks`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Acks {
-    /// 0: nobody. It is complete with the leader's write all the same, or at its deadline: until
-    /// then its memory is not free.
+    /// 0: no response. The request still completes only with the leader's write or at its deadline,
+    /// and holds its memory until then.
     None,
     /// 1: the leader's write.
     Leader,
@@ -32,7 +32,7 @@ impl Acks {
     }
 }
 
-/// What the leader must know of a batch, which has been validated.
+/// The fields of a validated batch that the leader needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BatchSummary {
     /// Number of records less one.
@@ -58,12 +58,12 @@ pub struct Progress {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaderPolicy {
     pub ack_class: AckClass,
-    /// As configured. What counts is the smaller of this and the number of replicas, as in Kafka's
-    /// `Partition.effectiveMinIsr`: a topic with one replica can always be written.
+    /// The configured value. The effective one is the smaller of this and the number of replicas,
+    /// as in Kafka's `Partition.effectiveMinIsr`: a topic with one replica can always be written.
     pub min_insync_replicas: u32,
 }
 
-/// What happened.
+/// An input to the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
     /// This node leads the partition from now on. An epoch that is not above the last one is
@@ -84,25 +84,25 @@ pub enum Event {
     Progress(Progress),
     /// The timer of [`LeaderEffect::SetTimer`]. Early, late or stale ones do no harm.
     Timer {
-        /// The log's disk takes nothing any more.
+        /// The log's disk no longer completes writes.
         is_disk_hanging: bool,
     },
     /// The topic's configuration changed.
     PolicyChanged(LeaderPolicy),
     /// A write or flush failed: final for this log (durability rule 10).
     LogFailed,
-    /// There was no room for a write: the log takes no more records and is read on.
+    /// A write failed for lack of space. The log accepts no more records, but remains readable.
     LogFull,
-    /// Another node leads, or nobody does.
+    /// Another node leads, or none does.
     Resign,
     /// The topic was deleted.
     Deleted,
 }
 
-/// What is to be done.
+/// An action for the driver to perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LeaderEffect {
-    /// The epoch cache has a new entry: write its checkpoint (a copy only, no hurry).
+    /// The epoch cache has a new entry: write its checkpoint (only a copy, so not urgent).
     EpochStarted {
         leader_epoch: LeaderEpoch,
         start_offset: Offset,
@@ -115,27 +115,27 @@ pub enum LeaderEffect {
         last_offset: Offset,
         leader_epoch: LeaderEpoch,
     },
-    /// The ticket is answered and forgotten.
+    /// Sends the ticket's response. The ticket is then no longer pending.
     Complete {
         ticket: Ticket,
         outcome: ProduceResult,
     },
-    /// Records below this offset may be read: wake whoever watches.
+    /// Records below this offset may be read: wake the waiting readers.
     HighWatermark(Offset),
     /// Send [`Event::Timer`] at this time; replaces an earlier timer of this partition.
     SetTimer(Monotonic),
 }
 
-/// The answer to a produce request for one partition.
+/// The response to a produce request for one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProduceResult {
     pub error: KafkaErrorCode,
     pub error_message: Option<String>,
-    /// Of the batch, or of the first try that this one repeats; -1 on an error.
+    /// The base offset of the batch, or of the original that it duplicates; -1 on an error.
     pub base_offset: Offset,
     /// -1 unless the topic has `LogAppendTime`, and on an error.
     pub log_append_time: Timestamp,
-    /// -1 on an error, unless the leader refused the batch.
+    /// -1 on an error, unless the leader rejected the batch.
     pub log_start_offset: Offset,
 }
 

@@ -20,7 +20,7 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// A replica that follows nobody yet.
+    /// Creates a replica that has no leader yet.
     pub fn new(high_watermark: Offset) -> Follower {
         Follower {
             source: None,
@@ -46,7 +46,7 @@ impl Follower {
         true
     }
 
-    /// Asserts what must hold while no operation changes the log.
+    /// Asserts the invariants that hold while no operation changes the log.
     #[cold]
     pub fn check_invariants(&self, log: &LogState) {
         let bound = self.leader_high_watermark.min(log.log_end_offset);
@@ -78,7 +78,7 @@ impl Follower {
         has_moved
     }
 
-    /// The log is being cut back to `end`.
+    /// The log is being truncated to `end`.
     pub fn truncated(&mut self, end: Offset) {
         self.high_watermark = self.high_watermark.min(end);
         self.leader_high_watermark = self.high_watermark;

@@ -320,7 +320,8 @@ impl InSyncReplicas {
         });
     }
 
-    /// Returns whether a follower has not been sent this high watermark yet, and notes it as sent.
+    /// Returns whether a follower has not been sent this high watermark yet, and records it as
+    /// sent.
     pub(super) fn tell(&mut self, node_id: NodeId, high_watermark: Offset) -> bool {
         let follower = self.followers.iter_mut().find(|it| it.node_id == node_id);
         follower.is_some_and(|it| {

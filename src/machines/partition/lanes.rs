@@ -21,7 +21,7 @@ const STALL_TIME_MAX: Duration = Duration::from_millis(500);
 /// acknowledged as a whole, so a slow link needs small ones.
 const APPEND_SIZE_STEP: usize = 16 << 10;
 
-/// A follower has said something that the rules of the stream exclude.
+/// A follower's message violates the stream's protocol.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LaneViolation {
     #[error("the follower accepted a partition twice")]
@@ -161,7 +161,7 @@ impl<T> Lanes<T> {
         Ok(())
     }
 
-    /// Notes that a lane may have something to send.
+    /// Records that a lane may have something to send.
     pub fn mark(&mut self, id: LaneId) {
         if let Some(lane) = self.lanes.get_mut(&id).filter(|it| it.sent.is_some()) {
             lane.has_news = true;

@@ -13,7 +13,7 @@ use super::event::{
 use super::isr::{Assignment, InSyncReplicas};
 use crate::purgatory::DelayedProduce;
 
-/// How often a batch with acks=0 that is not written in time looks whether its disk hangs.
+/// How often a batch with acks=0 that is not written in time checks whether its disk hangs.
 const HELD_BACK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How often an overdue batch with acks=all checks whether its followers still advance.
@@ -30,7 +30,7 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-/// Whether the partition takes requests, and what it answers if not.
+/// Whether the partition takes requests, and otherwise which error it returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Role {
     Leading,
@@ -60,7 +60,7 @@ impl Role {
     }
 }
 
-/// Someone who waits for an acknowledgement.
+/// A request that waits for an acknowledgement.
 #[derive(Debug)]
 struct Waiter {
     ticket: Ticket,
@@ -108,7 +108,7 @@ pub struct Leader {
     pub(super) progress: Progress,
     pub(super) high_watermark: Offset,
     /// When a follower last raised the high watermark. That restarts the timeouts of acks=all,
-    /// because the retry of a batch that is only waiting its turn would duplicate it.
+    /// because the retry of a batch that is only queued would duplicate it.
     pub(super) replicated_at: Option<Monotonic>,
     /// Set only by simulations, which must detect it.
     pub(super) ignores_followers: bool,
@@ -149,7 +149,7 @@ impl Leader {
         leader
     }
 
-    /// Takes in one event. What is to be done about it is added to `effects`, in order.
+    /// Handles one event, and appends its effects to `effects` in order.
     #[doc(hidden)]
     pub fn handle(
         &mut self,
@@ -195,7 +195,7 @@ impl Leader {
         }
     }
 
-    /// Asserts what must hold between any two steps.
+    /// Asserts the invariants that hold between any two steps.
     #[cold]
     #[doc(hidden)]
     pub fn check_invariants(&self, log: &LogState) {
@@ -275,9 +275,9 @@ impl Leader {
         self.waiting_for_write.len() + self.waiting_for_commit.len()
     }
 
-    /// Whether a request that reads may be served that was sent to the leader of
-    /// `current_leader_epoch` (-1: the client does not say): `FENCED_LEADER_EPOCH`,
-    /// `UNKNOWN_LEADER_EPOCH`, or what the partition answers while it does not lead.
+    /// Checks that a read for `current_leader_epoch` (-1 if the client sent none) may be served.
+    /// Fails with `FENCED_LEADER_EPOCH`, `UNKNOWN_LEADER_EPOCH`, or the partition's error while it
+    /// does not lead.
     #[doc(hidden)]
     pub fn check_leadership(
         &self,
@@ -357,7 +357,7 @@ impl Leader {
         self.advance_high_watermark(log, effects);
     }
 
-    /// Decides where a batch goes: who waits now, and for which end offset.
+    /// Decides where a batch goes. Returns its waiter and the end offset that it waits for.
     fn append(
         &self,
         ticket: Ticket,
@@ -369,7 +369,7 @@ impl Leader {
     ) -> Result<(Waiter, Offset), ProduceResult> {
         let failed = |error| ProduceResult::failed(error, None);
         self.role.check_append().map_err(failed)?;
-        // Whoever is refused by a leader learns where its log starts, as from Kafka.
+        // As in Kafka, a rejection by the leader includes the log start offset.
         let log_start_offset = log.log_start_offset;
         let refused = |outcome| ProduceResult {
             log_start_offset,
@@ -499,7 +499,7 @@ impl Leader {
         log: &LogState,
         effects: &mut Vec<LeaderEffect>,
     ) {
-        // Nor does a failed log commit what completes beside the write that failed.
+        // A failed log commits nothing, even writes that complete alongside the failed one.
         if self.role != Role::Leading {
             return;
         }
@@ -532,8 +532,8 @@ impl Leader {
         }
         self.timer = None;
         if !is_disk_hanging {
-            // Their senders are held back by what the disk takes, as by Kafka: to read on would let
-            // them send more than it can be owed.
+            // As in Kafka, the disk's speed throttles acks=0 producers. Completing these batches
+            // early would let them send faster than the disk can write.
             let is_held_back = |waiter: &Waiter| waiter.acks == Acks::None;
             let later = now + HELD_BACK_INTERVAL;
             self.waiting_for_write.postpone(now, later, is_held_back);
@@ -546,7 +546,8 @@ impl Leader {
         for queue in [&mut self.waiting_for_write, &mut self.waiting_for_commit] {
             for waiter in queue.expire(now) {
                 match waiter.acks {
-                    // It was promised nothing, and its batch is written when the disk takes it.
+                    // It has no guarantee to break, and its batch is written when the disk accepts
+                    // it.
                     Acks::None => complete(waiter, log, effects),
                     Acks::Leader | Acks::All => {
                         fail(waiter, KafkaErrorCode::REQUEST_TIMED_OUT, effects);
@@ -610,7 +611,7 @@ impl Leader {
         self.role = match (self.role, role) {
             (Role::Deleted, _) => Role::Deleted,
             (Role::Failed | Role::Full, Role::NotLeading) => Role::Failed,
-            // Only who leads is read on.
+            // Only a leader remains readable.
             (Role::Failed | Role::NotLeading, Role::Full) => Role::Failed,
             (_, role) => role,
         };

@@ -1,4 +1,4 @@
-//! ListOffsets: what needs no look into the log.
+//! Plans ListOffsets requests, as far as that needs no read of the log.
 
 use ringlog_base::types::{KafkaErrorCode, LeaderEpoch, Offset, Timestamp};
 use ringlog_formats::log_state::LogState;
@@ -45,16 +45,16 @@ impl OffsetSpec {
     }
 }
 
-/// The answer, or what to look up for it.
+/// The response, or the search that finds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetPlan {
-    /// Answer this, with timestamp -1. An epoch of -1 is "none".
+    /// Respond with this offset, with timestamp -1. An epoch of -1 is "none".
     Known {
         offset: Offset,
         leader_epoch: LeaderEpoch,
     },
     /// Look up the first record at or after `timestamp`. If there is none, or it is at `end` or
-    /// behind, answer `not_found` with offset and timestamp -1.
+    /// later, respond with `not_found` and offset and timestamp -1.
     SearchTimestamp {
         timestamp: Timestamp,
         end: Offset,
@@ -68,10 +68,11 @@ pub enum OffsetPlan {
 }
 
 impl Leader {
-    /// Answers a ListOffsets request, as Kafka's `Partition.fetchOffsetForTimestamp`.
+    /// Plans the response to a ListOffsets request, like Kafka's
+    /// `Partition.fetchOffsetForTimestamp`.
     ///
-    /// `OFFSET_NOT_AVAILABLE` (known from v5 on; below, answer `LEADER_NOT_AVAILABLE`) while a new
-    /// leader does not know how far its predecessor had committed.
+    /// `OFFSET_NOT_AVAILABLE` (known from v5 on; for older versions, return `LEADER_NOT_AVAILABLE`)
+    /// while a new leader does not know how far its predecessor had committed.
     #[doc(hidden)]
     pub fn plan_list_offset(
         &self,
@@ -91,7 +92,7 @@ impl Leader {
                 offset: end,
                 leader_epoch: self.leader_epoch(),
             }),
-            // The shard looks up what a tiered partition has before its local log.
+            // The shard looks up a tiered partition's offsets before its local log.
             OffsetSpec::Earliest | OffsetSpec::EarliestLocal => Ok(OffsetPlan::Known {
                 offset: log.log_start_offset,
                 leader_epoch: log

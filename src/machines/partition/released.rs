@@ -37,7 +37,7 @@ impl Leader {
     }
 
     /// Returns the log start offset that a DeleteRecords request asks for; -1 stands for the high
-    /// watermark. `is_deletable` says whether `cleanup.policy` includes `delete`.
+    /// watermark. `is_deletable` is whether `cleanup.policy` includes `delete`.
     pub fn delete_records(&self, offset: Offset, is_deletable: bool) -> Result<Offset, ErrorCode> {
         Ok(self.check_delete_records(offset, is_deletable)?)
     }
@@ -69,10 +69,10 @@ impl OffsetSpec {
     }
 }
 
-/// What is to be done.
+/// An action for the driver to perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// The epoch cache has a new entry: write its checkpoint (a copy only, no hurry).
+    /// The epoch cache has a new entry: write its checkpoint (only a copy, so not urgent).
     EpochStarted {
         leader_epoch: LeaderEpoch,
         start_offset: Offset,
@@ -85,12 +85,12 @@ pub enum Effect {
         last_offset: Offset,
         leader_epoch: LeaderEpoch,
     },
-    /// The ticket is answered and forgotten.
+    /// Sends the ticket's response. The ticket is then no longer pending.
     Complete {
         ticket: Ticket,
         outcome: ProduceOutcome,
     },
-    /// Records below this offset may be read: wake whoever watches.
+    /// Records below this offset may be read: wake the waiting readers.
     HighWatermark(Offset),
     /// Send [`Event::Timer`] at this time; replaces an earlier timer of this partition.
     SetTimer(Monotonic),
@@ -127,16 +127,16 @@ impl From<LeaderEffect> for Effect {
     }
 }
 
-/// The answer to a produce request for one partition.
+/// The response to a produce request for one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProduceOutcome {
     pub error: ErrorCode,
     pub error_message: Option<String>,
-    /// Of the batch, or of the first try that this one repeats; -1 on an error.
+    /// The base offset of the batch, or of the original that it duplicates; -1 on an error.
     pub base_offset: Offset,
     /// -1 unless the topic has `LogAppendTime`, and on an error.
     pub log_append_time: Timestamp,
-    /// -1 on an error, unless the leader refused the batch.
+    /// -1 on an error, unless the leader rejected the batch.
     pub log_start_offset: Offset,
 }
 
@@ -158,16 +158,16 @@ impl From<ProduceResult> for ProduceOutcome {
     }
 }
 
-/// The answer, or what to look up for it.
+/// The response, or the search that finds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OffsetAnswer {
-    /// Answer this, with timestamp -1. An epoch of -1 is "none".
+    /// Respond with this offset, with timestamp -1. An epoch of -1 is "none".
     Known {
         offset: Offset,
         leader_epoch: LeaderEpoch,
     },
     /// Look up the first record at or after `timestamp`. If there is none, or it is at `end` or
-    /// behind, answer `not_found` with offset and timestamp -1.
+    /// later, respond with `not_found` and offset and timestamp -1.
     SearchTimestamp {
         timestamp: Timestamp,
         end: Offset,

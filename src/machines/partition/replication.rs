@@ -99,7 +99,7 @@ impl Leader {
             .check(self.isr.followers(), own_end, self.high_watermark)
     }
 
-    /// Returns the followers outside the ISR that were behind at the last few of those calls.
+    /// Returns the followers outside the ISR that lagged at the last few of those calls.
     #[doc(hidden)]
     pub fn lagging_followers(&self) -> impl Iterator<Item = NodeId> {
         self.delays.lagging()

@@ -5,7 +5,8 @@
 //! transaction, or to verify that the client has added it. Meanwhile the producer's writes wait.
 //!
 //! **Invariant:** a write opens a transaction only if the coordinator confirmed its epoch, and
-//! neither a marker that could end that transaction nor a new leader epoch came after the question.
+//! neither a marker that could end that transaction nor a new leader epoch came after the leader
+//! asked.
 
 use std::collections::{BTreeMap, VecDeque};
 

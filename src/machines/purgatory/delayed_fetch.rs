@@ -9,17 +9,17 @@ use ringlog_base::types::Monotonic;
 pub enum FetchStep<K> {
     /// Watch these again (a watch wakes once), THEN read them, then call [`DelayedFetch::on_read`].
     Read(BTreeSet<K>),
-    /// Nothing until the next call.
+    /// Do nothing until the next call.
     Wait,
-    /// Take the watches away and answer with what the last reads gave.
+    /// Remove the watches and respond with the results of the last reads.
     Respond,
 }
 
-/// Decides when a fetch is answered: enough bytes, an error, or its time is up. Lives on the
+/// Decides when a fetch completes: on enough bytes, an error or its timeout. Lives on the
 /// connection's shard.
 ///
-/// `K` names a source: a partition, or the shard that owns several of them. Whatever may give more
-/// to read, or takes it away (a new high watermark, another leader epoch, deletion), wakes it.
+/// `K` names a source: a partition, or the shard that owns several of them. Any change to its
+/// readable data (a new high watermark, another leader epoch, deletion) wakes it.
 ///
 /// **Invariant:** in whatever order wake-ups and reads arrive, a source that woke is read once more
 /// after the wake-up before the fetch waits again.
@@ -27,11 +27,11 @@ pub enum FetchStep<K> {
 pub struct DelayedFetch<K> {
     min_bytes: usize,
     deadline: Monotonic,
-    /// What the latest read of each source gave.
+    /// The bytes from the latest read of each source.
     bytes: BTreeMap<K, usize>,
-    /// What is being read now.
+    /// The sources that are being read.
     reading: BTreeSet<K>,
-    /// What woke since its read began, or while nothing was read.
+    /// The sources that woke since their read began, or while no read was running.
     woken: BTreeSet<K>,
     answered: bool,
 }
@@ -54,7 +54,7 @@ impl<K: Copy + Ord> DelayedFetch<K> {
         }
     }
 
-    /// What must be read before the fetch can be answered or wait.
+    /// Returns the sources that must be read before the fetch can respond or wait.
     pub fn reading(&self) -> &BTreeSet<K> {
         &self.reading
     }
@@ -64,8 +64,8 @@ impl<K: Copy + Ord> DelayedFetch<K> {
         self.deadline
     }
 
-    /// A source was read: `bytes` of records. `is_last`: an error, or all that an answer can hold,
-    /// which is answered at once.
+    /// Records that a read of `source` returned `bytes` of records. `is_last` means an error or a
+    /// full response, which is sent without further waiting.
     pub fn on_read(
         &mut self,
         now: Monotonic,
@@ -79,7 +79,7 @@ impl<K: Copy + Ord> DelayedFetch<K> {
         );
         self.bytes.insert(source, bytes);
         if is_last {
-            // The client must hear of it now; what the others found goes with it.
+            // Respond now, including the other sources' results.
             self.min_bytes = 0;
         }
         self.next(now)

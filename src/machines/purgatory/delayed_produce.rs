@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 
 use ringlog_base::types::{Monotonic, Offset, prefetch};
 
-/// Waiters in the order of the offset that they wait for: completing them costs no look at those
-/// that stay. Lives in a partition's leader; each waiter's request holds a memory permit of the
-/// shard, which bounds their number.
+/// Waiters in the order of the offset that they wait for: completing them does not visit the
+/// others. Lives in a partition's leader; each waiter's request holds a memory permit of the shard,
+/// which bounds their number.
 ///
-/// **Invariant:** `waiters` never decreases in `required_offset`; among equals, first come first.
+/// **Invariant:** `waiters` never decreases in `required_offset`; among equals, the order is FIFO.
 #[derive(Debug)]
 pub struct DelayedProduce<T> {
     waiters: VecDeque<Waiter<T>>,
@@ -38,7 +38,7 @@ impl<T> DelayedProduce<T> {
         self.waiters.is_empty()
     }
 
-    /// `value` waits until everything below `required_offset` is there, or for `deadline`.
+    /// Makes `value` wait until the end offset reaches `required_offset`, or until `deadline`.
     pub fn push(&mut self, required_offset: Offset, deadline: Monotonic, value: T) {
         // A new batch goes to the end; a retry of an earlier one somewhere before it.
         let last = self.waiters.back().map(|waiter| waiter.required_offset);
@@ -66,7 +66,7 @@ impl<T> DelayedProduce<T> {
         }
     }
 
-    /// The next waiter that is content with everything below `end_offset` being there.
+    /// Removes the next waiter whose required offset is at most `end_offset`.
     pub fn pop_through(&mut self, end_offset: Offset) -> Option<T> {
         let first = self.waiters.front()?;
         if first.required_offset > end_offset {
@@ -106,7 +106,7 @@ impl<T> DelayedProduce<T> {
             .map(|it| (&it.value, it.required_offset))
     }
 
-    /// The earliest deadline of all, found by looking at all.
+    /// Returns the earliest deadline, by scanning all waiters.
     pub fn earliest_deadline(&self) -> Option<Monotonic> {
         self.waiters.iter().map(|waiter| waiter.deadline).min()
     }
@@ -120,7 +120,7 @@ impl<T> DelayedProduce<T> {
         }
     }
 
-    /// Takes out everyone whose deadline is not after `now`, in the order of their offsets.
+    /// Removes all waiters whose deadline is not after `now`, in the order of their offsets.
     pub fn expire(&mut self, now: Monotonic) -> Vec<T> {
         let (expired, waiting) = std::mem::take(&mut self.waiters)
             .into_iter()
@@ -142,7 +142,7 @@ impl<T> DelayedProduce<T> {
             .collect()
     }
 
-    /// Takes out everyone, in the order of their offsets.
+    /// Removes all waiters, in the order of their offsets.
     pub fn drain(&mut self) -> impl Iterator<Item = T> {
         self.waiters.drain(..).map(|waiter| waiter.value)
     }

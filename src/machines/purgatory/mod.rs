@@ -1,5 +1,5 @@
-//! Delayed operations: what waits for an offset, for more to read, or for a time. Sans-IO: the
-//! caller passes the time and is told what is due.
+//! Delayed operations: requests that wait for an offset, for more to read, or for a time. Sans-IO:
+//! the caller passes the time and receives the operations that are due.
 //!
 //! | here | where it lives |
 //! |---|---|

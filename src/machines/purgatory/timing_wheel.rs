@@ -29,8 +29,7 @@ pub struct TimerId {
 ///
 /// **Invariant:** a pending timer sits at the level of the highest digit (base [`SLOTS`]) in which
 /// its tick differs from `elapsed`, in that digit's slot. So no level wraps, every occupied slot
-/// lies at or ahead of `elapsed`, and what is on a lower level comes before what is on a higher
-/// one.
+/// lies at or ahead of `elapsed`, and timers on a lower level fire before those on a higher one.
 #[derive(Debug)]
 pub struct TimingWheel<T> {
     levels: [Level; LEVELS],
@@ -133,7 +132,8 @@ impl<T> TimingWheel<T> {
         Some((level, slot, (above | slot as u64) << shift))
     }
 
-    /// Takes out a slot that `elapsed` has reached: what is due goes, the rest to a lower level.
+    /// Empties a slot that `elapsed` has reached. Due timers fire, and the rest move to a lower
+    /// level.
     fn empty_slot(&mut self, level: usize, slot: usize, due: &mut Vec<T>) {
         let mut index = std::mem::replace(&mut self.levels[level].heads[slot], NONE);
         self.levels[level].occupied &= !(1 << slot);

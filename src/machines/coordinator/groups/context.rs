@@ -1,4 +1,4 @@
-//! What a group can use during one step.
+//! The context that a group can use during one step.
 
 use std::sync::Arc;
 use std::time::Duration;

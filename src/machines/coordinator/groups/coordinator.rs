@@ -237,7 +237,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Notes that a producer's marker concerns a group, if the group exists.
+    /// Records that a producer's marker concerns a group, if the group exists.
     pub(super) fn add_to_transaction(&mut self, producer_id: ProducerId, group_id: &StrBytes) {
         if let Some(entry) = self.groups.get_mut(group_id)
             && entry.producers.insert(producer_id)
@@ -264,7 +264,7 @@ impl GroupCoordinator {
         output.write_marker(marker);
     }
 
-    /// Checks what does not depend on a group's state.
+    /// Runs the checks that do not depend on a group's state.
     fn validate(&self, request: &GroupRequest) -> Result<(), Failure> {
         match &request.call {
             GroupCall::Join(join) => classic::validate_join(&self.shared.settings, join),

@@ -278,8 +278,8 @@ fn to_consumer_group(
     }
     let mut group = ConsumerGroup::at_epoch(classic.generation);
     for (id, (mut member, owned)) in classic.members.keys().zip(members) {
-        // Between the two rounds of a cooperative rebalance, a partition that is assigned to
-        // nobody may still be consumed by its last owner.
+        // Between the two rounds of a cooperative rebalance, an unassigned partition may still be
+        // consumed by its last owner.
         let unreleased = owned.iter().filter(|it| taken.insert(*it));
         member.current.assigned = member.target.iter().chain(unreleased).collect();
         group.insert(id.clone(), member);

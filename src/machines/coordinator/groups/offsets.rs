@@ -21,7 +21,7 @@ pub(super) struct Committed {
     pub(super) commit_timestamp: Timestamp,
     /// -1, unless OffsetCommit v2-4 gave a retention time.
     pub(super) expire_timestamp: Timestamp,
-    /// Tells a topic from a later one of the same name. Zero in older records.
+    /// Distinguishes a topic from a later one of the same name. Zero in older records.
     pub(super) topic_id: TopicId,
     /// A mirror copied it; no client of this cluster committed it.
     pub(super) is_mirrored: bool,

@@ -100,7 +100,7 @@ impl PendingOffsets {
         });
     }
 
-    /// Notes a plain commit, which wins over the pending offsets before it.
+    /// Records a plain commit, which wins over the pending offsets before it.
     pub(super) fn supersede(&mut self, topic: &str, partition: i32) {
         let partitions = self.topics.get_mut(topic.as_bytes());
         let entries = partitions.and_then(|partitions| partitions.get_mut(&partition));

@@ -31,7 +31,7 @@ use super::share::{ShareFailures, ShareTask};
 use super::streams::StreamsHeartbeat;
 use crate::metadata::MetadataImage;
 
-/// Who sent a request, and in which version of its API.
+/// The sender of a request, and its API version.
 #[derive(Clone, Debug)]
 pub struct Client {
     pub id: StrBytes,
@@ -114,8 +114,8 @@ impl GroupCall {
         matches!(self, GroupCall::Join(_) | GroupCall::Sync(_))
     }
 
-    /// Returns whether the call can be expensive, and may wait for its turn while other calls pass
-    /// it. The broker reads no request after a heartbeat until it has responded.
+    /// Returns whether the call can be expensive, and may be queued while other calls pass it. The
+    /// broker reads no request after a heartbeat until it has responded.
     pub fn may_queue(&self) -> bool {
         matches!(
             self,

@@ -31,7 +31,7 @@ const TOPIC_SIZE: usize = 128;
 const PARTITION_SIZE: usize = 8;
 
 /// The estimated memory of one transaction. Its record is at most as large, so followers and
-/// loaders can read it in one piece.
+/// loaders can read it as one batch.
 pub(super) const TRANSACTION_SIZE_MAX: usize = 1_000_000;
 
 /// The work of logging an abort and starting its markers.

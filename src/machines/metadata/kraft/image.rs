@@ -1,4 +1,4 @@
-//! What the records of Kafka's metadata add up to.
+//! The state that results from replaying Kafka's metadata records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ pub(super) const TOPIC_RESOURCE: i8 = 2;
 /// `ControlRecordType.KRAFT_VOTERS`
 const VOTERS: i16 = 6;
 
-/// Kafka's file `quorum-state`, as far as it matters. Only its version 0 has the voters.
+/// The relevant fields of Kafka's `quorum-state` file. Only its version 0 has the voters.
 #[derive(Deserialize)]
 struct QuorumState {
     #[serde(rename = "currentVoters")]
@@ -34,23 +34,23 @@ struct StaticVoter {
     voter_id: NodeId,
 }
 
-/// A Kafka's metadata: a snapshot of it, then the records of its log behind that.
+/// Kafka's metadata, built from a snapshot and the log records after it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KraftImage {
     pub(super) topics: BTreeMap<TopicId, Topic>,
-    /// By type and name of what they belong to.
+    /// By resource type and name.
     pub(super) configs: BTreeMap<(i8, String), BTreeMap<String, String>>,
     pub(super) brokers: BTreeSet<NodeId>,
-    /// As they were named last: by a leader, or by themselves (kraft.version 1, KIP-853).
+    /// The latest voters, from a leader change or a voters record (kraft.version 1, KIP-853).
     pub(super) voters: Vec<NodeId>,
-    /// The snapshot has them, so that what the log says before its end is older.
+    /// The snapshot has the voters, so those in the log before its end are outdated.
     snapshot_has_voters: bool,
     pub(super) security: KraftSecurity,
     pub(super) zk_migration: i8,
     pub(super) next_producer_id: ProducerId,
-    /// What counts if the metadata transaction that has begun is aborted.
+    /// The state to restore if the open metadata transaction is aborted.
     pub(super) before_transaction: Option<Box<KraftImage>>,
-    /// Of the next record in the log that is not in here.
+    /// The offset of the first log record that has not been replayed.
     next_offset: Offset,
 }
 
@@ -61,20 +61,20 @@ pub(super) struct Topic {
 }
 
 impl KraftImage {
-    /// Takes in the whole batches at the start of `bytes`, which go on in a snapshot; gives their
-    /// size.
+    /// Replays the whole batches at the start of `bytes`, the next part of a snapshot. Returns
+    /// their size.
     pub fn replay_snapshot(&mut self, bytes: &[u8]) -> Result<usize, KraftError> {
         self.replay(bytes, |_, _| Ok(true))
     }
 
-    /// The snapshot has all records below this offset of the log.
+    /// Records that the snapshot covers all log records below this offset.
     pub fn end_snapshot(&mut self, end_offset: Offset) {
         self.next_offset = end_offset;
         self.snapshot_has_voters = !self.voters.is_empty();
     }
 
-    /// As [`KraftImage::replay_snapshot`], of the log. What a snapshot has is passed over; one of
-    /// static voters (`controller.quorum.voters`) does not have those.
+    /// Like [`KraftImage::replay_snapshot`], for the log. Skips the records that the snapshot
+    /// covers, except for static voters (`controller.quorum.voters`), which a snapshot lacks.
     pub fn replay_log(&mut self, bytes: &[u8]) -> Result<usize, KraftError> {
         self.replay(bytes, |image, batch| {
             if batch.base_offset > image.next_offset {
@@ -85,7 +85,7 @@ impl KraftImage {
         })
     }
 
-    /// Takes in the file `quorum-state`, behind the log: it has static voters also when the segment
+    /// Applies the `quorum-state` file, after the log. It has the static voters even if the segment
     /// with the last election is gone.
     pub fn replay_quorum_state(&mut self, text: &str) -> Result<(), KraftError> {
         let state: QuorumState =
@@ -122,7 +122,7 @@ impl KraftImage {
     ) -> Result<(), KraftError> {
         let records = decompressor.records(batch, RECORDS_SIZE_MAX);
         let records = records.map_err(KraftError::Batch)?;
-        // A snapshot ends inside a batch: what it has of it is not replayed again.
+        // If a snapshot ends inside a batch, the records that it covers are not replayed again.
         let first = match batch.base_offset < self.next_offset {
             true => self.next_offset,
             false => batch.base_offset,

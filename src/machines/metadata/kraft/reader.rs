@@ -1,4 +1,4 @@
-//! The fields of a flexible message, none longer than the bytes that are there.
+//! Reads the fields of a flexible message, and checks each length against the remaining bytes.
 
 use ringlog_base::types::{ByteReader, ReadFault};
 

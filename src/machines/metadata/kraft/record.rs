@@ -13,7 +13,7 @@ const CHANGED_REPLICAS: u32 = 2;
 const CHANGED_REMOVING: u32 = 3;
 const CHANGED_ADDING: u32 = 4;
 
-/// Why bytes are not a metadata record of a Kafka that is known here.
+/// Why bytes are not a supported Kafka metadata record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum KraftError {
     #[error("a record ends in the middle of a field")]
@@ -54,7 +54,7 @@ pub(super) struct Partition {
     pub(super) partition_epoch: i32,
 }
 
-/// What changed of a partition; its epoch grows with each change.
+/// A change to a partition. Each one increments the partition epoch.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct PartitionChange {
     /// A new leader, the same one or none: in each case a new leader epoch.
@@ -95,8 +95,8 @@ pub(super) enum Record {
     BeginTransaction,
     EndTransaction,
     AbortTransaction,
-    /// Of the life of the nodes and the features that Kafka's software has: no state of the
-    /// directory.
+    /// A record about the lifecycle of nodes or Kafka's features, which does not affect the
+    /// directory's state.
     Passing,
 }
 
@@ -153,7 +153,7 @@ pub(super) fn decode_voters(bytes: &[u8]) -> Result<Vec<NodeId>, KraftError> {
 impl Reader<'_> {
     fn record(&mut self, kind: u32, version: u32) -> Result<Record, KraftError> {
         let record = match kind {
-            // What follows the id is where clients reach it.
+            // The fields after the ID, such as the endpoints, are not needed.
             0 => return Ok(Record::RegisterBroker(self.i32()?)),
             1 => {
                 let node_id = self.i32()?;

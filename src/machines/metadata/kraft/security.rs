@@ -38,7 +38,7 @@ pub(super) enum SecurityChange {
     },
 }
 
-/// What the records add up to.
+/// The state that results from the records.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct KraftSecurity {
     acls: BTreeMap<[u8; 16], Acl>,

@@ -1,4 +1,4 @@
-//! Kafka's metadata in our own, or why it cannot be carried over completely.
+//! Translates Kafka's metadata into Ringlog's, or explains why that would lose something.
 
 use ringlog_base::types::{DirectoryId, NodeId, PartitionIndex, TopicId};
 use ringlog_settings::config::group_overrides;
@@ -11,18 +11,18 @@ use crate::metadata::{
     ProducerIdsRecord, TopicRecord,
 };
 
-/// `ConfigResource.Type` of brokers, and the numbers of what we do not have.
+/// `ConfigResource.Type` of brokers and of client metrics.
 const BROKER_RESOURCE: i8 = 4;
 const CLIENT_METRICS_RESOURCE: i8 = 16;
 
-/// What Kafka sets for all brokers by itself when it enables eligible leader replicas (KIP-966,
-/// which is on in new directories from 4.1): its own default, and ours.
+/// The override that Kafka sets for all brokers when it enables eligible leader replicas (KIP-966,
+/// which is on in new directories from 4.1): it equals the default of both Kafka and Ringlog.
 const SET_BY_KAFKA: (&str, &str) = ("min.insync.replicas", "1");
 
 /// `ZkMigrationState`: a migration that has begun and not ended.
 const MIGRATION_UNDER_WAY: std::ops::RangeInclusive<i8> = 1..=2;
 
-/// Why the metadata cannot be carried over, and what to do.
+/// Why the metadata cannot be imported, and the remedy.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct NotTranslatable(pub String);
@@ -81,7 +81,7 @@ fn refuse<T>(what: impl Into<String>) -> Result<T, NotTranslatable> {
     Err(NotTranslatable(what.into()))
 }
 
-/// It was the only node, controller and broker.
+/// Checks that this was the only node, as both controller and broker.
 fn check_nodes(kraft: &KraftImage, node_id: NodeId) -> Result<(), NotTranslatable> {
     if kraft.brokers.iter().any(|&broker| broker != node_id) {
         return refuse(format!(
@@ -102,7 +102,7 @@ fn check_nodes(kraft: &KraftImage, node_id: NodeId) -> Result<(), NotTranslatabl
     Ok(())
 }
 
-/// Nothing under way, nothing that has no meaning here.
+/// Checks that no operation is in progress and that no unsupported state exists.
 fn check_state(kraft: &KraftImage) -> Result<(), NotTranslatable> {
     const AGAIN: &str = "start Kafka on this directory and shut it down cleanly";
     if kraft.before_transaction.is_some() {
@@ -143,8 +143,8 @@ fn check_partition(
     Ok(())
 }
 
-/// The partition without a leader that Kafka has left is led by its only replica, as Kafka's next
-/// start would have it; the registration of our broker raises the epochs.
+/// Makes the only replica the leader of a partition that Kafka left leaderless, as Kafka's next
+/// startup would. The registration of Ringlog's broker raises the epochs.
 fn partition_record(
     topic_id: TopicId,
     partition: PartitionIndex,

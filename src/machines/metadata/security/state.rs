@@ -1,4 +1,4 @@
-//! What the security records add up to.
+//! The state that results from the security records.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -49,8 +49,8 @@ pub(in crate::coordinator::groups) fn metadata_hash(topics: &[Arc<TopicImage>]) 
 }
 
 impl ConsumerGroup {
-    /// Raises the group epoch if `has_changed` says that members or subscriptions have changed, or
-    /// if a subscribed topic has.
+    /// Raises the group epoch if members or subscriptions have changed (`has_changed`), or if a
+    /// subscribed topic has.
     pub(in crate::coordinator::groups) fn update_epoch(
         &mut self,
         context: &mut Context<'_>,

@@ -23,7 +23,7 @@ use crate::coordinator::groups::context::{Context, own};
 use crate::coordinator::groups::request::Client;
 use crate::coordinator::machine::Failure;
 
-/// Checks what does not depend on the group, with Kafka's messages.
+/// Runs the checks that do not depend on the group, with Kafka's messages.
 pub(in crate::coordinator::groups) fn validate_heartbeat(
     settings: &GroupSettings,
     client: &Client,
@@ -224,7 +224,7 @@ impl ConsumerGroup {
             .with_member_id(Some(id)))
     }
 
-    /// Returns the member whose state a joining member takes over: itself if it rejoins, or the
+    /// Returns the member whose state a joining member inherits: itself if it rejoins, or the
     /// static member with its instance ID. The classic protocol fences that one without a leave.
     pub(super) fn predecessor(
         &self,

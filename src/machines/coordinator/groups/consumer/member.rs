@@ -14,7 +14,7 @@ pub(super) const LEAVE_EPOCH: i32 = -1;
 /// The epoch of a static member that has left and keeps its assignment until its session ends.
 pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// What a member that uses the classic protocol has sent with JoinGroup.
+/// The JoinGroup fields of a member that uses the classic protocol.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::coordinator::groups) struct ClassicMetadata {
     pub(in crate::coordinator::groups) session_timeout_ms: i32,

@@ -5,7 +5,7 @@ use ringlog_base::types::ByteReader;
 use crate::coordinator::machine::{Record, Unreadable};
 use crate::coordinator::wire::{Reader, Writer};
 
-/// What a record of a group describes.
+/// The subject of a group record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::coordinator::groups) enum Subject<'a> {
     /// A topic and a partition.

@@ -21,7 +21,7 @@ use crate::coordinator::groups::request::{Client, GroupCall, GroupRequest, Group
 use crate::coordinator::groups::subscriptions::{Subscriptions, TopicNames};
 use crate::coordinator::machine::{Failure, Token};
 
-/// What a member has told the coordinator.
+/// The subscription that a member has sent to the coordinator.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(in crate::coordinator::groups) struct Subscription {
     pub(in crate::coordinator::groups) rack_id: Option<StrBytes>,
@@ -37,7 +37,7 @@ impl Subscription {
     }
 }
 
-/// What the coordinator has told a member.
+/// The assignment that the coordinator has sent to a member.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(in crate::coordinator::groups) struct Assigned {
     pub(in crate::coordinator::groups) epoch: i32,
@@ -69,7 +69,7 @@ pub(in crate::coordinator::groups) struct ShareGroup {
     pub(super) task: Option<Task>,
     /// The requests that need a task of their own, and wait for the current one.
     pub(in crate::coordinator::groups) waiting: VecDeque<(Token, GroupRequest)>,
-    /// When to try again what has failed. No background task starts earlier.
+    /// When to retry failed work. No background task starts earlier.
     pub(super) retry_at: Option<Monotonic>,
     /// Whether the last task failed.
     pub(super) is_failing: bool,

@@ -21,7 +21,7 @@ const LEAVE_EPOCH: i32 = -1;
 /// The heartbeat interval while partitions are initialized, so that members get them soon.
 const INITIALIZING_INTERVAL_MS: i32 = 250;
 
-/// Checks what does not depend on the group, with Kafka's messages.
+/// Runs the checks that do not depend on the group, with Kafka's messages.
 pub(in crate::coordinator::groups) fn validate_heartbeat(request: &Request) -> Result<(), Failure> {
     let is_blank = |text: &StrBytes| text.trim().is_empty();
     let has_no_topics = request
